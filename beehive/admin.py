@@ -100,7 +100,9 @@ class Admin:
         tracing: Tracing | None = None,
         watchdog: Watchdog | None = None,
     ) -> None:
-        self._supervisor, self._loop, self._watchdog = supervisor, loop, watchdog
+        self._supervisor = supervisor
+        self._loop = loop
+        self._watchdog = watchdog
         self._tracing = tracing or Tracing(supervisor.bus)
         is_6 = ":" in address
         try:
@@ -192,7 +194,8 @@ class Admin:
         return _text("200 OK", f"tracing is {request.query}\n")
 
     def _trace_of(self, request: AdminRequest) -> Page:
-        record, number = self._tracing.record, request.query.removeprefix("id=")
+        record = self._tracing.record
+        number = request.query.removeprefix("id=")
         if record is None:
             return _text("404 Not Found", "nothing was recorded; POST /trace?on starts it\n")
         if not (number.isascii() and number.isdigit() and len(number) < 20):

@@ -90,7 +90,8 @@ class PendingRequests:
         self._timer = loop.call_at(due, self._expire, loop)
 
     def _expire(self, loop: asyncio.AbstractEventLoop) -> None:
-        self._timer, self.due = None, math.inf
+        self._timer = None
+        self.due = math.inf
         now = loop.time()
         for future, (deadline, envelope, owner) in list(self.waiting.items()):
             if future.done():

@@ -231,7 +231,9 @@ class Spread:
     """One series of a histogram, as `Figures.spreads` returned it. `ModuleMetrics.histograms` replaces it."""
 
     def __init__(self, bounds: tuple[float, ...]) -> None:
-        self.bounds, self.counts, self.sum = bounds, [0] * (len(bounds) + 1), 0.0
+        self.bounds = bounds
+        self.counts = [0] * (len(bounds) + 1)
+        self.sum = 0.0
 
     def add(self, value: float) -> None:
         """Count one observation."""
@@ -249,5 +251,6 @@ def spreads(self: Any, metric: Any) -> dict[tuple[str, ...], Spread]:
     for labels, series in self.histograms(metric).items():
         spread = found[labels] = Spread(metric.bounds)
         cumulative = (0, *(int(count) for _, count in series.buckets))
-        spread.counts, spread.sum = [upper - lower for lower, upper in pairwise(cumulative)], series.sum
+        spread.counts = [upper - lower for lower, upper in pairwise(cumulative)]
+        spread.sum = series.sum
     return found

@@ -105,7 +105,9 @@ def without_invalid(sections: Mapping[str, type[Struct]], source: Source, *, oth
     """Return the source with each `.yml` drop-in that causes a problem moved to `invalid`."""
     optional = [one for one in source.drop_ins if one[0].endswith(_OPTIONAL_SUFFIX)]
     problems = _validated(sections, source, others)[1] if optional else []
-    for name, text in reversed(optional) if problems else ():
+    if not problems:
+        return source
+    for name, text in reversed(optional):
         rest = replace(source, drop_ins=tuple(one for one in source.drop_ins if one[0] != name))
         # Places are not compared, because a problem may be reported at a group that several files have.
         remaining = {one[1:] for one in _validated(sections, rest, others)[1]}
@@ -165,7 +167,8 @@ def _merged(lower: yaml.Node | None, upper: yaml.Node | None) -> yaml.Node | Non
         return lower
     if not (isinstance(lower, yaml.MappingNode) and isinstance(upper, yaml.MappingNode)):
         return upper
-    below, replaced = {str(key.value): value for key, value in lower.value}, {str(key.value) for key, _ in upper.value}
+    below = {str(key.value): value for key, value in lower.value}
+    replaced = {str(key.value) for key, _ in upper.value}
     entries = [(key, value) for key, value in lower.value if str(key.value) not in replaced]
     entries += [(key, _merged(below.get(str(key.value)), value)) for key, value in upper.value]
     return yaml.MappingNode(upper.tag, entries, upper.start_mark)
@@ -211,7 +214,8 @@ def _inconsistencies(section: Any, path: str, reader: Reader) -> Iterator[Proble
 def _out_of_range(section: Any) -> Iterator[tuple[str, str]]:
     """Yield the numbers that are negative or absurdly large, or are 0 although the section lists them in `POSITIVE`."""
     for field in _fields(section.__class__):
-        value, positive = getattr(section, field.name), field.name in getattr(section, "POSITIVE", ())
+        value = getattr(section, field.name)
+        positive = field.name in getattr(section, "POSITIVE", ())
         if isinstance(value, int | float) and (value < 0 or (positive and value == 0)):
             yield field.encode_name, "must be more than 0" if positive else "must not be negative"
         elif isinstance(value, Duration) and value > _MAX_DURATION:
@@ -300,7 +304,8 @@ def _leaves(kind: type[Struct], path: str) -> Iterator[tuple[str, Any]]:
 
 def _override(values: dict[str, Any], kind: type[Struct], section: str, source: Source, reader: Reader) -> None:
     """Apply the environment and then the flags to the values from the file."""
-    leaves, former = dict(_leaves(kind, section)), former_paths(kind, section)
+    leaves = dict(_leaves(kind, section))
+    former = former_paths(kind, section)
     variables = {
         path: (name, source.environment[name])
         for name, path in environment_names(kind, section).items()
@@ -328,8 +333,10 @@ def drop_in_directory(path: Path) -> Path:
 
 def read_source(path: Path) -> Source:
     """Return a settings file with its drop-ins. Raises ConfigError if it or a `.yaml` drop-in cannot be read."""
-    text, directory = read_file(path), drop_in_directory(path)
-    drop_ins, invalid = [], []
+    text = read_file(path)
+    directory = drop_in_directory(path)
+    drop_ins = []
+    invalid = []
     for one in sorted(one for one in directory.glob("[!.]*") if one.suffix in (".yaml", _OPTIONAL_SUFFIX)):
         name = f"{directory.name}/{one.name}"
         try:

@@ -112,7 +112,8 @@ def type_of(node: yaml.Node) -> str:
 
 def value_of(node: yaml.Node) -> Any:
     """Return a node as JSON data. A number with thousands of digits raises ValueError."""
-    kind, text = type_of(node), node.value
+    kind = type_of(node)
+    text = node.value
     if kind == "map":
         return {str(key.value): value_of(value) for key, value in node.value}
     if kind == "seq":
@@ -127,14 +128,17 @@ def value_of(node: yaml.Node) -> Any:
 
 def _json_as_yaml(text: str) -> list[str]:
     """Return each object of a JSON stream as YAML on the same lines. Return nothing if the text is not JSON."""
-    parts, at, line = [], _skip_space(text, 0), 0
+    parts = []
+    at = _skip_space(text, 0)
+    line = 0
     leading = text.count("\n", 0, at)
     try:
         while text.startswith("{", at):
             end = _skip_space(text, json.JSONDecoder().raw_decode(text, at)[1])
             part = _SURROGATE_PAIR.sub(_joined_pair, text[at:end]).replace("\t", " ")
             parts.append("\n" * (leading + line) + part)
-            line, at = line + part.count("\n"), end
+            line = line + part.count("\n")
+            at = end
             if len(parts) > 1000:
                 raise DocumentError("it has more than 1,000 JSON objects; split it")
     except (json.JSONDecodeError, RecursionError):
@@ -174,7 +178,8 @@ class _Composer:
                 yield self._node(next(events), events, 0)
 
     def _node(self, event: Any, events: Iterator[Any], depth: int) -> yaml.Node:
-        mark, end = event.start_mark, event.end_mark
+        mark = event.start_mark
+        end = event.end_mark
         line = mark.line + 1
         if isinstance(event, yaml.AliasEvent):
             if event.anchor not in self._anchors:
@@ -182,7 +187,9 @@ class _Composer:
             node, values, height = self._anchors[event.anchor]
             self._count(values, depth + height, line)
             return node
-        before, outer, self._deepest = self._values, self._deepest, 0
+        before = self._values
+        outer = self._deepest
+        self._deepest = 0
         self._count(1 + len(getattr(event, "value", "")) // 64, depth, line)
         if isinstance(event, yaml.ScalarEvent):
             node = yaml.ScalarNode(_TAG + _scalar_type(event), event.value, mark, style=event.style)
@@ -200,7 +207,8 @@ class _Composer:
         return node
 
     def _count(self, values: int, depth: int, line: int) -> None:
-        self._values, self._deepest = self._values + values, max(self._deepest, depth)
+        self._values += values
+        self._deepest = max(self._deepest, depth)
         if depth > MAX_DEPTH:
             raise DocumentError(_TOO_DEEP, line)
         if self._values > MAX_VALUES:
@@ -224,7 +232,8 @@ def _merged(items: list[yaml.Node], line: int) -> list[tuple[yaml.Node, yaml.Nod
     result = [(key, value) for key, value in pairs if type_of(key) != "merge"]
     taken = {key.value for key, _ in result}
     for merged in (value for key, value in pairs if type_of(key) == "merge"):
-        for source in merged.value if isinstance(merged, yaml.SequenceNode) else [merged]:
+        sources = merged.value if isinstance(merged, yaml.SequenceNode) else [merged]
+        for source in sources:
             if not isinstance(source, yaml.MappingNode):
                 raise DocumentError("<< must be followed by a mapping, or a list of mappings", line)
             result += [(key, value) for key, value in source.value if key.value not in taken]

@@ -44,7 +44,9 @@ class Endpoint:
     def __init__(self, name: str, bus: Bus, world: Environment | None = None) -> None:
         self.name = name
         self.inbox: Inbox = bus.inboxes[name]
-        self._bus, self._requests, self._watch = bus, bus.pending_requests, bus.watch
+        self._bus = bus
+        self._requests = bus.pending_requests
+        self._watch = bus.watch
         self._environment = world or Environment()
         declared = bus.declarations[name]
         self._owners = {
@@ -119,7 +121,10 @@ class Endpoint:
             inbox = self._owners[kind]
         except KeyError:
             raise self._undeliverable(kind) from None
-        name, queue, append, slow_path = self.name, inbox.queue, inbox.queue.append, self.send
+        name = self.name
+        queue = inbox.queue
+        append = inbox.queue.append
+        slow_path = self.send
         sent = self._done()
 
         def send(command: C, timeout: float = 5.0, patience: float | None = None) -> Awaitable[None]:
@@ -208,7 +213,8 @@ class Endpoint:
         reached, None is yielded. It is called again after each message, and at least once a minute in case the clock
         was changed.
         """
-        inbox, queue = self.inbox, self.inbox.queue
+        inbox = self.inbox
+        queue = self.inbox.queue
         while True:
             for _ in inbox.begin_batch():  # the same loop as in `Inbox.take`
                 envelope = queue.popleft()

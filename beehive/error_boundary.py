@@ -23,7 +23,9 @@ class ErrorBoundary:
     def __init__(self, item: str, world: Environment, log: logging.Logger) -> None:
         self.failures = 0
         """The number of items that raised."""
-        self._item, self._environment, self._log = item, world, log
+        self._item = item
+        self._environment = world
+        self._log = log
 
     def guarding(self, **about: object) -> "Guard":
         """Return a context manager for one item. `about` is added to the log line if the item raises."""
@@ -48,7 +50,8 @@ class Guard:
         self.incident = ""
         """The incident ID in the log; empty if the block did not raise."""
         self.error: Exception | None = None
-        self._boundary, self._about = seam, about
+        self._boundary = seam
+        self._about = about
 
     def __enter__(self) -> "Guard":
         return self
@@ -56,5 +59,6 @@ class Guard:
     def __exit__(self, _: type[BaseException] | None, error: BaseException | None, __: TracebackType | None) -> bool:
         if not isinstance(error, Exception):
             return False
-        self.error, self.incident = error, self._boundary.record_failure(error, **self._about)
+        self.incident = self._boundary.record_failure(error, **self._about)
+        self.error = error
         return True

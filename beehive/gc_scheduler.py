@@ -49,11 +49,14 @@ class GcScheduler:
     """Takes over the scheduling of full collections until it is closed. Create it on the event loop's thread."""
 
     def __init__(self, bus: Bus, loop: asyncio.AbstractEventLoop, clock: Callable[[], float] = time.monotonic) -> None:
-        self._bus, self._loop, self._clock = bus, loop, clock
+        self._bus = bus
+        self._loop = loop
+        self._clock = clock
         self._before = gc.get_threshold()
         gc.set_threshold(_YOUNG, 0, _NEVER)
         self._last = clock() - _SELDOM
-        self._dequeued, self._quiet_ticks = 0, _IDLE_TICKS
+        self._dequeued = 0
+        self._quiet_ticks = _IDLE_TICKS
         self._timer = loop.call_later(_TICK, self._tick)
 
     def close(self) -> None:
@@ -75,6 +78,7 @@ class GcScheduler:
     def _is_quiet(self) -> bool:
         """Return whether all inboxes are empty and few messages were handled since the last tick."""
         inboxes = self._bus.inboxes.values()
-        dequeued, before = sum(one.dequeued for one in inboxes), self._dequeued
+        dequeued = sum(one.dequeued for one in inboxes)
+        before = self._dequeued
         self._dequeued = dequeued
         return dequeued - before <= _QUIET_MESSAGES and not any(one.queue for one in inboxes)

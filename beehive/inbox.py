@@ -96,7 +96,8 @@ class Inbox:
         """Enqueue the message on the slow path. Return False if the inbox is full."""
         if self.closed:
             raise self._stopped(envelope)
-        queue, tracer = self.queue, self._watch.tracer
+        queue = self.queue
+        tracer = self._watch.tracer
         if len(queue) - self._lagging >= self.capacity:
             return False
         if tracer:
@@ -224,7 +225,8 @@ class Inbox:
     def lagged(self) -> Envelope:
         """Return the `Lagged` event that replaces all events missed so far."""
         envelope = Envelope("kernel", Lagged(missed=self._missing), None, self._watch.next_id())
-        self._lagging, self._missing = False, 0
+        self._lagging = False
+        self._missing = 0
         if self._watch.tracer:
             self._watch.tracer.posted(self.owner, envelope)
         return envelope
@@ -254,7 +256,8 @@ class Inbox:
 
     def wake(self) -> None:
         """Wake the owner and reopen the fast path."""
-        sleeper, self._sleeper = self._sleeper, None
+        sleeper = self._sleeper
+        self._sleeper = None
         if sleeper and not sleeper.done():
             sleeper.set_result(None)
         self.enable_fast_path()
@@ -293,7 +296,8 @@ class Inbox:
             envelope = self.queue.popleft()
             if envelope is not MISSING:
                 fail(envelope, f"{self.owner} {why}")
-        self._lagging, self._missing = False, 0
+        self._lagging = False
+        self._missing = 0
 
     def statistics(self) -> Statistics:
         """Return a snapshot for metrics."""

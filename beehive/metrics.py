@@ -64,7 +64,8 @@ class Collector:
     """A prometheus-client collector that reads the state of a supervisor and its modules."""
 
     def __init__(self, supervisor: Supervisor, watchdog: Watchdog | None = None) -> None:
-        self._supervisor, self._watchdog = supervisor, watchdog
+        self._supervisor = supervisor
+        self._watchdog = watchdog
 
     def collect(self) -> Iterator[Any]:
         """Yield all metric families. prometheus-client calls this at each scrape."""

@@ -80,7 +80,8 @@ class ModuleMetrics:
         counts: dict[Labels, list[float]] = {}
         for labels, count in self._samples(metric, "_bucket"):
             counts.setdefault(labels, []).append(count)
-        bounds, sums = (*map(str, metric.bounds), "+Inf"), dict(self._samples(metric, "_sum"))
+        bounds = (*map(str, metric.bounds), "+Inf")
+        sums = dict(self._samples(metric, "_sum"))
         return {
             labels: HistogramSeries(list(zip(bounds, cumulative, strict=True)), sums.get(labels, 0.0))
             for labels, cumulative in counts.items()
@@ -94,7 +95,9 @@ class ModuleMetrics:
 
     def _samples(self, metric: Metric, suffix: str) -> Iterator[tuple[Labels, float]]:
         family = self._families.get(metric.name)
-        for collected in family.collect() if family else ():
+        if family is None:
+            return
+        for collected in family.collect():
             for sample in collected.samples:
                 if sample.name == metric.name + suffix:
                     yield tuple(sample.labels[name] for name in metric.labels), sample.value

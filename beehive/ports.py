@@ -3,7 +3,8 @@
 import errno
 import socket
 
-_ANY_IPV4, _ANY_IPV6 = "0.0.0.0", "::"  # noqa: S104
+_ANY_IPV4 = "0.0.0.0"  # noqa: S104
+_ANY_IPV6 = "::"
 
 
 def bind(address: str, port: int) -> socket.socket:

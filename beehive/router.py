@@ -109,7 +109,9 @@ def _unowned(known: tuple[Declaration, ...], absent: Kinds) -> list[str]:
 def _cycles(known: tuple[Declaration, ...]) -> list[str]:
     """Find a cycle of requests. Modules that wait for each other's response would deadlock."""
     owner = {kind: one.name for one in known for kind in one.accepts}
-    asked = {one.name: sorted({owner[kind] for kind in one.asks if kind in owner}) for one in known}
+    asked: dict[str, list[str]] = {}
+    for module in known:
+        asked[module.name] = sorted({owner[kind] for kind in module.asks if kind in owner})
     for start in sorted(asked):
         path = _path_back(start, asked)
         if path:

@@ -32,7 +32,8 @@ class ServiceManager:
 
 def service_manager(environment: MutableMapping[str, str], pid: int = 0) -> ServiceManager:
     """Read systemd's variables and remove them from the environment, so that child processes do not notify for us."""
-    address, watchdog = environment.get("NOTIFY_SOCKET", ""), _watchdog(environment, pid or os.getpid())
+    address = environment.get("NOTIFY_SOCKET", "")
+    watchdog = _watchdog(environment, pid or os.getpid())
     for name in ("NOTIFY_SOCKET", "WATCHDOG_USEC", "WATCHDOG_PID"):
         environment.pop(name, None)
     return ServiceManager(address, watchdog)
@@ -40,7 +41,8 @@ def service_manager(environment: MutableMapping[str, str], pid: int = 0) -> Serv
 
 def _watchdog(environment: Mapping[str, str], pid: int) -> float:
     """Return the watchdog timeout in seconds, or 0 if there is none for this process."""
-    allowed, meant = environment.get("WATCHDOG_USEC", ""), environment.get("WATCHDOG_PID", "")
+    allowed = environment.get("WATCHDOG_USEC", "")
+    meant = environment.get("WATCHDOG_PID", "")
     if not allowed.isdigit() or meant not in ("", str(pid)):
         return 0.0
     return int(allowed) / _MICRO

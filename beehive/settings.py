@@ -155,13 +155,15 @@ class Reader:
         """Return the validated values that the file gives for a section, by key."""
         fields = {field.encode_name: field for field in msgspec.structs.fields(kind)}
         values: dict[str, Any] = {}
-        entries, former = self.mapping(node, path), former_keys(kind)
+        entries = self.mapping(node, path)
+        former = former_keys(kind)
         for key, (where, below) in entries.items():
             name = former.get(key, key)
             if name != key and name in entries:
                 self.both_names(where, join(path, key), join(path, name), entries[name][0])
                 continue
-            field, full = fields.get(name), join(path, key)
+            field = fields.get(name)
+            full = join(path, key)
             self.lines[join(path, name)] = where
             if field is None:
                 self.add_problem(where, full, f"no such setting{did_you_mean(name, fields)}")
@@ -223,7 +225,9 @@ class Reader:
 def _walk(node: yaml.Node) -> Iterator[yaml.Node]:
     """Yield a node and, if it is a mapping, the keys and values at every level below it."""
     yield node
-    for entry in node.value if isinstance(node, yaml.MappingNode) else ():
+    if not isinstance(node, yaml.MappingNode):
+        return
+    for entry in node.value:
         for inner in entry:
             yield from _walk(inner)
 

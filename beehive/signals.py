@@ -26,7 +26,8 @@ class StopOnSignal:
     """
 
     def __init__(self, loop: asyncio.AbstractEventLoop, stop: asyncio.Event) -> None:
-        self._loop, self._stop = loop, stop
+        self._loop = loop
+        self._stop = stop
         self._signalled = False
         self._before: dict[int, Any] = {}
 

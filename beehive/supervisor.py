@@ -91,7 +91,8 @@ class ModuleRunner:
         """Run one instance. Return the exception that ended it, or None after an orderly stop."""
         deadline = asyncio.timeout(None)
         try:
-            self.module, self._first = self._first or self.make(), None
+            self.module = self._first or self.make()
+            self._first = None
             async with deadline:
                 if self.restarts:
                     self._end_if_hung(deadline, self.endpoint.ready_event, asyncio.get_running_loop().time())
@@ -164,7 +165,8 @@ class ModuleRunner:
         while not self.endpoint.is_ready.is_set():
             limit = max(begun, self.endpoint.last_progress) + self.start_timeout
             if limit <= loop.time():
-                limited, missing = f"{self.start_timeout:g} s", self.endpoint.waits_for
+                limited = f"{self.start_timeout:g} s"
+                missing = self.endpoint.waits_for
                 raise RuntimeFailedError(f"{self.name} was not ready after {limited}; it waits for {missing}")
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout_at(limit):
@@ -223,7 +225,9 @@ class Supervisor:
     ) -> None:
         """Append a module to the start order."""
         runner = ModuleRunner(Endpoint(name, self.bus, self.environment), make, self)
-        runner.start_timeout, runner.stop_timeout, runner.early = start_timeout, stop_timeout, early
+        runner.start_timeout = start_timeout
+        runner.stop_timeout = stop_timeout
+        runner.early = early
         self.runners.append(runner)
 
     def waits(self) -> dict[str, str]:

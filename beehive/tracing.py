@@ -82,12 +82,14 @@ class Tracing:
         self.record: TraceBuffer | None = None
         """The buffer of the current or most recent trace."""
         self.is_on = False
-        self._bus, self._most = bus, most
+        self._bus = bus
+        self._most = most
 
     def on(self) -> TraceBuffer:
         """Start a new trace, or continue the one that is running, and return its buffer."""
         if self.record is None or not self.is_on:
-            self.record, self.is_on = TraceBuffer(self._most), True
+            self.record = TraceBuffer(self._most)
+            self.is_on = True
             self._bus.trace(self.record)
         return self.record
 

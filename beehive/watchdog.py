@@ -45,10 +45,11 @@ class Ages:
 
     def oldest(self, now: float) -> dict[str, float]:
         """Return the age in seconds for each inbox, or 0 for an empty one."""
-        return {
-            name: next((now - when for when, enqueued in samples if enqueued > self._inboxes[name].dequeued), 0.0)
-            for name, samples in self._samples.items()
-        }
+        ages = {}
+        for name, samples in self._samples.items():
+            dequeued = self._inboxes[name].dequeued
+            ages[name] = next((now - when for when, enqueued in samples if enqueued > dequeued), 0.0)
+        return ages
 
 
 class Starved:
@@ -93,10 +94,12 @@ class Watchdog:
         """How many times the loop stalled for longer than `limit` seconds."""
         self.delay = 0.0
         """How late the last timer fired, in seconds."""
-        self._supervisor, self._loop = supervisor, loop
+        self._supervisor = supervisor
+        self._loop = loop
         self._manager = manager or ServiceManager()
         every = every or min(1.0, limit / _CHECKS)
-        self._limit, self._every = limit, min(every, self._manager.keepalive_interval or every)
+        self._limit = limit
+        self._every = min(every, self._manager.keepalive_interval or every)
         self._last_keepalive = self._last_reported = 0.0
         """When the last keep-alive was sent, and the due time of the timer whose stall was reported last."""
         self._report_lock = threading.Lock()
@@ -125,7 +128,8 @@ class Watchdog:
         self._timer = self._loop.call_later(self._every, self._on_timer)
 
     def _on_timer(self) -> None:
-        (due, stalled), now = self._state, time.monotonic()
+        due, stalled = self._state
+        now = time.monotonic()
         self.delay = max(0.0, now - due)
         is_stall = self.delay > self._limit
         self._set_timer(now, stalled + is_stall * self.delay)
@@ -147,7 +151,8 @@ class Watchdog:
         """Run in the thread: wake shortly after each timer is due, and again at the limit if it has not fired."""
         grace = self._limit / _CHECKS
         while not self._end.wait(max(grace, self._state[0] + grace - time.monotonic())):
-            now, due = time.monotonic(), self._state[0]
+            now = time.monotonic()
+            due = self._state[0]
             if now < due or due == self._last_reported:
                 continue
             self._starved.begin()
@@ -168,7 +173,8 @@ class Watchdog:
         with self._report_lock:
             if due <= self._last_reported:
                 return
-            self._last_reported, self.stalls = due, self.stalls + 1
+            self._last_reported = due
+            self.stalls += 1
         self._supervisor.observer.blocked(module, time.monotonic() - due, where)
 
     def _find_blocker(self) -> tuple[str, str]:

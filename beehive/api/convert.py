@@ -101,7 +101,9 @@ def converted(item: Json, wanted: str) -> Json:
 
 
 def _to_v1alpha1(item: Json) -> Json:
-    annotations, spec, status = _annotations(item), item.get("spec"), item.get("status")
+    annotations = _annotations(item)
+    spec = item.get("spec")
+    status = item.get("status")
     new: Json = {**item, "apiVersion": V1ALPHA1}
     if isinstance(status, dict):
         new["status"] = to_v1alpha1(status, _job(item))
@@ -127,7 +129,9 @@ def _project_spec(spec: Json, written: Json) -> tuple[Json, Json]:
 
 
 def _to_v1alpha2(item: Json) -> Json:
-    annotations, spec, status = _annotations(item), item.get("spec"), item.get("status")
+    annotations = _annotations(item)
+    spec = item.get("spec")
+    status = item.get("status")
     new: Json = {**item, "apiVersion": V1ALPHA2}
     spare = None
     if isinstance(status, dict):
@@ -237,7 +241,8 @@ def _only_v1alpha2(text: Any, spare: Any) -> Json:
 
 
 def _job(item: Json) -> Job:
-    meta, spec = item.get("metadata"), item.get("spec")
+    meta = item.get("metadata")
+    spec = item.get("spec")
     uid = meta.get("uid") if isinstance(meta, dict) else ""
     version = spec.get("version") if isinstance(spec, dict) else ""
     return Job(uid if isinstance(uid, str) else "", version if isinstance(version, str) else "")

@@ -51,7 +51,8 @@ def project_entry(entry: Any, job: Job) -> Any:
 
 
 def _history(entry: Json, phase: str, job: Job) -> Json:
-    attempt, code = entry.get("attempt"), entry.get("reasonCode")
+    attempt = entry.get("attempt")
+    code = entry.get("reasonCode")
     history: Json = {}
     if attempt and job.uid:
         history["historyID"] = f"{job.uid}.{attempt}"
@@ -96,7 +97,8 @@ def apply_entry(told: Any, below: Any, job: Job) -> Any:
     new: Json = dict(below or {})
     if "nodeName" in told:
         new["nodeName"] = told["nodeName"]
-    history, before = _history_of(told), _history_of(was)
+    history = _history_of(told)
+    before = _history_of(was)
     if below is None or _state_and_result(told, history) != _state_and_result(was, before):
         _phase(new, _state_and_result(told, history))
     _fields(new, history, before)
@@ -120,7 +122,8 @@ def _phase(new: Json, state_and_result: tuple[Any, Any]) -> None:
     if isinstance(result, str) and result in _OUTCOMES:
         phase, code = _OUTCOMES[result]
     else:
-        phase, code = _PHASES.get(state, "InProgress") if isinstance(state, str) else "InProgress", ""
+        phase = _PHASES.get(state, "InProgress") if isinstance(state, str) else "InProgress"
+        code = ""
     if new.get("phase") != phase or code:
         new.pop("reasonCode", None)
         new["phase"] = phase

@@ -16,8 +16,10 @@ from beehive.api.convert_entry import Job, apply_entry, project_entry
 
 Json = dict[str, Any]
 
-IN_V1ALPHA1, IN_V1ALPHA2 = "v1alpha2", "v1alpha1"
-"""The names of the preserved field in a v1alpha1 status and in a v1alpha2 status."""
+IN_V1ALPHA1 = "v1alpha2"
+"""The name of the preserved field in a v1alpha1 status."""
+IN_V1ALPHA2 = "v1alpha1"
+"""The name of the preserved field in a v1alpha2 status."""
 
 _STATES = {"Init": v1alpha1.UPGRADING, "InProgress": v1alpha1.UPGRADING} | dict.fromkeys(
     ("Completed", "Failure"), v1alpha1.COMPLETED
@@ -61,7 +63,8 @@ def to_v1alpha2(status: Json, job: Job, scout: Json | None = None) -> Json:
 
 def _first_entries_match(own: Json, scout: Json, job: Job) -> bool:
     """Return whether the first entries match. That decides almost every job without converting up to 5,000 entries."""
-    entries, expected = _entries(own), scout.get("nodeStatus")
+    entries = _entries(own)
+    expected = scout.get("nodeStatus")
     if not entries or not isinstance(expected, list) or not expected:
         return True
     return bool(apply_entry(entries[0], None, job) == expected[0])
@@ -136,14 +139,16 @@ def _apply_entries(entries: list[Any], below: Any, job: Job) -> list[Any]:
 
 def _without_derived(own: Json, plain: Json) -> Json:
     """Replace each entry that equals its derived form with null, so that one odd entry cannot double a large job."""
-    entries, same = own.get("status"), plain.get("status")
+    entries = own.get("status")
+    same = plain.get("status")
     if not isinstance(entries, list) or not isinstance(same, list) or len(entries) != len(same):
         return own
     return {**own, "status": [None if a == b else a for a, b in zip(entries, same, strict=True)]}
 
 
 def _with_derived(kept: Json, plain: Json) -> Json:
-    entries, same = kept.get("status"), plain.get("status")
+    entries = kept.get("status")
+    same = plain.get("status")
     if not isinstance(entries, list) or not isinstance(same, list) or len(entries) != len(same):
         return kept
     return {**kept, "status": [b if a is None else a for a, b in zip(entries, same, strict=True)]}

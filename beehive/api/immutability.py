@@ -44,9 +44,11 @@ def changed_fields(old: NodeUpgradeJobSpec, new: NodeUpgradeJobSpec) -> list[str
 
 
 def _changed(old: Struct | None, new: Struct | None) -> list[str]:
+    if old is None:
+        return []
     return [
         field.encode_name
-        for field in (msgspec.structs.fields(old) if old else ())
+        for field in msgspec.structs.fields(old)
         if field.name != "work"
         if field.name not in MUTABLE and _plain(getattr(old, field.name)) != _plain(getattr(new, field.name))
     ]

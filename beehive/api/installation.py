@@ -6,8 +6,10 @@ host keeps the other for each attempt that succeeded, and reports it in its inve
 
 from msgspec import Struct
 
-SUCCEEDED, FAILED, DECLINED = "Succeeded", "Failed", "Declined"
-"""The results. A host declines if its administrator refuses, if it is newer or lacks the target, or for now."""
+SUCCEEDED = "Succeeded"
+FAILED = "Failed"
+DECLINED = "Declined"
+"""The host's administrator refused, the host is newer or lacks the target, or it declines only for now."""
 TEMPORARY = "temporary fault: "
 """The prefix of the message of a failed check that a rollout should repeat. An older cloud counts it as a failure."""
 

@@ -20,7 +20,11 @@ TARGET_HISTORY = "history.beehive/"
 """The prefix of the annotations like `HISTORY` for the targets other than the default one. The name follows it."""
 AGENT_TARGET = "beehive"
 """The name of the target that is the agent itself."""
-HEALTHY, DEGRADED, UNHEALTHY, DOWN, UNKNOWN_HEALTH = "Healthy", "Degraded", "Unhealthy", "Down", "Unknown"
+HEALTHY = "Healthy"
+DEGRADED = "Degraded"
+UNHEALTHY = "Unhealthy"
+DOWN = "Down"
+UNKNOWN_HEALTH = "Unknown"
 HEALTH_STATES = (HEALTHY, DEGRADED, UNHEALTHY, DOWN, UNKNOWN_HEALTH)
 MAX_HEALTH_TEXT = 160
 HOST_UP = "Up"
@@ -200,7 +204,8 @@ def history_key(node: Node, name: str | None) -> str:
 def history_of(node: Node, name: str | None) -> list[tuple[str, str]]:
     """Return the old and the new version of each upgrade in the target's history annotation, oldest first."""
     text = (node.metadata.annotations or {}).get(history_key(node, name), "")
-    return [(old, new) for old, _, new in (item.partition("->") for item in text.split(";")) if new]
+    upgrades = (item.partition("->") for item in text.split(";"))
+    return [(old, new) for old, _, new in upgrades if new]
 
 
 def is_disruptive(node: Node, name: str | None) -> bool:

@@ -72,10 +72,10 @@ def kind_crd(kind: JobKind) -> dict[str, Any]:
 
 def kind_schema(kind: JobKind) -> Schema:
     """Return the structural schema of a whole job of this kind."""
-    removed: dict[type[Struct], Schema] = {
-        struct: {"properties": {name: None for name in names if name not in kind.entry_fields}}
-        for struct, names in _OF_UPGRADES.items()
-    }
+    removed: dict[type[Struct], Schema] = {}
+    for struct, names in _OF_UPGRADES.items():
+        unused = [name for name in names if name not in kind.entry_fields]
+        removed[struct] = {"properties": dict.fromkeys(unused)}
     actions = {**schema_rules.OF_FIELDS[ActionResult], "action": _action(kind)}
     converter = Converter(
         {**schema_rules.OF_FIELDS, **_OWN, ActionResult: actions}, {**schema_rules.OF_OBJECTS, **removed}
@@ -100,7 +100,8 @@ def _action(kind: JobKind) -> Schema:
 
 def _spec(kind: JobKind, converter: Converter) -> Schema:
     assert kind.work is not None
-    own, upgrade = converter.struct(kind.work), converter.struct(NodeUpgradeJobSpec)["properties"]
+    own = converter.struct(kind.work)
+    upgrade = converter.struct(NodeUpgradeJobSpec)["properties"]
     fields = {name: own["properties"][name] for name in own_fields(kind)}
     for name in kind.shared:
         fields[name] = merged(upgrade[name], {"description": _DESCRIPTIONS.get(name, upgrade[name]["description"])})

@@ -27,7 +27,8 @@ def upgrades_control_plane(spec: NodeUpgradeJobSpec, node: Node) -> bool:
 def changes_minor(spec: NodeUpgradeJobSpec, node: Node) -> bool:
     """Return whether the job takes the node's Kubernetes to another minor version."""
     target = _upgraded_target(spec, node)
-    old, new = numbers(version_of(node)), numbers(spec.version_for(node.metadata.name))
+    old = numbers(version_of(node))
+    new = numbers(spec.version_for(node.metadata.name))
     return bool(target and target.kubernetes and old and new and old[:2] != new[:2])
 
 

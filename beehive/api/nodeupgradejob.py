@@ -24,19 +24,25 @@ DEFAULT_IMAGE = "kubeedge/installation-package"
 DEFAULT_TIMEOUT = 300
 
 # The phases of a job.
-NEW, INIT, IN_PROGRESS, COMPLETED, FAILURE = "", "Init", "InProgress", "Completed", "Failure"
+NEW = ""
+INIT = "Init"
+IN_PROGRESS = "InProgress"
+COMPLETED = "Completed"
+FAILURE = "Failure"
 # The phases of an entry, in addition to IN_PROGRESS and FAILURE. `Skipped` does not exist in KubeEdge.
-PENDING, SUCCESSFUL, UNKNOWN, SKIPPED = "Pending", "Successful", "Unknown", "Skipped"
+PENDING = "Pending"
+SUCCESSFUL = "Successful"
+UNKNOWN = "Unknown"
+SKIPPED = "Skipped"
 # The actions of an upgrade, capitalised as in KubeEdge.
-CHECK, WAITING_CONFIRMATION, BACK_UP, UPGRADE, ROLL_BACK = (
-    "Check",
-    "WaitingConfirmation",
-    "BackUp",
-    "Upgrade",
-    "RollBack",
-)
+CHECK = "Check"
+WAITING_CONFIRMATION = "WaitingConfirmation"
+BACK_UP = "BackUp"
+UPGRADE = "Upgrade"
+ROLL_BACK = "RollBack"
 # The results of a node's prefetch.
-PREFETCH_DONE, PREFETCH_FAILED = "Done", "Failed"
+PREFETCH_DONE = "Done"
+PREFETCH_FAILED = "Failed"
 
 
 class SelectorRequirement(Struct, frozen=True, kw_only=True, rename="camel", omit_defaults=True):

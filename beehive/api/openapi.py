@@ -23,7 +23,8 @@ class Converter:
     """A converter from Structs to schemas. `of_fields` and `of_objects` add constraints that types cannot express."""
 
     def __init__(self, of_fields: Rules, of_objects: Mapping[type[Struct], Schema]) -> None:
-        self._of_fields, self._of_objects = of_fields, of_objects
+        self._of_fields = of_fields
+        self._of_objects = of_objects
 
     def struct(self, kind: type[Struct]) -> Schema:
         """Return the schema of a Struct. Fields without a default are required."""

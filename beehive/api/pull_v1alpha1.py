@@ -12,7 +12,9 @@ from beehive.api.reasons import ReasonCode
 Json = dict[str, Any]
 FIELDS = ("state", "event", "action", "time", "status")
 """The status fields that only v1alpha1 uses."""
-_FAILED, _CHECKING, _PULLING = "Failed", "Checking", "Pulling"
+_FAILED = "Failed"
+_CHECKING = "Checking"
+_PULLING = "Pulling"
 _JOB_STATES = {INIT: INIT, IN_PROGRESS: _PULLING, COMPLETED: SUCCESSFUL, FAILURE: _FAILED}
 _ACTIONS = {SUCCESSFUL: "Success", _FAILED: "Failure"}
 

@@ -39,7 +39,9 @@ class ReasonCode(StrEnum):
     def __new__(cls, code: str, phase: str = "", meaning: str = "", remedy: str = "") -> Self:
         member = str.__new__(cls, code)
         member._value_ = code
-        member.phase, member.meaning, member.remedy = phase, meaning, remedy
+        member.phase = phase
+        member.meaning = meaning
+        member.remedy = remedy
         return member
 
     def __repr__(self) -> str:
@@ -354,8 +356,10 @@ class ReasonCode(StrEnum):
 REASONS: dict[str, Reason] = {code.value: Reason(code.phase, code.meaning, code.remedy) for code in ReasonCode}
 """The documentation by code, for looking up a code that may be unknown."""
 
-NONE, OTHER = "none", "Other"
-"""The metric labels for an empty code, and for an unknown code that another writer put into the status."""
+NONE = "none"
+"""The metric label for an empty code."""
+OTHER = "Other"
+"""The metric label for an unknown code that another writer put into the status."""
 
 
 def bounded(code: str) -> str:

@@ -21,7 +21,9 @@ INSTALLATION = "beehive/installation"
 """The Node annotation with the default target's `Installation` as JSON."""
 TARGET_INSTALLATION = "installation.beehive/"
 """The prefix of that annotation for the other targets. The name follows it."""
-_MAX_TEXT_LENGTH, _MAX_REASON_LENGTH, _MAX_NUMBER = 2048, 160, 10**6
+_MAX_TEXT_LENGTH = 2048
+_MAX_REASON_LENGTH = 160
+_MAX_NUMBER = 10**6
 _BY_PHASE = {job_api.SUCCESSFUL: SUCCEEDED, job_api.FAILURE: FAILED, job_api.UNKNOWN: FAILED}
 _BY_SKIP_CODE: dict[str, str] = {
     ReasonCode.ALREADY_AT_VERSION: SUCCEEDED,

@@ -46,7 +46,8 @@ def matches(selector: LabelSelector, labels: Strings) -> bool:
 
 
 def _holds(one: SelectorRequirement, labels: Strings) -> bool:
-    there, value = one.key in labels, labels.get(one.key)
+    there = one.key in labels
+    value = labels.get(one.key)
     match one.operator:
         case "In":
             return there and value in (one.values or ())

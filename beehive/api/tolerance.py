@@ -8,7 +8,8 @@ from beehive.api.limits import MAX_TOLERANCE_LENGTH, PERCENT, RATIO
 
 DEFAULT_TOLERANCE = "0.1"
 
-_RATIO, _PERCENT = re.compile(RATIO), re.compile(PERCENT)
+_RATIO = re.compile(RATIO)
+_PERCENT = re.compile(PERCENT)
 
 
 class Tolerance(NamedTuple):

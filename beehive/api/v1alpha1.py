@@ -17,8 +17,9 @@ from beehive.api.nodeupgradejob import DEFAULT_IMAGE, DEFAULT_TIMEOUT, GROUP, La
 VERSION = "v1alpha1"
 API_VERSION = f"{GROUP}/{VERSION}"
 
-UPGRADING, COMPLETED = "upgrading", "completed"
-"""The states of a job or a node. The state is empty before the start."""
+# The states of a job or a node. The state is empty before the start.
+UPGRADING = "upgrading"
+COMPLETED = "completed"
 SUCCESS = "upgrade_success"
 ROLLED_BACK = "upgrade_failed_rollback_success"
 ROLLBACK_FAILED = "upgrade_failed_rollback_failed"

@@ -181,7 +181,8 @@ def _rollback(spec: NodeUpgradeJobSpec, rollback: Rollback) -> Iterator[str]:
         yield f"spec.rollback.job: {quoted(rollback.job)} is not a valid job name"
     if spec.image_digest_gatter is not None and spec.image_digest_gatter != ImageDigests():
         yield "spec.imageDigestGatter: a rollback uses no image, so its digest cannot be checked; remove this field"
-    names, versions = set(spec.node_names or ()), rollback.node_versions or {}
+    names = set(spec.node_names or ())
+    versions = rollback.node_versions or {}
     if unlisted := [name for name in versions if name not in names]:
         yield f"spec.rollback.nodeVersions: {quoted(unlisted[0])} is not listed in spec.nodeNames"
     if invalid := [version for version in versions.values() if not is_version_for(version, spec.target)]:
@@ -221,7 +222,8 @@ def _nodes(names: tuple[str, ...]) -> Iterator[str]:
 
 
 def _selector(selector: LabelSelector) -> Iterator[str]:
-    labels, expressions = selector.match_labels or {}, selector.match_expressions or ()
+    labels = selector.match_labels or {}
+    expressions = selector.match_expressions or ()
     if len(labels) > limits.MAX_SELECTOR_TERMS or len(expressions) > limits.MAX_SELECTOR_TERMS:
         yield f"spec.labelSelector: at most {limits.MAX_SELECTOR_TERMS} labels and as many expressions"
     for key, value in labels.items():

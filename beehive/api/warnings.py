@@ -80,11 +80,16 @@ def selector_warnings(spec: NodeUpgradeJobSpec, nodes: Mapping[str, Node] | None
 
 def host_warnings(spec: NodeUpgradeJobSpec, nodes: Mapping[str, Node]) -> Iterator[str]:
     """Yield the warnings about an upgrade that follow from the inventories of its nodes."""
-    found: dict[str, list[str]] = {}
-    for name in () if work_of(spec) else selected(spec, nodes):
-        for text in _of_host(spec, nodes[name]) if name in nodes else ():
-            found.setdefault(text, []).append(name)
-    yield from (f"on {listed(names)}, {text}" for text, names in found.items())
+    if work_of(spec):
+        return  # Only upgrades have such warnings.
+    nodes_by_warning: dict[str, list[str]] = {}
+    for name in selected(spec, nodes):
+        if name not in nodes:
+            continue
+        for warning in _of_host(spec, nodes[name]):
+            nodes_by_warning.setdefault(warning, []).append(name)
+    for warning, names in nodes_by_warning.items():
+        yield f"on {listed(names)}, {warning}"
 
 
 def _of_host(spec: NodeUpgradeJobSpec, node: Node) -> Iterator[str]:

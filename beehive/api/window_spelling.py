@@ -59,7 +59,8 @@ def in_spec(spec: dict[str, Any]) -> dict[str, Any]:
 
 def in_window(window: dict[str, Any]) -> dict[str, Any]:
     """Return a window in canonical form."""
-    texts, written = {"start": clock, "end": clock, "timeZone": zone}, window.get("days")
+    texts = {"start": clock, "end": clock, "timeZone": zone}
+    written = window.get("days")
     result = window | {name: spell(window[name]) for name, spell in texts.items() if isinstance(window.get(name), str)}
     if isinstance(written, list) and all(isinstance(one, str) for one in written):
         result["days"] = list(days(written))

@@ -72,7 +72,8 @@ def _zone(window: Window, label_value: str | None) -> str:
 
 def _periods(window: Window, zone: ZoneInfo, now: float) -> Iterator[tuple[float, float]]:
     """Yield the start and end of each period of the window that ends after `now`, in order."""
-    first, excepted = datetime.fromtimestamp(now, zone).date() - _DAY, frozenset(window.except_ or ())
+    first = datetime.fromtimestamp(now, zone).date() - _DAY
+    excepted = frozenset(window.except_ or ())
     for day in (first + offset * _DAY for offset in range(_LOOKAHEAD_DAYS)):
         if DAYS[day.weekday()] not in (window.days or DAYS) or day.isoformat() in excepted:
             continue

@@ -14,7 +14,8 @@ from beehive.text import some
 
 PULL = "Pull"
 """The action of an ImagePrePullJob that follows `Check`."""
-IF_NOT_PRESENT, ALWAYS = "IfNotPresent", "Always"
+IF_NOT_PRESENT = "IfNotPresent"
+ALWAYS = "Always"
 
 
 class Pull(Struct, frozen=True, kw_only=True, rename="camel", omit_defaults=True, tag="Pull"):

@@ -6,8 +6,10 @@ from collections.abc import Iterable, Iterator
 from beehive.messages.fleet import SendToNode
 from beehive.messages.tasks import WatchHealth
 
-ANSWER_INTERVAL, RENEWAL_INTERVAL = 15.0, 120.0
-"""Seconds after which a request that needs an answer is repeated, and after which any other is."""
+ANSWER_INTERVAL = 15.0
+"""Seconds after which a request that needs an answer is repeated."""
+RENEWAL_INTERVAL = 120.0
+"""Seconds after which a request that needs no answer is repeated."""
 WATCH_MARGIN = 2.5 * RENEWAL_INTERVAL
 """Seconds for which a host goes on watching after the end of a soak, so that one renewal may be lost."""
 
@@ -37,4 +39,5 @@ class HealthRequests:
 
     def _sweep(self, now: float) -> None:
         if abs(now - self._swept_at) > WATCH_MARGIN:
-            self._sent, self._swept_at = {}, now
+            self._sent = {}
+            self._swept_at = now

@@ -30,7 +30,8 @@ class Leadership:
     def update(self, until: float) -> Transition:
         """Adopt the lease of a `LeadershipChanged`."""
         self._clock = asyncio.get_running_loop().time
-        was_held, self.until = self.is_held(), until
+        was_held = self.is_held()
+        self.until = until
         if not self.is_held():
             return Transition.NOT_HELD
         return Transition.RENEWED if was_held else Transition.ACQUIRED

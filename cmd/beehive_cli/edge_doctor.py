@@ -23,7 +23,8 @@ def doctor(file: str | None, output: str | None, bundle: Path | None) -> int:
     """
     from beehive_cli.console.doctor.host import HostDoctor  # noqa: PLC0415 - only this command needs it
 
-    file, check = edge_local.settings_file(file), Check("settings")
+    file = edge_local.settings_file(file)
+    check = Check("settings")
     try:
         source = read(file, {})
         settings = load(sections(MODULES), source)

@@ -69,7 +69,8 @@ def status(file: str | None, socket: Path | None, output: str | None) -> None:
     """Print the host's status from the agent or, if it is not running, from its records on disk."""
     from beehive_cli.console.host import NAME, HostStatus, lines  # noqa: PLC0415 - only this command needs it
 
-    agent, now = AgentAddress.of(file, socket), time.time()
+    agent = AgentAddress.of(file, socket)
+    now = time.time()
     try:
         response = agent.ask(Status())
     except UnavailableError as error:
@@ -95,7 +96,8 @@ def decide(file: str | None, socket: Path | None, *, confirmed: bool, job: str, 
     agent = AgentAddress.of(file, socket)
     try:
         response = agent.ask(Decide(confirmed=confirmed, job=job, reason=reason))
-        decided, note = response.decided or ConfirmationResult(problem=response.problem), ""
+        decided = response.decided or ConfirmationResult(problem=response.problem)
+        note = ""
     except UnavailableError:
         if agent.settings is None:
             raise

@@ -175,9 +175,11 @@ def delta(
     beehive image delta registry.example/kubeedge/installation-package --from v1.23.0 --to v1.23.1
     """
     if name.startswith("oci:"):
-        name, layout = "layout.invalid/image", Path(name.removeprefix("oci:"))
+        layout = Path(name.removeprefix("oci:"))
+        name = "layout.invalid/image"
     try:
-        repository, tags = parse_repository(name), {tag_of(one): one for one in origins}
+        repository = parse_repository(name)
+        tags = {tag_of(one): one for one in origins}
         if without_tag(name) != name:
             raise RejectedError(
                 f"Write {without_tag(name)} without a tag or digest; --from and --to name the versions."
@@ -217,7 +219,8 @@ def _print(stored: Sequence[StoredPatch], output: str | None) -> None:
         click.echo(
             "\n".join(table([("ARCH", "FROM", "LAYER", "SIZE", "PATCH", "HOST NEEDS"), *rows], screen=columns()))
         )
-        click.echo("".join(f"\nStored at the tag {tag}" for tag in dict.fromkeys(one.tag for one in stored)))
+        tags = dict.fromkeys(patch.tag for patch in stored)
+        click.echo("".join(f"\nStored at the tag {tag}" for tag in tags))
 
 
 def _mb(size: int) -> str:

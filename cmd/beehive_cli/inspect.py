@@ -29,8 +29,9 @@ def routes(diagram: bool, mode: str | None) -> None:
     modes = ["cloud", "hub", "edge"] if edition.has_cloud() else ["edge"]
     if mode and mode not in modes:
         raise edition.not_included(f"{mode} mode")
-    for one in [mode] if mode else modes:
-        click.echo(mermaid(MODULES, one) if diagram else table(MODULES, one))
+    shown_modes = [mode] if mode else modes
+    for shown in shown_modes:
+        click.echo(mermaid(MODULES, shown) if diagram else table(MODULES, shown))
 
 
 @click.command()

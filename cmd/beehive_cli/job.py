@@ -230,8 +230,10 @@ def create_jobs(
     as_list = len(manifests) > 1 and output in ("json", "yaml")
 
     async def create_all(jobs: Jobs) -> list[Found]:
-        for manifest in manifests if len(manifests) > 1 and not dry else ():
-            await jobs.create(manifest, dry=True)  # so that a rejected job does not leave the earlier ones running
+        if len(manifests) > 1 and not dry:
+            # All are tried first, so that a rejected job does not leave the earlier ones running.
+            for manifest in manifests:
+                await jobs.create(manifest, dry=True)
         results = []
         for manifest in manifests:
             results.append(found := await jobs.create(manifest, dry=dry))
@@ -367,7 +369,8 @@ def rollback(name: str, yes: bool, dry: bool, output: str | None, where: Cluster
     Each host restores its local backup, including the backup's configuration and data, and downloads nothing. Nodes
     that are NotReady but connected are included. For a ConfigUpdateJob, each host restores only the configuration.
     """
-    listed_names, new_name = flags.pop("nodes"), flags.pop("new_name")
+    listed_names = flags.pop("nodes")
+    new_name = flags.pop("new_name")
     keeps_data = flags.pop("keep_data")
     chosen = build.split_list(listed_names or "")
     if listed_names is not None and not chosen:

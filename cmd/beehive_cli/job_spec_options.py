@@ -182,7 +182,8 @@ def manifests_of(name: str, flags: dict[str, Any], cluster: Cluster | None) -> l
 
     The cluster, if there is one, is asked for its Nodes only if a nodes file is ambiguous.
     """
-    files, version = flags.pop("filename"), flags.pop("version")
+    files = flags.pop("filename")
+    version = flags.pop("version")
     given = given_flags(flags, cluster)
     if files and (version or given or name):
         raise click.UsageError("give either -f FILE or a name and options, not both")

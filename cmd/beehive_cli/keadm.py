@@ -37,5 +37,6 @@ def _tell_agent(arguments: argparse.Namespace) -> int:
     from beehive_cli.edge_local import decide  # noqa: PLC0415 - a late import keeps keadm's startup fast
     from beehive_cli.errors import exit_code_of  # noqa: PLC0415
 
-    file, confirmed = arguments.settings and str(arguments.settings), arguments.word == "confirm"
+    file = arguments.settings and str(arguments.settings)
+    confirmed = arguments.word == "confirm"
     return exit_code_of(partial(decide, file, None, confirmed=confirmed, job="", reason=arguments.reason))

@@ -87,7 +87,8 @@ def describe(name: str, output: str | None, where: Cluster) -> None:
     """Show a node's inventory, its certificate's expiry, its upgrade history and its jobs."""
     found, jobs = _with_jobs(where, lambda client: get_node(client, name.removeprefix("node/")))
     entries = entries_by_node(jobs)
-    one, own = summary(found, entries), entries.get(found.metadata.name, [])
+    one = summary(found, entries)
+    own = entries.get(found.metadata.name, [])
     if output:
         show(
             {**msgspec.to_builtins(one), "history": render.history(found, one), "jobs": msgspec.to_builtins(own)},

@@ -125,7 +125,8 @@ def describe(name: str, output: str | None, everything: bool, where: Cluster) ->
         print_result(found, output, False, "")
         return
     owned = owned_jobs(found.rollout, (one.job for one in where.do(lambda jobs: jobs.all())))
-    jobs, wide = [one.job for one in owned], everything or output == "wide"
+    jobs = [one.job for one in owned]
+    wide = everything or output == "wide"
     lines(render.described(found.rollout, jobs, now(), everything=wide, screen=columns()))
 
 
@@ -248,7 +249,8 @@ def delete(name: str, yes: bool, dry: bool, where: Cluster) -> int:
 def approve(name: str, stage: str, revision: int | None, dry: bool, output: str | None, where: Cluster) -> None:
     """Let a stage with manual approval pass, in the current revision. Its soak and its checks still apply."""
     found = do(where, lambda all_: all_.change(name, lambda one: actions.approve(one, stage, revision), dry=dry))
-    status, version = found.rollout.status, found.rollout.spec.template.version
+    status = found.rollout.status
+    version = found.rollout.spec.template.version
     passed = any(row.name == stage and row.phase == PASSED for row in status.stages or ())
     more = "It has passed already." if passed else _follow(found)
     print_result(found, output, dry, f"Stage {stage} is approved for revision {status.revision} ({version}). {more}")

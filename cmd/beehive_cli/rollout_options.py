@@ -83,7 +83,8 @@ def spec_options(command: click.Command) -> click.Command:
 
 def manifest_of(name: str, flags: dict[str, Any], *, required: bool) -> Manifest:
     """Return the rollout that `-f` or the other options describe, or nothing if none is given or required."""
-    file, version = flags.pop("filename"), flags.pop("version")
+    file = flags.pop("filename")
+    version = flags.pop("version")
     given = {key: value for key, value in flags.items() if value is not None and value is not False and value != ""}
     if file and (version or given or name):
         raise click.UsageError("give either -f FILE or a name and options, not both")

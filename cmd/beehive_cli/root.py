@@ -68,7 +68,9 @@ def _one_of(known: Callable[[], Sequence[str]], what: str) -> Callable[..., Any]
     """Return a click callback that rejects unknown values and suggests the closest match."""
 
     def check(_: click.Context, __: click.Parameter, value: str | None) -> str | None:
-        for argument in value.split(",") if value is not None else ():
+        if value is None:
+            return None
+        for argument in value.split(","):
             if argument not in known():
                 raise click.BadParameter(f'"{argument}" is not a {what}{_nearest(argument, known())}')
         return value
@@ -170,7 +172,8 @@ def _check_modules(mode: str, modules: str | None) -> None:
     from modules.registry import MODULES  # noqa: PLC0415
 
     known = [spec.name for spec in MODULES if getattr(spec, mode)]
-    if unknown := [name for name in (modules.split(",") if modules else ()) if name not in known]:
+    requested = modules.split(",") if modules else []
+    if unknown := [name for name in requested if name not in known]:
         verb = "is not a module" if len(unknown) == 1 else "are not modules"
         raise click.UsageError(f"{', '.join(unknown)} {verb} of mode {mode}; choose from {', '.join(known)}.")
 

@@ -69,7 +69,8 @@ def _leaves(value: object, path: str) -> Iterator[tuple[str, object]]:
 
 def _unknown_keys(value: object, kind: Any, path: str) -> Iterator[tuple[str, str]]:
     """Yield the unknown keys in the items of lists and maps, which released versions accept."""
-    origin, arguments = get_origin(kind), get_args(kind)
+    origin = get_origin(kind)
+    arguments = get_args(kind)
     if origin is UnionType:
         yield from _unknown_keys(value, arguments[0], path)
     elif origin is tuple and isinstance(value, list):

@@ -77,7 +77,8 @@ def is_valid(ca: Pair, server: Pair, names: Sequence[str], now: float) -> bool:
         covered = certificate.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
     except (ValueError, TypeError, UnsupportedAlgorithm, InvalidSignature, x509.ExtensionNotFound):
         return False
-    begin, end = certificate.not_valid_before_utc.timestamp(), certificate.not_valid_after_utc.timestamp()
+    begin = certificate.not_valid_before_utc.timestamp()
+    end = certificate.not_valid_after_utc.timestamp()
     is_current = begin <= now < end - (end - begin) / 3
     return (
         is_current and certificate.public_key() == key.public_key() and {_general(one) for one in names} <= set(covered)

@@ -135,7 +135,8 @@ class Admission:
                 trusted = (found.ca, before.ca)
                 await self._register(endpoint, trusted)
             log.info("the webhook's certificate was renewed")
-            webhook.context, before = context(found.server), found
+            webhook.context = context(found.server)
+            before = found
             self._record_keys(found)
 
     def _record_keys(self, keys: Keys) -> None:

@@ -19,8 +19,10 @@ from beehive.api.nodeupgradejob import GROUP, PLURAL, VERSION
 from beehive.messages.kubernetes import PatchObject
 from modules.admission.config import Register
 
-VALIDATE_PATH, MUTATE_PATH = "/validate", "/mutate"
-VALIDATING, MUTATING = "ValidatingWebhookConfiguration", "MutatingWebhookConfiguration"
+VALIDATE_PATH = "/validate"
+MUTATE_PATH = "/mutate"
+VALIDATING = "ValidatingWebhookConfiguration"
+MUTATING = "MutatingWebhookConfiguration"
 _WEBHOOK_NAMES = {VALIDATING: f"{PLURAL}.admission.beehive", MUTATING: f"{PLURAL}.defaults.beehive"}
 _REGISTRATIONS = "/apis/admissionregistration.k8s.io/v1"
 _DEFINITIONS = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions"

@@ -126,7 +126,8 @@ def _dropped_labels(new: _Object, spec: NodeUpgradeJobSpec) -> list[str]:
         written = msgspec.json.decode(annotations.get(_LAST_APPLIED, "{}"), type=dict[str, Any])
     except (msgspec.MsgspecError, RecursionError):
         return []
-    kind, fields = kind_of(spec), _part(written, "spec")
+    kind = kind_of(spec)
+    fields = _part(written, "spec")
     labels = _part(_part(_part(fields, kind.template) if kind.template else fields, "labelSelector"), "matchLabels")
     selector = spec.label_selector
     kept = (selector.match_labels if selector else None) or {}
@@ -139,7 +140,8 @@ def _dropped_labels(new: _Object, spec: NodeUpgradeJobSpec) -> list[str]:
 
 def _updated(request: Request) -> Response:
     """Validate only changes to the spec, so that the finalizer can be removed from a job that predates the rules."""
-    now, was = msgspec.json.decode(request.object), msgspec.json.decode(request.old_object)
+    now = msgspec.json.decode(request.object)
+    was = msgspec.json.decode(request.old_object)
     if not isinstance(now, dict) or not isinstance(was, dict):
         return _denied(request, ["validation failed with error: the request lacks the object or the old object"])
     if _part(now, "metadata").get("deletionTimestamp") or _whole_spec(now) == _whole_spec(was):
@@ -150,9 +152,11 @@ def _updated(request: Request) -> Response:
     try:
         before = _spec(request, old or _Object())
     except msgspec.MsgspecError:
-        problems, retried = creation_problems(after), 0
+        problems = creation_problems(after)
+        retried = 0
     else:
-        problems, retried = change_problems(before, after), before.retry
+        problems = change_problems(before, after)
+        retried = before.retry
         if after.retry != retried and old and old.metadata and (refusal := refuse_retry(old.metadata)):
             problems.append(f"spec.retry: this job cannot be retried: {refusal}")
     if problems:
@@ -190,7 +194,8 @@ def _client_version(request: Request) -> str:
 
 def _spec(request: Request, of: _Object) -> NodeUpgradeJobSpec:
     """Decode the spec, treating a missing one as empty. Raise msgspec.MsgspecError if it is invalid."""
-    kind, raw = _kind_of(request), b"{}" if bytes(of.spec) == b"null" else of.spec
+    kind = _kind_of(request)
+    raw = b"{}" if bytes(of.spec) == b"null" else of.spec
     return decode_spec(kind, msgspec.json.decode(raw, type=dict[str, Any])) if kind and kind.work else _SPEC.decode(raw)
 
 

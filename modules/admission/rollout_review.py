@@ -24,7 +24,8 @@ def evaluate(request: Request) -> Response:
     if request.sub_resource or request.operation not in ("CREATE", "UPDATE"):
         return Response(request.uid, True)
     try:
-        new, old = msgspec.json.decode(request.object), msgspec.json.decode(request.old_object)
+        new = msgspec.json.decode(request.object)
+        old = msgspec.json.decode(request.old_object)
         if old is not None and _at(new, "spec") == _at(old, "spec"):
             return Response(request.uid, True)
         rollout = msgspec.convert({"metadata": _at(new, "metadata") or {}, "spec": _at(new, "spec")}, NodeRollout)
@@ -83,13 +84,14 @@ def _dropped_labels(rollout: NodeRollout) -> list[str]:
 
 def _dropped_stage_labels(rollout: NodeRollout) -> list[str]:
     written = _at(_as_written(rollout), "stages")
-    return [
-        problem
-        for index, stage in enumerate(rollout.spec.stages or ())
-        for one in (written if isinstance(written, list) else ())
-        if stage.selector and _at(one, "name") == stage.name
-        for problem in _dropped(f"spec.stages[{index}]", one, stage.selector)
-    ]
+    if not isinstance(written, list):
+        return []
+    problems = []
+    for index, stage in enumerate(rollout.spec.stages or ()):
+        for written_stage in written:
+            if stage.selector and _at(written_stage, "name") == stage.name:
+                problems += _dropped(f"spec.stages[{index}]", written_stage, stage.selector)
+    return problems
 
 
 def _as_written(rollout: NodeRollout) -> Any:
@@ -100,10 +102,13 @@ def _as_written(rollout: NodeRollout) -> Any:
 
 
 def _dropped(field: str, written: Any, selector: LabelSelector) -> list[str]:
-    labels, kept = _at(written, "selector", "matchLabels"), selector.match_labels or {}
+    labels = _at(written, "selector", "matchLabels")
+    kept = selector.match_labels or {}
+    if not isinstance(labels, dict):
+        return []
     return [
         f'{field}.selector.matchLabels: {printable(key)} has no value; write "" for an empty one'
-        for key, value in (labels.items() if isinstance(labels, dict) else ())
+        for key, value in labels.items()
         if value is None and key not in kept
     ]
 

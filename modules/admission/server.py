@@ -32,8 +32,9 @@ from modules.admission.review_types import Reply
 
 log = logging.getLogger(__name__)
 
-KUBEEDGE_VALIDATE, KUBEEDGE_MUTATE = "/nodeupgradejobs", "/mutating/nodeupgradejobs"
-"""The paths that KubeEdge's webhook registration uses."""
+# The paths that KubeEdge's webhook registration uses.
+KUBEEDGE_VALIDATE = "/nodeupgradejobs"
+KUBEEDGE_MUTATE = "/mutating/nodeupgradejobs"
 Handler = Callable[[str, bytes], Awaitable[Reply]]
 _MAX_CONNECTIONS = 500
 _MAX_CONCURRENT_REVIEWS = 8
@@ -128,7 +129,8 @@ class Webhook:
 
     def app(self) -> Starlette:
         """Build the application with its routes."""
-        reviews, conversions = review_types.MAX_BYTES, conversion.MAX_BYTES
+        reviews = review_types.MAX_BYTES
+        conversions = conversion.MAX_BYTES
         routes = (
             (VALIDATE_PATH, reviews, self._validate),
             (KUBEEDGE_VALIDATE, reviews, self._validate),
@@ -176,9 +178,10 @@ class Webhook:
             return request
         view = await self._poller.view() if request.operation == "CREATE" else EMPTY_VIEW
         response = review.evaluate(request, view)
-        for field, permission in review.find_permissions(request).items() if response.allowed else ():
-            if error := await self._poller.access_error(permission):
-                response = review.deny_field(request, field, error)
+        if response.allowed:
+            for field, permission in review.find_permissions(request).items():
+                if error := await self._poller.access_error(permission):
+                    response = review.deny_field(request, field, error)
         return review_types.encode_response(response)
 
     def _counted(self, response: Response) -> Response:

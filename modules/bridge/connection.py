@@ -22,8 +22,10 @@ log = logging.getLogger(__name__)
 logging.getLogger("asyncio").addFilter(lambda record: "eof_received() has no effect" not in str(record.msg))
 
 _ERRORS = (NatsError, OSError, TimeoutError)
-_CONNECT_TIMEOUT, _CLOSE_TIMEOUT = 3, 1.0
-_PING_INTERVAL, _MAX_PINGS = 1, 3
+_CONNECT_TIMEOUT = 3
+_CLOSE_TIMEOUT = 1.0
+_PING_INTERVAL = 1
+_MAX_PINGS = 3
 _MIN_PAYLOAD = 512 * 1024
 """The bytes that a server must accept in one message: a whole batch with its header."""
 _POLL = 0.1
@@ -40,7 +42,9 @@ class Connection:
         self._cause = ""
         self.problem = "the first connection to NATS is not established yet"
         """Why there is no connection, or what NATS has refused. It is empty if all is well."""
-        self._config, self._name, self._receive = config, name, receive
+        self._config = config
+        self._name = name
+        self._receive = receive
         start = int(first * len(config.servers))
         self._servers = itertools.cycle((*config.servers[start:], *config.servers[:start]))
         self._client: Client | None = None
@@ -68,7 +72,9 @@ class Connection:
         """Stay connected until `close` is called."""
         delays = doubling(0.05, 1.0)
         while not self._closed:
-            client, server, self._last_error = Client(), next(self._servers), ""
+            client = Client()
+            server = next(self._servers)
+            self._last_error = ""
             try:
                 await self._connect(client, server)
                 delays = doubling(0.05, 1.0)
@@ -104,11 +110,14 @@ class Connection:
         _require_payload(client)
         if self.problem:
             log.info("connected to NATS at %s", server)
-        self._client, self.problem, self._silent_polls = client, "", 0
+        self._client = client
+        self.problem = ""
+        self._silent_polls = 0
 
     async def _follow(self, client: Client) -> None:
         """Keep the subscription current until the connection ends or should be replaced."""
-        subject, subscription = "", None
+        subject = ""
+        subscription = None
         while client.is_connected and not self._closed and self._silent_polls < _MAX_SILENT_POLLS:
             _require_payload(client)  # The server may announce a new limit.
             if subject != self.subject:
@@ -134,7 +143,8 @@ class Connection:
     def _fail(self, cause: str, problem: str) -> None:
         if not self.problem or cause != self._cause:  # Log an outage once for all servers.
             log.warning("%s", problem)
-        self._cause, self.problem = cause, problem
+        self._cause = cause
+        self.problem = problem
 
 
 def _require_payload(client: Client) -> None:

@@ -60,7 +60,8 @@ class ControllerBridge:
     asks: Kinds = get_args(codec.HubRequest)
 
     def __init__(self, config: Config, environment: Environment, access: Access) -> None:
-        self._environment, self._access = environment, access
+        self._environment = environment
+        self._access = access
         self._connection = Connection(config, "controller", self._receive, environment.random())
         self._epochs = itertools.count(int(environment.now() * 1e6))
         """The epochs for the fleet, which start above those of an earlier run."""
@@ -80,7 +81,8 @@ class ControllerBridge:
 
     async def run(self, endpoint: Endpoint) -> None:
         """Run until the inbox is closed."""
-        self._endpoint, self._clock = endpoint, asyncio.get_running_loop().time
+        self._endpoint = endpoint
+        self._clock = asyncio.get_running_loop().time
         async with anyio.create_task_group() as self._group:
             self._group.create_task(self._connection.run())
             checks = self._group.create_task(self._check_periodically())
@@ -101,7 +103,8 @@ class ControllerBridge:
             if self._leadership.update(body.until) is Transition.NOT_HELD:
                 self._end_term()
             elif self._term is None:
-                self._term, self._connection.subject = _Term(self), codec.LEADER_SUBJECT
+                self._term = _Term(self)
+                self._connection.subject = codec.LEADER_SUBJECT
         elif isinstance(body, ListOnline):
             self._endpoint.reply(envelope, self._term.online() if self._term else Online((), 0.0))
         elif self._term:
@@ -110,7 +113,8 @@ class ControllerBridge:
     def _end_term(self) -> None:
         if self._term:
             self._term.end()
-            self._term, self._connection.subject = None, ""
+            self._term = None
+            self._connection.subject = ""
 
     def _receive(self, payload: bytes) -> None:
         try:
@@ -134,8 +138,12 @@ class _Term:
     """What one leader term knows about the hubs."""
 
     def __init__(self, bridge: ControllerBridge) -> None:
-        self._endpoint, self._environment, self._access = bridge._endpoint, bridge._environment, bridge._access
-        self._connection, self._group, self._counters = bridge._connection, bridge._group, bridge.counters
+        self._endpoint = bridge._endpoint
+        self._environment = bridge._environment
+        self._access = bridge._access
+        self._connection = bridge._connection
+        self._group = bridge._group
+        self._counters = bridge.counters
         self._leads: Callable[[], bool] = bridge._leadership.is_held
         self._side = Side(self._group, self._counters, self._publish, codec.from_hub, self._handle_remote)
         self._directory = Directory(bridge._epochs.__next__, bridge._clock, self._endpoint.publish, self._send)
@@ -180,7 +188,8 @@ class _Term:
 
     def receive(self, header: Header, data: bytes) -> None:
         """Take a NATS message from a hub."""
-        hub, link = header.hub, self._links.get(header.hub)
+        hub = header.hub
+        link = self._links.get(header.hub)
         if link and (link.number, link.token) == (header.link, header.token):
             link.receive(header, data)
         elif header.token:
@@ -270,7 +279,8 @@ class _Term:
             return self._forward(link, message)
         if isinstance(message, RecordEvent):
             return deliver(self._endpoint, message) if self._allows(link, message) else None
-        hub, directory = link.hub, self._directory
+        hub = link.hub
+        directory = self._directory
         match message:
             case NodeOnline(node=node, epoch=epoch):
                 now = self._environment.now()

@@ -53,7 +53,10 @@ class Directory:
         publish: Callable[[Event], None],
         send: Callable[[str, SendToNode | ProbeSession | EvictSession], None],
     ) -> None:
-        self._new_epoch, self._clock, self._publish, self._send = new_epoch, clock, publish, send
+        self._new_epoch = new_epoch
+        self._clock = clock
+        self._publish = publish
+        self._send = send
         self._places: dict[str, _Place] = {}
         self._contests: dict[str, _Contest] = {}
         self._duplicates: dict[str, float] = {}
@@ -96,7 +99,8 @@ class Directory:
             return
         features = self._features.setdefault(session.features, session.features)
         place = _Place(hub, session.epoch, session.duplicate, replace(session, features=features))
-        current, contest = self._places.get(node), self._contests.get(node)
+        current = self._places.get(node)
+        contest = self._contests.get(node)
         rival = contest.rival if contest else None
         if current and current.hub != hub:
             if rival:
@@ -133,7 +137,8 @@ class Directory:
 
     def alive(self, hub: str, event: SessionAlive) -> None:
         """Handle the answer to a probe."""
-        node, contest = event.node, self._contests.get(event.node)
+        node = event.node
+        contest = self._contests.get(event.node)
         if contest is None or (contest.probed.hub, contest.probed.epoch, contest.probe) != (
             hub,
             event.epoch,
@@ -201,5 +206,7 @@ class Directory:
         )
 
     def _probe(self, contest: _Contest, place: _Place) -> None:
-        contest.probed, contest.probe, contest.deadline = place, next(self._probes), self._clock() + PROBE_TIMEOUT
+        contest.probed = place
+        contest.probe = next(self._probes)
+        contest.deadline = self._clock() + PROBE_TIMEOUT
         self._send(place.hub, ProbeSession(node=place.session.node, epoch=place.epoch, probe=contest.probe))

@@ -81,7 +81,8 @@ class HubBridge:
     asks: Kinds = ()
 
     def __init__(self, config: Config, environment: Environment) -> None:
-        self._config, self._environment = config, environment
+        self._config = config
+        self._environment = environment
         self.counters: Counter[str] = Counter()
         self._run: _Run | None = None
         self.metrics = ModuleMetrics(metrics.CONNECTED, metrics.LINKED, metrics.MESSAGES, metrics.RETRANSMISSIONS)
@@ -115,7 +116,9 @@ class _Run:
         group: TaskGroup,
         counters: Counter[str],
     ) -> None:
-        self._endpoint, self._group, self._counters = endpoint, group, counters
+        self._endpoint = endpoint
+        self._group = group
+        self._counters = counters
         self._id = f"{re.sub('[^A-Za-z0-9]', '-', socket.gethostname())[:64]}-{environment.new_id()[-12:]}"
         self.connection = Connection(config, f"hub {self._id}", self._receive, environment.random())
         self.connection.subject = codec.hub_subject(self._id)
@@ -181,7 +184,8 @@ class _Run:
 
     def _start_link(self) -> None:
         self._end_link()
-        self._link, self._is_synced = Link(self._side, self._id, self._link.number + 1), False
+        self._link = Link(self._side, self._id, self._link.number + 1)
+        self._is_synced = False
 
     def _end_link(self) -> None:
         self._link.close()
@@ -196,7 +200,8 @@ class _Run:
             self._link.silence += TICK
             if self._link.is_dead:
                 self._start_link()
-            before, without_nats = without_nats, 0.0 if self.connection.is_connected else without_nats + TICK
+            before = without_nats
+            without_nats = 0.0 if self.connection.is_connected else without_nats + TICK
             if before < ISOLATED_AFTER <= without_nats:
                 self._start_link()
                 self._tell_hub(HandOverNodes())
@@ -208,7 +213,8 @@ class _Run:
     # ---- messages ---------------------------------------------------------------------------------------------------
 
     def _handle_local(self, envelope: Envelope) -> None:
-        body, link = envelope.body, self._link
+        body = envelope.body
+        link = self._link
         if envelope.answer_to is not None:
             self._call(envelope)
         elif isinstance(body, SessionsListed):

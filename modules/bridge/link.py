@@ -22,8 +22,10 @@ log = logging.getLogger(__name__)
 
 TICK = 0.25
 """Seconds between checks. Silence is counted in ticks, so that a stalled process does not blame the other side."""
-SUSPECT_AFTER, DEAD_AFTER = 5.0, 20.0
-"""Seconds of silence after which the other side counts as unreachable, and after which the link is given up."""
+SUSPECT_AFTER = 5.0
+"""Seconds of silence after which the other side counts as unreachable."""
+DEAD_AFTER = 20.0
+"""Seconds of silence after which the link is given up."""
 MAX_BACKLOG = 64 * 1024**2
 _YIELD_EVERY = 128
 
@@ -43,7 +45,9 @@ class Link:
     """A link, which runs from its creation until `close`."""
 
     def __init__(self, side: Side, hub: str, number: int, token: str = "") -> None:
-        self.hub, self.number, self.token = hub, number, token
+        self.hub = hub
+        self.number = number
+        self.token = token
         self.silence = 0.0
         self.stream = Stream()
         self._side = side
@@ -90,7 +94,8 @@ class Link:
         return self._closed or self.silence >= DEAD_AFTER
 
     async def _transmit(self) -> None:
-        clock, stream = asyncio.get_running_loop().time, self.stream
+        clock = asyncio.get_running_loop().time
+        stream = self.stream
         while not self._closed:  # nats-py swallows a cancellation while it flushes.
             self._wake.clear()
             if found := stream.outgoing(clock()):

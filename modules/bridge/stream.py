@@ -10,8 +10,10 @@ from collections import deque
 MAX_BATCH = 256 * 1024
 MAX_LINE = 16 * 1024**2
 HEARTBEAT = 0.5
-RESEND, MAX_RESEND = 1.0, 8.0
-"""The first and the longest backoff before a batch is repeated."""
+RESEND = 1.0
+"""The first backoff before a batch is repeated, in seconds."""
+MAX_RESEND = 8.0
+"""The longest backoff, in seconds."""
 
 
 class Stream:
@@ -26,10 +28,13 @@ class Stream:
         """Whether the last result of `outgoing` repeated a batch."""
         self._lines: deque[bytes] = deque()
         self._rest = b""
-        self._batch, self._data, self._resend_at = 0, b"", 0.0
+        self._batch = 0
+        self._data = b""
+        self._resend_at = 0.0
         self._backoff = RESEND
         self._heartbeat_at = float("-inf")
-        self._received, self._partial = 0, b""
+        self._received = 0
+        self._partial = b""
 
     def push(self, line: bytes, *, urgent: bool = False) -> None:
         """Queue a line, which must not contain a line break. An urgent one overtakes those that are waiting."""
@@ -40,19 +45,22 @@ class Stream:
         """Return the batch to send now with its number, `(0, b"")` if only a header is due, or None."""
         self.retransmitted = bool(self._data) and now >= self._resend_at
         if not self._data and (self._rest or self._lines):
-            self._batch, self._data = self._batch + 1, self._cut()
+            self._data = self._cut()
+            self._batch += 1
         elif not self.retransmitted:
             if now < self._heartbeat_at:
                 return None
             self._heartbeat_at = now + HEARTBEAT
             return 0, b""
         self._backoff = min(2 * self._backoff, MAX_RESEND) if self.retransmitted else RESEND
-        self._resend_at, self._heartbeat_at = now + self._backoff, now + HEARTBEAT
+        self._resend_at = now + self._backoff
+        self._heartbeat_at = now + HEARTBEAT
         return self._batch, self._data
 
     def reset_backoff(self) -> None:
         """Repeat the batch soon, because the other side is back after a silence in which it may have been lost."""
-        self._resend_at, self._backoff = self._resend_at - self._backoff + RESEND, RESEND
+        self._resend_at = self._resend_at - self._backoff + RESEND
+        self._backoff = RESEND
 
     @property
     def due(self) -> float:
@@ -60,7 +68,8 @@ class Stream:
         return min(self._heartbeat_at, self._resend_at) if self._data else self._heartbeat_at
 
     def _cut(self) -> bytes:
-        parts, size = [self._rest], len(self._rest)
+        parts = [self._rest]
+        size = len(self._rest)
         while self._lines and size < MAX_BATCH:
             line = self._lines.popleft()
             parts += line, b"\n"
@@ -90,4 +99,5 @@ class Stream:
 
     def done(self) -> None:
         """Record that the last received batch is handled, so that its acknowledgement is due."""
-        self.handled, self._heartbeat_at = self._received, float("-inf")
+        self.handled = self._received
+        self._heartbeat_at = float("-inf")

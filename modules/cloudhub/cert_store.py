@@ -35,7 +35,9 @@ class CertStore:
         self.revocations = Revocations()
         self.websocket = Contexts(ssl.CERT_REQUIRED)
         self.https = Contexts(ssl.CERT_OPTIONAL)
-        self._secret_store, self._config, self._environment = secret_store, config, environment
+        self._secret_store = secret_store
+        self._config = config
+        self._environment = environment
         self._server: bytes = b""
         self.ends: dict[str, float] = {}
         """When the CA (`hub_ca`) and the hub's own certificate (`hub`) expire, in seconds since the epoch."""
@@ -84,7 +86,8 @@ class CertStore:
         retired = before is not None and not _trusted(before) <= _trusted(authority)
         for contexts in (self.websocket, self.https):
             contexts.use(authority, server, retired=retired)
-        self.authority, self._server = authority, server.certificate
+        self.authority = authority
+        self._server = server.certificate
         self.ends = {"hub_ca": pki.end_of(authority.ca.certificate), "hub": pki.end_of(server.certificate)}
         if before is not None:
             log.info("the hub's certificate or its trusted CAs have changed")

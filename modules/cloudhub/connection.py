@@ -32,8 +32,11 @@ INITIAL_ALLOWANCE = 500.0
 """A connection's initial message allowance, until the registry sets the configured one."""
 _PROBE = b"replaced"
 _NUMBERED_PROBE = re.compile(rb"probe ([0-9]{1,18})")
-_TEXT, _PING, _PONG, _CLOSE = WSMsgType.TEXT, WSMsgType.PING, WSMsgType.PONG, WSMsgType.CLOSE
-"""Aliases for the frame types. Looking them up on the enum would double the cost of inspecting a frame."""
+# Aliases for the frame types. Looking them up on the enum would double the cost of inspecting a frame.
+_TEXT = WSMsgType.TEXT
+_PING = WSMsgType.PING
+_PONG = WSMsgType.PONG
+_CLOSE = WSMsgType.CLOSE
 
 
 class Registry(Protocol):
@@ -108,8 +111,10 @@ class NodeConnection(WSListener):
         self.node = ""
         """The node name from the certificate, set once the connection is admitted."""
         self.epoch = 0
-        self.begins, self.ends = 0.0, 0.0
-        """The validity period of the node's certificate, in seconds since the epoch."""
+        self.begins = 0.0
+        """When the node's certificate becomes valid, in seconds since the epoch."""
+        self.ends = 0.0
+        """When the node's certificate expires, in seconds since the epoch."""
         self.allowance = INITIAL_ALLOWANCE
         """How many more messages are read before the node is throttled. The registry refills it."""
         self._clock = asyncio.get_running_loop().time  # looking up the loop costs a system call
@@ -128,7 +133,8 @@ class NodeConnection(WSListener):
 
     def admitted(self, node: str, epoch: int) -> None:
         """Record the node's name and session epoch."""
-        self.node, self.epoch = node, epoch
+        self.node = node
+        self.epoch = epoch
 
     def retire(self) -> None:
         """Ignore all further messages, because a newer connection has replaced this one, and ping the peer."""
@@ -143,14 +149,16 @@ class NodeConnection(WSListener):
 
     def close(self, code: WSCloseCode, reason: str) -> None:
         """Send a close frame and disconnect. Any further frames from the node are ignored."""
-        transport, self._transport = self._transport, None
+        transport = self._transport
+        self._transport = None
         if transport is not None:
             transport.send_close(code, wire.close_reason(reason))
             transport.disconnect()
 
     def cut(self) -> None:
         """Abort the connection without a close frame, for a node that is not reading or is unresponsive."""
-        transport, self._transport = self._transport, None
+        transport = self._transport
+        self._transport = None
         if transport is not None:
             transport.disconnect(graceful=False)
 
@@ -234,7 +242,8 @@ class NodeConnection(WSListener):
         if sum(map(len, self._parts)) > wire.MAX_BYTES or len(self._parts) > 1024:
             self.close(WSCloseCode.MESSAGE_TOO_BIG, "a message must not exceed 1 MiB")
         elif frame.fin:
-            whole, self._parts = b"".join(self._parts), []
+            whole = b"".join(self._parts)
+            self._parts = []
             self._registry.frame(self, whole)
 
     # ---- back-pressure -----------------------------------------------------------------------------------------

@@ -138,8 +138,10 @@ class Enrolment:
 
         def change(data: Mapping[str, bytes]) -> dict[str, bytes] | None:
             no.clear()
-            now, stored = self._environment.now(), tokens.read(data)
-            self._tokens, self._tokens_until = stored, asyncio.get_running_loop().time() + _REMEMBERED
+            now = self._environment.now()
+            stored = tokens.read(data)
+            self._tokens = stored
+            self._tokens_until = asyncio.get_running_loop().time() + _REMEMBERED
             try:
                 updated = tokens.redeem(stored, text, use, now, self._cert_store.revocations.not_before(use.node))
             except RejectedError as error:

@@ -70,7 +70,8 @@ class FairQueue(Generic[T]):
 
     def _drop(self, newest: str) -> T:
         """Drop the last item of the longest queue. In a tie, drop the new item unless a slot is free for it."""
-        waiting, capacity = self._waiting, self._capacity
+        waiting = self._waiting
+        capacity = self._capacity
         max_delay = max(map(len, waiting.values()))
         is_free = self._all_served < capacity.places and self._served[newest] < capacity.places_each
         address = newest

@@ -16,7 +16,9 @@ class Forwarder:
     def __init__(
         self, endpoint: Endpoint, counters: Counter[str], start: Callable[[Coroutine[Any, Any, None]], object]
     ) -> None:
-        self._endpoint, self._counters, self._start = endpoint, counters, start
+        self._endpoint = endpoint
+        self._counters = counters
+        self._start = start
         self._backlogs: dict[NodeConnection, deque[NodeMessage]] = {}
         """For each paused connection, the messages that had already been read from its socket."""
 

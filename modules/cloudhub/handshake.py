@@ -94,8 +94,12 @@ class HandshakeHandler:
     ) -> None:
         self._max_nodes = max_nodes
         self._features = (*FEATURES, MIRROR_FEATURE) if has_mirror else FEATURES
-        self._registry, self._cert_store, self._timeout, self._unread = fleet, cert_store, timeout, unread
-        self._contexts, self._failed = cert_store.websocket, fleet.handshake_failed
+        self._registry = fleet
+        self._cert_store = cert_store
+        self._timeout = timeout
+        self._unread = unread
+        self._contexts = cert_store.websocket
+        self._failed = fleet.handshake_failed
 
     async def receive(self, one: socket.socket, address: str) -> bool:
         """Perform the TLS handshake and return whether it succeeded. The upgrade follows with its own `timeout`."""
@@ -131,7 +135,8 @@ class HandshakeHandler:
         if 0 < self._max_nodes <= len(self._registry.sessions) and self._registry.peer(holder.node) is None:
             self._registry.refused_as_full(holder.node)
             return _refusal(503, "this hub has as many nodes as it can hold; connect to another")
-        peer.begins, peer.ends = holder.begins, holder.ends
+        peer.begins = holder.begins
+        peer.ends = holder.ends
         own = {
             wire.PROTOCOL_HEADER: wire.PROTOCOL,
             wire.FEATURES_HEADER: ",".join(self._features),

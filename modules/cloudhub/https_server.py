@@ -38,11 +38,13 @@ class _Protocol(H11Protocol):
         """Set when the connection no longer needs its slot."""
         self.when_lost: list[Callable[[], None]] = []
         self.is_trusted = self.is_lost = False
-        self._contexts, self._retirements = contexts, contexts.retirements
+        self._contexts = contexts
+        self._retirements = contexts.retirements
 
     def connection_made(self, transport: Any) -> None:
         certificate = transport.get_extra_info("peercert")
-        self.app_state, self.is_trusted = {"certificate": certificate, "connection": self}, bool(certificate)
+        self.app_state = {"certificate": certificate, "connection": self}
+        self.is_trusted = bool(certificate)
         self._ends_at = self.loop.time() + CONNECTION_LIFETIME
         self._deadline = self.loop.call_later(CONNECTION_LIFETIME, self._expire)
         super().connection_made(transport)
@@ -55,7 +57,8 @@ class _Protocol(H11Protocol):
 
     def connection_lost(self, exc: Exception | None) -> None:
         self._deadline.cancel()
-        self.is_lost, self.app_state = True, {}
+        self.is_lost = True
+        self.app_state = {}
         self.released.set()
         while self.when_lost:
             self.when_lost.pop()()
@@ -91,7 +94,9 @@ class HttpsServer:
     """The HTTPS server, which handles connections from its creation until `stop`."""
 
     def __init__(self, app: Starlette, contexts: Contexts, timeout: float, failed: Failed) -> None:
-        self._contexts, self._timeout, self._failed = contexts, timeout, failed
+        self._contexts = contexts
+        self._timeout = timeout
+        self._failed = failed
         self._state = ServerState()
         self._open: set[_Protocol] = set()
         self._config = uvicorn.Config(

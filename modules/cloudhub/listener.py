@@ -51,7 +51,8 @@ class Listener:
     def open(self, capacity: Capacity, receive: Receive) -> None:
         """Start passing new connections to `receive`, within the limits of `capacity`."""
         self._end()
-        self._queue, self._receive = FairQueue(capacity), receive
+        self._queue = FairQueue(capacity)
+        self._receive = receive
         self._listen()
 
     def close(self) -> None:
@@ -71,7 +72,8 @@ class Listener:
             task.cancel()
         for connection in self._fresh:
             connection.close()
-        self._busy, self._fresh = set(), set()
+        self._busy = set()
+        self._fresh = set()
 
     # ---- accepting ---------------------------------------------------------------------------------------------
 
@@ -103,7 +105,8 @@ class Listener:
             self._resume_reading()
 
     def _resume_reading(self) -> None:
-        receive, line = self._receive, self._queue
+        receive = self._receive
+        line = self._queue
         while receive and (first := line.next()):
             self._fresh.add(first[1])
             task = asyncio.get_running_loop().create_task(self._attend(receive, line, *first))

@@ -33,7 +33,8 @@ class HubLookups:
     asks: Kinds = (ListJobs, ListNodes, GetSecret, PutSecret)
 
     def __init__(self, config: Config, environment: Environment) -> None:
-        self._config, self._environment = config, environment
+        self._config = config
+        self._environment = environment
         self.metrics = ModuleMetrics(metrics.TRUST_PROBLEMS)
 
     async def run(self, endpoint: Endpoint) -> None:

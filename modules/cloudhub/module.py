@@ -143,7 +143,9 @@ class Running:
     """The state of one run of the hub, which must not survive a restart of the module."""
 
     def __init__(self, hub: CloudHub, endpoint: Endpoint, listeners: list[Listener], group: TaskGroup) -> None:
-        self._config, self._environment, self._journal = hub._config, hub._environment, hub._journal
+        self._config = hub._config
+        self._environment = hub._environment
+        self._journal = hub._journal
         self._endpoint = endpoint
         self._group = group
         self._listeners = listeners
@@ -157,7 +159,8 @@ class Running:
             endpoint, self._environment, Sessions(first), group.create_task, limit
         )
         self._posts = PendingPosts(endpoint, self._registry.counters, self._registry.leads)
-        lifetime, fleet = self._config.certificate_lifetime, self._registry
+        lifetime = self._config.certificate_lifetime
+        fleet = self._registry
         self._pod_join = PodJoin(self._config.agent_account, endpoint.ask, self._cert_store)
         self._enrolment = Enrolment(
             self._secret_store,
@@ -196,7 +199,9 @@ class Running:
 
     def _register_metrics(self, registry: ModuleMetrics) -> None:
         """Register the metrics that are computed at scrape time."""
-        fleet, cert_store, now = self._registry, self._cert_store, self._environment.now
+        fleet = self._registry
+        cert_store = self._cert_store
+        now = self._environment.now
         registry.derived(metrics.CONNECTED, lambda: metrics.connected(fleet.sessions.all()))
         registry.derived(
             metrics.REFUSED,
@@ -334,7 +339,8 @@ class Running:
             self._endpoint.waiting_for(f"its certificates in the API server: {error}")
 
     def _open(self) -> None:
-        config, fleet = self._config, self._registry
+        config = self._config
+        fleet = self._registry
         timeout = float(config.handshake_timeout)
         if config.mirror.enabled:
             directory = self._journal.directory / "mirror"
@@ -351,7 +357,9 @@ class Running:
         log.info("accepting nodes")
 
     def _accept(self) -> None:
-        config, fleet, web = self._config, self._registry, self._web
+        config = self._config
+        fleet = self._registry
+        web = self._web
         assert web is not None
         handshakes = HandshakeHandler(
             fleet,

@@ -47,8 +47,10 @@ _HUNG_UP = ("reset", "broken_pipe", "disconnected", "not_connected", "unexpected
 _MINUTE = 60.0
 _HANDSHAKES_PER_SECOND = 300.0
 """The TLS handshakes per second that a hub can handle. It determines how widely nodes spread their reconnects."""
-_HANDOVER_PER_SECOND, _MAX_HANDOVER, _HANDOVER_STEP = 100.0, 40.0, 0.1
-"""A hub hands over this many nodes per second, or more if that would take longer than this many seconds."""
+_HANDOVER_PER_SECOND = 100.0
+_MAX_HANDOVER = 40.0
+"""A hub hands over `_HANDOVER_PER_SECOND` nodes per second, or more if that would take longer than these seconds."""
+_HANDOVER_STEP = 0.1
 
 YIELD_EVERY = 128
 """The number of messages between yields to the event loop. A thousand without a yield blocked it for 100 ms."""
@@ -135,7 +137,9 @@ class NodeRegistry:
 
     def allowance_of(self, node: str) -> float:
         """Return the message allowance for the node's new session. It inherits a debt of at most one burst."""
-        now, former, burst = self._clock(), self._peers.get(node), self._limit.burst
+        now = self._clock()
+        former = self._peers.get(node)
+        burst = self._limit.burst
         left, since = (former.allowance, now) if former else self._left.get(node, (burst, now))
         return min(burst, max(-burst, left) + (now - since) * self._limit.rate)
 
@@ -249,8 +253,10 @@ class NodeRegistry:
         """Refill the allowances, and disconnect nodes that are silent for `keepalive` seconds, have not read for
         `unread` seconds, or have an expired certificate.
         """
-        now, wall = self._clock(), self._environment.now()
-        passed, self._refilled_at = min(1.0, now - self._refilled_at), now
+        now = self._clock()
+        wall = self._environment.now()
+        passed = min(1.0, now - self._refilled_at)
+        self._refilled_at = now
         for peer in list(self._peers.values()):
             peer.refill(passed * self._limit.rate, self._limit.burst)
             if wall > peer.ends:

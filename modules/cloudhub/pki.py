@@ -166,7 +166,8 @@ def is_good_server(ca: Pair, server: Pair, names: Sequence[str], now: float) -> 
         covered = certificate.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
     except (RejectedError, *_UNREADABLE, x509.ExtensionNotFound):
         return False
-    begin, end = certificate.not_valid_before_utc.timestamp(), certificate.not_valid_after_utc.timestamp()
+    begin = certificate.not_valid_before_utc.timestamp()
+    end = certificate.not_valid_after_utc.timestamp()
     lasting = now < end - min(end - begin, SERVER_LIFETIME) / 3
     return lasting and certificate.public_key() == key.public_key() and {_general(one) for one in names} <= set(covered)
 

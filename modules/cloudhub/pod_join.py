@@ -15,7 +15,8 @@ AUDIENCE = "beehive-hub"
 """The audience of the Pod's token. The API server accepts such a token for nothing but its review."""
 _MAX_REVIEWS = 16
 """The limit on concurrent reviews. Anyone can send a token, and each review is a call to the API server."""
-_REPUBLISH, _RETRY = 30.0, 2.0
+_REPUBLISH = 30.0
+_RETRY = 2.0
 
 
 def is_of_kubernetes(token: str) -> bool:
@@ -35,7 +36,8 @@ class PodJoin:
 
     def __init__(self, account: str, ask: Ask, cert_store: CertStore) -> None:
         self._namespace, _, self._name = account.partition("/")
-        self._ask, self._cert_store = ask, cert_store
+        self._ask = ask
+        self._cert_store = cert_store
         self._reviews = 0
 
     async def admit(self, token: str, node: str) -> None:

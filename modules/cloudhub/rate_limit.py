@@ -26,7 +26,9 @@ class HandshakeLimiter:
     def __init__(
         self, receive: Callable[[socket.socket, str], Awaitable[bool]], limit: RateLimit, failed: Failed
     ) -> None:
-        self._receive, self._limit, self._failed = receive, limit, failed
+        self._receive = receive
+        self._limit = limit
+        self._failed = failed
         self._paid_at: dict[str, float] = {}
         """When each address's debt is paid off, on the event loop's clock. The most recently charged address is
         last.

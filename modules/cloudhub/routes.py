@@ -32,7 +32,8 @@ Handler = Callable[[Request], Awaitable[Response]]
 _MAX_BODY = 1 << 20
 _MAX_REQUEST = 16384
 """The size limit of a CSR. Anyone can send one, and it is buffered in memory until it is complete."""
-_LINGER, _MAX_LINGERING = 2.0, 8 << 20
+_LINGER = 2.0
+_MAX_LINGERING = 8 << 20
 MAX_HEADER_BYTES = 16384
 MAX_POSTS = 4
 """The limit on one node's concurrent POSTs. Each may hold 1 MiB until it is answered."""
@@ -121,7 +122,8 @@ class _Routes:
         return Response(authority.ca.certificate, headers={"Date": date}, media_type=_DER)
 
     async def edge(self, request: Request) -> Response:
-        headers, enrolment = request.headers, self._services.enrolment
+        headers = request.headers
+        enrolment = self._services.enrolment
         who = Applicant(
             headers.get("nodename", ""), headers.get("authorization", ""), _certificate(request), _address(request)
         )

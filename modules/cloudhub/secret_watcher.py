@@ -17,7 +17,8 @@ class SecretWatcher:
     """A reload loop. `load` reads and applies the Secrets; `cannot` gets its UnavailableError or RejectedError text."""
 
     def __init__(self, load: Callable[[], Awaitable[None]], cannot: Callable[[str], None]) -> None:
-        self._load, self._cannot = load, cannot
+        self._load = load
+        self._cannot = cannot
         self.stale = asyncio.Event()
         """Set when the Secrets may have changed."""
 

@@ -19,7 +19,8 @@ from msgspec.structs import replace
 from beehive.api.node_certificate import MAX_PLAIN_LENGTH, abbreviated
 from beehive.errors import RejectedError
 
-KEY, TOKENS = "key", "tokens"
+KEY = "key"
+TOKENS = "tokens"
 KEY_BYTES = 32
 MAX_USES = 1000
 """The highest use limit that a token can have. Each use is an item in the Secret."""

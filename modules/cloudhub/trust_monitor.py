@@ -18,7 +18,9 @@ from modules.cloudhub.secret_store import SecretStore
 
 log = logging.getLogger(__name__)
 
-_PERIOD, _RETRY, _TIMEOUT = 30.0, 5.0, 30.0
+_PERIOD = 30.0
+_RETRY = 5.0
+_TIMEOUT = 30.0
 _PERIOD_PER_NODE = 0.003
 """A comparison visits every Node, so the period grows with a fleet of more than 10,000."""
 
@@ -27,7 +29,8 @@ class TrustMonitor:
     """Compares the Secrets with the Nodes. A finding stands until a later comparison has succeeded without it."""
 
     def __init__(self, endpoint: Endpoint, names: Secrets, environment: Environment, registry: ModuleMetrics) -> None:
-        self._endpoint, self._now = endpoint, environment.now
+        self._endpoint = endpoint
+        self._now = environment.now
         self._store = SecretStore(endpoint.ask, names)
         self._problems: list[trust.Problem] = []
         self._stored: dict[str, Mapping[str, bytes]] = {}
@@ -71,10 +74,12 @@ class TrustMonitor:
         return list(trust.problems(names, self._stored, nodes.items, self._now()))
 
     async def _report(self, found: list[trust.Problem]) -> None:
-        known, self._problems = self._problems, found
+        known = self._problems
+        self._problems = found
         for problem in found:
             if problem not in known:
-                note, name = f"{problem.message}. Remedy: {problem.remedy}", problem.secret
+                note = f"{problem.message}. Remedy: {problem.remedy}"
+                name = problem.secret
                 log.log(logging.ERROR if problem.is_error else logging.WARNING, "%s", note)
                 await self._endpoint.send(
                     RecordEvent(kind="Secret", name=name, uid=name, warning=True, reason=problem.reason, note=note)

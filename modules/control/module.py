@@ -54,7 +54,8 @@ class Control:
     asks = (ListAttempts, GetHostState, GiveConfirmation, ReadLogs, LinkState)
 
     def __init__(self, config: Config, path: Path) -> None:
-        self._config, self._path = config, path
+        self._config = config
+        self._path = path
         self._group = group_id(config.group)
         self._busy = 0
 

@@ -59,7 +59,10 @@ class ConfirmationServer:
     async def _handle(self, head: str) -> tuple[str, str]:
         line, *rest = head.split("\r\n")
         method, _, target = line.partition(" ")
-        headers = {name.strip().lower(): value.strip() for name, _, value in (one.partition(":") for one in rest)}
+        headers = {}
+        for header in rest:
+            name, _, value = header.partition(":")
+            headers[name.strip().lower()] = value.strip()
         if "origin" in headers or not is_loopback_name(headers.get("host", "")):
             return "403 Forbidden", "only local requests are allowed"
         if not _PATH.fullmatch(target.partition(" ")[0].partition("?")[0]):

@@ -61,15 +61,18 @@ class DigestsModule:
 
     def _in_layout(self, request: LookUpDigests) -> DigestsResult:
         """Look where the hub's mirror looks first, so that the pin is the digest of the image that nodes get."""
-        image, tag = parse_repository(request.image), image_tag(request.version)
+        image = parse_repository(request.image)
+        tag = image_tag(request.version)
         body = Layout(Path(self._config.layout)).manifest(image, tag)
         return parse_response(RegistryResponse(body=body), f"layout {self._config.layout}", f"{image.name}:{tag}")
 
     async def _in_registry(self, request: LookUpDigests) -> DigestsResult:
-        host, config = address(request.host), self._config
+        host = address(request.host)
+        config = self._config
         if not config.allows(host):
             return NoDigests(f"registry {host} is not on the allowlist; an administrator must add it to digests.hosts")
-        name, tag = repository(request.image), image_tag(request.version)
+        name = repository(request.image)
+        tag = image_tag(request.version)
         try:
             response = await fetch_manifest(host, name, tag, request.token, config)
         except (RejectedError, UnavailableError) as error:

@@ -20,7 +20,8 @@ _SETTING = "digests.authFile"
 
 async def fetch_manifest(host: str, repository: str, tag: str, token: str, config: Config) -> RegistryResponse:
     """Return the registry's manifest. Raise UnavailableError (transient) or RejectedError (permanent)."""
-    ca_file, timeout = config.ca_file, config.timeout
+    ca_file = config.ca_file
+    timeout = config.timeout
     login = None
     if config.auth_file and not token:
         login = partial(credentials_for, host, Path(config.auth_file), repository, _SETTING)

@@ -22,7 +22,8 @@ log = logging.getLogger(__name__)
 
 _CHECK_INTERVAL = 60.0
 """The maximum interval between checks in seconds. It is short because the wall clock may jump."""
-_FIRST_DELAY, _MAX_DELAY = 30.0, 3600.0
+_FIRST_DELAY = 30.0
+_MAX_DELAY = 3600.0
 
 
 class CertificateRenewer:
@@ -35,7 +36,10 @@ class CertificateRenewer:
         """The current problem with the identity, or empty if there is none."""
         self.clock_is_ahead = False
         """Whether that problem is this host's clock."""
-        self._config, self._environment, self._counters, self._renewed = config, environment, counters, renewed
+        self._config = config
+        self._environment = environment
+        self._counters = counters
+        self._renewed = renewed
         self._directory = Path(config.identity)
         self._draw = environment.random()
         self._other: OtherCa | None = None
@@ -62,7 +66,8 @@ class CertificateRenewer:
                 what = renewal.decide(about, self._now(), self._draw, self._other, _steady() - began)
                 if what is not Action.WAIT:
                     await self._do(what, about)
-                self.problem, self.clock_is_ahead = "", False
+                self.problem = ""
+                self.clock_is_ahead = False
                 pause = self._until_due()
                 delays = doubling(_FIRST_DELAY, _MAX_DELAY)
             except BeehiveError as problem:
@@ -109,7 +114,8 @@ class CertificateRenewer:
         """Raise UnavailableError if the certificates look old because this host's clock is ahead."""
         from modules.edgehub import clock  # noqa: PLC0415 - an idle agent does not need it
 
-        config, self.clock_is_ahead = self._config, False
+        config = self._config
+        self.clock_is_ahead = False
         for url in filter(None, renewal.places(config.cloud or about.cloud, config.servers)):
             _, context = identity.load(self._directory, ca_file=config.ca_file)
             if why := await clock.why_ahead(url, context, config.proxy, self._environment.now()):
@@ -119,7 +125,9 @@ class CertificateRenewer:
     def _adopt(self, new: About) -> None:
         self._counters["renewals"] += 1
         log.info("%s has a new certificate", new.node)
-        self._offset, self._other = None, None  # The next connection announces the cloud's CA again.
+        # The next connection announces the cloud's CA again.
+        self._offset = None
+        self._other = None
         if renewal.is_wrong(self._environment.now(), new):
             self._offset = renewal.made_at(new) - _steady()
             log.warning("the clock of this host is wrong: the cloud's time is about %s", rfc3339(self._now()))

@@ -42,7 +42,8 @@ async def hub_time(url: str, context: ssl.SSLContext, proxy_setting: str = "") -
             httpx.AsyncClient(timeout=_TIMEOUT, **http.options(context, proxy)) as client,
             client.stream("GET", f"{url}/ca.crt") as response,
         ):
-            status, date = response.status_code, response.headers.get("date", "")
+            status = response.status_code
+            date = response.headers.get("date", "")
     except (httpx.HTTPError, httpx.InvalidURL) as error:
         text = http.explain(error, proxy) + await untrusted.explanation(error, url, proxy_setting)
         raise (RejectedError if "CERTIFICATE_VERIFY_FAILED" in text else UnavailableError)(text) from None

@@ -15,7 +15,9 @@ from beehive.files import Files
 from beehive.journal import write_durably
 from modules.clients.net import trust
 
-CA, PAIR, ABOUT = "ca.crt", "node.pem", "identity.json"
+CA = "ca.crt"
+PAIR = "node.pem"
+ABOUT = "identity.json"
 
 
 class About(Struct, frozen=True, omit_defaults=True):

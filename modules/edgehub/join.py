@@ -115,7 +115,8 @@ async def _certify(
     made = _parsed(answer)
     _check(made, _parsed(ca), key, node)
     private = key.private_bytes(Encoding.PEM, PrivateFormat.TraditionalOpenSSL, NoEncryption())
-    begins, ends = made.not_valid_before_utc.timestamp(), made.not_valid_after_utc.timestamp()
+    begins = made.not_valid_before_utc.timestamp()
+    ends = made.not_valid_after_utc.timestamp()
     # The certificate is backdated, so its start is used only if this host's clock is even earlier.
     joined = renewed.joined if renewed else max(begins, Environment().now())
     about = identity.About(node, url, begins, ends, hashlib.sha256(ca).hexdigest(), joined)

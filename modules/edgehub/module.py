@@ -229,10 +229,12 @@ class EdgeHub:
             self.counters,
             self._renewer.ca_announced,
         )
-        self._session, self._since = session, self._environment.now()
+        self._session = session
+        self._since = self._environment.now()
         self._nudge.clear()  # A wake-up left from the connection attempt would skip the delay before the next one.
         endpoint.ready()
-        has_mirror, server = MIRROR_FEATURE in connection.features, self._url.removeprefix("wss://")
+        has_mirror = MIRROR_FEATURE in connection.features
+        server = self._url.removeprefix("wss://")
         offered = mirror.describe(self._config, server) if has_mirror else None
         endpoint.publish(CloudReached(url=self._url, mirror=offered))
         log.info("connected to %s as %s", self._url, self._network.node)
@@ -240,7 +242,8 @@ class EdgeHub:
         try:
             await session.run(endpoint, self._config)
         finally:
-            self._session, self._since = None, self._environment.now()
+            self._session = None
+            self._since = self._environment.now()
             connection.cut()
         why, spread = connection.why()
         self._error = f"the connection to {self._url} was lost: {why}"
@@ -270,7 +273,8 @@ class Network:
     """The production network adapter, which opens websockets with this host's identity."""
 
     def __init__(self, config: Config, environment: Environment) -> None:
-        self._config, self._environment = config, environment
+        self._config = config
+        self._environment = environment
         self.node = ""
 
     async def await_identity(self, endpoint: Endpoint) -> None:

@@ -8,7 +8,11 @@ from collections.abc import Callable
 
 log = logging.getLogger(__name__)
 
-_LINK, _IPV4_ADDRESS, _IPV4_ROUTE, _IPV6_ADDRESS, _IPV6_ROUTE = 0x1, 0x10, 0x40, 0x100, 0x400
+_LINK = 0x1
+_IPV4_ADDRESS = 0x10
+_IPV4_ROUTE = 0x40
+_IPV6_ADDRESS = 0x100
+_IPV6_ROUTE = 0x400
 _GROUPS = _LINK | _IPV4_ADDRESS | _IPV4_ROUTE | _IPV6_ADDRESS | _IPV6_ROUTE
 """The RTMGRP_* multicast groups from linux/rtnetlink.h."""
 _SETTLE = 0.3

@@ -18,7 +18,8 @@ from modules.edgehub.identity import About
 _PORT = re.compile(r":\d+$")
 TO_BE_SET = 600.0
 """Seconds after startup to wait for a clock that is behind to be set. Jitter extends this to up to twice as long."""
-_FROM, _TO = 0.7, 0.9
+_FROM = 0.7
+_TO = 0.9
 _AFTER_ROTATION = 600.0
 """The window in seconds over which nodes renew after the cloud's CA has changed."""
 

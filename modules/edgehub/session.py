@@ -241,7 +241,8 @@ class Session:
         return True
 
     async def _other(self, endpoint: Endpoint, data: bytes, read: wire.FromCloud, other: wire.Other) -> None:
-        message_id, now = self._environment.new_id(), self._environment.now()
+        message_id = self._environment.new_id()
+        now = self._environment.now()
         if other.operation in (wire.ERROR, wire.RESPONSE):  # Replying could start an endless exchange.
             self._counters["errors_from_cloud"] += other.operation == wire.ERROR
             return

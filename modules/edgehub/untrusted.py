@@ -12,7 +12,8 @@ from modules.clients.net.proxy import for_hub
 PASSTHROUGH = "if an ingress, a load balancer or a proxy ends TLS there, set it to TLS passthrough"
 _UNKNOWN_ISSUER = (18, 19, 20, 21)
 """OpenSSL's codes for a chain that does not end at a trusted CA."""
-_TIMEOUT, _KEPT_FOR = 5.0, 300.0
+_TIMEOUT = 5.0
+_KEPT_FOR = 300.0
 _known: dict[str, tuple[float, str]] = {}
 """The last explanation for each address, so that a fleet that is locked out does not double its handshakes."""
 
@@ -47,7 +48,8 @@ async def _certificate_at(url: str, proxy_setting: str) -> bytes:
     import httpx  # noqa: PLC0415 - slow to import
 
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-    context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
+    context.check_hostname = False
+    context.verify_mode = ssl.CERT_NONE
 
     async def trace(event: str, details: dict[str, Any]) -> None:
         if event.endswith("start_tls.complete"):

@@ -61,7 +61,8 @@ class Channels:
         """Close all channels if a certificate file has changed. This is called at the start of each probe."""
         now = stamp(self._config)
         if now != self._stamp:
-            self._stamp, self._credentials = now, None
+            self._stamp = now
+            self._credentials = None
             self.reloads += 1
             await self.close()
 
@@ -84,7 +85,8 @@ class Channels:
         except RejectedError as error:
             raise EtcdError(url, NEXT, error.reason, ours=True) from None
         except grpc.aio.AioRpcError as error:
-            code, details = error.code().name, error.details() or ""
+            code = error.code().name
+            details = error.details() or ""
             timed_out = code == "DEADLINE_EXCEEDED"
             message = f"did not respond in {seconds:g} s" if timed_out else describe_error(code, details)
             raise EtcdError(

@@ -107,7 +107,8 @@ class EtcdClient:
         why_unconfirmed = "" if listing.fenced else responses.refusal
         if rivals := responses.rivals(listing):
             url, listing = max(sorted(responses.listings.items()), key=lambda item: len(item[1].members))
-            rivals, listing = responses.rivals(listing), replace(listing, fenced=False)
+            rivals = responses.rivals(listing)
+            listing = replace(listing, fenced=False)
             why_unconfirmed = f"{url} is not in the same cluster as {' and '.join(rivals)}"
             probes = await self._probe_all(listing, leaving)
         members = [one for one in listing.members if one.id in probes]

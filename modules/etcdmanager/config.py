@@ -164,9 +164,11 @@ def checked(config: Config) -> Config:
 
 def effective(config: Config) -> Config:
     """Return the validated settings, with those that were left at their defaults set for the distribution."""
-    config, defaults = checked(config), Config()
+    config = checked(config)
+    defaults = Config()
     preset = DISTRIBUTIONS.get(config.distribution)
-    annotations, progress_key = config.annotations, config.progress_key
+    annotations = config.annotations
+    progress_key = config.progress_key
     if preset and preset.program and annotations == defaults.annotations:
         annotations = f"etcd.{preset.program}.cattle.io"
     if preset and preset.program and progress_key == defaults.progress_key:

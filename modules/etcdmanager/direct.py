@@ -15,8 +15,10 @@ from modules.etcdmanager.members import Memory, evaluate
 from modules.etcdmanager.report import Report, ReportContext, report
 
 _replace = msgspec.structs.replace
-_MAX_COUNTING, _PAUSE = 30.0, 0.5
-"""Seconds for which the heartbeats are counted at most, and between two probes."""
+_MAX_COUNTING = 30.0
+"""The longest time for which heartbeats are counted, in seconds."""
+_PAUSE = 0.5
+"""Seconds between two probes."""
 
 
 def with_local_defaults(config: Config) -> Config:
@@ -24,7 +26,8 @@ def with_local_defaults(config: Config) -> Config:
     if config.endpoints and (config.ca_file or all(url.startswith("http://") for url in config.endpoints)):
         return config
     for name, one in DISTRIBUTIONS.items():
-        ca, client = f"{one.certificates}/{one.ca}", f"{one.certificates}/{one.client}"
+        ca = f"{one.certificates}/{one.ca}"
+        client = f"{one.certificates}/{one.client}"
         if os.access(ca, os.R_OK):
             return _replace(
                 config,

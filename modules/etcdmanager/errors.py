@@ -3,16 +3,18 @@
 from beehive.errors import UnavailableError
 from beehive.text import shortened
 
-NEXT, UNKNOWN, REFUSED, GONE, WAIT, RETRY = "next", "unknown", "refused", "gone", "wait", "again"
-"""The error classes.
-
-NEXT: the member did not accept the request, so try another.
-UNKNOWN: the request may have been applied.
-REFUSED: the request was rejected in the cluster's current state.
-GONE: the member is no longer in the member list.
-WAIT: the learner has not caught up yet.
-AGAIN: the leader has just changed, so retry once.
-"""
+NEXT = "next"
+"""The member did not accept the request, so try another."""
+UNKNOWN = "unknown"
+"""The request may have been applied."""
+REFUSED = "refused"
+"""The request was rejected in the cluster's current state."""
+GONE = "gone"
+"""The member is no longer in the member list."""
+WAIT = "wait"
+"""The learner has not caught up yet."""
+RETRY = "again"
+"""The leader has just changed, so retry once."""
 
 _TEXTS = (
     ("rpc not supported for learner", NEXT),

@@ -69,7 +69,8 @@ class Executor:
     def adopt(self, data: Mapping[str, str]) -> None:
         """Take over what the observers have stored in the report's ConfigMap."""
         standing = {(one.id, one.check): one for one in (*stored_findings(data), *self.memory.findings)}
-        self.shared, self.memory = data, msgspec.structs.replace(self.memory, findings=tuple(standing.values()))
+        self.shared = data
+        self.memory = msgspec.structs.replace(self.memory, findings=tuple(standing.values()))
 
     async def probe_cluster(
         self, nodes: Mapping[str, str], removals: frozenset[str]
@@ -78,7 +79,8 @@ class Executor:
         self._etcd.suspects_data = any(one.check == DATA for one in self.memory.findings)
         began = self._environment.now()
         probed = await self._etcd.probe_cluster(nodes, removals, self.memory.leaving)
-        now, listing = self._environment.now(), probed.listing
+        now = self._environment.now()
+        listing = probed.listing
         if self._config.local_endpoint:
             probed = ProbeResult(with_shared_links(probed.observed, self.shared or {}, began), listing)
         k3s, damaged = read_k3s(listing.k3s, now) if listing.k3s is not None else ({}, "")
@@ -126,12 +128,12 @@ class Executor:
             problems = (*problems, f"{describe_action(action)}: {outcome.kind}: {outcome.text}")
         return Result(last.observed, evaluation, action, outcome, problems)
 
-    async def _save_progress(self, probed: ProbeResult, evaluation: Evaluation) -> str:
+    async def _save_progress(self, probed: ProbeResult, evaluation: Evaluation) -> str | None:
         leader = next((one for one in probed.observed.members if one.id == evaluation.facts.leader), None)
         if not self.limits.managed:
-            return ""
+            return None
         if leader is None or not leader.client_urls or not probed.listing.fenced or not evaluation.facts.has_quorum:
-            return ""
+            return None
         return await self._changes.keep(evaluation.memory.clocks, probed.listing, leader)
 
     @staticmethod

@@ -26,7 +26,9 @@ _RESTART = 600.0
 _WARNING = 30 * 86400.0
 """Seconds before a certificate's expiry from which the report warns."""
 
-DATA, _LINKS, _FLAGS = "data", "links", "flags"
+DATA = "data"
+_LINKS = "links"
+_FLAGS = "flags"
 COUNTING = "the heartbeats between the members are still being counted"
 
 
@@ -57,7 +59,8 @@ def findings(
     observed: ClusterSnapshot, known: Facts, now: float, earlier: Iterable[Standing] = ()
 ) -> tuple[dict[int, Finding], tuple[Standing, ...]]:
     """Return the most serious finding of each voter that has one, by member ID, and all that must be kept."""
-    differing, found = _different_data(observed.inspections), {}
+    differing = _different_data(observed.inspections)
+    found = {}
     kept: dict[tuple[int, str], Standing] = {}
     for member in known.voters:
         made = _checks_made(member, observed, known)
@@ -140,15 +143,15 @@ def _ports(inspection: Inspection) -> list[tuple[str, Handshake]]:
     return [(port, one) for port, one in (("server", inspection.client), ("peer", inspection.peer)) if one]
 
 
-def _why_unusable(result: Handshake, now: float, *, knows_ca: bool) -> str:
+def _why_unusable(result: Handshake, now: float, *, knows_ca: bool) -> str | None:
     if validity := result.validity:
         if now >= validity.ends - min(_RESTART, (validity.ends - validity.begins) / 10):
             return _expiry(validity, now)
         if now < validity.begins:
             return f"is not valid before {rfc3339(validity.begins)}"
     if result.has_other_ca:
-        return "is from another CA" if knows_ca else ""
-    return result.invalid and f"is not valid ({result.invalid})"
+        return "is from another CA" if knows_ca else None
+    return f"is not valid ({result.invalid})" if result.invalid else None
 
 
 def _expiry(validity: Validity, now: float) -> str:
@@ -176,7 +179,8 @@ def _missing_links(member: Member, observed: ClusterSnapshot, known: Facts) -> I
 
 def _heard(inspection: Inspection) -> frozenset[int]:
     """Return the peers whose heartbeats arrive. Those of a further, lagging peer could be taken for theirs."""
-    links, connected = inspection.links, inspection.connected or frozenset()
+    links = inspection.links
+    connected = inspection.connected or frozenset()
     return links.peers if links and links.complete and connected <= links.peers else frozenset()
 
 

@@ -27,7 +27,9 @@ _UNKNOWN_ISSUER = (7, 19, 20, 21)
 
 def as_peer(config: Config) -> Config | None:
     """Return the settings with the files for the peer ports in place of those for clients, if there are any."""
-    ca, certificate, key = config.peer_ca_file, config.peer_cert_file, config.peer_key_file
+    ca = config.peer_ca_file
+    certificate = config.peer_cert_file
+    key = config.peer_key_file
     if not ca:
         ca, certificate, key = (str(Path(config.ca_file).parent / name) for name in PEER_FILES)
         if not (config.ca_file and all(os.access(one, os.R_OK) for one in (ca, certificate, key))):
@@ -63,7 +65,8 @@ async def _verify(url: str, config: Config, finish: bool) -> Handshake:
     except ssl.SSLCertVerificationError as error:
         if error.verify_code == _SELF_SIGNED:
             return Handshake(url)  # Members with --peer-auto-tls do not verify each other.
-        own.check_hostname, own.verify_mode = False, ssl.CERT_NONE
+        own.check_hostname = False
+        own.verify_mode = ssl.CERT_NONE
         validity = await _connect(url, own)
         return Handshake(url, validity, invalid=error.verify_message, has_other_ca=error.verify_code in _UNKNOWN_ISSUER)
 
@@ -75,7 +78,8 @@ async def _connect(url: str, own: ssl.SSLContext | None, finish: bool = False) -
     with contextlib.closing(writer):
         if own is None:
             return None
-        incoming, outgoing = ssl.MemoryBIO(), ssl.MemoryBIO()
+        incoming = ssl.MemoryBIO()
+        outgoing = ssl.MemoryBIO()
         session = own.wrap_bio(incoming, outgoing, server_hostname=parts.hostname)
         while True:
             with contextlib.suppress(ssl.SSLWantReadError):

@@ -48,7 +48,8 @@ class Hasher:
     def __init__(self, channels: Channels, revision: Callable[[Mapping[int, str]], Awaitable[int]]) -> None:
         self._channels = channels
         self._revision = revision
-        self._compacted, self._compacted_at = 0, 0.0
+        self._compacted = 0
+        self._compacted_at = 0.0
         self._unusable = 0
         """The compaction for which the members have no common hash."""
         self._scanned: object = None
@@ -57,7 +58,8 @@ class Hasher:
 
     async def compare(self, databases: Databases, seconds: float, *, is_suspect: bool) -> Comparison:
         """Compare the databases. A suspected difference may be newer than the last compaction, so it needs a scan."""
-        urls, size = databases.urls, databases.size
+        urls = databases.urls
+        size = databases.size
         if len(urls) < 2:
             return Comparison(dict.fromkeys(urls, 0))
         seconds += size // _SLOWEST_SCAN
@@ -73,14 +75,18 @@ class Hasher:
         if self._scanned == (databases.epoch, urls) and anyio.current_time() < self._scanned_at + pause:
             return Comparison(problem=self._problem)
         result = await self._scan(urls, seconds)
-        self._scanned, self._scanned_at, self._problem = (databases.epoch, urls), anyio.current_time(), result.problem
+        self._scanned = (databases.epoch, urls)
+        self._scanned_at = anyio.current_time()
+        self._problem = result.problem
         return result
 
     def _usable_compaction(self, latest: int) -> int:
         """Return the compaction that the previous probe saw, or 0. One that is still running has no hash yet."""
-        previous, now = self._compacted or latest, anyio.current_time()
+        previous = self._compacted or latest
+        now = anyio.current_time()
         if latest and latest != self._compacted:
-            self._compacted, self._compacted_at = latest, now
+            self._compacted = latest
+            self._compacted_at = now
         return previous if previous != self._unusable and now < self._compacted_at + _MAX_COMPACTION_AGE else 0
 
     async def _stored(self, urls: Mapping[int, str], compaction: int, seconds: float) -> dict[int, int]:

@@ -11,8 +11,10 @@ from msgspec import Struct
 
 from modules.etcdmanager.snapshot import Links, version_numbers
 
-_LATE, _EARLY = 1.0, 0.1
-"""Seconds by which a window is shortened before a heartbeat is missed, and lengthened before all count as arrived."""
+_LATE = 1.0
+"""Seconds by which a window is shortened before a heartbeat counts as missed."""
+_EARLY = 0.1
+"""Seconds by which a window is lengthened before all heartbeats count as arrived."""
 _MAX_SAMPLES = 200
 _HOLDS_FOR = 12.0
 """Seconds for which a result stands in for none. While all windows are short, only some readings are conclusive."""
@@ -38,7 +40,8 @@ def heartbeat_size(sender: str, receiver: str) -> int:
 
     One stream counts the receiver's own encoding of a heartbeat, and the other also the fields that the sender adds.
     """
-    sends, receives = version_numbers(sender), version_numbers(receiver)
+    sends = version_numbers(sender)
+    receives = version_numbers(receiver)
     if receives < (3, 6):
         return 60
     if receives < (3, 7):
@@ -52,17 +55,21 @@ class HeartbeatCounter:
     def __init__(self) -> None:
         self._samples: list[Sample] = []
         self._conditions: object = None
-        self._result, self._result_until = False, -math.inf
+        self._result = False
+        self._result_until = -math.inf
 
     def count(self, sample: Sample, peers: Mapping[int, Link], active: frozenset[int]) -> Links:
         """Add a reading, and judge by the shortest window that is conclusive. `active` is what the gauge shows."""
         if self._conditions != (peers, active) or sample.received < self._samples[-1].received:
-            self._samples, self._conditions, self._result_until = [], (peers, active), -math.inf
+            self._samples = []
+            self._conditions = (peers, active)
+            self._result_until = -math.inf
         results = (_all_arrived(one, sample, peers.values()) for one in reversed(self._samples))
         complete = next((one for one in results if one is not None), None) if peers else True
         self._samples = [*self._samples[-_MAX_SAMPLES:], sample]
         if complete is not None:
-            self._result, self._result_until = complete, sample.asked + _HOLDS_FOR
+            self._result = complete
+            self._result_until = sample.asked + _HOLDS_FOR
         elif sample.asked < self._result_until:
             complete = self._result
         return Links(frozenset(peers), complete)
@@ -70,7 +77,8 @@ class HeartbeatCounter:
 
 def _all_arrived(first: Sample, last: Sample, links: Collection[Link]) -> bool | None:
     arrived = last.received - first.received
-    shortest, longest = last.asked - first.answered - _LATE, last.answered - first.asked + _EARLY
+    shortest = last.asked - first.answered - _LATE
+    longest = last.answered - first.asked + _EARLY
     if arrived < sum(one.size * math.floor(shortest / one.interval) for one in links):
         return False
     most = [one.size * math.ceil(longest / one.interval) for one in links]

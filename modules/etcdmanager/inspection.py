@@ -54,7 +54,8 @@ class Inspector:
 
     async def inspect(self, observed: ClusterSnapshot, *, suspects_data: bool) -> ClusterSnapshot:
         """Return the snapshot with an inspection of each voter, except for those whose probe timed out."""
-        known, probes = facts(observed), observed.probes
+        known = facts(observed)
+        probes = observed.probes
         voters = [one for one in known.voters if one.id in probes and not probes[one.id].timed_out]
         following = {
             one.id: probes[one.id].url
@@ -65,14 +66,16 @@ class Inspector:
         if (voters, following) != self._connected_to or anyio.current_time() >= self._connect_at:
             results = await anyio.gather(*(self._connect(one, probes[one.id]) for one in voters))
             self._connections = {one.id: result for one, result in zip(voters, results, strict=True)}
-            self._connected_to, self._connect_at = (voters, following), anyio.current_time() + _RECONNECT_AFTER
+            self._connected_to = (voters, following)
+            self._connect_at = anyio.current_time() + _RECONNECT_AFTER
         found = dict(self._connections)
         for one, read in (await self._read_twice(following)).items():
             found[one] = (
                 replace(found[one], behind=read) if isinstance(read, str) else replace(found[one], revisions=read)
             )
         current = {one: url for one, url in following.items() if found[one].revisions}
-        own, has_peer_ca = own_certificates(self._config), as_peer(self._config) is not None
+        own = own_certificates(self._config)
+        has_peer_ca = as_peer(self._config) is not None
         observed = replace(observed, inspections=found, own_certificates=own, has_peer_ca=has_peer_ca)
         return await self._with_links_and_hashes(observed, current, suspects_data)
 
@@ -83,7 +86,8 @@ class Inspector:
         readings = await self._links.read(urls, _CHECK_TIMEOUT)
         if timeouts := [one.flags.election_timeout for one in readings.values() if one.flags]:
             self._election_timeout = min(max(ELECTION_TIMEOUT, min(timeouts)), _MAX_ELECTION_TIMEOUT)
-        links, found = self._links.count(observed, readings), dict(observed.inspections)
+        links = self._links.count(observed, readings)
+        found = dict(observed.inspections)
         databases = _databases(observed, urls, readings)
         compared = await self._hasher.compare(databases, _CHECK_TIMEOUT, is_suspect=suspects_data)
         for one, reading in readings.items():

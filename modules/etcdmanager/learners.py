@@ -58,7 +58,8 @@ def clocks(observed: ClusterSnapshot, before: Mapping[int, LearnerClock], now: f
 
 
 def _clock(member: Member, observed: ClusterSnapshot, old: LearnerClock | None, now: float) -> LearnerClock:
-    probe, progress = observed.probes.get(member.id), observed.progress
+    probe = observed.probes.get(member.id)
+    progress = observed.progress
     applied = probe.applied if probe and state_of(member, observed) == ANSWERED else 0
     match = progress.match.get(member.id, 0) if progress else 0
     in_flight = progress is not None and member.id in progress.snapshot

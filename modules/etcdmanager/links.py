@@ -85,7 +85,8 @@ class LinkWatcher:
         return {one: self._count(one, observed, readings) for one in readings}
 
     def _count(self, member_id: int, observed: ClusterSnapshot, readings: Mapping[int, Reading]) -> Links:
-        reading, probes = readings[member_id], observed.probes
+        reading = readings[member_id]
+        probes = observed.probes
         if (metrics := reading.metrics) is None:
             return Links(problem=reading.problem, is_served=reading.is_served)
         learners = {one.id for one in observed.members if one.is_learner and not probe_problem(one, observed)}

@@ -144,7 +144,8 @@ def _member_states(observed: ClusterSnapshot, known: Facts, before: Memory) -> d
 def _member_state(member: Member, observed: ClusterSnapshot, before: Memory, last: MemberState | None) -> MemberState:
     if not member.client_urls:
         return UNSTARTED
-    state, problem = state_of(member, observed), probe_problem(member, observed)
+    state = state_of(member, observed)
+    problem = probe_problem(member, observed)
     role = LEARNER if member.is_learner else VOTER
     if state == BUSY or (state == STARTING and member.is_learner):
         return MemberState(role.status, role.reason, f"{role.message}; {problem}")

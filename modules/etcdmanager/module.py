@@ -144,7 +144,8 @@ class EtcdManager:
         self.counters["passes"] += 1
         if not self._is_leader():
             self._writer.forget()
-            self._executor.shared, self._unread = None, ""
+            self._executor.shared = None
+            self._unread = ""
         cycle = await self._begin(endpoint)
         if cycle.listed and self._is_leader():
             await self._recall(endpoint)
@@ -226,8 +227,10 @@ class EtcdManager:
 
     def _announce(self, endpoint: Endpoint, cycle: _Cycle, result: Result) -> Report:
         """Update the gauges and publish the verdict. This precedes the writes, which an outage delays."""
-        config, now = self.config, self._environment.now()
-        self._last_success, self.warning = anyio.current_time(), ""
+        config = self.config
+        now = self._environment.now()
+        self._last_success = anyio.current_time()
+        self.warning = ""
         endpoint.ready()
         if not result.evaluation.facts.has_quorum:
             self._outage_at = now
@@ -304,8 +307,9 @@ class EtcdManager:
                 await self._writer.removals(endpoint, cycle.nodes, evaluation.removals)
             if (wanted := self._states_to_write(cycle, evaluation, acts)) is not None:
                 await self._writer.conditions(endpoint, cycle.nodes.values(), wanted)
-        for node in cycle.former if acts else ():
-            await self._writer.clean(endpoint, node)
+        if acts:
+            for node in cycle.former:
+                await self._writer.clean(endpoint, node)
 
     async def _stands_in(self, endpoint: Endpoint, *, has_members: bool = False) -> bool:
         """Return whether this process must write the report, because the one on the etcd leader's server does not."""
@@ -330,7 +334,8 @@ class EtcdManager:
         return dict.fromkeys(cycle.nodes, OBSERVER_STALE) if evaluation.facts.leader and self._is_old(cycle) else None
 
     def _is_old(self, cycle: _Cycle) -> bool:
-        heartbeat, period = float(self.config.heartbeat), float(self.config.period)
+        heartbeat = float(self.config.heartbeat)
+        period = float(self.config.period)
         return is_stale(cycle.conditions().values(), self._environment.now(), heartbeat, period)
 
     def _count(self, result: Result) -> None:
@@ -356,6 +361,7 @@ class EtcdManager:
 
         A removal is done if `removed-node-name` equals the Node's current member name.
         """
-        values, prefix = node.metadata.annotations or {}, self.config.annotations
+        values = node.metadata.annotations or {}
+        prefix = self.config.annotations
         done = values.get(f"{prefix}/removed-node-name", "")
         return values.get(f"{prefix}/remove", "").lower() == "true" and (not done or done != self._member_of(node))

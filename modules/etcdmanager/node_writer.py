@@ -60,9 +60,11 @@ class NodeWriter:
 
     async def conditions(self, endpoint: Endpoint, nodes: Iterable[Node], states: Mapping[str, MemberState]) -> None:
         """Write the conditions that have changed or are due for a heartbeat."""
-        now, heartbeat = self._environment.now(), float(self._config.heartbeat)
+        now = self._environment.now()
+        heartbeat = float(self._config.heartbeat)
         for node in nodes:
-            name, current = node.metadata.name, condition_of(node)
+            name = node.metadata.name
+            current = condition_of(node)
             is_behind = name in self.written and self._written_to[name] == node.metadata.resource_version
             new = due(states[name], self.written[name] if is_behind else current.condition, now, heartbeat)
             if new is None:
@@ -72,7 +74,8 @@ class NodeWriter:
                 continue
             response = await endpoint.ask(PatchNodeCondition(name=name, condition=new))
             if isinstance(response, Patched):
-                self.written[name], self._written_to[name] = new, node.metadata.resource_version
+                self.written[name] = new
+                self._written_to[name] = node.metadata.resource_version
                 self._counters["conditions_written"] += 1
                 continue
             _log.warning("condition not written", extra={"node": name, "reason": _why(response)})
@@ -140,7 +143,8 @@ class NodeWriter:
         for _ in range(_ATTEMPTS):
             if not isinstance(response, Conflict) or not isinstance(response.object, Node):
                 break
-            meta, operations = response.object.metadata, annotating(response.object, values)
+            meta = response.object.metadata
+            operations = annotating(response.object, values)
             if not operations:
                 return True
             response = await endpoint.ask(

@@ -70,7 +70,8 @@ def read_k3s(text: bytes, now: float) -> tuple[dict[int, LearnerClock], str]:
 
 def read_own(entries: Mapping[str, bytes], now: float) -> tuple[dict[int, LearnerClock], str]:
     """Decode Beehive's records. Return a Clock for each valid one, and the error of the last invalid one."""
-    found, problem = {}, ""
+    found = {}
+    problem = ""
     for name, text in entries.items():
         try:
             record = _own.decode(text)

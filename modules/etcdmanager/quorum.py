@@ -111,7 +111,8 @@ def _critical_nodes(observed: ClusterSnapshot, critical: list[Member]) -> tuple[
     A Node that matches no member of its own may run one that lacks a Node. If all members are critical, as the only
     member is after a faulty restore, it may also run another part of the cluster.
     """
-    claims, names = nodes_of(observed), Counter(one.name for one in observed.members if one.name)
+    claims = nodes_of(observed)
+    names = Counter(one.name for one in observed.members if one.name)
     needed = {one.name for one in critical if one.name}
     if len(critical) == len(observed.members) or any(names[name] > len(claims.get(name, ())) for name in needed):
         needed |= {name for name in observed.nodes.values() if name not in names or len(claims[name]) > 1}

@@ -85,7 +85,8 @@ class ReportReader:
 
     async def _read(self, endpoint: Endpoint) -> None:
         """Update the verdict. The Nodes of earlier reports remain etcd Nodes until another report says otherwise."""
-        selector, nodes = self._verdict.node_selector or {}, self._verdict.nodes
+        selector = self._verdict.node_selector or {}
+        nodes = self._verdict.nodes
         try:
             report = await stored_report(endpoint, self._config.report)
         except (UnavailableError, RejectedError) as error:

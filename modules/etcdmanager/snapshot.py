@@ -12,14 +12,14 @@ from msgspec import Struct
 
 _ALARM = re.compile(r"(?:memberID:([0-9]+) )?alarm:(\w+)\s*")
 
-ANSWERED, BUSY, STARTING, SILENT = "answered", "busy", "starting", "silent"
-"""The possible results of probing a member.
-
-ANSWERED: the member responded to `Status`.
-BUSY: it responded only to `MemberList`, as it does during defragmentation.
-STARTING: its port is open but silent, because it is receiving a snapshot, waiting for a quorum or hung.
-SILENT: it did not respond at all.
-"""
+ANSWERED = "answered"
+"""The probed member responded to `Status`."""
+BUSY = "busy"
+"""The member responded only to `MemberList`, as it does during defragmentation."""
+STARTING = "starting"
+"""The member's port is open but silent, because it is receiving a snapshot, waiting for a quorum or hung."""
+SILENT = "silent"
+"""The member did not respond at all."""
 
 
 class Member(Struct, frozen=True):

@@ -19,7 +19,8 @@ class CloudCoreDetector:
     """Polls for CloudCore. `publish` gets each answer while it is present, and the first one after it has gone."""
 
     def __init__(self, client: Client, publish: Callable[[bool], None]) -> None:
-        self._client, self._publish = client, publish
+        self._client = client
+        self._publish = publish
         self._present = False
         self.checked = anyio.Event()
         """Set after the first attempt, whatever its result."""

@@ -78,7 +78,8 @@ class EventAggregator:
     def _should_combine(self, group: _Group, note: str, now: float) -> bool:
         began, notes = self._groups.pop(group, (now, set()))
         if now - began > _WINDOW:
-            began, notes = now, set()
+            began = now
+            notes = set()
         combined = note not in notes and len(notes) >= _MAX_DISTINCT_NOTES
         if not combined:
             notes.add(note)

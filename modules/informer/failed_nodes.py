@@ -57,7 +57,8 @@ def _find_last_results(jobs: list[NodeUpgradeJob], nodes: Mapping[str, Node]) ->
 def _is_repaired(job: NodeUpgradeJob, entry: NodeEntry, node: Node) -> bool:
     """Return whether the node shows that it has got over the failure, also if the job that did that is gone."""
     health = health_of(node, job.spec.target)
-    version, wanted = running_version(node, job.spec.target), job.spec.version_for(entry.node_name)
+    version = running_version(node, job.spec.target)
+    wanted = job.spec.version_for(entry.node_name)
     has_moved_on = not job.spec.is_rollback and is_newer(version, wanted) and version != entry.historic_version
     if entry.reason_code == ReasonCode.ROLLBACK_FAILED:
         return health.state == HEALTHY if health else has_moved_on

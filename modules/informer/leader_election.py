@@ -119,7 +119,9 @@ class LeaderElector:
             raise self._describe_rejection(reply)
 
     async def _write(self, lease: Lease, retry: bool = True) -> None:
-        body, sent, lease_before = msgspec.json.encode(lease), _clock(), self._state.lease
+        body = msgspec.json.encode(lease)
+        sent = _clock()
+        lease_before = self._state.lease
         if lease.metadata.resource_version:
             reply = await self._client.replace(
                 f"{self._path}/{lease.metadata.name}", body, timeout=self._request_timeout()

@@ -17,7 +17,8 @@ from modules.clients.kube.client import MERGE_PATCH, Client
 from modules.clients.kube.deadline import LeaderUntil
 from modules.clients.kube.responses import Reply, error_message, succeeded
 
-LABEL, LEADER = "beehive/role", "leader"
+LABEL = "beehive/role"
+LEADER = "leader"
 _RETRY_DELAY = 2.0
 """Seconds before a retry after the API server failed to respond or rejected a request."""
 _CHECK_INTERVAL = 10.0
@@ -41,7 +42,9 @@ class LeaderLabel:
     """
 
     def __init__(self, client: Client, namespace: str, pod: str, leader_until: LeaderUntil) -> None:
-        self._client, self._pod, self._leader_until = client, pod, leader_until
+        self._client = client
+        self._pod = pod
+        self._leader_until = leader_until
         self._pods = f"/api/v1/namespaces/{namespace}/pods"
         self._is_leader = False
         self._changed = asyncio.Event()

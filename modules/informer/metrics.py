@@ -152,11 +152,12 @@ def by_phase(jobs: Iterable[NodeUpgradeJob]) -> dict[Labels, float]:
 
 def by_kind_and_phase(jobs: Sequence[NodeUpgradeJob]) -> dict[Labels, float]:
     """Count the jobs of each optional kind by phase."""
-    return {
-        (kind.name, *phase): count
-        for kind in OPTIONAL_KINDS
-        for phase, count in by_phase(job for job in jobs if job.kind == kind.name).items()
-    }
+    counts: dict[Labels, float] = {}
+    for kind in OPTIONAL_KINDS:
+        jobs_of_kind = (job for job in jobs if job.kind == kind.name)
+        for phase, count in by_phase(jobs_of_kind).items():
+            counts[(kind.name, *phase)] = count
+    return counts
 
 
 def nodes_by_kind(jobs: Iterable[NodeUpgradeJob]) -> dict[Labels, float]:

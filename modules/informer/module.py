@@ -214,7 +214,9 @@ class _Run:
     def _request_handlers(
         self, config: Config, nodes: Patcher[Node], others: UncachedObjects
     ) -> dict[type, Callable[[Any, Callable[[], bool]], Awaitable[object]]]:
-        client, leader_until, jobs = self._client, self._elector.leader_until, self._all_jobs.patchers
+        client = self._client
+        leader_until = self._elector.leader_until
+        jobs = self._all_jobs.patchers
         return {
             ListJobs: lambda request, _: self._list_jobs(request),
             ListNodes: lambda request, _: self._list_nodes(),

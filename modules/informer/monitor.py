@@ -30,8 +30,11 @@ class JobMonitor:
         environment: Environment,
         is_leader: Callable[[], bool],
     ) -> None:
-        self._metrics, self._foreign_writers, self._recorder = metrics, foreign_writers, recorder
-        self._environment, self._is_leader = environment, is_leader
+        self._metrics = metrics
+        self._foreign_writers = foreign_writers
+        self._recorder = recorder
+        self._environment = environment
+        self._is_leader = is_leader
         self._jobs: tuple[NodeUpgradeJob, ...] | None = None
         """None before the first list. A value exported earlier would be wrong, and its correction look like a
         change.
@@ -45,7 +48,8 @@ class JobMonitor:
 
     def derive(self, client: Client) -> None:
         """Register the metrics that are computed at scrape time."""
-        derived, count = self._metrics.derived, declared.NodeCount()
+        derived = self._metrics.derived
+        count = declared.NodeCount()
         of_jobs: dict[Metric, Callable[[tuple[NodeUpgradeJob, ...]], Values | float]] = {
             declared.JOBS: declared.by_phase,
             declared.SUSPENDED: declared.suspended,
@@ -93,7 +97,8 @@ class JobMonitor:
 
     def _warn_about_other_writer(self, job: NodeUpgradeJob) -> None:
         """Log a warning and emit an Event if another controller writes the job's status, once per job."""
-        meta, others = job.metadata, self._foreign_writers.recent(self._environment.now())
+        meta = job.metadata
+        others = self._foreign_writers.recent(self._environment.now())
         if meta.name not in others or meta.uid in self._warned:
             return
         self._warned.add(meta.uid)

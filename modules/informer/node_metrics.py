@@ -27,7 +27,8 @@ class VersionCount:
             if isinstance(change, Gone):
                 self._move(self._by_node.pop(change.name, ()), ())
                 continue
-            name, new = change.object.metadata.name, tuple(self._labels_of(change.object))
+            name = change.object.metadata.name
+            new = tuple(self._labels_of(change.object))
             if new != (old := self._by_node.get(name, ())):
                 self._by_node[name] = _shared(new)
                 self._move(old, new)
@@ -65,5 +66,10 @@ def _versions(node: Node) -> list[Labels]:
 def health_states(node: Node) -> list[Labels]:
     """Return the Node's targets with their health. It is `NotReported` if the agent is too old."""
     inventory = inventory_of(node)
-    found = ((one.name, one.health and health_of(node, one.name)) for one in (inventory.targets if inventory else ()))
-    return [(name[:63], health.state if health else "NotReported") for name, health in found]
+    if inventory is None:
+        return []
+    states: list[Labels] = []
+    for target in inventory.targets:
+        health = health_of(node, target.name) if target.health else None
+        states.append((target.name[:63], health.state if health else "NotReported"))
+    return states

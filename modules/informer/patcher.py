@@ -64,7 +64,8 @@ class Patcher(Generic[T]):
         self._client = client
         self._leader_until = leader_until
         self._slots = asyncio.Semaphore(max_in_flight)
-        self._max_in_flight, self._in_flight = max_in_flight, 0
+        self._max_in_flight = max_in_flight
+        self._in_flight = 0
         self._timeout_factors: dict[str, float] = {}
         """Timeout multipliers by object name, raised after a write gets no response. The server abandons a write when
         the client stops waiting, so a fixed timeout could prevent a slow server from ever storing a large object.
@@ -129,13 +130,16 @@ class Patcher(Generic[T]):
         return Patched(current.object) if failure is None and isinstance(current, Conflict) else current
 
     async def _guarded(self, request: Guarded, subresource: str) -> WriteResult:
-        name, uid, decided = request.name, request.uid, request.resource_version
+        name = request.name
+        uid = request.uid
+        decided = request.resource_version
         version = self._cache.guard(name, uid, decided)
         known = self._cache.get(name)
         crd_check: tuple[PatchOperation, ...] = check_operations(
             request, deleting=bool(known and known.metadata.deletion_timestamp)
         )
-        address, query = f"{self._address(name)}{subresource}", STRICT if crd_check else None
+        address = f"{self._address(name)}{subresource}"
+        query = STRICT if crd_check else None
         # The CRD check overwrites part of the object, so the request's leading tests must run before it.
         tests: tuple[PatchOperation, ...] = tuple(takewhile(lambda one: one.op == "test", request.operations))
         operations = (*tests, *crd_check, *request.operations[len(tests) :])

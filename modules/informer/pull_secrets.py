@@ -6,6 +6,7 @@ login is returned only for an image of its own registry, and no error reveals an
 
 import re
 from collections.abc import Iterator, Mapping, Sequence
+from itertools import product
 
 import msgspec
 from msgspec import Struct
@@ -20,7 +21,8 @@ from modules.clients.oci.credentials import Credentials
 from modules.clients.oci.reference import Repository, parse_repository
 
 LABEL = "beehive/pull-secret"
-_TYPE, _LEGACY_TYPE = "kubernetes.io/dockerconfigjson", "kubernetes.io/dockercfg"
+_TYPE = "kubernetes.io/dockerconfigjson"
+_LEGACY_TYPE = "kubernetes.io/dockercfg"
 _KEYS = {_TYPE: ".dockerconfigjson", _LEGACY_TYPE: ".dockercfg"}
 _REFERENCE = re.compile(r"([a-z0-9][-a-z0-9]{0,62})/([a-z0-9][-.a-z0-9]{0,252})")
 _NAMESPACES = "the chart's pullSecrets.namespaces"
@@ -39,8 +41,10 @@ async def read_logins(client: Client, namespaces: Sequence[str], request: ReadLo
         repositories = dict.fromkeys(map(parse_repository, request.images))
     except (RejectedError, UnavailableError) as error:
         return Logins(problem=error.reason, is_transient=isinstance(error, UnavailableError))
-    found = (login for repository in repositories for secret in secrets for login in logins_for(repository, secret))
-    return Logins(items=tuple(dict.fromkeys(found)))
+    logins = [
+        login for repository, secret in product(repositories, secrets) for login in logins_for(repository, secret)
+    ]
+    return Logins(items=tuple(dict.fromkeys(logins)))
 
 
 def logins_for(repository: Repository, secret: Mapping[str, Credentials]) -> Iterator[RegistryLogin]:

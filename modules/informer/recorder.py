@@ -28,12 +28,14 @@ _MAX_QUEUED = 24_000
 """The limit for Normal Events of Nodes. It allows two each for more than 10,000 nodes that are upgraded at once."""
 _MAX_URGENT = 250_000
 """The limit for all other Events. It allows two warnings for each node of the largest fleet."""
-_YIELD_INTERVAL, _MAX_YIELDS = 0.05, 20
-"""The interval in seconds and the number of times that a batch waits for more urgent writes. It is then written
-regardless, so that Events still appear under load.
-"""
-_BATCH_SIZE, _BUSY_BATCH_SIZE = 16, 8
-_FIRST_BACKOFF, _MAX_BACKOFF = 1.0, 15.0
+_YIELD_INTERVAL = 0.05
+"""Seconds for which a batch waits for more urgent writes."""
+_MAX_YIELDS = 20
+"""How often a batch waits. It is then written regardless, so that Events still appear under load."""
+_BATCH_SIZE = 16
+_BUSY_BATCH_SIZE = 8
+_FIRST_BACKOFF = 1.0
+_MAX_BACKOFF = 15.0
 _MAX_AGE = 3600.0
 """Seconds for which a write is repeated. By default, the API server keeps an Event no longer than that."""
 _Queue = dict[int, AggregatedEvent]
@@ -140,11 +142,13 @@ class Recorder:
         try:
             reply = await self._send(entry)
         except UnavailableError as error:
-            why, is_transient = error.reason, True
+            why = error.reason
+            is_transient = True
         else:
             if succeeded(reply) or reply.status == 409:  # 409: an earlier attempt or an earlier leader has stored it
                 return True
-            why, is_transient = error_message(reply), reply.status in (401, 429) or reply.status >= 500
+            why = error_message(reply)
+            is_transient = reply.status in (401, 429) or reply.status >= 500
         if is_transient and self._environment.now() - entry.last < _MAX_AGE:
             queue.setdefault(entry.number, entry)
             return False

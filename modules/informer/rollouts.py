@@ -44,7 +44,9 @@ class RolloutStore:
         leader_until: LeaderUntil,
         on_change: Callable[[], None],
     ) -> None:
-        self._client, self._leader_until, self._on_change = client, leader_until, on_change
+        self._client = client
+        self._leader_until = leader_until
+        self._on_change = on_change
         self._reflector = Reflector(ROLLOUTS, client, config, environment, self._changed)
         self._wanted = asyncio.Event()
         self._optional = OptionalKind(self._reflector, client)

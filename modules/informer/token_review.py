@@ -17,7 +17,8 @@ from modules.clients.kube.client import Client
 from modules.clients.kube.responses import Reply, error_message, is_missing, succeeded
 
 _REVIEWS = "/apis/authentication.k8s.io/v1/tokenreviews"
-_POD_NAME, _POD_UID = "authentication.kubernetes.io/pod-name", "authentication.kubernetes.io/pod-uid"
+_POD_NAME = "authentication.kubernetes.io/pod-name"
+_POD_UID = "authentication.kubernetes.io/pod-uid"
 
 
 class _User(Struct, frozen=True):

@@ -42,7 +42,8 @@ def label_patch(node: Node, *, may_add: bool) -> PatchNode | None:
     """
     meta = node.metadata
     is_silent = any(one.status == "Unknown" and one.type == "Ready" for one in node.status.conditions or ())
-    is_offline, has_label = is_silent and not is_connected(node), OFFLINE_LABEL in (meta.labels or {})
+    is_offline = is_silent and not is_connected(node)
+    has_label = OFFLINE_LABEL in (meta.labels or {})
     if has_label and not is_offline:
         operation = PatchOperation("remove", _LABEL_PATH)
     elif is_offline and not has_label and may_add and meta.labels:  # The DaemonSet selects no Node without labels.

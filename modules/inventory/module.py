@@ -47,7 +47,9 @@ from modules.inventory.config import Config
 
 log = logging.getLogger(__name__)
 _NO_ANSWER = (RequestTimeoutError, PeerFailedError, UndeliverableError)
-_REQUEST_TIMEOUT, _LIST_RETRY_DELAY, _MAX_DELAY = 30.0, 0.5, 60.0
+_REQUEST_TIMEOUT = 30.0
+_LIST_RETRY_DELAY = 0.5
+_MAX_DELAY = 60.0
 _YIELD_EVERY = 200
 
 
@@ -70,7 +72,8 @@ class InventoryKeeper:
 
     def __init__(self, config: Config, environment: Environment, *, labels_offline: bool = False) -> None:
         self._labels_offline = labels_offline
-        self._config, self._environment = config, environment
+        self._config = config
+        self._environment = environment
         self.counters: Counter[str] = Counter()
         self._leadership = Leadership()
         self._term: _Term | None = None
@@ -106,8 +109,11 @@ class _Term:
     """What one leader term knows. The informer refuses a write once the lease has ended."""
 
     def __init__(self, keeper: InventoryKeeper, endpoint: Endpoint) -> None:
-        self._config, self._now, self._counters = keeper._config, keeper._environment.now, keeper.counters
-        self._endpoint, self._labels_offline = endpoint, keeper._labels_offline
+        self._config = keeper._config
+        self._now = keeper._environment.now
+        self._counters = keeper.counters
+        self._endpoint = endpoint
+        self._labels_offline = keeper._labels_offline
         self._clock = asyncio.get_running_loop().time
         self._nodes: dict[str, Node] = {}
         self._sessions: dict[str, Session] = {}
@@ -115,8 +121,10 @@ class _Term:
         """The sessions whose last inventory may not be on the Node yet. It says whether the host was shut down."""
         self._lost: dict[str, tuple[float, float]] = {}
         """When this leader first saw each node without a session, on the event loop's clock and on the wall clock."""
-        self._open_since, self._known_at = 0.0, 0.0
-        """The last `Online.open_since`, and when it was new, on the event loop's clock."""
+        self._open_since = 0.0
+        """The last `Online.open_since`."""
+        self._known_at = 0.0
+        """When `_open_since` last changed, on the event loop's clock."""
         self._stale = True
         """Whether events may have been missed, so that everything must be listed."""
         self._missed: list[Message] | None = None
@@ -145,7 +153,8 @@ class _Term:
 
     def _set_open_since(self, open_since: float) -> None:
         if open_since != self._open_since:
-            self._open_since, self._known_at = open_since, self._clock()
+            self._open_since = open_since
+            self._known_at = self._clock()
 
     def _apply(self, body: Message) -> str:
         """Update the cache, and return the name of the node that the event is about."""
@@ -173,7 +182,8 @@ class _Term:
         return body.node
 
     def _adopt(self, node: Node) -> None:
-        known, meta = self._nodes.get(node.metadata.name), node.metadata
+        known = self._nodes.get(node.metadata.name)
+        meta = node.metadata
         if not known or known.metadata.uid != meta.uid or _version(known) <= _version(node):
             self._nodes[meta.name] = node
 
@@ -192,7 +202,8 @@ class _Term:
                 while self._stale:
                     await self._list()
                 self._fire_timers()
-                names, self._due = self._due, {}
+                names = self._due
+                self._due = {}
                 for nth, name in enumerate(names, 1):
                     if self._needs_write(name):
                         self._held[name] = float("inf")
@@ -205,12 +216,14 @@ class _Term:
 
     async def _list(self) -> None:
         """List the Nodes and the sessions. Nothing is known about absent agents unless every hub is open."""
-        self._stale, self._missed = False, []
+        self._stale = False
+        self._missed = []
         listed: tuple[Nodes, Online] | None = None
         with contextlib.suppress(*_NO_ANSWER):
             if (found := await self._endpoint.ask(ListOnline(), _REQUEST_TIMEOUT)).open_since:
                 listed = await self._endpoint.ask(ListNodes(), _REQUEST_TIMEOUT), found
-        missed, self._missed = self._missed, None
+        missed = self._missed
+        self._missed = None
         if listed is None:
             self._stale = True
             await asyncio.sleep(_LIST_RETRY_DELAY)
@@ -239,7 +252,8 @@ class _Term:
     def _needs_write(self, name: str) -> bool:
         if self._stale:  # The next list checks every Node.
             return False
-        request, held = self._request(name), self._held.get(name, 0.0)
+        request = self._request(name)
+        held = self._held.get(name, 0.0)
         if held > self._clock():
             self._check_at(held, name)
             return False
@@ -251,7 +265,8 @@ class _Term:
 
     def _request(self, name: str) -> PatchNode | PatchNodeCondition | None:
         """Return the next write that the Node needs. The inventory is first, so that a connected Node's is current."""
-        node, session = self._nodes.get(name), self._sessions.get(name)
+        node = self._nodes.get(name)
+        session = self._sessions.get(name)
         if session and session.legacy:  # KubeEdge's EdgeCore is not Beehive's agent.
             session = None
         if last_inventory := self._store_last_inventory(name):
@@ -271,7 +286,8 @@ class _Term:
 
     def _store_last_inventory(self, name: str) -> PatchNode | None:
         """Return the patch that stores what an agent reported just before its session ended, if the Node lacks it."""
-        node, ended = self._nodes.get(name), self._ended.get(name)
+        node = self._nodes.get(name)
+        ended = self._ended.get(name)
         if ended is None:
             return None
         patch = inventory_patch(node, ended) if node and ended.inventory and name not in self._sessions else None

@@ -70,7 +70,9 @@ def from_edge(data: bytes, sender: str = "") -> FromEdge:
         return in_parts(data)
     try:
         own = _OWN.decode(data)
-        body, route, header = own.beehive, own.route, own.header
+        body = own.beehive
+        route = own.route
+        header = own.header
         if (
             body is not None
             and route.operation == REPORT

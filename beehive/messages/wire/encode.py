@@ -37,7 +37,8 @@ from beehive.messages.wire.frame import (
 )
 from beehive.messages.wire.kubeedge import Status, resource_of, spec_of, status_of
 
-HELLO, PREFETCH_REPORT = "Hello", "PrefetchReport"
+HELLO = "Hello"
+PREFETCH_REPORT = "PrefetchReport"
 OPERATIONS: dict[type, str] = {
     StartTask: CHECK,
     CancelTask: "CancelTask",

@@ -13,7 +13,10 @@ MAX_BYTES = 1 << 20
 MAX_ECHOED = 600
 """The most characters of a message's ID, group or resource that are kept and echoed. No real peer sends more."""
 
-REPORT, RESPONSE, ERROR, KEEPALIVE = "UpdateNodeActionStatus", "response", "error", "keepalive"
+REPORT = "UpdateNodeActionStatus"
+RESPONSE = "response"
+ERROR = "error"
+KEEPALIVE = "keepalive"
 CA_CHANGED = "CaChanged"
 """The operation by which a Beehive cloud announces a new CA. The content is the digest, as in `CA_HEADER`."""
 CONTROL = ("config", "ping", "pong")
@@ -119,7 +122,8 @@ _GO_ESCAPES = (
     ("\u2028".encode(), b"\\u2028"),
     ("\u2029".encode(), b"\\u2029"),
 )
-_NO_HEADER, _NO_ROUTE = Header(), Route()
+_NO_HEADER = Header()
+_NO_ROUTE = Route()
 part = msgspec.json.Encoder().encode
 """The encoder for a part of a frame. It does not apply Go's escapes."""
 _FRAME = msgspec.json.Decoder(Frame)

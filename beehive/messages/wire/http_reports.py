@@ -90,7 +90,8 @@ def task_status(task_type: str, job: str, node: str, body: bytes, now: float) ->
         raise RejectedError(
             f"Event {posted.event[:40]!r} with Action {posted.action[:40]!r} is not the result of an upgrade"
         )
-    action, good = _EVENTS[posted.event], posted.action == "Success"
+    action = _EVENTS[posted.event]
+    good = posted.action == "Success"
     code = CODES[action][good]
     report = TaskReport(
         job=_name(job, "the path"),

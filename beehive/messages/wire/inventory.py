@@ -14,7 +14,9 @@ from beehive.messages.wire.frame import Header, Other, Outgoing, Route, decoded,
 INVENTORY = "Inventory"
 """The operation. The content is the `Inventory`."""
 _MAX_BYTES = 16 * 1024
-_MAX_TARGETS, _MAX_LISTED, _MAX_TEXT = 32, 16, 63
+_MAX_TARGETS = 32
+_MAX_LISTED = 16
+_MAX_TEXT = 63
 _MAX_TIME = 2**35
 _NAME = re.compile(r"[a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?")
 _DIGEST = re.compile(r"[0-9a-f]{64}")

@@ -21,7 +21,8 @@ from beehive.errors import RejectedError
 from beehive.messages.tasks import StartTask, TaskReport, TaskSpec
 from beehive.messages.wire.frame import decoded
 
-LEGACY_UID, LEGACY_ATTEMPT = "", -1
+LEGACY_UID = ""
+LEGACY_ATTEMPT = -1
 NO_LEASE = 10 * 365 * 86400.0
 """The lease in seconds for a task from an upstream CloudCore, which has no leases. In effect it never expires."""
 
@@ -149,7 +150,8 @@ def legacy_results(report: TaskReport) -> tuple[ActionResult, ...]:
     if report.code != BUSY and (ended or not report.final):
         return report.results
     good = report.code in ("", ALREADY_AT_VERSION)
-    action, time = UPGRADE if good else CHECK, last.time if last else ""
+    action = UPGRADE if good else CHECK
+    time = last.time if last else ""
     return (*report.results, ActionResult(action=action, status=str(good), reason=report.reason, time=time))
 
 
@@ -176,7 +178,8 @@ def legacy_report(content: Raw, task: Task) -> TaskReport:
     )
 
 
-BUSY, ALREADY_AT_VERSION = ReasonCode.BUSY.value, ReasonCode.ALREADY_AT_VERSION.value
+BUSY = ReasonCode.BUSY.value
+ALREADY_AT_VERSION = ReasonCode.ALREADY_AT_VERSION.value
 _GOES_ON = (None, None)
 CODES: dict[str, tuple[str | None, str | None]] = {
     CHECK: (ReasonCode.CHECK_FAILED, None),

@@ -13,7 +13,10 @@ from modules.rollout import prometheus
 from modules.rollout.config import Prometheus
 from modules.taskmanager.codes import one_line
 
-PASSES, FIRES, UNAVAILABLE, NOT_RUN = "Passes", "Fires", "Unavailable", "NotRun"
+PASSES = "Passes"
+FIRES = "Fires"
+UNAVAILABLE = "Unavailable"
+NOT_RUN = "NotRun"
 _MAX_CONCURRENT_QUERIES = 8
 
 

@@ -81,7 +81,8 @@ def _decoded(body: bytes, where: str) -> Report | None:
 
 async def stored_verdict(client: Client, config: Config, now: float) -> QuorumEvaluated:
     """Return the verdict that the controller would derive from the stored report, for `beehive job plan`."""
-    selector, where = effective(config).node_selector, config.report
+    selector = effective(config).node_selector
+    where = config.report
     reply = await client.get(_path(where)) if where else None
     if reply is None or reply.status == 404:
         return no_verdict(NOBODY_PROBES, selector, ())
@@ -144,13 +145,15 @@ def healthy(report: Report, now: float) -> bool:
 def lines(report: Report, now: float, screen: int | None = None) -> list[str]:
     """Format the report as text. `screen` is the terminal's width, or None without a terminal."""
     rows = [HEADER, *(_row(one, now) for one in report.members)]
-    members = table([[_plain(text) for text in row] for row in rows], screen=screen, gap=2) if report.members else []
+    plain_rows = [list(map(_plain, row)) for row in rows]
+    members = table(plain_rows, screen=screen, gap=2) if report.members else []
     notes = [f"Alarm: {one}" for one in report.alarms]
     notes += [f"Error: {one}" for one in report.problems]
     notes += [f"Warning: {one}" for one in (*report.warnings, *report.unobserved)]
     if report.observing:
         notes.append(f"Beehive only observes: {report.observing}.")
-    go_down, add = report.may_go_down, "Yes." if report.may_add == "yes" else f"No: {report.may_add}."
+    go_down = report.may_go_down
+    add = "Yes." if report.may_add == "yes" else f"No: {report.may_add}."
     if report.unknown and report.unknown == report.may_add:
         add = go_down
     if why := stale(report, now):

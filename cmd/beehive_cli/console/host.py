@@ -11,7 +11,8 @@ from beehive.messages.host import HostState, LastAttempt
 from beehive.messages.uplink import Link
 from beehive_cli.console.output import format_duration
 
-NAME, _STATE = 12, 16
+NAME = 12
+_STATE = 16
 _DAY = 86400
 
 
@@ -100,7 +101,8 @@ def _service(node: HostState) -> str:
 
 
 def _upgrade(status: HostStatus, now: float) -> Iterator[str]:
-    in_hand, waiting = status.attempts and status.attempts.in_hand, status.node and status.node.waiting
+    in_hand = status.attempts and status.attempts.in_hand
+    waiting = status.node and status.node.waiting
     label = "task" if in_hand and in_hand.work else "upgrade"
     if waiting:
         expires = f", expires in {format_duration(in_hand.owner_left)}" if in_hand and in_hand.owner_left else ""
@@ -124,7 +126,8 @@ def _current_attempt(one: CurrentAttempt) -> str:
     if one.work and one.step == UPGRADE:  # The step that does the work has this name in every kind.
         step = "in progress" if one.begun else "about to begin"
     before = f"{one.from_version} → " if one.from_version else ""
-    what, reason = one.work or f"{before}{one.version}", f"; {one.reason}" if one.reason else ""
+    what = one.work or f"{before}{one.version}"
+    reason = f"; {one.reason}" if one.reason else ""
     return f"job {one.job}, attempt {one.attempt}: {_named(one.target)}{what}, {step}{reason}"
 
 

@@ -17,7 +17,8 @@ from modules.etcdmanager.config import Config as EtcdConfig
 
 _SETTINGS = "beehive-config"
 _REFERENCE = re.compile(r"\$\((\w++)\)")
-_FORBIDDEN, _NOT_FOUND = 403, 404
+_FORBIDDEN = 403
+_NOT_FOUND = 404
 
 
 class NotInstalledError(RejectedError):
@@ -56,7 +57,9 @@ async def locate(client: Client, settings: dict[str, Any], *, search: bool) -> d
     nothing, because commands of earlier releases created one wherever they looked.
     Raise NotInstalledError if there is none, and RejectedError if there are several.
     """
-    namespace, hub, etcd = settings["informer"].namespace, settings["cloudhub"], settings["etcdmanager"]
+    namespace = settings["informer"].namespace
+    hub = settings["cloudhub"]
+    etcd = settings["etcdmanager"]
     found = await _find(client, "/api/v1", "configmaps", _SETTINGS, namespace, search) or await _find(
         client, "/apis/coordination.k8s.io/v1", "leases", settings["informer"].lease.name, namespace, search
     )
@@ -72,7 +75,8 @@ async def locate(client: Client, settings: dict[str, Any], *, search: bool) -> d
             f"Beehive was not found in {where}, so nothing was changed. "
             "Give its namespace with --namespace NAME, or the cloud side's settings with --config FILE."
         )
-    namespace, names = found[0].metadata.namespace, _names_in(found[0])
+    namespace = found[0].metadata.namespace
+    names = _names_in(found[0])
     reply = await _get(client, f"/apis/apps/v1/namespaces/{namespace}/deployments/beehive")
     variables = variables_of(msgspec.json.decode(reply.body) if succeeded(reply) else None)
     if hub.secrets == Secrets():
@@ -104,7 +108,9 @@ def variables_of(deployment: dict[str, Any] | None) -> dict[str, str]:
     if deployment is None:
         return found
     for container in deployment["spec"]["template"]["spec"]["containers"]:
-        for entry in container.get("env", ()) if container["name"] == "beehive" else ():
+        if container["name"] != "beehive":
+            continue
+        for entry in container.get("env", ()):
             if "value" in entry:
                 found[entry["name"]] = _REFERENCE.sub(lambda name: found.get(name[1], name[0]), entry["value"])
             elif entry.get("valueFrom", {}).get("fieldRef", {}).get("fieldPath") == "metadata.namespace":

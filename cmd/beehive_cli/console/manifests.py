@@ -129,7 +129,8 @@ def _with_paste_advice(problems: list[Problem], text: str) -> tuple[Problem, ...
     """Add to each problem whether its line has a character that is hard to tell from the right one."""
     if not problems or text.isascii():
         return tuple(problems)
-    wanted, lines = {one.line for one in problems}, enumerate(documents.lines_of(text), 1)
+    wanted = {one.line for one in problems}
+    lines = enumerate(documents.lines_of(text), 1)
     advice = {number: documents.paste_advice(line.partition(" #")[0]) for number, line in lines if number in wanted}
     return tuple(one._replace(message="; ".join(filter(None, (one.message, advice.get(one.line))))) for one in problems)
 
@@ -180,10 +181,10 @@ def _other_kind(node: Node) -> str:
     return kind if is_foreign or kind == noderollout.KIND else ""
 
 
-def _nearest_kind(kind: str, cutoff: float) -> str:
-    """Return the kind of Beehive's that is most like this one, in any case, or "" if none is similar enough."""
+def _nearest_kind(kind: str, cutoff: float) -> str | None:
+    """Return the kind of Beehive's that is most like this one, in any case, or None if none is similar enough."""
     names = {name.lower(): name for name in _KIND_NAMES}
-    return next((names[one] for one in difflib.get_close_matches(kind.lower(), names, cutoff=cutoff)), "")
+    return next((names[one] for one in difflib.get_close_matches(kind.lower(), names, cutoff=cutoff)), None)
 
 
 def _items(node: Node) -> list[Node]:
@@ -229,7 +230,8 @@ def _field_of(path: str) -> str:
 
 def _metadata(node: Node) -> Iterator[Problem]:
     children = dict(_children(node))
-    name, stem = _text(children.get("name")), _text(children.get("generateName"))
+    name = _text(children.get("name"))
+    stem = _text(children.get("generateName"))
     if not name and not stem:
         yield Problem(_line(node), "metadata.name", "it is missing")
     elif name and not is_text(name, limits.SUBDOMAIN, limits.MAX_JOB_NAME_LENGTH):

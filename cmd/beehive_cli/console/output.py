@@ -62,14 +62,19 @@ class GrowingTable:
         return [line for row_lines in shown for line in row_lines]
 
 
+def column_width(rows: Sequence[Sequence[str]], column: int) -> int:
+    """Return the length of the longest text in a column."""
+    return max(len(row[column]) for row in rows)
+
+
 def aligned(rows: Sequence[Sequence[str]], screen: int | None, gap: int, margin: str = "") -> list[list[str]]:
     """Return the lines of each row, so that a terminal of the width `screen` breaks no word.
 
     A name in the first column that would push the rest off the screen has a line of its own. Columns that still do not
     fit continue on an indented line.
     """
-    rows = [[escaped_line(cell) for cell in row] for row in rows]
-    widths = [max(len(row[column]) for row in rows) + gap for column in range(len(rows[0]) - 1)]
+    rows = [list(map(escaped_line, row)) for row in rows]
+    widths = [column_width(rows, column) + gap for column in range(len(rows[0]) - 1)]
     if screen and widths:
         last = min(_MIN_WIDTH, max(len(row[-1]) for row in rows))
         room = max(screen - len(margin) - sum(widths[1:]) - last, len(rows[0][0]) + gap, _SHORT_NAME)

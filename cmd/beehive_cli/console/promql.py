@@ -12,7 +12,8 @@ _KEYWORDS = _BEFORE_LABELS | {"and", "or", "unless", "atan2", "bool", "offset", 
 def metric_names(query: str) -> list[str]:
     """Return each metric that the query selects by name, once. Those that a regular expression selects are left out."""
     words = [one for one in _WORD.findall(query) if not one.startswith("#")]
-    found, closing = [], ""
+    found = []
+    closing = ""
     for index, word in enumerate(words):
         following = words[index + 1].lower() if index + 1 < len(words) else ""
         if closing:  # inside a list of labels or of matchers

@@ -18,7 +18,8 @@ from modules.clients.kube.responses import Reply, succeeded
 
 _PAGE = 500
 _WATCH = 60.0
-_INITIAL_BACKOFF, _MAX_BACKOFF = 0.5, 10.0
+_INITIAL_BACKOFF = 0.5
+_MAX_BACKOFF = 10.0
 _TRIES = 5
 
 Patch = dict[str, Any]
@@ -66,7 +67,9 @@ class Resource(Generic[Object]):
     """A client for one custom resource. Its methods raise UnavailableError or RejectedError on failure."""
 
     def __init__(self, client: Client, kind: Kind, read: Callable[[bytes | msgspec.Raw], Object]) -> None:
-        self._client, self._kind, self._read = client, kind, read
+        self._client = client
+        self._kind = kind
+        self._read = read
 
     @property
     def kind(self) -> Kind:
@@ -106,7 +109,8 @@ class Resource(Generic[Object]):
         """Apply the merge patch that `patch` returns for the current object. On a conflict, reread and retry."""
         for _ in range(_TRIES):
             stored = await self.get(name)
-            wanted, meta = patch(stored.object), stored.object.metadata
+            wanted = patch(stored.object)
+            meta = stored.object.metadata
             if not wanted:
                 return stored
             guard = {"resourceVersion": meta.resource_version, "uid": meta.uid}

@@ -9,6 +9,7 @@ from beehive.message import Command, Event, Message, Request
 from beehive.module import ModuleSpec
 from beehive.router import CORE_EVENTS, Declaration, routes
 from beehive.runtime import chosen, declarations
+from beehive_cli.console.output import column_width
 
 
 def declared(registry: Sequence[ModuleSpec], mode: str) -> list[Declaration]:
@@ -34,7 +35,7 @@ def lines(registry: Sequence[ModuleSpec], mode: str) -> Iterator[tuple[str, str,
 def table(registry: Sequence[ModuleSpec], mode: str) -> str:
     """Format the routing table as text."""
     rows = [("KIND", "MESSAGE", "FROM", "TO"), *lines(registry, mode)]
-    widths = [max(len(row[column]) for row in rows) for column in range(3)]
+    widths = [column_width(rows, column) for column in range(3)]
     body = [f"{a:<{widths[0]}}  {b:<{widths[1]}}  {c:<{widths[2]}}  {d}".rstrip() for a, b, c, d in rows]
     return "\n".join((f"mode {mode}: {', '.join(one.name for one in declared(registry, mode))}", *body, ""))
 

@@ -29,7 +29,8 @@ class PkiAdmin:
     """
 
     def __init__(self, secret_store: SecretStore, environment: Environment) -> None:
-        self._store, self._environment = secret_store, environment
+        self._store = secret_store
+        self._environment = environment
 
     async def create(self, node: str, uses: int, lifetime: float) -> str:
         """Create a token for `uses` nodes (0 for unlimited), or only for `node`, valid for `lifetime` seconds.

@@ -16,7 +16,7 @@ from beehive.api.remarks import (
     find_unverified,
 )
 from beehive.text import some
-from beehive_cli.console.output import aligned, cut, parse_time, relative
+from beehive_cli.console.output import aligned, column_width, cut, parse_time, relative
 from modules.taskmanager.cloud.rules.summary import step_of
 
 COLOURS = {
@@ -92,7 +92,7 @@ def whole(rows: Sequence[Row], width: int, *, versions: bool = True) -> list[lis
 
 def _starts(table: Sequence[tuple[str, ...]]) -> Iterator[tuple[str, str]]:
     """Yield each row as its aligned leading columns and its last column."""
-    widths = [max(len(one[column]) for one in table) for column in range(len(table[0]) - 1)]
+    widths = [column_width(table, column) for column in range(len(table[0]) - 1)]
     for one in table:
         yield "".join([" ", *(f"{text:<{size}}  " for text, size in zip(one, widths, strict=False))]), one[-1]
 
@@ -234,7 +234,8 @@ def _limited(lines: list[str], more: str) -> list[str]:
 
 def _verification_warnings(entries: Sequence[NodeEntry]) -> list[str]:
     """Return lines that name the probes or targets that were not verified, and their nodes."""
-    remarks, lines = {one.node_name: find_unverified(one.reason) for one in entries}, []
+    remarks = {one.node_name: find_unverified(one.reason) for one in entries}
+    lines = []
     for prefix, what in (
         (IGNORED_PROBES, "probes that already failed were left out"),
         (UNVERIFIED_TARGETS, "targets that were not healthy before were not verified"),

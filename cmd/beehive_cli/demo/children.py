@@ -24,7 +24,9 @@ class Child:
     """One process that the demo started."""
 
     def __init__(self, name: str, arguments: Sequence[str], log: Path) -> None:
-        self.name, self.arguments, self.log = name, tuple(arguments), log
+        self.name = name
+        self.arguments = tuple(arguments)
+        self.log = log
         log.parent.mkdir(parents=True, exist_ok=True)
         with log.open("ab") as output:
             self._process = subprocess.Popen(

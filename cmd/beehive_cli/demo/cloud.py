@@ -29,7 +29,8 @@ class Cloud:
 
     def __init__(self, directory: Path, informer: dict[str, Any], **sections: Any) -> None:
         self.directory = directory
-        self.websocket_port, self.https_port = reserved_port(self), reserved_port(self)
+        self.websocket_port = reserved_port(self)
+        self.https_port = reserved_port(self)
         self.process: Child | None = None
         directory.mkdir(parents=True, exist_ok=True)
         settings = {**self._settings(), **sections, "informer": informer}

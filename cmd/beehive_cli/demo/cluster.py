@@ -42,7 +42,8 @@ class Cluster:
         self._crds = [directory / f"crd-{number}.json" for number in range(len(definitions))]
         for path, definition in zip(self._crds, definitions, strict=True):
             self._write(path.name, json.dumps(definition))
-        self.ca, key = directory / "api.crt", directory / "api.key"
+        self.ca = directory / "api.crt"
+        key = directory / "api.key"
         write_certificate(self.ca, key)
         headers = {"Authorization": f"Bearer {self.token}"}
         trusting = ssl.create_default_context(cafile=str(self.ca))

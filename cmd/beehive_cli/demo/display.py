@@ -49,7 +49,9 @@ class LiveTable:
     """A live table for an interactive terminal."""
 
     def __init__(self, tolerated: int, running: Running, notes: Notes, console: Console | None = None) -> None:
-        self._tolerated, self._running, self._notes = tolerated, running, notes
+        self._tolerated = tolerated
+        self._running = running
+        self._notes = notes
         self._live = Live(console=console or EscapingConsole(), refresh_per_second=8, transient=True)
 
     def __enter__(self) -> "LiveTable":

@@ -30,7 +30,8 @@ class EtcdRunner(ScenarioRunner):
 
     def __init__(self, scenario: Scenario, directory: Path, cluster: Cluster, members: Members) -> None:
         super().__init__(scenario, directory, cluster)
-        self._members, self._joiner = members, self.hosts[members.joiner]
+        self._members = members
+        self._joiner = self.hosts[members.joiner]
         self.states: list[str] = []
         """The reasons that the joining Node's condition has had."""
         self.waited: dict[str, str] = {}
@@ -50,8 +51,10 @@ class EtcdRunner(ScenarioRunner):
 
     def play(self, tell: Callable[[str], None], pause: float = 0.0) -> Outcome:
         """Run the scenario, and stay in each state for `pause` seconds. Raise RuntimeFailedError if one is missed."""
-        self._tell, self._pause = tell, pause
-        joiner, name = self._joiner, self._joiner.name
+        self._tell = tell
+        self._pause = pause
+        joiner = self._joiner
+        name = self._joiner.name
         tell(f" 1. {' and '.join(self._members.founders)} are voters. {name} has a Node, but has not joined.")
         self._await("NotAMember")
         tell(f" 2. {name} joins as a learner.")
@@ -94,7 +97,8 @@ class EtcdRunner(ScenarioRunner):
         cloud.wait_until_ready(_TIMEOUT)
 
     def _show_status(self, *, healthy: bool) -> None:
-        began, screen = time.time(), columns()
+        began = time.time()
+        screen = columns()
 
         def lines() -> list[str]:
             report = status.read(self.cluster.etcd_report(), ETCD_REPORT)
@@ -111,7 +115,8 @@ class EtcdRunner(ScenarioRunner):
             if self._is_down and entry.phase != api.PENDING:
                 raise RuntimeFailedError(f"{name} did not wait while a voter was down. Please report this as a bug.")
             if self._is_down and entry.reason_code == ReasonCode.QUORUM_AT_RISK and name not in self.waited:
-                self.waited[name], self._waits_since = entry.reason, seconds
+                self.waited[name] = entry.reason
+                self._waits_since = seconds
                 self._tell(f"    {name}  waits: {entry.reason}")
             if entry.phase != self._phases.get(name, api.PENDING):
                 self._phases[name] = entry.phase

@@ -39,7 +39,8 @@ class Members:
 
     def __init__(self, names: Sequence[str]) -> None:
         self._program = find_etcd()
-        self.founders, self.joiner = names[:-1], names[-1]
+        self.founders = names[:-1]
+        self.joiner = names[-1]
         self._clients = {name: f"http://127.0.0.1:{reserved_port(self)}" for name in names}
         self._peers = {name: f"http://127.0.0.1:{reserved_port(self)}" for name in names}
 

@@ -57,9 +57,11 @@ class Host:
     """One edge host in a directory. `upgrader` overrides settings of its section, such as the image sources."""
 
     def __init__(self, name: str, directory: Path, cloud: Cloud, upgrader: dict[str, Any]) -> None:
-        self.name, self.directory = name, directory
+        self.name = name
+        self.directory = directory
         self.agent: Child | None = None
-        self._cloud, self._upgrader = cloud, upgrader
+        self._cloud = cloud
+        self._upgrader = upgrader
         self._wrapper: tuple[str, ...] = ()
 
     def run_beside(self, line: str) -> None:

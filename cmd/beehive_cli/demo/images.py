@@ -64,7 +64,8 @@ def tar_of(files: Files) -> bytes:
 
 def _entry(name: str, kind: bytes, mode: int) -> tarfile.TarInfo:
     entry = tarfile.TarInfo(name)
-    entry.type, entry.mode = kind, mode
+    entry.type = kind
+    entry.mode = mode
     return entry
 
 

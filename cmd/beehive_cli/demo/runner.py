@@ -35,7 +35,8 @@ class Outcome(Struct, frozen=True):
 
     def deviations(self) -> list[str]:
         """Return a message for each outcome that differs from what the scenario expects."""
-        status, scenario = self.job.status, self.scenario
+        status = self.job.status
+        scenario = self.scenario
         entries = {entry.node_name: entry for entry in status.node_status or ()}
         found = [] if status.phase == scenario.phase else [f"the job is {status.phase}, not {scenario.phase}"]
         for plan in scenario.hosts:
@@ -76,7 +77,8 @@ class ScenarioRunner:
     """The runner of one scenario in a directory."""
 
     def __init__(self, scenario: Scenario, directory: Path, cluster: Cluster) -> None:
-        self.scenario, self.cluster = scenario, cluster
+        self.scenario = scenario
+        self.cluster = cluster
         self.kind = CONFIG_UPDATES if scenario.settings else UPGRADES
         self._directory = directory
         self._token = directory / "join.token"

@@ -6,7 +6,8 @@ from msgspec import Struct
 
 from beehive.api import nodeupgradejob as api
 
-OLD, NEW = "v1.22.0", "v1.23.0"
+OLD = "v1.22.0"
+NEW = "v1.23.0"
 NEWEST_SCHEMA = 8
 """The newest database schema that the new program supports."""
 
@@ -56,7 +57,8 @@ def _bad(number: int, *ends: str) -> HostPlan:
     return _host(number, schema=NEWEST_SCHEMA + 1, ends=ends or ("Failure/RolledBack",))
 
 
-_SPENT, _ABORTED = "Skipped/BudgetExceeded", "Skipped/Aborted"
+_SPENT = "Skipped/BudgetExceeded"
+_ABORTED = "Skipped/Aborted"
 SCENARIOS = {
     "rollout": Scenario(
         "a rollout with a rollback, an offline host and a power cut",

@@ -53,7 +53,8 @@ def run_stages(
     runner: ScenarioRunner, show: Callable[[NodeRollout], None], tell: Callable[[str], None]
 ) -> StagedOutcome:
     """Create the rollout and play its operator until it ends. Raise RuntimeFailedError on timeout."""
-    cluster, hosts = runner.cluster, tuple(runner.hosts.values())
+    cluster = runner.cluster
+    hosts = tuple(runner.hosts.values())
     away = [runner.hosts[plan.name] for plan in runner.scenario.hosts if plan.offline]
     cluster.create_rollout(JOB, _spec(runner))
     begun = time.monotonic()

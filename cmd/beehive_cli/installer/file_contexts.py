@@ -26,7 +26,9 @@ def add_rule(layout: Layout) -> None:
 
 def remove_rule(layout: Layout) -> None:
     """Remove the rule, if there is one."""
-    for one in _rules(layout) if layout.is_this_host else ():
+    if not layout.is_this_host:
+        return
+    for one in _rules(layout):
         _semanage("--delete", one)
 
 

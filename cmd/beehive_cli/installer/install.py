@@ -39,7 +39,8 @@ def install(
 
     Raises UpgradingError, another BeehiveError, or OSError.
     """
-    files, live = Files(), start and host.has_running_systemd(layout)
+    files = Files()
+    live = start and host.has_running_systemd(layout)
     if live:
         host.require_idle()
     changed = package is not None and place_files(files, layout, package)
@@ -66,7 +67,8 @@ def install(
 def place_files(files: Files, layout: Layout, package: Package) -> bool:
     """Install the program, its links, its units and missing settings. Return whether the agent must be restarted."""
     package.verify()
-    version, was = package.version(), link_text(layout.lib / "current")
+    version = package.version()
+    was = link_text(layout.lib / "current")
     links = [layout.bin / name for name in COMMANDS]
     for link in links:
         if (link.exists() or link.is_symlink()) and link_text(link) != PROGRAM:
@@ -96,7 +98,8 @@ def place_files(files: Files, layout: Layout, package: Package) -> bool:
 
 def unit_files(layout: Layout, package: Package) -> dict[Path, str]:
     """Return the place and the text of each of the package's units on this host."""
-    systemd, shipped = units.systemd_version(layout.root), sorted((package.directory / "units").iterdir())
+    systemd = units.systemd_version(layout.root)
+    shipped = sorted((package.directory / "units").iterdir())
     return {layout.units / unit.name: units.adapted(unit.read_text(), systemd) for unit in shipped}
 
 

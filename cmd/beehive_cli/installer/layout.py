@@ -8,8 +8,10 @@ from beehive.config import drop_in_directory
 COMMANDS = ("beehive", "kubectl-beehive", "kubectl-nuj", "kubectl_complete-beehive", "kubectl_complete-nuj")
 PROGRAM = "/usr/local/lib/beehive/current/beehive"
 """What each of `COMMANDS` links to."""
-AGENT, RECOVER = "beehive-edge.service", "beehive-recover.service"
-RECOVER_AGAIN, TOOL = "beehive-recover-again.service", "beehive-tool@.service"
+AGENT = "beehive-edge.service"
+RECOVER = "beehive-recover.service"
+RECOVER_AGAIN = "beehive-recover-again.service"
+TOOL = "beehive-tool@.service"
 
 
 class Layout(NamedTuple):

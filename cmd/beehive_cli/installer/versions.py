@@ -16,7 +16,8 @@ from modules.upgrader.host.program.tree import digest_of_tree, walk
 
 def switch(files: Files, lib: Path, tree: Path, version: str) -> bool:
     """Make `tree` the current program, and keep only the previous one. Return whether the program has changed."""
-    was, digest = link_text(lib / "current"), digest_of_tree(tree)
+    was = link_text(lib / "current")
+    digest = digest_of_tree(tree)
     name = _name_for(lib, version, digest)
     is_missing = digest_of_tree(lib / name) != digest
     if is_missing:
@@ -61,7 +62,8 @@ def _name_for(lib: Path, version: str, digest: str) -> str:
 
 
 def _replace(files: Files, tree: Path, place: Path) -> None:
-    new, old = place.with_name(".new"), place.with_name(".old")
+    new = place.with_name(".new")
+    old = place.with_name(".old")
     for left in (new, old):
         files.remove_tree(left)
     try:

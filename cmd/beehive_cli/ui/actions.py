@@ -82,7 +82,8 @@ def offered(kind: str, name: str, snapshot: Snapshot, now: float, request: Reque
 
 
 def _of_node(node: Node, reason: str) -> Action:
-    name, is_held = node.metadata.name, hold_of(node) is not None
+    name = node.metadata.name
+    is_held = hold_of(node) is not None
 
     def change(current: Node) -> Patch:
         if current.metadata.uid != node.metadata.uid:
@@ -119,7 +120,9 @@ def _create(form: new_rollout.Form, snapshot: Snapshot, now: float) -> Action:
 
 def _of_job(job: NodeUpgradeJob, snapshot: Snapshot) -> Iterator[Action]:
     """Yield a job's actions. A rollout's jobs have none, because the rollout would undo them."""
-    name, status, kind = job.metadata.name, job.status, kind_of(job)
+    name = job.metadata.name
+    status = job.status
+    kind = kind_of(job)
     if noderollout.ROLLOUT_LABEL in (job.metadata.labels or {}) or job.metadata.deletion_timestamp:
         return
     may_patch = Permission("patch", kind.group, kind.plural, name)
@@ -127,7 +130,8 @@ def _of_job(job: NodeUpgradeJob, snapshot: Snapshot) -> Iterator[Action]:
         f"Job {name} will not start its {nodes(status.pending)} until it is resumed.",
         _finishing(status.in_progress),
     ]
-    what, pending = summary_of(job.spec), nodes(status.pending)
+    what = summary_of(job.spec)
+    pending = nodes(status.pending)
     work = f"{kind.verb} {what} on {pending}" if kind.work else f"upgrade {pending} to {what}"
     resumed = [f"Job {name} will {work}, {job.spec.concurrency:,} at a time."]
     for action, change, describe in (
@@ -183,7 +187,9 @@ def _rollback(job: NodeUpgradeJob, selection: rollback.Selection) -> Action:
 
 
 def _of_rollout(rollout: NodeRollout, snapshot: Snapshot, now: float) -> Iterator[Action]:
-    name, status, version = rollout.metadata.name, rollout.status, rollout.spec.template.version
+    name = rollout.metadata.name
+    status = rollout.status
+    version = rollout.spec.template.version
     may_patch = Permission("patch", noderollout.GROUP, noderollout.PLURAL, name)
 
     def would_undo() -> list[str]:

@@ -41,8 +41,10 @@ _KINDS = {
 _WITH_EVENTS = {"rollout": "NodeRollout", "node": "Node"}
 _REFRESH_SECONDS = 5.0
 """The longest pause between two updates. Sentences contain durations, and the page takes silence for a lost server."""
-_MIN_PAUSE, _PAUSE_FACTOR = 0.2, 4.0
-"""The pause after an update: at least these seconds, and this multiple of the time that it took to compute."""
+_MIN_PAUSE = 0.2
+"""The shortest pause after an update, in seconds."""
+_PAUSE_FACTOR = 4.0
+"""The pause is also at least this multiple of the time that the update took to compute."""
 
 
 def changes(before: Parts, after: Parts) -> bytes:
@@ -108,7 +110,8 @@ class Page:
         """Yield the whole view, and from then on what has changed in it."""
         sent: Parts = {}
         while not self._is_closed:
-            changed, snapshot = self._cluster.next_change(), self._cluster.snapshot()
+            changed = self._cluster.next_change()
+            snapshot = self._cluster.snapshot()
             name = parameters.get("name", "")
             buttons = await self._buttons(view, name, snapshot)
             has_events = view in _WITH_EVENTS and not snapshot.outage
@@ -116,7 +119,8 @@ class Page:
             began = anyio.current_time()
             parts = self._views[view](snapshot, parameters, self._environment.now())
             parts |= {"cluster": self._state(view, snapshot), "actions": buttons, "events": events}
-            update, sent = changes(sent, parts), parts
+            update = changes(sent, parts)
+            sent = parts
             took = anyio.current_time() - began
             yield update
             await anyio.sleep(max(_MIN_PAUSE, _PAUSE_FACTOR * took))

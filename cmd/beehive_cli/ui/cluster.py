@@ -24,7 +24,8 @@ from modules.etcdmanager.report import Report
 
 T = TypeVar("T", Node, NodeUpgradeJob, NodeRollout)
 _OTHER_JOBS = tuple(map(jobs_of, OPTIONAL_KINDS))
-_PROBE_SECONDS, _PROBE_TIMEOUT = 2.0, 10.0
+_PROBE_SECONDS = 2.0
+_PROBE_TIMEOUT = 10.0
 _INSTALLATION_ADVICE = "; apply configs/rbac.yaml"
 
 
@@ -73,7 +74,8 @@ class ClusterView:
         self._reflectors: dict[str, Reflector[Any]] = {}
         self._listed: dict[str, Reflector[Any]] = {}
         """By kind, the last reflector that completed a list. Its objects are shown until its successor has too."""
-        self._etcd, self._etcd_is_off = Snapshot().etcd, False
+        self._etcd = Snapshot().etcd
+        self._etcd_is_off = False
         self._outage = ""
         self._responded_at = ""
         self._snapshot: Snapshot | None = None
@@ -163,5 +165,6 @@ class ClusterView:
                 self._etcd if isinstance(error, UnavailableError) and isinstance(self._etcd, Report) else str(error)
             )
         if report != self._etcd:
-            self._etcd, self._etcd_is_off = report, is_off
+            self._etcd = report
+            self._etcd_is_off = is_off
             self._notify()

@@ -42,7 +42,8 @@ class Guard:
 
     def _refusal(self, scope: Scope) -> JSONResponse | None:
         headers = Headers(scope=scope)
-        host, origin = headers.get("host", ""), headers.get("origin")
+        host = headers.get("host", "")
+        origin = headers.get("origin")
         if host not in self._hosts:
             return _refused(403, f"This page is served only as http://{min(self._hosts)}.")
         if origin not in (None, f"http://{host}"):

@@ -40,7 +40,8 @@ async def serve(api: Config, report: str, port: int, announce: Callable[[str], N
 
     The token is in the address's fragment, which a browser never sends. `report` is the etcd report's ConfigMap.
     """
-    environment, token = Environment(), secrets.token_urlsafe(32)
+    environment = Environment()
+    token = secrets.token_urlsafe(32)
     async with reached(api) as client:
         await client.get("/version")  # a mistake in the kubeconfig is reported here rather than on the page
         cluster = ClusterView(client, api, report, environment)

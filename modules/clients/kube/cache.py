@@ -91,7 +91,8 @@ class Cache(Generic[T]):
 
     def replace(self, objects: Sequence[T], version: str) -> list[Change[T]]:
         """Apply a complete list and return the changes. A list from a restored etcd overrides newer entries."""
-        number, restored = int(version), self.is_restored(objects, version)
+        number = int(version)
+        restored = self.is_restored(objects, version)
         if restored:
             self._deleted.clear()
         listed = {one.metadata.name: one for one in objects if not self._was_deleted(one)}
@@ -102,7 +103,8 @@ class Cache(Generic[T]):
                 changes.append(Gone(name, entry.object.metadata.uid))
         for one in listed.values():
             changes += self._take(one, force=restored)
-        self.floor, self.newest = number, number if restored else max(self.newest, number)
+        self.floor = number
+        self.newest = number if restored else max(self.newest, number)
         self._deleted = {name: at for name, at in self._deleted.items() if at > number}
         return changes
 
@@ -125,11 +127,13 @@ class Cache(Generic[T]):
 
     def remove(self, name: str, version: str) -> list[Change[T]]:
         """Apply a DELETED watch event with this version and return the changes."""
-        entry, number = self._entries.get(name), int(version)
+        entry = self._entries.get(name)
+        number = int(version)
         if entry is None or number <= self.floor or number < entry.version:
             return []
         del self._entries[name]
-        self._deleted[name], self.newest = number, max(self.newest, number)
+        self._deleted[name] = number
+        self.newest = max(self.newest, number)
         if len(self._deleted) > _MAX_DELETED:
             del self._deleted[next(iter(self._deleted))]
         return [Gone(name, entry.object.metadata.uid)]
@@ -148,7 +152,8 @@ class Cache(Generic[T]):
         return str(entry.version) if entry.since <= int(version) <= entry.version else version
 
     def _take(self, one: T, force: bool = False) -> list[Change[T]]:
-        name, version = one.metadata.name, int(one.metadata.resource_version)
+        name = one.metadata.name
+        version = int(one.metadata.resource_version)
         self.newest = max(self.newest, version)
         entry = self._entries.get(name)
         if entry is None:

@@ -177,7 +177,8 @@ class Client:
         while True:
             limit.deadline += await self._log_in(loop.time)
             limit.check_leadership()
-            generation, started = self._connection.generation, loop.time()
+            generation = self._connection.generation
+            started = loop.time()
             try:
                 reply = await limit.run(self._exchange(method, path, query or {}, body, kind))
             except TimeoutError as error:

@@ -95,14 +95,17 @@ class Connection:
     async def _renewed(self) -> aiohttp.ClientSession:
         """Reload the settings. Create a new client only if the address, proxy or TLS configuration has changed."""
         settings = await self._read()
-        fingerprint, old = (*_settings_fingerprint(settings), *self._impersonation), self._client
+        fingerprint = (*_settings_fingerprint(settings), *self._impersonation)
+        old = self._client
         client = old if old and fingerprint == self._fingerprint else _client(settings, self._impersonation)
         if old and client is not old:
             self._retired.append(old)
             if len(self._retired) > _MAX_RETIRED:
                 await self._retired.pop(0).close()
         self._proxy = _proxy_for(settings, self._environment)
-        self._settings, self._fingerprint, self._outdated = settings, fingerprint, False
+        self._settings = settings
+        self._fingerprint = fingerprint
+        self._outdated = False
         self.generation += 1
         return client
 
@@ -191,7 +194,8 @@ class _TokenFile:
 
 def _in_cluster_server(environment: Mapping[str, str]) -> str:
     """Return the API server's URL if this process runs in a Pod, and otherwise an empty string."""
-    host, port = environment.get("KUBERNETES_SERVICE_HOST"), environment.get("KUBERNETES_SERVICE_PORT", "443")
+    host = environment.get("KUBERNETES_SERVICE_HOST")
+    port = environment.get("KUBERNETES_SERVICE_PORT", "443")
     return f"https://{f'[{host}]' if ':' in host else host}:{port}" if host else ""
 
 
@@ -218,7 +222,8 @@ def _client(settings: _Settings, headers: list[tuple[str, str]]) -> aiohttp.Clie
     except OSError as error:
         raise UnavailableError(f"the CA file or the client certificate: {_error_text(error)}") from None
     if not settings.verify_ssl:
-        context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
+        context.check_hostname = False
+        context.verify_mode = ssl.CERT_NONE
     connector = aiohttp.TCPConnector(limit=_CONNECTIONS, ssl=context)
     return aiohttp.ClientSession(
         connector=connector,

@@ -23,9 +23,10 @@ def import_loader() -> ModuleType:
     try:
         from kubernetes_asyncio.config import kube_config  # noqa: PLC0415
     finally:
-        for name in list(sys.modules) if spec else ():
-            if name.partition(".")[0] == _PACKAGE:
-                del sys.modules[name]
+        if spec:
+            for name in list(sys.modules):
+                if name.partition(".")[0] == _PACKAGE:
+                    del sys.modules[name]
     return kube_config
 
 

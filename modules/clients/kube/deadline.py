@@ -19,7 +19,9 @@ class CallDeadline:
     """One timer that ends a call at its deadline or when leadership expires. Leadership may be renewed meanwhile."""
 
     def __init__(self, loop: asyncio.AbstractEventLoop, deadline: float, leader_until: LeaderUntil | None) -> None:
-        self._loop, self.deadline, self._leader_until = loop, deadline, leader_until
+        self._loop = loop
+        self.deadline = deadline
+        self._leader_until = leader_until
 
     def end(self) -> float:
         """Return the event loop time at which the call must end, given the current leadership expiry."""

@@ -48,7 +48,8 @@ class Pod(Struct, frozen=True):
 
 def summary(pod: Pod) -> NodePod:
     """Return what a drain needs to know about the Pod."""
-    meta, tolerations = pod.metadata, pod.spec.tolerations or ()
+    meta = pod.metadata
+    tolerations = pod.spec.tolerations or ()
     return NodePod(
         namespace=meta.namespace,
         name=meta.name,

@@ -114,13 +114,17 @@ class Reflector(Generic[T]):
 
     async def fresh(self) -> None:
         """List all objects again now. Raise UnavailableError if the API server does not return a valid list."""
-        began, token, version, collected = self._swaps, "", "", list[T]()
+        began = self._swaps
+        token = ""
+        version = ""
+        collected = list[T]()
         while True:
             reply = await self._page(token, self.kind.page)
             if not succeeded(reply):
                 raise UnavailableError(self._describe_rejection(reply, "list"))
             body = self._decode_page(reply)
-            version, token = version or body.metadata.resource_version, body.metadata.token
+            version = version or body.metadata.resource_version
+            token = body.metadata.token
             collected += await self._readable(body.items or (), version)
             if not token:
                 break
@@ -128,7 +132,8 @@ class Reflector(Generic[T]):
 
     async def _list(self, effect: watch.List) -> watch.Input:
         if not effect.token:
-            self._collected, self._began = [], self._swaps
+            self._collected = []
+            self._began = self._swaps
         try:
             reply = await self._page(effect.token, self.kind.page if effect.paged else 0)
             if succeeded(reply):
@@ -139,7 +144,8 @@ class Reflector(Generic[T]):
 
     async def _page(self, token: str, limit: int) -> Reply:
         """Request one page. If a first page is older than the cache, raise the cache's floor to flag the restore."""
-        known, began = self.cache.newest, self._swaps
+        known = self.cache.newest
+        began = self._swaps
         reply = await self._client.list(self.kind.path, limit, token, timeout=self._config.list_timeout)
         if known and not token and began == self._swaps:
             version = header(reply.body).resource_version
@@ -180,7 +186,8 @@ class Reflector(Generic[T]):
 
     async def _readable(self, items: Iterable[msgspec.Raw], version: str) -> list[T]:
         """Decode the items of a list. For an item that cannot be decoded, keep the cached object, if any."""
-        found, size = list[T](), 0
+        found = list[T]()
+        size = 0
         for raw in items:
             one = self._known(raw, version) or self._read(raw) or self.cache.get(header(raw).name)
             if one is not None:
@@ -233,7 +240,8 @@ class Reflector(Generic[T]):
         return watch.Ended(self._environment.random())
 
     def _take(self, lines: list[bytes]) -> watch.Expired | watch.Failed | None:
-        version, changes = "", list[Change[T]]()
+        version = ""
+        changes = list[Change[T]]()
         try:
             for line in lines:
                 event = line_of(line)

@@ -5,7 +5,8 @@ class Allowance:
     """`rate` bytes per second. After a pause, at most `credit` seconds of unused allowance may be caught up on."""
 
     def __init__(self, rate: int, credit: float) -> None:
-        self.rate, self._credit = rate, credit
+        self.rate = rate
+        self._credit = credit
         self._free_at = float("-inf")
 
     def reserve(self, size: int, now: float) -> float:

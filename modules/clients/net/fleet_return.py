@@ -3,8 +3,9 @@
 A large fleet needs longer than `offlineAfter` for that. Meanwhile no node counts as offline, and no deadline passes.
 """
 
-_MANY, _MANY_SHARE = 100, 0.01
-"""A loss of more sessions than this, and than this share of all, is likely to have its cause on the cloud side."""
+# A loss of sessions that exceeds both this number and this share probably has its cause on the cloud side.
+_MANY = 100
+_MANY_SHARE = 0.01
 _QUIET = 60.0
 """Seconds without growth after which the fleet has returned. An agent's backoff is at most half as long."""
 
@@ -25,7 +26,8 @@ class FleetReturn:
         is_returning = connected > self._most and now - self.since <= _QUIET
         has_lost_many = self._most - connected > max(_MANY, _MANY_SHARE * self._most)
         if is_returning or has_lost_many:
-            self.since, self._most = now, connected
+            self.since = now
+            self._most = connected
             return True
         self._most = max(self._most, connected)
         return False

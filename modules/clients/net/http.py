@@ -33,8 +33,8 @@ def explain(error: BaseException, proxy: Proxy | None) -> str:
     return proxy.refusal(text) if isinstance(error, httpx.ProxyError) else f"{text} (through the proxy {proxy})"
 
 
-def _timeout(error: BaseException) -> str:
-    """Say what timed out and after how long, or return an empty string for another error."""
+def _timeout(error: BaseException) -> str | None:
+    """Say what timed out and after how long, or return None for another error."""
     import httpx  # noqa: PLC0415
 
     kinds = (
@@ -48,7 +48,7 @@ def _timeout(error: BaseException) -> str:
             with contextlib.suppress(RuntimeError, KeyError, TypeError):  # The error may not know its request.
                 return f"{what} within {error.request.extensions['timeout'][name]:g} s"
             return f"{what} in time"
-    return ""
+    return None
 
 
 def is_from_proxy(response: "httpx.Response", proxy: Proxy | None) -> bool:

@@ -109,7 +109,8 @@ def _matches(entry: str, host: str, address: IPv4Address | IPv6Address | None, p
         return False
     name, colon, wanted_port = entry.rpartition(":")
     if not colon or _address(entry) is not None:
-        name, wanted_port = entry, ""
+        name = entry
+        wanted_port = ""
     if wanted_port not in ("", str(port)):
         return False
     if (listed := _address(name.removeprefix("[").removesuffix("]"))) is not None:

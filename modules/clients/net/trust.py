@@ -47,7 +47,8 @@ def ignore_validity_period(context: ssl.SSLContext) -> None:
 
 def load_system_cas(context: ssl.SSLContext, environment: Mapping[str, str] = os.environ) -> None:
     """Trust the first of `BUNDLES` that exists, and `DIRECTORIES`. `SSL_CERT_FILE` and `SSL_CERT_DIR` replace them."""
-    bundle, directories = environment.get("SSL_CERT_FILE"), environment.get("SSL_CERT_DIR")
+    bundle = environment.get("SSL_CERT_FILE")
+    directories = environment.get("SSL_CERT_DIR")
     loaded: set[bytes] = set()
 
     def load(path: Path) -> None:
@@ -57,11 +58,13 @@ def load_system_cas(context: ssl.SSLContext, environment: Mapping[str, str] = os
             context.load_verify_locations(path)
             loaded.update(certificates)
 
-    for file in (bundle,) if bundle else BUNDLES:
+    bundles = (bundle,) if bundle else BUNDLES
+    for file in bundles:
         with contextlib.suppress(OSError):
             load(Path(file))
             break
-    for directory in directories.split(":") if directories else DIRECTORIES:
+    searched = directories.split(":") if directories else DIRECTORIES
+    for directory in searched:
         # The distribution's tools link the bundle's certificates here. Regular files are the administrator's additions.
         for path in Path(directory).glob("*"):
             if directories or not (path.is_symlink() or str(path) in BUNDLES):

@@ -33,13 +33,15 @@ _TOKEN: Final = msgspec.json.Decoder(_Token)
 def parse(header: str) -> list[Challenge]:
     """Return the challenges in a header, stopping at the first part that cannot be parsed."""
     found: list[Challenge] = []
-    at, text = 0, header[:_MAX_LENGTH]
+    at = 0
+    text = header[:_MAX_LENGTH]
     while scheme := _SCHEME.match(text, at):
         at = scheme.end()
         parameters: dict[str, str] = {}
         while parameter := _PARAMETER.match(text, at):
             at = parameter.end()
-            quoted, plain = parameter[2], parameter[3]
+            quoted = parameter[2]
+            plain = parameter[3]
             parameters[parameter[1].lower()] = re.sub(r"\\(.)", r"\1", quoted) if plain is None else plain
         found.append(Challenge(scheme[1].lower(), parameters))
     return found

@@ -44,7 +44,9 @@ class Login(msgspec.Struct, frozen=True):
 
     def credentials(self) -> Credentials | None:
         """Return the credentials, or None if the entry has none. Raise ValueError if `auth` is malformed."""
-        username, password, token = self.username, self.password, self.identitytoken or self.identity_token
+        username = self.username
+        password = self.password
+        token = self.identitytoken or self.identity_token
         if self.auth:
             unpadded = "".join(self.auth.split()).rstrip("=")
             padded = unpadded + "=" * (-len(unpadded) % 4)
@@ -100,14 +102,16 @@ def applies_to(key: str, host: str, repository: str) -> bool:
 
 
 def _is_host(host: str, pattern: str) -> bool:
-    (name, _, port), (wanted, _, wanted_port) = host.partition(":"), pattern.partition(":")
+    name, _, port = host.partition(":")
+    wanted, _, wanted_port = pattern.partition(":")
     is_alike = port == wanted_port and name.count(".") == wanted.count(".")
     return is_alike and all(map(fnmatchcase, name.split("."), wanted.split(".")))
 
 
 def parse(data: bytes, *, is_legacy: bool = False) -> dict[str, Credentials]:
     """Return the complete credentials by `host[:port][/path]`. Raise ValueError, which never quotes the content."""
-    found, of_hosts = {}, {}
+    found = {}
+    of_hosts = {}
     for key, credentials in entries(data, is_legacy=is_legacy).items():
         if credentials.is_complete:
             host, path = _split(key)

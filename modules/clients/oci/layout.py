@@ -52,7 +52,8 @@ class Layout:
 
     def _tagged(self, repository: Repository, tag: str) -> str:
         fits = [(fit(entry.annotations, repository, tag), entry.digest) for entry in self._entries()]
-        named, tagged = ({digest for how, digest in fits if how == wanted} for wanted in ("name", "tag"))
+        named = {digest for how, digest in fits if how == "name"}
+        tagged = {digest for how, digest in fits if how == "tag"}
         found = named or tagged
         if not found:
             raise ImageNotFoundError(f"Layout {self._directory} has no {repository.name}:{tag}.")

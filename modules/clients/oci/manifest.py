@@ -120,10 +120,8 @@ def can_run(built: PartialPlatform, architecture: str) -> bool:
     """Return whether a kernel of this architecture runs a container, which may also be of its 32-bit predecessor."""
     if built.os not in ("", "linux"):
         return False
-    name, own = (
-        _KERNEL_NAMES.get(built.architecture, built.architecture).partition("/")[0],
-        architecture.partition("/")[0],
-    )
+    name = _KERNEL_NAMES.get(built.architecture, built.architecture).partition("/")[0]
+    own = architecture.partition("/")[0]
     if name == own == "arm" and built.variant:
         return (name, built.variant) in acceptable(architecture)
     return name in (own, {"amd64": "386", "arm64": "arm"}.get(own))

@@ -101,8 +101,12 @@ class RegistryHttp:
     """A client for one repository that authenticates when the registry requires it."""
 
     def __init__(self, endpoint: Endpoint, repository: str, context: ssl.SSLContext, closing: AsyncExitStack) -> None:
-        self._endpoint, self._repository, self._context, self._closing = endpoint, repository, context, closing
-        self._address, self._name = endpoint.address, endpoint.name
+        self._endpoint = endpoint
+        self._repository = repository
+        self._context = context
+        self._closing = closing
+        self._address = endpoint.address
+        self._name = endpoint.name
         self._base = f"{'http' if endpoint.address in endpoint.plain_http else 'https'}://{endpoint.address}"
         self._authorization = f"Bearer {endpoint.token}" if endpoint.token else ""
         self._clients: dict[proxy.Proxy | None, httpx.AsyncClient] = {}
@@ -206,7 +210,8 @@ class RegistryHttp:
         for _ in range(_MAX_REDIRECTS + 1):
             same = _origin(url) == _origin(first)
             sent = {**headers, **(private if same else {}), "Accept-Encoding": "identity", "User-Agent": "beehive"}
-            client, data = await self._client(url), form if same else None
+            client = await self._client(url)
+            data = form if same else None
             request = client.build_request("POST" if data else "GET", url, headers=sent, data=data)
             response = await client.send(request, stream=True)
             if response.status_code not in (200, 206):
@@ -384,7 +389,8 @@ async def opened(
 
 def tls_context(tls: Tls) -> ssl.SSLContext:
     """Load the certificates. Blocks, and takes longer than most requests. Raises RejectedError."""
-    context, file = trust.client_context(system=tls.system_cas), None
+    context = trust.client_context(system=tls.system_cas)
+    file = None
     try:
         for file in tls.ca_files:
             context.load_verify_locations(file)
@@ -395,5 +401,6 @@ def tls_context(tls: Tls) -> ssl.SSLContext:
     if not tls.check_dates:
         trust.ignore_validity_period(context)
     if not tls.verify:
-        context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
+        context.check_hostname = False
+        context.verify_mode = ssl.CERT_NONE
     return context

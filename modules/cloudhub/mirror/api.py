@@ -34,7 +34,9 @@ class MirrorApi:
     """The handlers. `mirror` is None if the mirror is off. `warn` logs a message about a peer or a repository."""
 
     def __init__(self, mirror: Mirror | None, cert_store: CertStore, warn: Callable[[str, str], None]) -> None:
-        self._mirror, self._cert_store, self._warn = mirror, cert_store, warn
+        self._mirror = mirror
+        self._cert_store = cert_store
+        self._warn = warn
 
     def routes(self) -> list[tuple[str, _Handler]]:
         """Return the path and the handler of each GET route."""
@@ -110,7 +112,8 @@ class MirrorApi:
         if part is not None and not part:
             why = f"the blob has {blob.size} bytes"
             return _error(416, "SIZE_INVALID", why, {"Content-Range": f"bytes */{blob.size}"})
-        certificate, connection = _certificate(request) or {}, _connection(request)
+        certificate = _certificate(request) or {}
+        connection = _connection(request)
         checked = self._cert_store.revocations
 
         def may_continue() -> bool:

@@ -15,7 +15,9 @@ class Blob:
     """The file of a blob, and how much of it may be sent."""
 
     def __init__(self, path: Path, digest: str, size: int, *, complete: bool) -> None:
-        self.path, self.digest, self.size = path, digest, size
+        self.path = path
+        self.digest = digest
+        self.size = size
         self.is_complete = complete
         self.available = size if complete else 0
         self.error: BeehiveError | None = None
@@ -24,7 +26,8 @@ class Blob:
 
     def grow(self, available: int) -> None:
         """Release more bytes to the readers. The last ones must wait until the digest has been verified."""
-        self.available, self.is_complete = available, available == self.size
+        self.available = available
+        self.is_complete = available == self.size
         self._wake()
 
     def fail(self, error: BeehiveError) -> None:

@@ -36,7 +36,9 @@ class BlobCache:
     """The cache of one term as leader. The least recently requested blobs that nobody reads are evicted first."""
 
     def __init__(self, directory: Path, capacity: int, usage: MirrorUsage) -> None:
-        self._directory, self._capacity, self._usage = directory, capacity, usage
+        self._directory = directory
+        self._capacity = capacity
+        self._usage = usage
         self._blobs: dict[str, Blob] = {}
         self._failed: dict[str, Blob] = {}
         self._downloads: dict[Blob, asyncio.Task[None]] = {}
@@ -144,7 +146,9 @@ class BlobCache:
         asyncio.get_running_loop().call_later(ERROR_LIFETIME, self._failed.pop, blob.digest, None)
 
     async def _write(self, blob: Blob, download: Download) -> None:
-        file, digest, written = await self._create(blob), hashlib.sha256(), 0
+        file = await self._create(blob)
+        digest = hashlib.sha256()
+        written = 0
 
         def append(data: bytes) -> None:
             digest.update(data)

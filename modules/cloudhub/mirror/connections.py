@@ -26,7 +26,8 @@ class Connections:
     """The connections that have been used for the mirror, by node."""
 
     def __init__(self, limit: int, usage: MirrorUsage) -> None:
-        self._limit, self._usage = limit, usage
+        self._limit = limit
+        self._usage = usage
         self._by_node: dict[str, list[Connection]] = {}
         self._count = 0
 

@@ -32,7 +32,8 @@ class Image:
     """
 
     def __init__(self, grant: Grant, sources: Sources) -> None:
-        self._grant, self._sources = grant, sources
+        self._grant = grant
+        self._sources = sources
         self._calls = SharedCalls()
         self._own = dict.fromkeys((*grant.pins, *grant.builds))
         """The digests of the image's index and platform manifests."""
@@ -113,7 +114,8 @@ class Image:
         return await self._calls.run(("source",), partial(self._sources.of, self._grant), ERROR_LIFETIME)
 
     async def _fetch(self, reference: str) -> Document:
-        source, is_digest = await self._source(), reference.startswith("sha256:")
+        source = await self._source()
+        is_digest = reference.startswith("sha256:")
         try:
             document = documents.parse(await source.manifest(reference), source.name)
         except ImageNotFoundError:

@@ -52,7 +52,8 @@ class Permissions:
 
     def update(self, jobs: Iterable[NodeUpgradeJob]) -> None:
         """Replace the known jobs. Only those that have changed are examined."""
-        known, self._entries = self._entries, {}
+        known = self._entries
+        self._entries = {}
         for job in jobs:
             if job.status.phase not in (COMPLETED, FAILURE) and not job.spec.is_rollback:
                 entry = known.get(job.metadata.uid)
@@ -84,7 +85,8 @@ def _of_pull(job: NodeUpgradeJob, work: Pull) -> Iterator[Grant]:
 
 
 def _of_upgrade(job: NodeUpgradeJob, further: Sequence[str]) -> Iterable[Grant]:
-    spec, status = job.spec, job.status
+    spec = job.spec
+    status = job.status
     pins = (spec.image_digest_gatter.by_architecture() if spec.image_digest_gatter else {}) or status.digests or {}
     try:
         digests = tuple(sorted(set(map(check_digest, pins.values()))))

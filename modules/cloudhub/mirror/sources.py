@@ -47,7 +47,9 @@ class Sources:
     """Chooses the source of an image."""
 
     def __init__(self, config: Mirror, cache: BlobCache, calls: SharedCalls) -> None:
-        self._config, self._cache, self._calls = config, cache, calls
+        self._config = config
+        self._cache = cache
+        self._calls = calls
 
     async def of(self, grant: Grant) -> Source:
         """Return the layout if it has the image, and else the registry. Raises DeniedError if that is not allowed.
@@ -55,7 +57,8 @@ class Sources:
         Signatures and deltas come from the same source, so a cluster without a registry never waits for one.
         The creator of a pull job can read its images through a Pod, so it gets nothing that is not public or shared.
         """
-        config, repository = self._config, grant.repository
+        config = self._config
+        repository = grant.repository
         allowed = any(matches(pattern, repository.name) for pattern in config.allow)
         is_shared = not grant.is_pull or any(matches(pattern, repository.name) for pattern in config.shared_with_pulls)
         if config.layout and is_shared:
@@ -77,7 +80,9 @@ class LayoutSource:
     name = "its layout"
 
     def __init__(self, layout: Layout, repository: Repository, calls: SharedCalls) -> None:
-        self._layout, self._repository, self._calls = layout, repository, calls
+        self._layout = layout
+        self._repository = repository
+        self._calls = calls
 
     async def manifest(self, reference: str) -> bytes:
         return await asyncio.to_thread(self._layout.manifest, self._repository, reference)
@@ -111,7 +116,10 @@ class RegistrySource:
     def __init__(
         self, config: Mirror, repository: Repository, cache: BlobCache, calls: SharedCalls, *, uses_login: bool = True
     ) -> None:
-        self._config, self._repository, self._cache, self._calls = config, repository, cache, calls
+        self._config = config
+        self._repository = repository
+        self._cache = cache
+        self._calls = calls
         self._endpoint = registry.Endpoint(
             address=repository.address,
             plain_http=config.insecure_hosts,
@@ -162,7 +170,8 @@ class RegistrySource:
                             if at > size:
                                 raise RejectedError(f"{self.name} returned more than the {size:,} bytes of {digest}")
                             if at > done:
-                                fresh, done = data[done - at :], at
+                                fresh = data[done - at :]
+                                done = at
                                 yield fresh
                     if done < size:
                         raise RejectedError(f"{self.name} has only {done:,} of the {size:,} bytes of {digest}")

@@ -18,7 +18,8 @@ from modules.clients.net.allowance import Allowance
 from modules.cloudhub.metrics import MirrorUsage
 from modules.cloudhub.mirror.blob import Blob
 
-_MIN_PIECE, _MAX_PIECE = 256, 64 * 1024
+_MIN_PIECE = 256
+_MAX_PIECE = 64 * 1024
 _MAX_CREDIT = 0.1
 """The seconds of unused allowance that may be caught up on, since timers fire late."""
 
@@ -27,7 +28,9 @@ class Pacer:
     """Gives the transfers their turns, in the order in which they ask. A `rate` of 0 means no limit."""
 
     def __init__(self, rate: int, usage: MirrorUsage) -> None:
-        self._total, self._rate, self._usage = rate, rate, usage
+        self._total = rate
+        self._rate = rate
+        self._usage = usage
         self._turn = asyncio.Lock()
         self._waiting = 0
         self._allowance = Allowance(rate, _MAX_CREDIT)
@@ -67,7 +70,9 @@ class BlobResponse(Response):
     """
 
     def __init__(self, blob: Blob, part: range | None, pacer: Pacer, may_continue: Callable[[], bool]) -> None:
-        self._blob, self._pacer, self._may_continue = blob, pacer, may_continue
+        self._blob = blob
+        self._pacer = pacer
+        self._may_continue = may_continue
         self._part = range(blob.size) if part is None else part
         headers = {"Content-Length": str(len(self._part)), "Docker-Content-Digest": blob.digest}
         if part is not None:
@@ -86,7 +91,9 @@ class BlobResponse(Response):
             self._blob.readers -= 1
 
     async def _send_body(self, send: Send) -> bool:
-        blob, offset, end = self._blob, self._part.start, self._part.stop
+        blob = self._blob
+        offset = self._part.start
+        end = self._part.stop
         with await asyncio.to_thread(FileIO, blob.path) as file:
             while offset < end:
                 await send({"type": "http.response.body", "body": b"", "more_body": True})  # Waits for a slow node.

@@ -70,5 +70,6 @@ def write(path: Path, parts: Mapping[str, object]) -> None:
             clean = redacted(msgspec.to_builtins(part, enc_hook=float), arguments)
             content = clean.encode() if isinstance(clean, str) else msgspec.json.format(msgspec.json.encode(clean))
             entry = tarfile.TarInfo(f"beehive-doctor/{name}")
-            entry.size, entry.mtime = len(content), int(time.time())
+            entry.size = len(content)
+            entry.mtime = int(time.time())
             archive.addfile(entry, io.BytesIO(content))

@@ -41,7 +41,10 @@ class Cluster:
     """The cluster under examination. A read raises RejectedError if it is refused, and otherwise UnavailableError."""
 
     def __init__(self, client: Client, namespace: str, settings: dict[str, Any], version: str, now: float) -> None:
-        self.client, self.namespace, self.version, self.now = client, namespace, version, now
+        self.client = client
+        self.namespace = namespace
+        self.version = version
+        self.now = now
         self.settings = settings
         """The settings of the cloud side, by section, as far as they are known."""
         self.has_settings = False

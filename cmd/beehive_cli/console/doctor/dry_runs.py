@@ -25,7 +25,8 @@ _LABEL = b'{"metadata": {"labels": {"beehive/doctor": "dry-run"}}}'
 
 async def pods(cluster: Cluster, check: Check) -> list[Finding]:
     """Check that a Pod of each of the chart's workloads would be admitted."""
-    found, admitted = [], []
+    found = []
+    admitted = []
     for plural, name in _WORKLOADS:
         if not (workload := await cluster.workload(plural, name)):
             continue

@@ -39,7 +39,8 @@ _CHECKS: tuple[tuple[str, Examination, bool], ...] = (
     ("etcd", fleet.etcd, True),
 )
 """Each check's name, its function, and whether it needs an installation."""
-_MAX_PODS, _LOG_LINES = 10, 2000
+_MAX_PODS = 10
+_LOG_LINES = 2000
 
 
 async def examine(cluster: Cluster, *, has_settings: bool) -> list[Finding]:

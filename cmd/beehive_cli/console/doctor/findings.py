@@ -1,5 +1,6 @@
 """What a check finds, and how that is printed."""
 
+from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence
 from typing import Literal
 
@@ -69,7 +70,5 @@ def lines(findings: Sequence[Finding], screen: int | None) -> Iterator[str]:
         yield from hanging_indent(start, one.message, screen) if screen else [start + one.message]
         if one.fix:
             yield f"{'':<{len(start)}}-> {one.fix}"
-    errors, warnings, unknown = (
-        sum(one.level == level for one in findings) for level in ("error", "warning", "unknown")
-    )
-    yield f"Errors: {errors}. Warnings: {warnings}. Not checked: {unknown}."
+    counts = Counter(finding.level for finding in findings)
+    yield f"Errors: {counts['error']}. Warnings: {counts['warning']}. Not checked: {counts['unknown']}."

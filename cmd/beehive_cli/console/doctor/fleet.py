@@ -26,8 +26,10 @@ from modules.taskmanager.codes import clean_version
 
 JOBS = f"/apis/{API_VERSION}/{PLURAL}"
 ROLLOUTS = f"/apis/{noderollout.API_VERSION}/{noderollout.PLURAL}"
-_UNSEEN, _STALLED = 60.0, 3600.0
-"""Seconds after which a job without a status is reported, and one in which no node has changed."""
+_UNSEEN = 60.0
+"""Seconds after which a job without a status is reported."""
+_STALLED = 3600.0
+"""Seconds after which a job in which no node has changed is reported."""
 _MAX_REASONS = 5
 _RENEW = "on each server, run: kubeadm certs renew all, or restart K3s or RKE2"
 _ETCD_STATUS = "beehive etcd status"
@@ -49,7 +51,8 @@ async def agents(cluster: Cluster, check: Check) -> list[Finding]:
         ]
     if not await cluster.is_installed():
         return [check.ok(f"edge Nodes: {len(nodes)}")]
-    found, connected = [], [one for one in nodes if is_connected(one)]
+    found = []
+    connected = [one for one in nodes if is_connected(one)]
     has_installer = await cluster.workload("daemonsets", "beehive-agent")
     install = (
         cluster.kubectl("get pods -o wide -l app.kubernetes.io/component=agent")
@@ -66,7 +69,8 @@ async def agents(cluster: Cluster, check: Check) -> list[Finding]:
 
 async def _outdated_agents(cluster: Cluster, check: Check, connected: list[Node], install: str) -> list[Finding]:
     """Warn of agents that are older than the cloud side. `install` is the fix for those that no job can upgrade."""
-    too_old, old = [], []
+    too_old = []
+    old = []
     for node in connected:
         inventory = inventory_of(node)
         if inventory is None:
@@ -119,14 +123,16 @@ def _unready(cluster: Cluster, check: Check, pods: Iterator[Object]) -> Iterator
     by_reason: dict[tuple[bool, str], list[Object]] = {}
     for pod in pods:
         if why := why_not_ready(pod):
-            name, node = pod["metadata"]["name"], pod["spec"].get("nodeName") or "NODE"
+            name = pod["metadata"]["name"]
+            node = pod["spec"].get("nodeName") or "NODE"
             general = re.sub(rf"(?<![\w.-]){re.escape(node)}(?![\w-])", "NODE", why.rpartition("beehive: ")[2])
             has_failed = "beehive: " in why  # The installer wrote it.
             by_reason.setdefault((has_failed, shortened(general, 500)), []).append({"name": name, "node": node})
     for (has_failed, why), same in sorted(by_reason.items(), key=lambda one: (not one[0][0], -len(one[1])))[
         :_MAX_REASONS
     ]:
-        where, pod_name = some([one["node"] for one in same]), same[0]["name"]
+        where = some([one["node"] for one in same])
+        pod_name = same[0]["name"]
         if has_failed:
             yield check.error(f"the installer failed on {where}: {why}", cluster.kubectl(f"logs {pod_name}"))
         else:
@@ -137,7 +143,8 @@ async def work(cluster: Cluster, check: Check) -> list[Finding]:
     """Check for jobs and rollouts that do not advance by themselves."""
     found = [one for job in await cluster.items(JOBS, NodeUpgradeJob) if (one := _of_job(check, job, cluster.now))]
     for rollout in await cluster.items(ROLLOUTS, NodeRollout):
-        name, status = rollout.metadata.name, rollout.status
+        name = rollout.metadata.name
+        status = rollout.status
         stalled = condition(status.conditions or (), noderollout.STALLED)
         if stalled and stalled.status == "True":
             text = f"rollout {name} is {status.phase}: {status.waiting or status.reason}"
@@ -152,7 +159,8 @@ async def work(cluster: Cluster, check: Check) -> list[Finding]:
 
 
 def _of_job(check: Check, job: NodeUpgradeJob, now: float) -> Finding | None:
-    name, status = job.metadata.name, job.status
+    name = job.metadata.name
+    status = job.status
     times = (job.metadata.creation_timestamp, *(entry.since for entry in status.node_status or ()))
     idle = now - (parse_time(max(filter(None, times), default=None)) or now)
     if status.phase in (COMPLETED, FAILURE):

@@ -43,7 +43,8 @@ class HostDoctor:
     """The checks of the host that these settings describe."""
 
     def __init__(self, settings: dict[str, Any]) -> None:
-        self._settings, self._uplink = settings, settings["edgehub"]
+        self._settings = settings
+        self._uplink = settings["edgehub"]
         self._hosts = Hosts(settings["upgrader"])
         self._about = identity.read_or_none(Path(self._uplink.identity))
         self._urls = list(filter(None, renewal.places(self._uplink.cloud or self._about.cloud, self._uplink.servers)))
@@ -95,7 +96,8 @@ class HostDoctor:
             yield check.ok(f"connected to {link.url}") if link.connected else check.error(link.trouble, _LOG)
 
     def _identity(self, check: Check) -> Iterator[Finding]:
-        about, now = self._about, time.time() - (self._skew or 0.0)  # The hub decides what has expired.
+        about = self._about
+        now = time.time() - (self._skew or 0.0)  # The hub decides what has expired.
         if not about.node:
             yield check.error(f"this host has not joined: {self._uplink.identity} has no identity", _JOIN)
         elif about.ends and about.ends < now:
@@ -109,9 +111,8 @@ class HostDoctor:
 
     def _proxy(self, check: Check) -> Iterator[Finding]:
         for_images = choose("https://registry.invalid", self._settings["upgrader"].proxy)
-        proxies = {
-            one.url: one for one in (*(for_hub(url, self._uplink.proxy) for url in self._urls), for_images) if one
-        }
+        for_hubs = [for_hub(url, self._uplink.proxy) for url in self._urls]
+        proxies = {proxy.url: proxy for proxy in (*for_hubs, for_images) if proxy}
         if not proxies:
             yield check.ok("none is set in the settings or in this shell")
         for proxy in proxies.values():
@@ -164,7 +165,9 @@ class HostDoctor:
             yield check.unknown("no hub has stated its time", "timedatectl")
 
     def _disk(self, check: Check) -> Iterator[Finding]:
-        config, layout, found = self._settings["upgrader"], self._hosts.layout, []
+        config = self._settings["upgrader"]
+        layout = self._hosts.layout
+        found = []
         for name, host in self._hosts.installed().items():
             # The next image is taken to be as large as the installed program.
             for space in disk_space(host, "v0.0.0", host.program.size()):
@@ -222,7 +225,9 @@ class HostDoctor:
     def _probes(self, check: Check) -> Iterator[Finding]:
         for name, host in self._hosts.installed().items():
             status = host.services.status(host.service)
-            for probe in host.probes(status) if status.active else ():
+            if not status.active:
+                continue
+            for probe in host.probes(status):
                 try:
                     host.prober(status)(probe)
                 except UnavailableError as error:

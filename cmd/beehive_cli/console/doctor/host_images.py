@@ -32,7 +32,9 @@ def registries(hosts: Hosts, check: Check) -> Iterator[Finding]:
 
 
 def _of_image(check: Check, config: Config, image: str) -> Finding:
-    repository, problems, is_offered = parse_repository(image), [], False
+    repository = parse_repository(image)
+    problems = []
+    is_offered = False
     for source in sources_of(config, ImageRequest(image=image, version="v0.0.0", architecture="")):
         if not isinstance(source, RegistrySource):
             is_offered |= bool(config.images.layout or config.images.archive)

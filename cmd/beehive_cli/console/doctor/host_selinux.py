@@ -42,12 +42,13 @@ def _audit_log(root: Path) -> str:
     return ""
 
 
-def _denial(line: str, now: float) -> str:
+def _denial(line: str, now: float) -> str | None:
     """Describe the line if it is a recent, enforced denial that concerns Beehive."""
     access, _, rest = line.partition(" denied  { ")[2].partition(" }")
     if "beehive" not in rest or "permissive=1" in rest or ((at := _TIME.search(line)) and int(at[1]) < now - _RECENT):
-        return ""
-    fields = {key: value.strip('"') for key, _, value in (word.partition("=") for word in rest.split())}
+        return None
+    assignments = (word.partition("=") for word in rest.split())
+    fields = {key: value.strip('"') for key, _, value in assignments}
     source, target = ("".join(fields.get(key, "").split(":")[2:3]) for key in ("scontext", "tcontext"))
     what = " ".join(fields[key] for key in ("tclass", "path", "name", "dest") if key in fields)
     return f"SELinux denied {fields.get('comm', 'a process')} ({source}) the access {access} to {what} ({target})"

@@ -45,13 +45,15 @@ async def hub(cluster: Cluster, check: Check) -> list[Finding]:
     certified = [str(one.value) for one in extension.value]
     service = await cluster.get(cluster.path("services", "beehive-hub"))
     urls, servers = await _host_addresses(cluster, service)
-    names = dict.fromkeys(urlsplit(one).hostname or "" for one in (*urls, *(f"//{one}" for one in servers)))
+    server_urls = [f"//{address}" for address in servers]
+    names = dict.fromkeys(urlsplit(url).hostname or "" for url in (*urls, *server_urls))
+    certified_names = {name.lower() for name in certified}
     found = [
         check.error(
             f"hosts connect to {name}, but the hub's certificate is for {some(certified)}", _advertise(cluster, name)
         )
         for name in names
-        if not {name, re.sub(r"^[^.]+", "*", name)} & {one.lower() for one in certified}
+        if not {name, re.sub(r"^[^.]+", "*", name)} & certified_names
     ]
     if at(service, "spec", "type") == "LoadBalancer" and not at(service, "status", "loadBalancer", "ingress"):
         found.append(
@@ -125,7 +127,8 @@ def _unreachable(cluster: Cluster, check: Check, address: str, error: Exception)
 
 async def hosts_trust(cluster: Cluster, check: Check) -> list[Finding]:
     """Check that neither the CA nor a revocation has been lost."""
-    names, stored = cluster.settings["cloudhub"].secrets, {}
+    names = cluster.settings["cloudhub"].secrets
+    stored = {}
     for name in (names.server, names.ca, names.revoked):
         data = at(await cluster.get(cluster.path("secrets", name)), "data") or {}
         stored[name] = {key: base64.b64decode(value) for key, value in data.items()}
@@ -138,7 +141,8 @@ async def hosts_trust(cluster: Cluster, check: Check) -> list[Finding]:
 
 async def certificates(cluster: Cluster, check: Check) -> list[Finding]:
     """Check when the certificates expire."""
-    secrets, restart = cluster.settings["cloudhub"].secrets, cluster.kubectl("rollout restart deploy/beehive")
+    secrets = cluster.settings["cloudhub"].secrets
+    restart = cluster.kubectl("rollout restart deploy/beehive")
     stored = (
         ("the hub's CA", secrets.ca, "cadata", "beehive ca rotate"),
         ("the hub's certificate", secrets.server, "cloudcoredata", restart),

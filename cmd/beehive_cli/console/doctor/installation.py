@@ -106,7 +106,8 @@ async def cloud(cluster: Cluster, check: Check) -> list[Finding]:
             if await cluster.is_installed()
             else await _room(cluster, check)
         )
-    wanted, ready = deployment["spec"]["replicas"], at(deployment, "status", "readyReplicas") or 0
+    wanted = deployment["spec"]["replicas"]
+    ready = at(deployment, "status", "readyReplicas") or 0
     version = at(deployment, "metadata", "labels", "app.kubernetes.io/version")
     found = [check.ok(f"{ready} of {wanted} replicas of {version} are ready")]
     if not wanted:
@@ -126,7 +127,8 @@ async def _separate_hubs(cluster: Cluster, check: Check) -> list[Finding]:
     found = []
     for plural, component, what in (("deployments", "hub", "hubs"), ("statefulsets", "nats", "NATS servers")):
         if workload := await cluster.workload(plural, f"beehive-{component}"):
-            wanted, ready = workload["spec"]["replicas"], at(workload, "status", "readyReplicas") or 0
+            wanted = workload["spec"]["replicas"]
+            ready = at(workload, "status", "readyReplicas") or 0
             text = f"{ready} of {wanted} {what} are ready"
             if 0 < wanted <= ready:
                 found.append(check.ok(text))
@@ -168,8 +170,10 @@ async def leader(cluster: Cluster, check: Check) -> list[Finding]:
     """Check that the Lease is being renewed, and that the hub's Service selects one Pod."""
     if not cluster.settings["informer"].leader_election:
         return [check.ok("leader election is off")]
-    lease, logs = at(await cluster.lease(), "spec") or {}, cluster.kubectl("logs deploy/beehive")
-    holder, age = lease.get("holderIdentity"), cluster.now - (parse_time(lease.get("renewTime")) or 0)
+    lease = at(await cluster.lease(), "spec") or {}
+    logs = cluster.kubectl("logs deploy/beehive")
+    holder = lease.get("holderIdentity")
+    age = cluster.now - (parse_time(lease.get("renewTime")) or 0)
     if not holder:
         return [check.error("no replica leads, so no job advances and no host can connect", logs)]
     if age > 2 * lease.get("leaseDurationSeconds", 0):
@@ -192,9 +196,11 @@ async def webhooks(cluster: Cluster, check: Check) -> list[Finding]:
         is_served = any(resource["name"] == PLURAL for resource in resources)
         remark = "" if is_served else ", and v1alpha1 is not served"
         return [check.ok(f"the webhooks are off, so only the CRD validates jobs{remark}")]
-    found, logs = [], cluster.kubectl("logs deploy/beehive")
+    found = []
+    logs = cluster.kubectl("logs deploy/beehive")
     for path in WEBHOOKS:
-        name, registered = f"{path.rpartition('/')[2]}/{register.name}", await cluster.get(f"{path}/{register.name}")
+        name = f"{path.rpartition('/')[2]}/{register.name}"
+        registered = await cluster.get(f"{path}/{register.name}")
         if registered is None:
             found.append(check.error(f"{name} is missing", cluster.helm()))
         elif not all(at(one, "clientConfig", "caBundle") for one in registered.get("webhooks") or [{}]):
@@ -205,7 +211,8 @@ async def webhooks(cluster: Cluster, check: Check) -> list[Finding]:
             found.append(check.warning(f"{name} is outdated, and omits {', '.join(missing)}", cluster.helm()))
     reply = await _create_through_webhook(cluster)
     if reply.status >= 500:
-        why, port = error_message(reply), cluster.settings["admission"].port
+        why = error_message(reply)
+        port = cluster.settings["admission"].port
         fix = cluster.kubectl(f"describe service {register.service}") if register.service else logs
         if register.service and (reply.status == 504 or re.search(r"(?<!\?)timeout|deadline exceeded", why.lower())):
             why += f". A firewall must let the control plane reach port {port} of the Pods"
@@ -235,4 +242,5 @@ async def _create_through_webhook(cluster: Cluster) -> Reply:
 
 
 def _resources(hooks: list[Object]) -> set[str]:
-    return {name for hook in hooks for rule in hook.get("rules", ()) for name in rule["resources"]}
+    rules = [rule for hook in hooks for rule in hook.get("rules", ())]
+    return {name for rule in rules for name in rule["resources"]}

@@ -45,7 +45,8 @@ async def _task_manager(cluster: Cluster, check: Check) -> Finding:
 
 async def _controller_manager(cluster: Cluster, check: Check) -> Finding:
     for deployment in await cluster.items(f"/apis/apps/v1/namespaces/{_NAMESPACE}/deployments", Object):
-        name, images = deployment["metadata"]["name"], deployment["spec"]["template"]["spec"]["containers"]
+        name = deployment["metadata"]["name"]
+        images = deployment["spec"]["template"]["spec"]["containers"]
         is_it = name == "kubeedge-controller-manager" or any(
             "kubeedge/controller-manager" in one["image"] for one in images
         )

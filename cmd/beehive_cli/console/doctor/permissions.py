@@ -83,7 +83,8 @@ async def permissions(cluster: Cluster, check: Check) -> list[Finding]:
             return [check.error(f"you may not {some(denied)}", "ask a cluster administrator to install the chart")]
         return [check.ok("you may install the chart")]
     account = at(deployment, "spec", "template", "spec", "serviceAccountName")
-    user, found = f"system:serviceaccount:{cluster.namespace}:{account}", []
+    user = f"system:serviceaccount:{cluster.namespace}:{account}"
+    found = []
     features = list(_features(cluster, await _open_specs(cluster)))
     for feature, needs, values in features:
         if denied := await _denied(cluster, user, needs):

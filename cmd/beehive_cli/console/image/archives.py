@@ -27,7 +27,8 @@ def is_archive(file: Path) -> bool:
 
 def unpack(archive: Path, directory: Path) -> Path:
     """Unpack into a new directory. Return that, or the one directory that wraps everything. Raises RejectedError."""
-    links, total = {}, 0
+    links = {}
+    total = 0
     directory.mkdir()
     try:
         for name, mode, size, content in (_zip_members if archive.suffix.lower() == ".zip" else _tar_members)(archive):
@@ -72,7 +73,8 @@ def _tar_members(archive: Path) -> Iterator[_Member]:
 def _zip_members(archive: Path) -> Iterator[_Member]:
     with zipfile.ZipFile(archive) as opened:
         for member in opened.infolist():
-            name, mode = member.filename.replace("\\", "/"), member.external_attr >> 16
+            name = member.filename.replace("\\", "/")
+            mode = member.external_attr >> 16
             if name.startswith("__MACOSX/"):
                 continue
             if name.endswith("/"):

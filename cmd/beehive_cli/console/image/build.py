@@ -112,7 +112,8 @@ def _layer(
             member.mode = mode
             within = (Path(at, real.relative_to(top)) for at, top in directories.items() if real.is_relative_to(top))
             if (original := next(within, name)) != name:
-                member.type, member.linkname = tarfile.SYMTYPE, str(original)
+                member.type = tarfile.SYMTYPE
+                member.linkname = str(original)
             else:
                 member.size = real.stat().st_size
             with real.open("rb") as content:

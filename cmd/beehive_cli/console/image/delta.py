@@ -54,7 +54,11 @@ class DeltaMaker:
     """Makes deltas in one repository. `say` receives progress and warnings."""
 
     def __init__(self, images: Images, writer: Writer, image: str, work: Path, say: Callable[[str], None]) -> None:
-        self._images, self._writer, self._image, self._work, self._say = images, writer, image, work, say
+        self._images = images
+        self._writer = writer
+        self._image = image
+        self._work = work
+        self._say = say
         self._stored: dict[str, Delta] = {}
 
     async def make(
@@ -96,16 +100,20 @@ class DeltaMaker:
         return _Image(found, tuple(layers), read_tree(layers, _LIMITS, _never_cancelled))
 
     async def _between(self, old: _Image, new: _Image, origin: str, paths: Sequence[str]) -> list[StoredPatch]:
-        architecture, digest = new.found.image.architecture, new.found.image.manifest_digest
+        architecture = new.found.image.architecture
+        digest = new.found.image.manifest_digest
         assert digest
         places = _programs(old.tree, new.tree, paths)
         files = [WantedFile(path=path, to=self._work / f"base-{n}", policy="any") for n, path in enumerate(places)]
         bases = {one.path: one for one in extract(old.layers, files, architecture, _LIMITS, _never_cancelled).files}
         keadm = [new.tree.find(KEADM_IN_IMAGE).place[0]] if _is_file(new.tree, KEADM_IN_IMAGE) else []
-        lowest, tag = min([*places.values(), *keadm]), artifact.tag_for(digest)
-        patches, stored = [], []
+        lowest = min([*places.values(), *keadm])
+        tag = artifact.tag_for(digest)
+        patches = []
+        stored = []
         for number, names in _pairs(new, places, lowest):
-            layer, blob = new.layers[number], new.found.manifest.layers[number]
+            layer = new.layers[number]
+            blob = new.found.manifest.layers[number]
             self._say(f"Comparing layer {number + 1} with {' and '.join(names)} of {origin}.")
             content = read_layer(layer, _LIMITS)
             data = await anyio.to_thread.run_sync(_diff, [bases[name].to for name in names], content)

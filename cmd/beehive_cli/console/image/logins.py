@@ -56,7 +56,8 @@ def _files() -> list[Path]:
     """Return the readable files that may have logins, in the order of containers-auth.json(5)."""
     if (named := os.environ.get("REGISTRY_AUTH_FILE")) and os.access(named, os.F_OK):
         return [Path(named)]
-    home, runtime = Path.home(), os.environ.get("XDG_RUNTIME_DIR")
+    home = Path.home()
+    runtime = os.environ.get("XDG_RUNTIME_DIR")
     paths = (
         Path(f"{runtime}/containers" if runtime else f"/run/containers/{os.getuid()}", "auth.json"),
         Path(os.environ.get("XDG_CONFIG_HOME") or home / ".config", "containers/auth.json"),
@@ -85,7 +86,8 @@ def _configured_helpers() -> list[str]:
 def _from_file(file: Path, address: str, repository: str) -> Credentials | None:
     try:
         data = file.read_bytes().removeprefix(b"\xef\xbb\xbf").strip() or b"{}"
-        logins, helpers = parse(data, is_legacy=file.name == _LEGACY), msgspec.json.decode(data, type=_Helpers)
+        logins = parse(data, is_legacy=file.name == _LEGACY)
+        helpers = msgspec.json.decode(data, type=_Helpers)
     except OSError as error:
         raise RejectedError(f"The logins in {file} cannot be read: {error.strerror}.") from None
     except (ValueError, msgspec.MsgspecError) as error:
@@ -103,7 +105,8 @@ def _from_helper(helper: str, address: str, origin: Path | str) -> Credentials |
     program = f"docker-credential-{helper}"
     subject = f"The credential helper {program}, which {origin} names,"
     # Docker and skopeo store Docker Hub's login under different names.
-    for key in (address,) if docker_key(address) == address else (docker_key(address), "docker.io"):
+    keys = (address,) if docker_key(address) == address else (docker_key(address), "docker.io")
+    for key in keys:
         try:
             done = subprocess.run([program, "get"], input=key.encode(), stdout=subprocess.PIPE, check=False)
         except (OSError, ValueError):

@@ -58,17 +58,20 @@ def _place_programs(files: Sequence[Path], top: Path | None, target: str) -> dic
         files = [file for file in archives.files_in(top) if file.name in required and is_executable(file)]
     if len(files) == len(required) == 1:
         return {str(main): files[0]}
-    if missing := [name for name in required if name not in {file.name for file in files}]:
+    file_names = {file.name for file in files}
+    if missing := [name for name in required if name not in file_names]:
         raise RejectedError(f"The target {target} needs a file named {' and '.join(missing)}; add or rename it.")
     return {str(main.with_name(file.name)): file for file in files}
 
 
 def _check_program(file: Path, release: Release) -> None:
-    name, version = release.shown(file), release.version
+    name = release.shown(file)
+    version = release.version
     if not is_executable(file):
         raise RejectedError(f"{name} is neither a Linux program nor a script. If it is an archive, unpack it first.")
     release.check_architecture(file)
-    reported, why = "", f"this machine cannot run a program for {release.architecture} on Linux"
+    reported = ""
+    why = f"this machine cannot run a program for {release.architecture} on Linux"
     if runs_here(file):
         try:
             reported = version_of(file.absolute(), TIMEOUT)

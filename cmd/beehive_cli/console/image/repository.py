@@ -62,7 +62,8 @@ def create_layout(directory: Path) -> None:
 @asynccontextmanager
 async def opened(location: Location) -> AsyncIterator[tuple[Images, Writer]]:
     """Yield the repository's reader and writer."""
-    repository, limits = location.repository, Limits()
+    repository = location.repository
+    limits = Limits()
     if location.layout:
         if not (location.layout / "index.json").is_file():
             raise RejectedError(f"{location.layout} is not an OCI layout, because it has no index.json.")
@@ -99,7 +100,9 @@ class _RegistryWriter:
 
 class _LayoutWriter:
     def __init__(self, directory: Path, repository: Repository, *, names_in_full: bool) -> None:
-        self._directory, self._repository, self._names_in_full = directory, repository, names_in_full
+        self._directory = directory
+        self._repository = repository
+        self._names_in_full = names_in_full
 
     async def put_blob(self, blob: Descriptor, data: bytes) -> None:
         self._replace(self._directory / "blobs" / blob.digest.replace(":", "/"), data)

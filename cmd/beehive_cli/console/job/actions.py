@@ -226,8 +226,8 @@ def _awaits_agent_reports(job: NodeUpgradeJob) -> bool:
     )
 
 
-def _shortfall(job: NodeUpgradeJob) -> str:
-    """Describe the selected nodes that did not end at the job's version. Return an empty string if all did."""
+def _shortfall(job: NodeUpgradeJob) -> str | None:
+    """Describe the selected nodes that did not end at the job's version. Return None if all did."""
     entries = job.status.node_status or ()
     behind = [one.node_name for one in entries if one.phase != SUCCESSFUL and one.reason_code not in codes.SATISFIED]
     if behind:
@@ -236,7 +236,7 @@ def _shortfall(job: NodeUpgradeJob) -> str:
             if kind_of(job).work
             else f"Not at the job's version: {some(behind)}."
         )
-    return "" if entries else "No node was selected."
+    return None if entries else "No node was selected."
 
 
 def _warn(text: str) -> None:

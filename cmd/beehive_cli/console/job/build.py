@@ -59,7 +59,8 @@ def job_of(result: Manifest) -> NodeUpgradeJob:
     name = str(result["metadata"].get("name", ""))
     try:
         kept = {key: result["metadata"].get(key) for key in ("labels", "annotations")}
-        kind, meta = KINDS[result.get("kind", UPGRADES.name)], msgspec.convert({"name": name, **kept}, ObjectMeta)
+        kind = KINDS[result.get("kind", UPGRADES.name)]
+        meta = msgspec.convert({"name": name, **kept}, ObjectMeta)
         job = NodeUpgradeJob(metadata=meta, spec=decode_spec(kind, result["spec"]), kind=kind.name)
     except msgspec.ValidationError as error:
         text, _, place = str(error).partition(" - at `$")
@@ -75,7 +76,8 @@ def selector(text: str) -> dict[str, Any]:
     labels: dict[str, str] = {}
     expressions: list[dict[str, Any]] = []
     for term in _terms(text):
-        negated, found = term.startswith("!"), _TERM.fullmatch(term.removeprefix("!"))
+        negated = term.startswith("!")
+        found = _TERM.fullmatch(term.removeprefix("!"))
         if not found or (negated and (found["op"] or found["set"])):
             raise ValueError(
                 f'"{term}" is not a valid requirement; write key=value, key!=value, key, !key or key in (a,b)'

@@ -27,7 +27,8 @@ from modules.etcdmanager.config import Config as EtcdConfig
 
 JOBS = f"/apis/{API_VERSION}/{PLURAL}"
 NODES = "/api/v1/nodes"
-JOB_KIND, NODE_KIND = Kind("job", JOBS, UPGRADES.crd_command, error_for), Kind("node", NODES, "", error_for)
+JOB_KIND = Kind("job", JOBS, UPGRADES.crd_command, error_for)
+NODE_KIND = Kind("node", NODES, "", error_for)
 _EVENT_KIND = Kind("event", "/api/v1/namespaces/default/events?fieldSelector=source%3Dbeehive", "", error_for)
 _SET_BY_SERVER = frozenset({"resourceVersion", "uid", "creationTimestamp", "generation", "managedFields"})
 """The metadata that a saved job has and a new one must not have."""

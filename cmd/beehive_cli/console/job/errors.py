@@ -29,12 +29,12 @@ def error_for(reply: Reply, verb: str, what: str, where: str, kind: JobKind = UP
     return RejectedError(_invalid(reply, what) or f"{where} refused to {verb} {what}: {error_message(reply)}")
 
 
-def _invalid(reply: Reply, what: str) -> str:
-    """List the causes of a 422 response, one per line. Return an empty string if there are none."""
+def _invalid(reply: Reply, what: str) -> str | None:
+    """List the causes of a 422 response, one per line. Return None if there are none."""
     details = status_of(reply.body).details
     causes = details.causes if details else None
     if reply.status != 422 or not causes:
-        return ""
+        return None
     lines = (f"* {one.field}: {one.message}" if one.field else f"* {one.message}" for one in causes)
     return "\n".join((f"Job {what or '(new)'} is invalid:", *lines))
 

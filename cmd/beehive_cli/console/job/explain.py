@@ -61,7 +61,8 @@ def _versions(job: NodeUpgradeJob) -> str:
 
 def _phase(job: NodeUpgradeJob, now: float) -> str:
     status = job.status
-    start, end = parse_time(status.start_time), parse_time(status.completion_time)
+    start = parse_time(status.start_time)
+    end = parse_time(status.completion_time)
     if not status.phase or start is None:
         return status.phase or "new"
     if ended(job) and end is not None:
@@ -93,7 +94,8 @@ def ended(job: NodeUpgradeJob) -> bool:
 
 def remaining(job: NodeUpgradeJob, now: float) -> float | None:
     """Estimate the remaining seconds from the rate so far. Return None if no node has finished or is running."""
-    status, start = job.status, parse_time(job.status.start_time)
+    status = job.status
+    start = parse_time(job.status.start_time)
     tried = status.successful + status.failed + status.unknown
     open_ = status.pending + status.in_progress
     if start is None or not tried or not open_ or ended(job) or not status.in_progress:
@@ -182,7 +184,9 @@ def _end(job: NodeUpgradeJob) -> Iterator[str]:
 
 
 def _waiting(job: NodeUpgradeJob, now: float) -> Iterator[str]:
-    status, spec, name = job.status, job.spec, reference(job)
+    status = job.status
+    spec = job.spec
+    name = reference(job)
     running = [entry for entry in status.node_status or () if entry.phase == IN_PROGRESS]
     unconfirmed = [entry for entry in running if step_of(entry) == WAITING_CONFIRMATION]
     yield from _progress(job, running, now)
@@ -199,7 +203,9 @@ def _waiting(job: NodeUpgradeJob, now: float) -> Iterator[str]:
 
 def _progress(job: NodeUpgradeJob, running: list[NodeEntry], now: float) -> Iterator[str]:
     """Say why the job starts no further node, or else how many are in progress."""
-    status, spec, name = job.status, job.spec, reference(job)
+    status = job.status
+    spec = job.spec
+    name = reference(job)
     if job.metadata.deletion_timestamp:
         yield "It is being deleted: no further node is started, and nodes in progress are cancelled."
     elif spec.abort:

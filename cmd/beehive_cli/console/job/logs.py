@@ -99,7 +99,9 @@ def missing_log_note(job: NodeUpgradeJob, node: str) -> str:
 
 def _of_events(job: NodeUpgradeJob, events: Iterable[Event]) -> Iterator[Line]:
     """Yield the job's Events and its nodes' start Events. The nodes' results come from the status instead."""
-    meta, prefix, started = job.metadata, f"job {job.metadata.name}: ", f"{kind_of(job).change}Started"
+    meta = job.metadata
+    prefix = f"job {job.metadata.name}: "
+    started = f"{kind_of(job).change}Started"
     for event in events:
         subject = event.involved_object
         level = "WARN" if event.type == "Warning" else "INFO"

@@ -54,15 +54,15 @@ def read(text: str) -> NodeNames:
 # ---- tables ---------------------------------------------------------------------------------------------------------
 
 
-def _delimiter_of_heading(text: str) -> str:
-    """Return the delimiter with which the line has a heading for nodes, or an empty string."""
+def _delimiter_of_heading(text: str) -> str | None:
+    """Return the delimiter with which the line has a heading for nodes, or None."""
     for delimiter in _DELIMITERS:
         try:
             if any(_HEADING.fullmatch(cell) for cell in next(_rows([_Line(0, text)], delimiter))[1]):
                 return delimiter
         except DocumentError:
             continue
-    return _SPACES if any(map(_HEADING.fullmatch, _aligned_cells(text))) else ""
+    return _SPACES if any(map(_HEADING.fullmatch, _aligned_cells(text))) else None
 
 
 def _aligned_cells(text: str) -> list[str]:
@@ -89,7 +89,8 @@ def _table(lines: Sequence[_Line], delimiter: str, above: Sequence[_Line], comme
     (first, heading), *rows = _rows(lines, delimiter)
     columns = [index for index, cell in enumerate(heading) if _HEADING.fullmatch(cell)]
     if delimiter == _SPACES and columns == [0]:  # The other columns may have spaces in their values.
-        heading, rows = heading[:1], [(one.number, one.text.split()[:1]) for one in lines[1:]]
+        heading = heading[:1]
+        rows = [(one.number, one.text.split()[:1]) for one in lines[1:]]
     found = []
     for number, cells in rows:
         if any(cells) and cells != heading:
@@ -135,7 +136,9 @@ def _words(text: str) -> list[str]:
 
 def _columns(rows: Sequence[tuple[int, list[str]]]) -> DocumentError | None:
     """Return a doubt if one of several lines has words that differ in more than their numbers, as columns would."""
-    for number, words in rows if len(rows) > 1 else ():
+    if len(rows) < 2:
+        return None
+    for number, words in rows:
         shapes = [re.sub("[0-9]+", "0", _unqualified(word)) for word in words]
         if other := next((word for word, shape in zip(words, shapes, strict=True) if shape != shapes[0]), ""):
             return DocumentError(f'"{other}" may be a node or a value of another column. {_ADD_HEADING}', number)

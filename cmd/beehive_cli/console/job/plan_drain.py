@@ -42,12 +42,15 @@ async def budget_warnings(client: Client, drained: Collection[str]) -> list[str]
     try:
         budgets = await list_items(client, _BUDGETS, _Budget) if drained else ()
         strict = [one for one in budgets if 0 < one.status.expected_pods <= one.status.desired_healthy]
-        pods = {name: await _evicted(client, name, drained) for name in {one.metadata.namespace for one in strict}}
+        namespaces = {budget.metadata.namespace for budget in strict}
+        pods = {namespace: await _evicted(client, namespace, drained) for namespace in namespaces}
     except (RejectedError, UnavailableError) as error:
         return [f"PodDisruptionBudgets were not checked. {error.reason}"]
     warnings = []
     for budget in strict:
-        meta, selector, status = budget.metadata, budget.spec.selector, budget.status
+        meta = budget.metadata
+        selector = budget.spec.selector
+        status = budget.status
         covered = (pod for pod in pods[meta.namespace] if selector and matches(selector, pod.metadata.labels or {}))
         if nodes := sorted({pod.spec.node_name for pod in covered}):
             warnings.append(

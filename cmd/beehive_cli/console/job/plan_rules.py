@@ -45,7 +45,8 @@ def with_rules(
     status: JobStatus, job: NodeUpgradeJob, nodes: Mapping[str, Node], now: float, api_server: str | None
 ) -> JobStatus:
     """Return the status in which the nodes that the rules hold back are Pending or Skipped, with the reason."""
-    context, servers = PlanContext(nodes, Fleet(), PendingUpdates(), now), server_versions(nodes)
+    context = PlanContext(nodes, Fleet(), PendingUpdates(), now)
+    servers = server_versions(nodes)
     started = {entry.node_name: entry for entry in entries_of(status) if entry.phase == IN_PROGRESS}
     for name in sorted(started, key=lambda name: not is_control_plane(nodes[name])):
         entry = started[name]
@@ -75,7 +76,8 @@ def window_preview(job: NodeUpgradeJob, nodes: Sequence[Node | None], now: float
 
 def rule_remarks(job: NodeUpgradeJob, status: JobStatus, nodes: Mapping[str, Node], window: WindowPreview) -> list[str]:
     """Return a sentence for each rule that affects the order or the time at which the nodes start."""
-    spec, result = job.spec, []
+    spec = job.spec
+    result = []
     if window.closes:
         result.append(f"A maintenance window is open until {window.closes}.")
     if budget := spec.disruption_budget:

@@ -56,7 +56,8 @@ def select(job: NodeUpgradeJob, nodes: Mapping[str, Node], names: Sequence[str] 
     A node that timed out may have been upgraded, so it can be named. Raise RejectedError if the job can still start
     nodes, if a named node cannot be rolled back, or if there is nothing to roll back.
     """
-    job_name, work = reference(job), work_of(job.spec)
+    job_name = reference(job)
+    work = work_of(job.spec)
     if work and not isinstance(work, ConfigUpdate):
         raise RejectedError(f"Job {job_name} cannot be rolled back: only upgrades and configuration updates can.")
     if work and job.spec.rollback:
@@ -103,7 +104,8 @@ def _previous_version(job: NodeUpgradeJob, entry: NodeEntry | None, node: Node |
 
 def manifest(job: NodeUpgradeJob, selection: Selection, name: str, overrides: Mapping[str, Any]) -> Manifest:
     """Return the rollback job. Its version is the most common one, so that only the other nodes are listed twice."""
-    kind, work = kind_of(job), work_of(job.spec)
+    kind = kind_of(job)
+    work = work_of(job.spec)
     fields = msgspec.to_builtins(job.spec)
     inherited = {key: value for key, value in fields.items() if key in _INHERITED}
     rollback: dict[str, Any] = {"job": job.metadata.name}

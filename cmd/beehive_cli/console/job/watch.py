@@ -59,7 +59,8 @@ class Redrawn:
     """A live table for an interactive terminal."""
 
     def __init__(self, console: Console, now: Callable[[], float]) -> None:
-        self._console, self._now = console, now
+        self._console = console
+        self._now = now
         self._job: NodeUpgradeJob | None = None
         self._live = Live(console=console, refresh_per_second=2, get_renderable=self._drawn)
 
@@ -101,13 +102,15 @@ def progress(job: NodeUpgradeJob, now: float, width: int = 120) -> str:
 
     The bar takes the remaining width. If too little remains, the rate and then the estimate are omitted.
     """
-    status, start = job.status, parse_time(job.status.start_time) or now
+    status = job.status
+    start = parse_time(job.status.start_time) or now
     end = parse_time(status.completion_time) or now
     try:
         tolerated = tolerance(job.spec.failure_tolerate).max_failures(status.total)
     except ValueError:
         tolerated = 0
-    seconds, left = max(0.0, end - start), remaining(job, now)
+    seconds = max(0.0, end - start)
+    left = remaining(job, now)
     rate = (status.successful + status.failed + status.unknown) / max(1.0, now - start) * 60
     suffixes = (
         ["", f"   about {format_duration(left)} to go", f"   {rate:.1f} a minute, about {format_duration(left)} to go"]
@@ -123,7 +126,8 @@ class Lines:
     """A display for logs and pipes. It prints a line when the job's progress or a node's state changes."""
 
     def __init__(self, console: Console, now: Callable[[], float]) -> None:
-        self._console, self._now = console, now
+        self._console = console
+        self._now = now
         self._printed: dict[str, str] = {}
         self._job_line = ""
 
@@ -157,7 +161,9 @@ class Lines:
 
 def final_summary(job: NodeUpgradeJob) -> str:
     """Return a sentence that summarizes how the job ended."""
-    status, end, start = job.status, parse_time(job.status.completion_time), parse_time(job.status.start_time)
+    status = job.status
+    end = parse_time(job.status.completion_time)
+    start = parse_time(job.status.start_time)
     took = f" after {format_duration(end - start)}" if end is not None and start is not None else ""
     failed = status.failed + status.unknown
     counts = ((status.successful, outcome_of(job)), (failed, "failed"), (status.skipped, "skipped"))

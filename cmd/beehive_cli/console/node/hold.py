@@ -30,7 +30,8 @@ def release(node: Node) -> Patch:
 
 def describe_hold(node: Node) -> str:
     """Say that the node is held, and whether a job had started it before."""
-    name, is_started = node.metadata.name, CORDON in (node.metadata.annotations or {})
+    name = node.metadata.name
+    is_started = CORDON in (node.metadata.annotations or {})
     started = " A job has started it already, and will finish unless it is aborted." if is_started else ""
     return (
         f"Node {name} is held: no job or rollout will start it.{started} To end that, run: beehive node release {name}"

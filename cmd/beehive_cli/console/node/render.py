@@ -49,7 +49,8 @@ def described(node: Node, one: NodeSummary, entries: Sequence[JobEntry], now: fl
     lines = table(_fact_rows(one, inventory, now), screen=screen, gap=2)
     if targets := list(_target_rows(node, one)):
         lines += ["", *table([["TARGET", "VERSION", "HISTORY"], *targets], screen=screen)]
-    if ways := [row for target in (inventory.targets if inventory else ()) if (row := _way_back_row(target))]:
+    reported_targets = inventory.targets if inventory else ()
+    if ways := [row for target in reported_targets if (row := _way_back_row(target))]:
         lines += ["", *table([["TARGET", "INSTALLED BY", "BACKUPS"], *ways], screen=screen)]
     if entries:
         rows = [
@@ -111,7 +112,7 @@ def history(node: Node, one: NodeSummary) -> dict[str, list[str]]:
     }
     if HISTORY in annotations:
         texts[one.default_target] = annotations[HISTORY]
-    return {name: [one_line(item) for item in text.split(";") if item] for name, text in texts.items()}
+    return {name: list(map(one_line, filter(None, text.split(";")))) for name, text in texts.items()}
 
 
 def _target_rows(node: Node, one: NodeSummary) -> Iterator[list[str]]:
@@ -123,11 +124,16 @@ def _target_rows(node: Node, one: NodeSummary) -> Iterator[list[str]]:
 
 def backups(target: TargetInfo) -> list[str]:
     """Return the versions of the backups. A rollback saves the version that it withdraws too, so that one is marked."""
-    record, withdrawn = target.installation, [target.withdrawn]
+    record = target.installation
+    withdrawn = [target.withdrawn]
     if record and (record.rollback or is_newer(record.from_version, record.runs)):
         withdrawn.append(record.from_version)
     withdrawn = [one for one in withdrawn if not same(one, target.version)]
-    return [f"{one} (withdrawn)" if any(same(one, each) for each in withdrawn) else one for one in target.backups or ()]
+    versions = []
+    for version in target.backups or ():
+        is_withdrawn = any(same(version, withdrawn_version) for withdrawn_version in withdrawn)
+        versions.append(f"{version} (withdrawn)" if is_withdrawn else version)
+    return versions
 
 
 def _way_back_row(target: TargetInfo) -> list[str]:

@@ -92,7 +92,8 @@ def entries_by_node(jobs: Iterable[NodeUpgradeJob], names: Container[str] | None
 
 def summary(node: Node, entries: Mapping[str, list[JobEntry]]) -> NodeSummary:
     """Summarize one Node. `entries` is the result of `entries_by_node`."""
-    inventory, connection = inventory_of(node) or _NO_INVENTORY, connection_of(node)
+    inventory = inventory_of(node) or _NO_INVENTORY
+    connection = connection_of(node)
     own = entries.get(node.metadata.name, ())
     current = (one for phase in (IN_PROGRESS, PENDING) for one in own if one.phase == phase)
     finished = (one for one in reversed(own) if one.phase not in (IN_PROGRESS, PENDING))

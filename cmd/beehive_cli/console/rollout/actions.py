@@ -37,7 +37,8 @@ def resume(rollout: NodeRollout) -> Patch:
 
 def set_release(rollout: NodeRollout, version: str, image: str | None, *, allow_downgrade: bool) -> Patch:
     """Return the patch that sets the template's version. Raise RejectedError if its digests are another release's."""
-    template, name = rollout.spec.template, rollout.metadata.name
+    template = rollout.spec.template
+    name = rollout.metadata.name
     changes: Patch = {} if same(version, template.version) else {"version": normalised(version)}
     changes |= {"image": image} if image and image != template.image else {}
     if changes and template.image_digest_gatter and template.image_digest_gatter.by_architecture():
@@ -61,7 +62,8 @@ def with_release(rollout: NodeRollout, patch: Patch) -> NodeRollout:
 def approve(rollout: NodeRollout, stage: str, revision: int | None = None) -> Patch:
     """Return the patch that approves a stage of the current revision, which must be `revision` if that is given."""
     _must_be_current(rollout, revision)
-    name, status = rollout.metadata.name, rollout.status
+    name = rollout.metadata.name
+    status = rollout.status
     manual = [one.name for one in rollout.spec.all_stages() if one.approval == api.MANUAL]
     if stage not in manual:
         choice = f"These do: {', '.join(manual)}." if manual else "None of its stages has approval: Manual."
@@ -74,7 +76,8 @@ def approve(rollout: NodeRollout, stage: str, revision: int | None = None) -> Pa
 def promote(rollout: NodeRollout, revision: int | None = None, *, full: bool = False) -> Patch:
     """Return the patch that ends the current soak or, with `full`, skips all remaining soaks and approvals."""
     _must_be_current(rollout, revision)
-    name, status = rollout.metadata.name, rollout.status
+    name = rollout.metadata.name
+    status = rollout.status
     if status.failure is not None:
         raise RejectedError(f"Rollout {name} has stopped: {status.failure.message}. {advice(rollout)}")
     if not status.stage:
@@ -95,7 +98,8 @@ def promote_as_shown(shown: NodeRollout, rollout: NodeRollout, *, full: bool) ->
 
 
 def _must_have_soak_left(rollout: NodeRollout) -> None:
-    name, status = rollout.metadata.name, rollout.status
+    name = rollout.metadata.name
+    status = rollout.status
     if status.phase == api.AWAITING_APPROVAL:
         raise RejectedError(
             f"Stage {status.stage} has ended its soak. To continue, run: beehive rollout approve {name} {status.stage}"
@@ -122,7 +126,8 @@ def would_promote(rollout: NodeRollout, *, full: bool) -> list[str]:
 def retry(rollout: NodeRollout, revision: int | None = None) -> Patch:
     """Return the patch that starts a new attempt. Raise RejectedError if there is nothing to retry."""
     _must_be_current(rollout, revision)
-    name, status = rollout.metadata.name, rollout.status
+    name = rollout.metadata.name
+    status = rollout.status
     if status.phase == api.ROLLING_BACK:
         raise RejectedError(f"Rollout {name} is rolling back. Wait for that with: beehive rollout watch {name}")
     if status.failure is None and not status.failed and not status.skipped and status.reason != NO_NODE_UPGRADED:
@@ -134,7 +139,8 @@ def undo(rollout: NodeRollout, revision: int | None = None, *, keeps_data: bool 
     """Return the patch that stops the revision and rolls its nodes back, or repeats a rollback that left some."""
     is_plannable = bool(unlimited_stages(rollout.spec)) and not stored_problems(rollout.metadata.name, rollout.spec)
     _must_be_current(rollout, revision, may_be_invalid=is_plannable)
-    name, status = rollout.metadata.name, rollout.status
+    name = rollout.metadata.name
+    status = rollout.status
     failure = status.failure
     is_repeated = failure is not None and failure.returns_nodes
     reaches_further = failure is not None and not failure.undone and status.abandoned is not None
@@ -152,7 +158,8 @@ def undo(rollout: NodeRollout, revision: int | None = None, *, keeps_data: bool 
 def would_retry(rollout: NodeRollout) -> list[str]:
     """Describe the effect of a retry. Raise RejectedError as `retry` does."""
     retry(rollout)
-    status, start = rollout.status, f"Rollout {rollout.metadata.name} to {rollout.spec.template.version}"
+    status = rollout.status
+    start = f"Rollout {rollout.metadata.name} to {rollout.spec.template.version}"
     changed = (
         f"It will also install the version again on {nodes(status.changed_by_hand)} that somebody changed by hand."
     )
@@ -188,7 +195,8 @@ def would_undo(snapshot: Snapshot, *, keeps_data: bool = False) -> list[str]:
 
 def would_delete(rollout: NodeRollout) -> list[str]:
     """Describe the effect of deleting the rollout."""
-    status, name = rollout.status, rollout.metadata.name
+    status = rollout.status
+    name = rollout.metadata.name
     return [
         f"Rollout {name} to {rollout.spec.template.version} will be deleted with its jobs.",
         "Each node keeps its version.",
@@ -200,7 +208,8 @@ def would_delete(rollout: NodeRollout) -> list[str]:
 
 def advice(rollout: NodeRollout) -> str:
     """Say what the operator can do about a rollout that has stopped, or return an empty string."""
-    name, status = rollout.metadata.name, rollout.status
+    name = rollout.metadata.name
+    status = rollout.status
     if status.reason == ROLLBACK_INCOMPLETE:
         return f"Once the cause is fixed, return the remaining nodes with: {undo_command(rollout, status.failure)}"
     again = f"Set another version or image, or try this release again with: beehive rollout retry {name}"

@@ -18,7 +18,8 @@ from modules.clients.kube.responses import Reply, error_message, status_of
 
 ROLLOUTS = f"/apis/{API_VERSION}/{PLURAL}"
 _KEPT_METADATA = ("name", "generateName", "labels", "annotations")
-_START_POLLS, _START_POLL_INTERVAL = 40, 0.25
+_START_POLLS = 40
+_START_POLL_INTERVAL = 0.25
 
 
 class Found(Struct, frozen=True):

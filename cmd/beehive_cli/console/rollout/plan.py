@@ -82,7 +82,8 @@ def plain(expected: Preview) -> dict[str, Any]:
 
 def lines(expected: Preview, *, everything: bool = False, screen: int | None = None) -> list[str]:
     """Format the preview. `everything` names all nodes."""
-    snapshot, template = expected.snapshot, expected.snapshot.template
+    snapshot = expected.snapshot
+    template = expected.snapshot.template
     rows = [["STAGE", "NODES", "MAY FAIL", "THEN", "WHICH"]]
     for share, names in expected.stages:
         tolerated = tolerance(template.failure_tolerate).max_failures(len((*names, *share.members, *share.queued)))
@@ -103,7 +104,8 @@ def lines(expected: Preview, *, everything: bool = False, screen: int | None = N
 
 def headlines(expected: Preview) -> list[str]:
     """Return the sentences above the table of stages."""
-    snapshot, template = expected.snapshot, expected.snapshot.template
+    snapshot = expected.snapshot
+    template = expected.snapshot.template
     rollbacks = {api.ROLL_BACK: "rolls back", api.ROLL_BACK_KEEPING_DATA: "rolls back and keeps the data"}
     failure = rollbacks.get(snapshot.rollout.spec.on_failure, "halts")
     head = [

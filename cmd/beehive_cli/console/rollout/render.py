@@ -13,7 +13,8 @@ from beehive_cli.console.rollout.plan import gates
 from modules.taskmanager.codes import one_line
 
 EMPTY = "No rollouts. Create one: beehive rollout create north --version v1.23.0 --selector region=north"
-_BAR_WIDTH, _MIN_BAR_WIDTH = 20, 6
+_BAR_WIDTH = 20
+_MIN_BAR_WIDTH = 6
 _SHOWN_JOBS = 10
 _MAX_LINE_LENGTH = 1200
 
@@ -45,7 +46,8 @@ def list_rows(rollouts: Sequence[NodeRollout], now: float, *, wide: bool) -> lis
 
 def headline(rollout: NodeRollout) -> str:
     """Return one sentence with the phase and the counts."""
-    status, start = rollout.status, f"Rollout {rollout.metadata.name} to {rollout.spec.template.version}"
+    status = rollout.status
+    start = f"Rollout {rollout.metadata.name} to {rollout.spec.template.version}"
     if api.is_revised(rollout) and status.phase != api.INVALID:
         return f"{start} has not started this template. If that lasts, check that Beehive's cloud side is running."
     counts = (

@@ -91,7 +91,7 @@ def _crds(path: Path) -> list[Mapping[str, Any]]:
     return found
 
 
-def _crd_problem(crd: Any) -> str:
+def _crd_problem(crd: Any) -> str | None:
     if not isinstance(crd, Mapping):
         return "it is empty" if crd is None else f"a mapping is expected, not {str(crd)[:40]}"
     if crd.get("kind") != "CustomResourceDefinition":
@@ -100,7 +100,7 @@ def _crd_problem(crd: Any) -> str:
         from_crd(crd)
     except (KeyError, TypeError, AttributeError) as error:
         return f"{str(error)[:80]} is missing or has an invalid value"
-    return ""
+    return None
 
 
 def _own_crd() -> Mapping[str, Any]:

@@ -68,7 +68,8 @@ def created(write: Write, body: Any, identity: NewIdentity, rules: Rules) -> Obj
 
 def updated(write: Write, body: Any, old: Object, rules: Rules) -> Object:
     """Return the updated object, still with the old resourceVersion. Return ``old`` itself if nothing changes."""
-    kind, stored = write.kind, old["metadata"]
+    kind = write.kind
+    stored = old["metadata"]
     value = _shaped(kind, shaping.graft(_typed(kind, body), old), old, write.options)
     given = metadata.check_namespace(kind, value.get("metadata") or {}, write.namespace)
     _check_identity(write, given, stored)
@@ -100,7 +101,8 @@ def _typed(kind: Kind, body: Any) -> Object:
     """Check the body's kind and apiVersion, and return it with both filled in."""
     if not isinstance(body, dict):
         raise status.bad_request("the object provided is unrecognized: it must be an object")
-    found_kind, found_version = body.get("kind"), body.get("apiVersion")
+    found_kind = body.get("kind")
+    found_version = body.get("apiVersion")
     if kind.custom and not found_kind:
         raise status.bad_request("Object 'Kind' is missing in the request body")
     if found_version not in {None, "", kind.api_version}:
@@ -142,7 +144,8 @@ def _typed_at_once(kind: Kind) -> Mapping[str, Any]:
 
 
 def _check_identity(write: Write, given: Object, old: Object) -> None:
-    kind, name = write.kind, old["name"]
+    kind = write.kind
+    name = old["name"]
     if given.get("name", name) != name:
         rendered = f"the name of the object ({given['name']}) does not match the name on the URL ({name})"
         raise status.bad_request(rendered)

@@ -133,7 +133,8 @@ class Application:
         about = discovery.resources(path, self._kinds) or discovery.group(path.removeprefix("apis/"), self._kinds)
         if about is not None and request.method == "GET":
             return _json(about)
-        target, query = self._target(path), Query(request.query_params)
+        target = self._target(path)
+        query = Query(request.query_params)
         form = render.form(request.headers.get("accept", ""), query.text("includeObject"))
         match request.method, bool(target.name):
             case "GET", True:
@@ -166,8 +167,10 @@ class Application:
         return selectors.parse(query.text("labelSelector"), query.text("fieldSelector"), known)
 
     def _list(self, target: Target, query: Query, form: render.Form) -> Response:
-        selection, limit = self._selection(target, query), query.number("limit")
-        version, match = query.text("resourceVersion"), query.text("resourceVersionMatch")
+        selection = self._selection(target, query)
+        limit = query.number("limit")
+        version = query.text("resourceVersion")
+        match = query.text("resourceVersionMatch")
         if token := query.text("continue"):
             page = self.listing.next(target.table, token, limit)
         else:
@@ -209,7 +212,8 @@ class Application:
         return self._one(target, stored, form, 201 if made else 200, options)
 
     async def _patch(self, request: Request, target: Target, query: Query, form: render.Form) -> Response:
-        options, media = query.options(), _media(request)
+        options = query.options()
+        media = _media(request)
         accepted = patch_types(target.table.kind)
         if media not in accepted:
             raise status.unsupported_media_type(accepted)
@@ -243,7 +247,9 @@ class Application:
         self, target: Target, stored: Stored, form: render.Form, code: int = 200, options: Options | None = None
     ) -> Response:
         response = _bytes(render.one(target.served, stored, form, self._now()), code)
-        for warning in options.warnings if options else ():
+        if options is None:
+            return response
+        for warning in options.warnings:
             quoted = warning.replace("\\", "\\\\").replace('"', '\\"')
             response.headers.append("Warning", f'299 - "{quoted}"')
         return response
@@ -251,7 +257,8 @@ class Application:
 
 async def _body(request: Request) -> bytes:
     """Read the request body. Raise 413 if it is too large."""
-    parts, length = [], 0
+    parts = []
+    length = 0
     async for part in request.stream():
         parts.append(part)
         length += len(part)

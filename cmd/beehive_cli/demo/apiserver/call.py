@@ -17,10 +17,12 @@ def target(path: str, tables: Mapping[tuple[str, str], Table]) -> Target:
     """Resolve a path like ``/apis/coordination.k8s.io/v1/namespaces/default/leases/x``. Raise 404 if unknown."""
     parts = path.strip("/").split("/")
     length = 2 if parts[0] == "api" else 3
-    prefix, rest = "/".join(parts[:length]), parts[length:]
+    prefix = "/".join(parts[:length])
+    rest = parts[length:]
     namespace = ""
     if len(rest) >= 3 and rest[0] == "namespaces" and (prefix, rest[2]) in tables:
-        namespace, rest = rest[1], rest[2:]
+        namespace = rest[1]
+        rest = rest[2:]
     table = tables.get((prefix, rest[0])) if rest else None
     if table is None or len(rest) > 3 or not all(rest):
         raise status.no_such_path()

@@ -86,7 +86,9 @@ def age(timestamp: Any, now: datetime) -> str:
 
 def human(seconds: int) -> str:
     """Format a duration with one or two units, as kubectl does."""
-    minutes, hours, days = seconds // 60, seconds // 3600, seconds // 86400
+    minutes = seconds // 60
+    hours = seconds // 3600
+    days = seconds // 86400
     if seconds < 120:
         return f"{seconds}s"
     if minutes < 10:

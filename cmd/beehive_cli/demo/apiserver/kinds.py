@@ -89,7 +89,8 @@ def from_crd(crd: Mapping[str, Any], version: str = "") -> Kind:
 
     Raise ``ValueError`` if the CRD has no such version, and ``KeyError`` if it lacks a field such as the schema.
     """
-    spec, names = crd["spec"], crd["spec"]["names"]
+    spec = crd["spec"]
+    names = crd["spec"]["names"]
     chosen = [v for v in spec["versions"] if (v["name"] == version if version else v.get("storage"))]
     if len(chosen) != 1:
         raise ValueError(

@@ -14,7 +14,9 @@ from beehive_cli.demo.apiserver.kinds import Kind
 from beehive_cli.demo.apiserver.status import StatusError
 
 Object = dict[str, Any]
-PLAIN, TABLE, PARTIAL = "", "Table", "PartialObjectMetadata"
+PLAIN = ""
+TABLE = "Table"
+PARTIAL = "PartialObjectMetadata"
 
 
 class Form(NamedTuple):
@@ -27,7 +29,7 @@ class Form(NamedTuple):
 
 def form(accept: str, include: str) -> Form:
     """Return the first supported representation in an Accept header. Raise 406 if there is none."""
-    for wanted in accept.split(",") if accept else ["*/*"]:
+    for wanted in (accept or "*/*").split(","):
         media, *parameters = [part.strip() for part in wanted.split(";")]
         options = dict(part.split("=", 1) for part in parameters if "=" in part)
         shape = options.get("as", PLAIN).removesuffix("List")

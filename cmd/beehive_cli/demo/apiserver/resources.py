@@ -73,7 +73,8 @@ class Resources:
         """Handle a PATCH of an accepted content type. Return the object and whether server-side apply created it."""
         if media == APPLY_PATCH and target.key not in target.table.objects and not target.sub:
             return self.create(target, _named(patch, target.name), options), True
-        kind, old = target.table.kind, self.get(target)
+        kind = target.table.kind
+        old = self.get(target)
         body = patched(kind, conversion.for_client(old, target.served).value, media, patch)
         return self._change(target, old, body, Write(kind, target.namespace, options, target.sub)), False
 

@@ -95,7 +95,8 @@ def _fits(value: Any, schema: Schema) -> bool:
 
 
 def _of_string(value: str, schema: Schema, path: str) -> Iterator[Cause]:
-    max_length, min_length = schema.get("maxLength"), schema.get("minLength")
+    max_length = schema.get("maxLength")
+    min_length = schema.get("minLength")
     if max_length is not None and len(value) > max_length:
         yield Cause("FieldValueTooLong", f"Too long: may not be more than {max_length} bytes", path)
     if min_length is not None and len(value) < min_length:
@@ -109,8 +110,11 @@ def _of_string(value: str, schema: Schema, path: str) -> Iterator[Cause]:
 
 
 def _of_number(value: float, schema: Schema, path: str) -> Iterator[Cause]:
-    minimum, maximum, step = schema.get("minimum"), schema.get("maximum"), schema.get("multipleOf")
-    over, under = ("greater than", "less than")
+    minimum = schema.get("minimum")
+    maximum = schema.get("maximum")
+    step = schema.get("multipleOf")
+    over = "greater than"
+    under = "less than"
     if minimum is not None and (value <= minimum if schema.get("exclusiveMinimum") else value < minimum):
         comparison = over if schema.get("exclusiveMinimum") else f"{over} or equal to"
         yield _invalid(value, path, f"{path} in body should be {comparison} {minimum}")
@@ -122,7 +126,8 @@ def _of_number(value: float, schema: Schema, path: str) -> Iterator[Cause]:
 
 
 def _of_list(value: list[Any], schema: Schema, old: Any, path: str) -> Iterator[Cause]:
-    maximum, minimum = schema.get("maxItems"), schema.get("minItems")
+    maximum = schema.get("maxItems")
+    minimum = schema.get("minItems")
     if maximum is not None and len(value) > maximum:
         yield Cause("FieldValueTooMany", f"Too many: {len(value)}: must have at most {maximum} items", path)
     if minimum is not None and len(value) < minimum:
@@ -149,12 +154,14 @@ def _of_object(value: dict[str, Any], schema: Schema, old: Any, path: str) -> It
     for name in schema.get("required", ()):
         if name not in value:
             yield Cause("FieldValueRequired", "Required value", join(path, name))
-    maximum, minimum = schema.get("maxProperties"), schema.get("minProperties")
+    maximum = schema.get("maxProperties")
+    minimum = schema.get("minProperties")
     if maximum is not None and len(value) > maximum:
         yield Cause("FieldValueTooMany", f"Too many: {len(value)}: must have at most {maximum} items", path)
     if minimum is not None and len(value) < minimum:
         yield _invalid(value, path, f"{path} in body should have at least {minimum} properties")
-    properties, others = schema.get("properties", {}), schema.get("additionalProperties")
+    properties = schema.get("properties", {})
+    others = schema.get("additionalProperties")
     for key, child in value.items():
         child_schema = properties.get(key, others)
         if isinstance(child_schema, dict):

@@ -52,18 +52,22 @@ def _split(selector: str) -> list[str]:
 
 def _requirement(text: str) -> Callable[[Labels], bool]:
     if found := _SET.fullmatch(text):
-        key, operator, values = found[1], found[2], {value.strip() for value in found[3].split(",")}
+        key, operator = found.group(1, 2)
+        values = {value.strip() for value in found[3].split(",")}
         return lambda labels: (
             (key in labels and labels[key] in values) if operator == "in" else labels.get(key) not in values
         )
     if found := _EQUALITY.fullmatch(text):
-        key, operator, value = found[1], found[2], found[3]
+        key, operator, value = found.group(1, 2, 3)
         return lambda labels: (labels.get(key) != value) if operator == "!=" else labels.get(key) == value
     if found := _COMPARISON.fullmatch(text):
-        key, greater, bound = found[1], found[2] == ">", int(found[3])
+        key = found[1]
+        greater = found[2] == ">"
+        bound = int(found[3])
         return lambda labels: _compare(labels.get(key), greater, bound)
     if found := _EXISTENCE.fullmatch(text):
-        absent, key = bool(found[1]), found[2]
+        absent = bool(found[1])
+        key = found[2]
         return lambda labels: (key in labels) is not absent
     raise bad_request(f"unable to parse requirement: found '{text}'")
 

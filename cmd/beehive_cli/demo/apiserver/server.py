@@ -17,7 +17,8 @@ from beehive_cli.demo.apiserver.application import Application
 from beehive_cli.demo.apiserver.conversion import older_versions
 from beehive_cli.demo.apiserver.kinds import from_crd
 
-_TICK, _POLL_INTERVAL = 1.0, 0.002
+_TICK = 1.0
+_POLL_INTERVAL = 0.002
 
 
 def _utc_now() -> datetime:

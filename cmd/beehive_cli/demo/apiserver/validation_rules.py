@@ -123,11 +123,12 @@ def _counterpart(old: Any, index: int, item: Any, schema: Schema) -> Any:
         found = at(old, index)
         return found if found is item else NOTHING
     wanted = [item.get(key) for key in keys]
-    return (
-        next((one for one in old or () if [one.get(key) for key in keys] == wanted), NOTHING)
-        if isinstance(old, list)
-        else NOTHING
-    )
+    if not isinstance(old, list):
+        return NOTHING
+    for old_item in old:
+        if [old_item.get(key) for key in keys] == wanted:
+            return old_item
+    return NOTHING
 
 
 def _rule(written: Schema) -> _Rule:

@@ -106,14 +106,14 @@ class Watcher:
             if self._watch.namespace in {"", namespace} and (name := self._name(change)):
                 yield self._line(name, _shown(name, change))
 
-    def _name(self, change: Change) -> str:
+    def _name(self, change: Change) -> str | None:
         """Return the change's event type for this watch, if any. An object that no longer matches is DELETED."""
         matches = self._watch.selection.matches
         before = change.before is not None and matches(change.before.value)
         after = not change.gone and matches(change.after.value)
         if after:
             return "MODIFIED" if before else "ADDED"
-        return "DELETED" if before else ""
+        return "DELETED" if before else None
 
     def _line(self, name: str, stored: Stored) -> bytes:
         return render.event(self._watch.kind, name, stored, self._watch.form, self._now())

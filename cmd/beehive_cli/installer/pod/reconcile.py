@@ -69,31 +69,37 @@ def _undo(layout: Layout) -> str:
     return problem or present_agent(layout).await_connection()
 
 
-def _restarted(files: Files, layout: Layout, *, changed: bool = True) -> str:
-    """Start the agent, and return why it does not start, if it does not."""
+def _restarted(files: Files, layout: Layout, *, changed: bool = True) -> str | None:
+    """Start the agent, and return None, or the reason why it did not start."""
     try:
         start_agent(files, layout, changed=changed)
     except RejectedError as error:
         return error.reason
-    return ""
+    return None
 
 
 class Reconciler:
     """One run. The constructor observes and validates, and changes nothing. Both raise BeehiveError or OSError."""
 
     def __init__(self, layout: Layout, package: Package, pod: Pod) -> None:
-        self._layout, self._package, self._pod, self._files = layout, package, pod, Files()
-        self._trial, self._before = Trial(self._files, layout), present_agent(layout)
+        self._layout = layout
+        self._package = package
+        self._pod = pod
+        self._files = Files()
+        self._trial = Trial(self._files, layout)
+        self._before = present_agent(layout)
         self._program = program_of(layout)
         self._installs = self._program in (Program.MISSING, Program.TOO_OLD)
-        settings, units = wanted.settings(layout, package, pod.request), wanted.units(layout, package)
+        settings = wanted.settings(layout, package, pod.request)
+        units = wanted.units(layout, package)
         self.agent = Agent(wanted.validated(layout, settings))
         """The agent as it will be."""
         self._uplink = self.agent.settings["edgehub"]
         self._allow: list[str] = []
         if self._program is Program.WITHOUT_DROP_INS:
             self._allow = _missing_allowances(self.agent.settings, self._before.settings)
-            self.agent, settings = self._before, {}
+            self.agent = self._before
+            settings = {}
         self._wanted = {**settings, **units}
         self._changes = wanted.differing(self._wanted)
 
@@ -180,7 +186,8 @@ class Reconciler:
         return RejectedError(reason)
 
     def _write(self) -> None:
-        layout, files = self._layout, self._files
+        layout = self._layout
+        files = self._files
         for path, text in self._changes.items():
             say(f"{'removing' if text is None else 'writing'} {path}")
             if text is None:

@@ -39,9 +39,11 @@ class Fleet:
             for name, node in snapshot.nodes.items()
         }
         try:
-            selected, problem = self._selected(parameters), ""
+            selected = self._selected(parameters)
+            problem = ""
         except ValueError as error:
-            selected, problem = [], f"Labels: {error}."
+            selected = []
+            problem = f"Labels: {error}."
         failures = self._failures(snapshot)
         states = _states([one for _, one in selected], failures, now)
         counts = {
@@ -100,14 +102,17 @@ _SORT_KEYS: Mapping[str, Callable[[NodeSummary], Any]] = {
 
 def _sorted(selected: list[tuple[Node, NodeSummary]], sort: str, snapshot: Snapshot) -> list[str]:
     """Return the names in the order of a column, reversed if `-` precedes its heading, and otherwise by name."""
-    column, nodes = sort.removeprefix("-"), [one for _, one in selected]
+    column = sort.removeprefix("-")
+    nodes = [one for _, one in selected]
     if column in ("Current job", "Last result"):
         entries = entries_by_node(snapshot.all_jobs().values())
         nodes = [summary(node, entries) for node, _ in selected]
     nodes.sort(key=lambda one: one.name)
     if key := _SORT_KEYS.get(column):
         nodes.sort(key=key)
-    return [one.name for one in (reversed(nodes) if sort.startswith("-") else nodes)]
+    if sort.startswith("-"):
+        nodes.reverse()
+    return [node.name for node in nodes]
 
 
 def _versions(selected: list[tuple[Node, NodeSummary]]) -> list[dict[str, object]]:

@@ -17,13 +17,15 @@ from beehive_cli.ui.cluster import Snapshot
 from beehive_cli.ui.views import Parts
 
 _MAX_POINTS = 60
-_MAX_CAUSES, _MAX_EXAMPLES = 12, 8
+_MAX_CAUSES = 12
+_MAX_EXAMPLES = 8
 _MAX_LABEL_KEYS = 50
 
 
 def job_row(job: NodeUpgradeJob) -> dict[str, object]:
     """Return what a table of jobs shows."""
-    status, labels = job.status, job.metadata.labels or {}
+    status = job.status
+    labels = job.metadata.labels or {}
     return {
         "name": reference(job),
         "kind": job.kind,
@@ -46,8 +48,10 @@ def job_row(job: NodeUpgradeJob) -> dict[str, object]:
 
 def _title(job: NodeUpgradeJob) -> str:
     """Say what the job does, as in `Upgrade of kubelet to v1.34.3`."""
-    spec, kind = job.spec, kind_of(job)
-    verb, what = "Rollback" if spec.is_rollback else kind.change, summary_of(spec)
+    spec = job.spec
+    kind = kind_of(job)
+    verb = "Rollback" if spec.is_rollback else kind.change
+    what = summary_of(spec)
     if kind.work:
         return f"{verb} of {what}{f' for {spec.target}' if spec.target else ''}"
     what = "previous versions" if spec.rollback and spec.rollback.node_versions else what
@@ -64,18 +68,22 @@ def job_view(snapshot: Snapshot, parameters: Mapping[str, str], now: float) -> P
     job = snapshot.job(parameters.get("name", ""))
     if job is None:
         return {}
-    entries, key = job.status.node_status or (), parameters.get("group", "")
+    entries = job.status.node_status or ()
+    key = parameters.get("group", "")
     nodes = (snapshot.nodes.get(entry.node_name) for entry in entries)
     labels = [(node.metadata.labels or {}) if node else {} for node in nodes]
+    key_counts = Counter(label_key for node_labels in labels for label_key in node_labels)
+    cells = {
+        f"cell:{entry.node_name}": (entry.phase, node_labels.get(key))
+        for entry, node_labels in zip(entries, labels, strict=True)
+    }
     return {
         "job": job_row(job),
         "explanation": explain.state(job, now),
         "progress": _progress(job),
         "causes": _causes(job, entries),
-        "labelKeys": sorted(one for one, _ in Counter(k for each in labels for k in each).most_common(_MAX_LABEL_KEYS)),
-        **{
-            f"cell:{entry.node_name}": (entry.phase, each.get(key)) for entry, each in zip(entries, labels, strict=True)
-        },
+        "labelKeys": sorted(label_key for label_key, _ in key_counts.most_common(_MAX_LABEL_KEYS)),
+        **cells,
     }
 
 
@@ -90,9 +98,11 @@ def _progress(job: NodeUpgradeJob) -> list[tuple[float, int, int]]:
     points = [(start, 0, 0)]
     for (since, phase), count in sorted(counts.items()):
         at, upgraded, failed = points[-1]
-        upgraded, failed = upgraded + count * (phase == SUCCESSFUL), failed + count * (phase in (FAILURE, UNKNOWN))
+        upgraded = upgraded + count * (phase == SUCCESSFUL)
+        failed = failed + count * (phase in (FAILURE, UNKNOWN))
         points.append((max(at, parse_time(since) or at), upgraded, failed))
-    times, step = [point[0] for point in points], (points[-1][0] - start) / _MAX_POINTS
+    times = [point[0] for point in points]
+    step = (points[-1][0] - start) / _MAX_POINTS
     kept = {0, len(points) - 1, *(bisect.bisect_right(times, start + step * index) - 1 for index in range(_MAX_POINTS))}
     return [points[index] for index in sorted(kept)]
 
@@ -117,7 +127,8 @@ def _causes(job: NodeUpgradeJob, entries: Sequence[NodeEntry]) -> list[dict[str,
 
 def entry_view(snapshot: Snapshot, parameters: Mapping[str, str], _now: float) -> Parts:
     """Return the steps, the message and the log of the node `node` in one job."""
-    job, node = snapshot.job(parameters.get("name", "")), parameters.get("node", "")
+    job = snapshot.job(parameters.get("name", ""))
+    node = parameters.get("node", "")
     entry = next((one for one in job.status.node_status or () if one.node_name == node), None) if job else None
     if job is None or entry is None:
         return {}

@@ -19,7 +19,8 @@ def node_view(snapshot: Snapshot, parameters: Mapping[str, str], _now: float) ->
         return {}
     jobs = sorted(snapshot.all_jobs().values(), key=lambda job: job.metadata.creation_timestamp or "", reverse=True)
     entries = entries_by_node(jobs, {name})
-    one, inventory = summary(node, entries), inventory_of(node) or Inventory()
+    one = summary(node, entries)
+    inventory = inventory_of(node) or Inventory()
     history = render.history(node, one)
     logs = (
         {"job": reference(job), "lines": log.lines}

@@ -23,7 +23,8 @@ from modules.rollout.plan.model import CHECK_UNAVAILABLE
 
 
 def _row(rollout: NodeRollout, now: float) -> dict[str, object]:
-    status, returned = rollout.status, render.count_returned(rollout)
+    status = rollout.status
+    returned = render.count_returned(rollout)
     return {
         "name": rollout.metadata.name,
         "version": rollout.spec.template.version,
