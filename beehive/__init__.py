@@ -73,4 +73,4 @@ if not TYPE_CHECKING:
         """Import an exported name on first use, so that short-lived commands do not load the runtime."""
         if name not in __all__:
             raise AttributeError(f"module 'beehive' has no attribute {name!r}")
-        return getattr(next(found for found in map(importlib.import_module, _HOMES) if hasattr(found, name)), name)
+        return getattr(next(home for home in map(importlib.import_module, _HOMES) if hasattr(home, name)), name)

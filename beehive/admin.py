@@ -64,11 +64,11 @@ class AdminRequest(NamedTuple):
 
 def _is_loopback(address: str) -> bool:
     try:
-        found = ipaddress.ip_address(address)
+        parsed = ipaddress.ip_address(address)
     except ValueError:
         return False
-    mapped = found.ipv4_mapped if isinstance(found, ipaddress.IPv6Address) else None
-    return (mapped or found).is_loopback
+    mapped = parsed.ipv4_mapped if isinstance(parsed, ipaddress.IPv6Address) else None
+    return (mapped or parsed).is_loopback
 
 
 class _Server(ThreadingMixIn, WSGIServer):
@@ -159,12 +159,12 @@ class Admin:
 
     def _readyz(self, request: AdminRequest) -> Page:
         waits = self._supervisor.waits()
-        missing = {name: what for name, what in waits.items() if what}
+        missing = {name: awaited for name, awaited in waits.items() if awaited}
         lines = [
-            f"[{'-' if what else '+'}] {name} {'waits for ' + what if what else 'ready'}"
-            for name, what in waits.items()
+            f"[{'-' if awaited else '+'}] {name} {'waits for ' + awaited if awaited else 'ready'}"
+            for name, awaited in waits.items()
         ]
-        lines += [f"[!] {name} {what}" for name, what in _warnings(self._supervisor)]
+        lines += [f"[!] {name} {warning}" for name, warning in _warnings(self._supervisor)]
         result = "not ready" if missing else "ready"
         body = "\n".join((*lines, result) if "verbose" in request.query or missing else (result,)) + "\n"
         return _text("503 Service Unavailable" if missing else "200 OK", body)
@@ -218,7 +218,7 @@ class Admin:
 def _warnings(supervisor: Supervisor) -> list[tuple[str, str]]:
     """Return each module's `warning` attribute, for the modules that have one."""
     warnings = ((runner.name, getattr(runner.module, "warning", "")) for runner in supervisor.runners)
-    return [(name, what) for name, what in warnings if what]
+    return [(name, warning) for name, warning in warnings if warning]
 
 
 def _text(status: str, body: str) -> Page:

@@ -20,7 +20,7 @@ class Bus:
     """Holds one inbox for each module and the table that routes message types to inboxes."""
 
     def __init__(self, declarations: Iterable[Declaration], capacities: dict[str, int]) -> None:
-        self.declarations = {one.name: one for one in declarations}
+        self.declarations = {declaration.name: declaration for declaration in declarations}
         self.routes: Routes = routes(self.declarations.values())
         self.watch = Watch()
         self.inboxes = {name: Inbox(name, capacities[name], self.watch) for name in self.declarations}
@@ -37,7 +37,7 @@ class Bus:
 
     def publishes(self, event: type[Message]) -> bool:
         """Return whether a module of this process publishes the event."""
-        return any(event in one.sends for one in self.declarations.values())
+        return any(event in declaration.sends for declaration in self.declarations.values())
 
     def trace(self, tracer: Tracer | None) -> None:
         """Attach a tracer, or detach it with None. This is safe at any time."""

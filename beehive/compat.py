@@ -247,10 +247,10 @@ class Spread:
 
 def spreads(self: Any, metric: Any) -> dict[tuple[str, ...], Spread]:
     """Return the series of a histogram in their released form."""
-    found = {}
+    by_labels = {}
     for labels, series in self.histograms(metric).items():
-        spread = found[labels] = Spread(metric.bounds)
+        spread = by_labels[labels] = Spread(metric.bounds)
         cumulative = (0, *(int(count) for _, count in series.buckets))
         spread.counts = [upper - lower for lower, upper in pairwise(cumulative)]
         spread.sum = series.sum
-    return found
+    return by_labels

@@ -93,8 +93,8 @@ def load(sections: Mapping[str, type[Struct]], source: Source, *, others: bool =
     Raises ConfigError with all problems.
     """
     usable = without_invalid(sections, source, others=others)
-    for one in usable.invalid[len(source.invalid) :]:
-        logging.getLogger(__name__).warning("%s", one.describe())
+    for drop_in in usable.invalid[len(source.invalid) :]:
+        logging.getLogger(__name__).warning("%s", drop_in.describe())
     loaded, problems = _validated(sections, usable, others)
     if problems:
         raise ConfigError(source.name, problems)
@@ -103,16 +103,16 @@ def load(sections: Mapping[str, type[Struct]], source: Source, *, others: bool =
 
 def without_invalid(sections: Mapping[str, type[Struct]], source: Source, *, others: bool = False) -> Source:
     """Return the source with each `.yml` drop-in that causes a problem moved to `invalid`."""
-    optional = [one for one in source.drop_ins if one[0].endswith(_OPTIONAL_SUFFIX)]
+    optional = [drop_in for drop_in in source.drop_ins if drop_in[0].endswith(_OPTIONAL_SUFFIX)]
     problems = _validated(sections, source, others)[1] if optional else []
     if not problems:
         return source
     for name, text in reversed(optional):
-        rest = replace(source, drop_ins=tuple(one for one in source.drop_ins if one[0] != name))
+        rest = replace(source, drop_ins=tuple(drop_in for drop_in in source.drop_ins if drop_in[0] != name))
         # Places are not compared, because a problem may be reported at a group that several files have.
-        remaining = {one[1:] for one in _validated(sections, rest, others)[1]}
-        remaining -= {one[1:] for one in _validated(sections, Source(drop_ins=((name, text),)), others)[1]}
-        if caused := tuple(_within(name, one) for one in problems if one[1:] not in remaining):
+        remaining = {problem[1:] for problem in _validated(sections, rest, others)[1]}
+        remaining -= {problem[1:] for problem in _validated(sections, Source(drop_ins=((name, text),)), others)[1]}
+        if caused := tuple(_within(name, problem) for problem in problems if problem[1:] not in remaining):
             invalid = (*source.invalid, InvalidDropIn(name, text, caused))
             return without_invalid(sections, replace(rest, invalid=invalid), others=others)
     return source
@@ -202,7 +202,7 @@ def _inconsistencies(section: Any, path: str, reader: Reader) -> Iterator[Proble
     """Yield the `problems()` of a section and its groups, except for settings that already have an error."""
     own = list(section.problems()) if isinstance(section, SelfValidating) else []
     named = {name for name, _ in own}
-    for name, text in (*own, *(one for one in _out_of_range(section) if one[0] not in named)):
+    for name, text in (*own, *(violation for violation in _out_of_range(section) if violation[0] not in named)):
         full = f"{path}.{name}"
         if all(problem.path != full for problem in reader.problems):
             yield Problem(reader.lines.get(full) or reader.lines.get(path) or "default", full, text)
@@ -233,12 +233,12 @@ def _report_unknown_variables(sections: Mapping[str, type[Struct]], source: Sour
     """Report variables that name no setting but start with a section's prefix or closely resemble a setting."""
     known = [name for section, kind in sections.items() for name in environment_names(kind, section)]
     former = {_variable(path) for path in _all_former_paths(sections)}
-    ours = tuple(f"BEEHIVE_{section.upper()}_" for section in sections)
+    prefixes = tuple(f"BEEHIVE_{section.upper()}_" for section in sections)
     for name, value in source.environment.items():
         if not name.startswith("BEEHIVE_") or name in known or _is_service_link(name, value):
             continue
-        near = did_you_mean(name, (one for one in known if one not in former), cutoff=0.85)
-        if near or name.startswith(ours):
+        near = did_you_mean(name, (variable for variable in known if variable not in former), cutoff=0.85)
+        if near or name.startswith(prefixes):
             reader.add_problem(name, "", f"no such setting{near}")
 
 
@@ -272,11 +272,11 @@ def environment_names(kind: type[Struct], section: str) -> dict[str, str]:
 
 def former_paths(kind: type[Struct], path: str) -> dict[str, str]:
     """Map the former dotted path of each renamed setting in a section to its current path."""
-    found = {f"{path}.{former}": f"{path}.{current}" for former, current in former_keys(kind).items()}
+    current_by_former = {f"{path}.{former}": f"{path}.{current}" for former, current in former_keys(kind).items()}
     for field in _fields(kind):
         if is_struct(field.type):
-            found |= former_paths(field.type, f"{path}.{field.encode_name}")
-    return found
+            current_by_former |= former_paths(field.type, f"{path}.{field.encode_name}")
+    return current_by_former
 
 
 def _all_former_paths(sections: Mapping[str, type[Struct]]) -> dict[str, str]:
@@ -337,12 +337,12 @@ def read_source(path: Path) -> Source:
     directory = drop_in_directory(path)
     drop_ins = []
     invalid = []
-    for one in sorted(one for one in directory.glob("[!.]*") if one.suffix in (".yaml", _OPTIONAL_SUFFIX)):
-        name = f"{directory.name}/{one.name}"
+    for file in sorted(entry for entry in directory.glob("[!.]*") if entry.suffix in (".yaml", _OPTIONAL_SUFFIX)):
+        name = f"{directory.name}/{file.name}"
         try:
-            drop_ins.append((name, read_file(one)))
+            drop_ins.append((name, read_file(file)))
         except ConfigError as error:
-            if one.suffix != _OPTIONAL_SUFFIX:
+            if file.suffix != _OPTIONAL_SUFFIX:
                 raise
             invalid.append(InvalidDropIn(name, None, (Problem(name, "", error.problems[0].text),)))
     return Source(str(path), text, drop_ins=tuple(drop_ins), invalid=tuple(invalid))

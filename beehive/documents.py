@@ -85,12 +85,12 @@ def lines_of(text: str) -> list[str]:
 
 def paste_advice(text: str) -> str:
     """Name the first character that only looks like an ASCII space, dash or quote. Return "" if there is none."""
-    found = _PASTED.search(text)
-    if found is None:
+    match = _PASTED.search(text)
+    if match is None:
         return ""
     import unicodedata  # noqa: PLC0415 - an agent with valid settings does not need its tables
 
-    character = f"U+{ord(found[0]):04X} ({unicodedata.name(found[0]).lower()})"
+    character = f"U+{ord(match[0]):04X} ({unicodedata.name(match[0]).lower()})"
     return f"the line has the character {character}, as text from a web page may; type it again"
 
 
@@ -151,8 +151,8 @@ def _json_as_yaml(text: str) -> list[str]:
 
 
 def _skip_space(text: str, at: int) -> int:
-    found = _SPACE.match(text, at)
-    return found.end() if found else at
+    match = _SPACE.match(text, at)
+    return match.end() if match else at
 
 
 def _joined_pair(match: re.Match[str]) -> str:

@@ -50,14 +50,14 @@ class Endpoint:
         self._environment = world or Environment()
         declared = bus.declarations[name]
         self._owners = {
-            one: owner
-            for one in (*declared.sends, *declared.asks)
-            if not issubclass(one, Event) and (owner := bus.owner_of(one))
+            kind: owner
+            for kind in (*declared.sends, *declared.asks)
+            if not issubclass(kind, Event) and (owner := bus.owner_of(kind))
         }
         self._topics = {
-            one: tuple((inbox, inbox.queue) for inbox in bus.subscribers_of(one))
-            for one in declared.sends
-            if issubclass(one, Event)
+            event: tuple((inbox, inbox.queue) for inbox in bus.subscribers_of(event))
+            for event in declared.sends
+            if issubclass(event, Event)
         }
         self._sent: asyncio.Future[None] | None = None
         self._is_ready: asyncio.Event | None = None

@@ -51,10 +51,10 @@ class Files:
 
     def directory(self, path: Path) -> None:
         """Create a directory and its missing parents durably."""
-        missing = [one for one in (path, *path.parents) if not one.is_dir()]
-        for one in reversed(missing):
-            self.make_directory(one)
-            self.sync(one.parent)
+        missing = [directory for directory in (path, *path.parents) if not directory.is_dir()]
+        for directory in reversed(missing):
+            self.make_directory(directory)
+            self.sync(directory.parent)
 
     def replace(self, path: Path, data: bytes, mode: int = 0o600) -> None:
         """Replace a file's content atomically and durably. After an error the old content is unchanged."""

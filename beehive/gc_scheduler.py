@@ -78,7 +78,7 @@ class GcScheduler:
     def _is_quiet(self) -> bool:
         """Return whether all inboxes are empty and few messages were handled since the last tick."""
         inboxes = self._bus.inboxes.values()
-        dequeued = sum(one.dequeued for one in inboxes)
+        dequeued = sum(inbox.dequeued for inbox in inboxes)
         before = self._dequeued
         self._dequeued = dequeued
-        return dequeued - before <= _QUIET_MESSAGES and not any(one.queue for one in inboxes)
+        return dequeued - before <= _QUIET_MESSAGES and not any(inbox.queue for inbox in inboxes)

@@ -96,11 +96,11 @@ def _read(path: Path) -> bytes:
     """Read a regular file that belongs to this user or to root. Raises OSError for anything else."""
     descriptor = os.open(path, os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK | os.O_CLOEXEC)
     with os.fdopen(descriptor, "rb") as file:
-        found = os.fstat(descriptor)
-        if not stat.S_ISREG(found.st_mode):
+        status = os.fstat(descriptor)
+        if not stat.S_ISREG(status.st_mode):
             raise OSError(0, "it is not a file")
-        if found.st_uid not in (os.geteuid(), 0):
-            raise OSError(0, f"it belongs to user {found.st_uid}")
+        if status.st_uid not in (os.geteuid(), 0):
+            raise OSError(0, f"it belongs to user {status.st_uid}")
         return file.read()
 
 

@@ -17,25 +17,25 @@ from beehive.watchdog import Watchdog
 _MODULE = ("module",)
 _OF_MODULE: dict[Metric, Callable[[ModuleRunner], float]] = {
     Metric("beehive_inbox_depth", GAUGE, "Messages waiting in a module's inbox", _MODULE): (
-        lambda one: len(one.endpoint.inbox.queue)
+        lambda runner: len(runner.endpoint.inbox.queue)
     ),
     Metric("beehive_inbox_waiting", GAUGE, "Senders waiting for space in a module's inbox", _MODULE): (
-        lambda one: one.endpoint.inbox.statistics().waiting
+        lambda runner: runner.endpoint.inbox.statistics().waiting
     ),
     Metric(
         "beehive_module_ready", GAUGE, "1 while the module is ready; `/readyz?verbose` says why it is not", _MODULE
-    ): lambda one: 0 if one.endpoint.waits_for else 1,
+    ): lambda runner: 0 if runner.endpoint.waits_for else 1,
     Metric("beehive_messages_taken", COUNTER, "Messages that a module received", _MODULE): (
-        lambda one: one.endpoint.inbox.taken
+        lambda runner: runner.endpoint.inbox.taken
     ),
     Metric("beehive_messages_stale", COUNTER, "Requests skipped because the requester had stopped waiting", _MODULE): (
-        lambda one: one.endpoint.inbox.stale
+        lambda runner: runner.endpoint.inbox.stale
     ),
     Metric(
         "beehive_events_missed", COUNTER, "Events dropped because an inbox was full; the module then resyncs", _MODULE
-    ): lambda one: one.endpoint.inbox.missed,
-    Metric("beehive_module_failures", COUNTER, "Failures of a module", _MODULE): lambda one: one.failed,
-    Metric("beehive_module_restarts", COUNTER, "Restarts of a module", _MODULE): lambda one: one.restarts,
+    ): lambda runner: runner.endpoint.inbox.missed,
+    Metric("beehive_module_failures", COUNTER, "Failures of a module", _MODULE): lambda runner: runner.failed,
+    Metric("beehive_module_restarts", COUNTER, "Restarts of a module", _MODULE): lambda runner: runner.restarts,
 }
 _OLDEST = Metric(
     "beehive_inbox_oldest_seconds",
@@ -44,9 +44,13 @@ _OLDEST = Metric(
     _MODULE,
 )
 _OF_LOOP: dict[Metric, Callable[[Watchdog], float]] = {
-    Metric("beehive_loop_delay_seconds", GAUGE, "How late the event loop's last timer fired"): lambda one: one.delay,
-    Metric("beehive_loop_stalls", COUNTER, "Stalls of the event loop"): lambda one: one.stalls,
-    Metric("beehive_loop_stalled_seconds", COUNTER, "Total duration of those stalls"): lambda one: one.stalled,
+    Metric("beehive_loop_delay_seconds", GAUGE, "How late the event loop's last timer fired"): lambda watchdog: (
+        watchdog.delay
+    ),
+    Metric("beehive_loop_stalls", COUNTER, "Stalls of the event loop"): lambda watchdog: watchdog.stalls,
+    Metric("beehive_loop_stalled_seconds", COUNTER, "Total duration of those stalls"): lambda watchdog: (
+        watchdog.stalled
+    ),
 }
 _BUILD = Metric("beehive_build_info", GAUGE, "Always 1; the labels give the versions", ("version", "python"))
 _COUNTED = Metric(
@@ -79,20 +83,20 @@ class Collector:
             for metric, seen in _OF_LOOP.items():
                 yield _family(metric, {(): seen(self._watchdog)})
         yield _family(_COUNTED, dict(_counted(runners)))
-        found = (_metrics_of(runner.module) for runner in runners)
-        yield from _own([own for own in found if own is not None])
+        module_metrics = (_metrics_of(runner.module) for runner in runners)
+        yield from _own([own for own in module_metrics if own is not None])
 
 
 def _metrics_of(module: object) -> ModuleMetrics | None:
     """Return a module's metrics. `figures` is the released name of the attribute."""
-    found = (getattr(module, name, None) for name in ("metrics", "figures"))
-    return next((one for one in found if isinstance(one, ModuleMetrics)), None)
+    attributes = (getattr(module, name, None) for name in ("metrics", "figures"))
+    return next((attribute for attribute in attributes if isinstance(attribute, ModuleMetrics)), None)
 
 
 def _counted(runners: Iterable[ModuleRunner]) -> Iterator[tuple[Labels, float]]:
     for runner in runners:
-        for what, number in dict(getattr(runner.module, "counters", {})).items():
-            yield (runner.name, str(what)), number
+        for counter, number in dict(getattr(runner.module, "counters", {})).items():
+            yield (runner.name, str(counter)), number
 
 
 def _own(modules: Iterable[ModuleMetrics]) -> Iterator[Any]:
@@ -105,7 +109,7 @@ def _own(modules: Iterable[ModuleMetrics]) -> Iterator[Any]:
                 histograms.setdefault(metric, {}).update(own.histograms(metric))
             else:
                 numbers.setdefault(metric, {}).update(own.numbers(metric))
-    yield from (_family(metric, found) for metric, found in numbers.items())
+    yield from (_family(metric, values) for metric, values in numbers.items())
     yield from (_histogram(metric, series) for metric, series in histograms.items())
 
 
@@ -123,8 +127,8 @@ def _histogram(metric: Metric, series: dict[Labels, HistogramSeries]) -> Any:
     from prometheus_client.core import HistogramMetricFamily  # noqa: PLC0415
 
     family = HistogramMetricFamily(metric.name, f"{metric.text}.", labels=metric.labels)
-    for labels, one in series.items():
-        family.add_metric(labels, one.buckets, one.sum)
+    for labels, histogram in series.items():
+        family.add_metric(labels, histogram.buckets, histogram.sum)
     return family
 
 

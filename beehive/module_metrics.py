@@ -72,8 +72,8 @@ class ModuleMetrics:
         read = self._derived.get(metric.name)
         if read is None:
             return dict(self._samples(metric, "_total" if metric.kind == COUNTER else ""))
-        found = read()
-        return found if isinstance(found, Mapping) else {(): found}
+        values = read()
+        return values if isinstance(values, Mapping) else {(): values}
 
     def histograms(self, metric: Metric) -> Mapping[Labels, HistogramSeries]:
         """Return the current state of each series of a histogram."""

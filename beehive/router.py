@@ -61,15 +61,15 @@ def routing_errors(declarations: Iterable[Declaration], absent: Kinds = ()) -> l
 
 def _misused(known: tuple[Declaration, ...]) -> list[str]:
     errors = []
-    for one in known:
+    for module in known:
         errors += [
-            f"{one.name} declares that it sends {kind.__name__}, which is a request: it must be asked."
-            for kind in one.sends
+            f"{module.name} declares that it sends {kind.__name__}, which is a request: it must be asked."
+            for kind in module.sends
             if issubclass(kind, Request)
         ]
         errors += [
-            f"{one.name} declares that it asks {kind.__name__}, which is not a request: it must be sent."
-            for kind in one.asks
+            f"{module.name} declares that it asks {kind.__name__}, which is not a request: it must be sent."
+            for kind in module.asks
             if not issubclass(kind, Request)
         ]
     return errors
@@ -77,10 +77,10 @@ def _misused(known: tuple[Declaration, ...]) -> list[str]:
 
 def _duplicate_owners(known: tuple[Declaration, ...]) -> list[str]:
     owners: dict[type[Message], list[str]] = {}
-    for one in known:
-        for kind in one.accepts:
+    for module in known:
+        for kind in module.accepts:
             if not issubclass(kind, Event):
-                owners.setdefault(kind, []).append(one.name)
+                owners.setdefault(kind, []).append(module.name)
     return [
         f"{kind.__name__} has two owners, {' and '.join(names)}: exactly one module may accept it."
         for kind, names in owners.items()
@@ -89,18 +89,18 @@ def _duplicate_owners(known: tuple[Declaration, ...]) -> list[str]:
 
 
 def _unowned(known: tuple[Declaration, ...], absent: Kinds) -> list[str]:
-    owned = {kind for one in known for kind in one.accepts} | set(absent)
+    owned = {kind for module in known for kind in module.accepts} | set(absent)
     errors = []
-    for one in known:
-        for kind in (*one.sends, *one.asks):
+    for module in known:
+        for kind in (*module.sends, *module.asks):
             if kind not in owned and issubclass(kind, Command | Request):
                 verb = "asks" if issubclass(kind, Request) else "sends"
-                errors.append(f"{one.name} {verb} {kind.__name__}, but no module in this mode accepts it.")
-    published = {kind for one in known for kind in one.sends} | CORE_EVENTS | set(absent)
+                errors.append(f"{module.name} {verb} {kind.__name__}, but no module in this mode accepts it.")
+    published = {kind for module in known for kind in module.sends} | CORE_EVENTS | set(absent)
     errors += [
-        f"{one.name} waits for {kind.__name__}, but no module in this mode publishes it."
-        for one in known
-        for kind in one.accepts
+        f"{module.name} waits for {kind.__name__}, but no module in this mode publishes it."
+        for module in known
+        for kind in module.accepts
         if issubclass(kind, Event) and kind not in published
     ]
     return errors
@@ -108,7 +108,7 @@ def _unowned(known: tuple[Declaration, ...], absent: Kinds) -> list[str]:
 
 def _cycles(known: tuple[Declaration, ...]) -> list[str]:
     """Find a cycle of requests. Modules that wait for each other's response would deadlock."""
-    owner = {kind: one.name for one in known for kind in one.accepts}
+    owner = {kind: module.name for module in known for kind in module.accepts}
     asked: dict[str, list[str]] = {}
     for module in known:
         asked[module.name] = sorted({owner[kind] for kind in module.asks if kind in owner})

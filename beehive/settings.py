@@ -129,8 +129,8 @@ class Reader:
             return None
         if drop_in:
             self._drop_ins |= {inner: drop_in for node in nodes for inner in _walk(node)}
-        for other in nodes[1:2]:
-            self.add_problem(self._line(other), "", "a second document begins here; remove the --- before it")
+        for second in nodes[1:2]:
+            self.add_problem(self._line(second), "", "a second document begins here; remove the --- before it")
         return nodes[0] if nodes else None
 
     def _line(self, node: yaml.Node) -> str:
@@ -142,14 +142,16 @@ class Reader:
             if not (isinstance(node, yaml.ScalarNode) and node.tag.endswith(":null")):
                 self.add_problem(self._line(node), path, _NOT_A_GROUP)
             return {}
-        found: dict[str, tuple[str, yaml.Node]] = {}
+        entries: dict[str, tuple[str, yaml.Node]] = {}
         for key, value in node.value:
-            if key.value in found:
+            if key.value in entries:
                 self.add_problem(
-                    self._line(key), join(path, key.value), f"is set twice, first in {found[key.value][0]}; remove one"
+                    self._line(key),
+                    join(path, key.value),
+                    f"is set twice, first in {entries[key.value][0]}; remove one",
                 )
-            found[str(key.value)] = (self._line(key), value)
-        return found
+            entries[str(key.value)] = (self._line(key), value)
+        return entries
 
     def struct(self, node: yaml.Node, kind: type[Struct], path: str) -> dict[str, Any]:
         """Return the validated values that the file gives for a section, by key."""
@@ -267,7 +269,7 @@ def _explain(value: object, kind: Any, error: Exception) -> str:
             if isinstance(meta, Meta) and meta.title:
                 return f"{value} is not {meta.title}"
     if get_origin(kind) is Literal:
-        return f"{value!r} is not one of {', '.join(str(one) for one in get_args(kind))}"
+        return f"{value!r} is not one of {', '.join(str(choice) for choice in get_args(kind))}"
     text = str(error).partition(" - at `$`")[0]
     is_explained = isinstance(error.__cause__, ValueError)  # `Duration.parse` has said what to write.
     shown = "the value" if isinstance(value, dict | list) else repr(value)  # It may contain a command's password.

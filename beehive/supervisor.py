@@ -285,4 +285,4 @@ def _fatal_error(error: BaseException) -> RuntimeFailedError | ConfigError | Non
     if isinstance(error, RuntimeFailedError | ConfigError):
         return error
     inside: Sequence[BaseException] = error.exceptions if isinstance(error, BaseExceptionGroup) else ()
-    return next((found for one in inside if (found := _fatal_error(one))), None)
+    return next((fatal for inner in inside if (fatal := _fatal_error(inner))), None)

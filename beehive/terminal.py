@@ -13,7 +13,7 @@ def escaped(text: str) -> str:
 
     The spelling is JSON's, so a JSON document keeps its meaning.
     """
-    return _CONTROL.sub(lambda found: f"\\u{ord(found[0]):04x}", text)
+    return _CONTROL.sub(lambda match: f"\\u{ord(match[0]):04x}", text)
 
 
 def escaped_line(text: str) -> str:

@@ -138,19 +138,19 @@ def format_trace(entries: Sequence[Entry], message_id: int) -> list[str]:
     """Render a message with its causes and all its effects as an indented tree, with times relative to the root."""
     index = _Index(entries)
     chain = index.ancestors(message_id)
-    first = next((index.posted[one] for one in (*chain, message_id) if one in index.posted), None)
+    first = next((index.posted[chain_id] for chain_id in (*chain, message_id) if chain_id in index.posted), None)
     begun = first.at if first else 0.0
     lines: list[str] = []
-    for depth, one in enumerate(chain):
-        lines += index.lines(one, depth, begun)
+    for depth, current_id in enumerate(chain):
+        lines += index.lines(current_id, depth, begun)
     stack = [(message_id, len(chain))]
     while stack:
         if len(lines) >= _MAX_LINES:
             lines.append(f"… and at least {len(stack)} more")
             break
-        one, depth = stack.pop()
-        lines += index.lines(one, depth, begun)
-        stack += [(other, depth + 1) for other in reversed(index.caused.get(one, ()))]
+        current_id, depth = stack.pop()
+        lines += index.lines(current_id, depth, begun)
+        stack += [(effect_id, depth + 1) for effect_id in reversed(index.caused.get(current_id, ()))]
     return lines
 
 

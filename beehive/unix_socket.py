@@ -29,12 +29,12 @@ class Peer(Struct, frozen=True):
 
 def peer_of(connection: socket.socket) -> Peer:
     """Return the credentials of the process at the other end. Raises OSError."""
-    found = connection.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, _CREDENTIALS.size)
-    pid, uid, gid = _CREDENTIALS.unpack(found)
-    more = b""
+    credentials = connection.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, _CREDENTIALS.size)
+    pid, uid, gid = _CREDENTIALS.unpack(credentials)
+    packed_groups = b""
     with contextlib.suppress(OSError):  # on an old kernel, or with more than 256 groups, only the primary group counts
-        more = connection.getsockopt(socket.SOL_SOCKET, _SO_PEERGROUPS, 1024)
-    return Peer(pid, uid, frozenset((gid, *(number for (number,) in struct.iter_unpack("i", more)))))
+        packed_groups = connection.getsockopt(socket.SOL_SOCKET, _SO_PEERGROUPS, 1024)
+    return Peer(pid, uid, frozenset((gid, *(number for (number,) in struct.iter_unpack("i", packed_groups)))))
 
 
 def listen(path: Path, *, group: int | None = None) -> socket.socket:

@@ -186,8 +186,8 @@ class Watchdog:
         packages = {runner.name: _package(runner.module) for runner in self._supervisor.runners if runner.module}
         name = task.get_name() if task else ""
         if name not in packages:
-            found = (one for frame in frames for one, package in packages.items() if _is_in(frame, package))
-            name = next(found, name or "?")
+            on_stack = (module for frame in frames for module, package in packages.items() if _is_in(frame, package))
+            name = next(on_stack, name or "?")
         own = next((frame for frame in frames if _is_in(frame, packages.get(name, "?"))), frames[0])
         inside = "" if own is frames[0] else f" (in {_location(frames[0])})"
         return name, _location(own) + inside

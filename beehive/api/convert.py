@@ -72,7 +72,7 @@ class _OnlyV1alpha2(Struct, rename="camel", forbid_unknown_fields=True):
 
 
 _DEFAULTS: Json = {"onOffline": "Skip", "allowDowngrade": False, "suspend": False, "abort": False, "retry": 0}
-_CARRIED = tuple(one.encode_name for one in msgspec.structs.fields(_OnlyV1alpha2) if one.encode_name != _PINS)
+_CARRIED = tuple(field.encode_name for field in msgspec.structs.fields(_OnlyV1alpha2) if field.encode_name != _PINS)
 """The spec fields that v1alpha1 lacks. Only those in `_DEFAULTS` have a default in the schema."""
 _ANNOTATION = msgspec.json.Decoder(_OnlyV1alpha2)
 
@@ -82,21 +82,21 @@ def converted(item: Json, wanted: str) -> Json:
 
     Raise RejectedError for an unknown kind or version, or for an invalid conversion annotation.
     """
-    found = item.get("apiVersion")
-    if item.get("kind") == PULLS.name and {found, wanted} <= {V1ALPHA1, V1ALPHA2}:
+    current = item.get("apiVersion")
+    if item.get("kind") == PULLS.name and {current, wanted} <= {V1ALPHA1, V1ALPHA2}:
         convert = pull_v1alpha1.with_state if wanted == V1ALPHA1 else pull_v1alpha1.with_phase
         status = {"status": convert(item["status"])} if isinstance(item.get("status"), dict) else {}
         return {**item, "apiVersion": wanted, **status}
     if item.get("kind") != KIND:
         raise RejectedError(f"only {KIND} can be converted, not {str(item.get('kind'))[:80]}")
-    if found == wanted:
+    if current == wanted:
         return item
-    if (found, wanted) == (V1ALPHA2, V1ALPHA1):
+    if (current, wanted) == (V1ALPHA2, V1ALPHA1):
         return _to_v1alpha1(item)
-    if (found, wanted) == (V1ALPHA1, V1ALPHA2):
+    if (current, wanted) == (V1ALPHA1, V1ALPHA2):
         return _to_v1alpha2(item)
     raise RejectedError(
-        f"{KIND} cannot be converted from {str(found)[:80]} to {wanted[:80]}; it has v1alpha1 and v1alpha2"
+        f"{KIND} cannot be converted from {str(current)[:80]} to {wanted[:80]}; it has v1alpha1 and v1alpha2"
     )
 
 
@@ -187,7 +187,7 @@ def _restore_pins(pin: Any) -> Any:
 def _with(spec: Json, key: str, value: Any) -> Json:
     """Return a copy with the key set in its existing position, or removed if the value is `_MISSING`."""
     if value is _MISSING:
-        return {name: one for name, one in spec.items() if name != key}
+        return {name: kept for name, kept in spec.items() if name != key}
     return {**spec, key: value}
 
 
@@ -196,8 +196,8 @@ def _with(spec: Json, key: str, value: Any) -> Json:
 
 def _annotations(item: Json) -> dict[str, Any]:
     meta = item.get("metadata")
-    found = meta.get("annotations") if isinstance(meta, dict) else None
-    return found if isinstance(found, dict) else {}
+    annotations = meta.get("annotations") if isinstance(meta, dict) else None
+    return annotations if isinstance(annotations, dict) else {}
 
 
 def _annotate(new: Json, annotations: dict[str, Any], key: str, keep: Json | None) -> bool:
@@ -208,7 +208,7 @@ def _annotate(new: Json, annotations: dict[str, Any], key: str, keep: Json | Non
     wanted = combined if fits else rest
     if wanted != annotations:
         meta = new.get("metadata")
-        plain = {name: one for name, one in meta.items() if name != "annotations"} if isinstance(meta, dict) else {}
+        plain = {name: value for name, value in meta.items() if name != "annotations"} if isinstance(meta, dict) else {}
         new["metadata"] = {**plain, "annotations": wanted} if wanted else plain
     return fits
 
@@ -220,10 +220,10 @@ def _size(annotations: dict[str, Any]) -> int:
 def _read(text: Any) -> Json:
     """Parse a JSON object. Return {} for anything else, so that a bad annotation cannot fail a read."""
     try:
-        found = msgspec.json.decode(text) if isinstance(text, str) else None
+        decoded = msgspec.json.decode(text) if isinstance(text, str) else None
     except (msgspec.MsgspecError, RecursionError):
         return {}
-    return found if isinstance(found, dict) else {}
+    return decoded if isinstance(decoded, dict) else {}
 
 
 def _only_v1alpha2(text: Any, spare: Any) -> Json:

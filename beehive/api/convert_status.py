@@ -99,7 +99,7 @@ def project_status(status: Json, job: Job) -> Json:
         view["reason"] = reason
     if "nodeStatus" in status:
         entries = status["nodeStatus"]
-        view["status"] = [project_entry(one, job) for one in entries] if isinstance(entries, list) else entries
+        view["status"] = [project_entry(entry, job) for entry in entries] if isinstance(entries, list) else entries
     return view
 
 
@@ -131,10 +131,12 @@ def _entries(status: Json) -> list[Any] | None:
 
 def _apply_entries(entries: list[Any], below: Any, job: Job) -> list[Any]:
     old = below if isinstance(below, list) else []
-    if len(old) == len(entries) and all(_name(one) == _name(two) for one, two in zip(entries, old, strict=True)):
-        return [apply_entry(one, two, job) for one, two in zip(entries, old, strict=True)]
-    by_name = {_name(one): one for one in reversed(old)}
-    return [apply_entry(one, by_name.get(_name(one)), job) for one in entries]
+    if len(old) == len(entries) and all(
+        _name(entry) == _name(old_entry) for entry, old_entry in zip(entries, old, strict=True)
+    ):
+        return [apply_entry(entry, old_entry, job) for entry, old_entry in zip(entries, old, strict=True)]
+    by_name = {_name(old_entry): old_entry for old_entry in reversed(old)}
+    return [apply_entry(entry, by_name.get(_name(entry)), job) for entry in entries]
 
 
 def _without_derived(own: Json, plain: Json) -> Json:

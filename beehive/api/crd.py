@@ -134,7 +134,7 @@ def served_version(name: str, schema: Schema, columns: tuple[Column, ...], *, st
         "served": True,
         "storage": stored,
         "subresources": {"status": {}},
-        "additionalPrinterColumns": [_column(*one) for one in columns],
+        "additionalPrinterColumns": [_column(*column) for column in columns],
         "schema": {"openAPIV3Schema": schema},
     }
 

@@ -59,6 +59,7 @@ def without_answers(reported: str) -> str:
     if inventory is None:
         return reported
     targets = (
-        replace(one, health=one.health and replace(one.health, asked_at=0, steady_since=0)) for one in inventory.targets
+        replace(target, health=target.health and replace(target.health, asked_at=0, steady_since=0))
+        for target in inventory.targets
     )
     return encoded(replace(inventory, targets=tuple(targets)))

@@ -134,7 +134,7 @@ class Inventory(Struct, frozen=True, kw_only=True, rename="camel", omit_defaults
     def target(self, name: str | None) -> TargetInfo | None:
         """Return the target with this name, or the default target if `name` is None or empty."""
         wanted = name or self.default_target
-        return next((one for one in self.targets if one.name == wanted), None)
+        return next((target for target in self.targets if target.name == wanted), None)
 
 
 def encoded(inventory: Inventory) -> str:
@@ -168,13 +168,13 @@ _long = lru_cache(maxsize=64)(_decoded)  # A node can make its own annotation ve
 
 def connection_of(node: Node) -> NodeCondition | None:
     """Return the `AGENT_CONNECTED` condition. If it is False, its transition time is when the agent was last seen."""
-    return next((one for one in node.status.conditions or () if one.type == AGENT_CONNECTED), None)
+    return next((condition for condition in node.status.conditions or () if condition.type == AGENT_CONNECTED), None)
 
 
 def is_connected(node: Node) -> bool:
     """Return whether the Node says that its agent is connected."""
-    found = connection_of(node)
-    return found is not None and found.status == "True"
+    condition = connection_of(node)
+    return condition is not None and condition.status == "True"
 
 
 def target_of(node: Node, name: str | None) -> TargetInfo | None:

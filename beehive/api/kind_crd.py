@@ -57,7 +57,9 @@ _DESCRIPTIONS = {
     "file system. The limits are in the host's own configuration, by default 80 % used. Default disk.",
 }
 _COLUMNS: tuple[crd.Column, ...] = tuple(
-    ("Succeeded", *one[1:]) if one[0] == "Upgraded" else one for one in crd.COLUMNS if one[0] != "Version"
+    ("Succeeded", *column[1:]) if column[0] == "Upgraded" else column
+    for column in crd.COLUMNS
+    if column[0] != "Version"
 )
 
 
@@ -109,7 +111,7 @@ def _spec(kind: JobKind, converter: Converter) -> Schema:
         fields[name]["default"] = default
     if not kind.template:
         return _object(fields, [*ONE_SELECTOR, ABORT_IS_FINAL], own.get("required", []))
-    nested = _object({name: one for name, one in fields.items() if name not in CONTROL}, [*ONE_SELECTOR], [])
+    nested = _object({name: schema for name, schema in fields.items() if name not in CONTROL}, [*ONE_SELECTOR], [])
     outer = _object({name: fields[name] for name in CONTROL}, [ABORT_IS_FINAL], [kind.template])
     outer["properties"] = {kind.template: {"description": "The images and the nodes.", **nested}, **outer["properties"]}
     return outer

@@ -105,8 +105,8 @@ class JobKind(Struct, frozen=True, kw_only=True):
 
     def located(self, message: str) -> str:
         """Correct the path with which a message about a spec field begins, if this kind nests that field."""
-        found = re.match(r"spec\.(\w+)", message)
-        is_nested = self.template and found and found[1] not in CONTROL
+        field_match = re.match(r"spec\.(\w+)", message)
+        is_nested = self.template and field_match and field_match[1] not in CONTROL
         return message.replace("spec.", f"spec.{self.template}.", 1) if is_nested else message
 
 
@@ -194,7 +194,7 @@ def reference(job: NodeUpgradeJob) -> str:
 def find_kind(name: str) -> JobKind | None:
     """Return the kind that kubectl would understand by this name: singular, plural or short, with or without group."""
     wanted = name.lower().partition(".")[0]
-    return next((one for one in KINDS.values() if wanted in (one.name.lower(), one.plural, one.short_name)), None)
+    return next((kind for kind in KINDS.values() if wanted in (kind.name.lower(), kind.plural, kind.short_name)), None)
 
 
 class _Object(Struct, frozen=True):
@@ -251,7 +251,7 @@ def nest_spec(kind: JobKind, fields: Json) -> Json:
 def own_fields(kind: JobKind) -> tuple[str, ...]:
     """Return the names of the spec fields that only this kind has."""
     fields = msgspec.structs.fields(kind.work) if kind.work else ()
-    return tuple(one.encode_name for one in fields if one.name != "restores")
+    return tuple(field.encode_name for field in fields if field.name != "restores")
 
 
 def spec_struct(kind: JobKind) -> type[Struct]:
@@ -261,11 +261,13 @@ def spec_struct(kind: JobKind) -> type[Struct]:
     known = (*msgspec.structs.fields(kind.work), *msgspec.structs.fields(NodeUpgradeJobSpec))
     names = (*own_fields(kind), *kind.shared)
     fields = {
-        one.encode_name: (one.type,) if one.required else (one.type, None) for one in known if one.encode_name in names
+        field.encode_name: (field.type,) if field.required else (field.type, None)
+        for field in known
+        if field.encode_name in names
     }
 
     def struct(parts: Json) -> type[Struct]:
-        items = [(name, struct(one)) if isinstance(one, dict) else (name, *one) for name, one in parts.items()]
+        items = [(name, struct(part)) if isinstance(part, dict) else (name, *part) for name, part in parts.items()]
         return msgspec.defstruct(kind.name, items, kw_only=True)
 
     return struct(nest_spec(kind, fields))

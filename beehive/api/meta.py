@@ -84,4 +84,4 @@ def set_condition(conditions: tuple[Condition, ...], new: Condition) -> tuple[Co
 
 def condition(conditions: tuple[Condition, ...], type_: str) -> Condition | None:
     """Return the condition of this type, if there is one."""
-    return next((one for one in conditions if one.type == type_), None)
+    return next((candidate for candidate in conditions if candidate.type == type_), None)

@@ -87,15 +87,22 @@ def hold_of(node: Node) -> str | None:
 
 def is_ready(node: Node) -> bool:
     """Return whether the node's Ready condition is True."""
-    for one in node.status.conditions or ():
-        if one.type == "Ready":
-            return one.status == "True"
+    for condition in node.status.conditions or ():
+        if condition.type == "Ready":
+            return condition.status == "True"
     return False
 
 
 def ready_changed_at(node: Node) -> str:
     """Return the lastTransitionTime of the node's Ready condition, or an empty string if it has none."""
-    return next((one.last_transition_time or "" for one in node.status.conditions or () if one.type == "Ready"), "")
+    return next(
+        (
+            condition.last_transition_time or ""
+            for condition in node.status.conditions or ()
+            if condition.type == "Ready"
+        ),
+        "",
+    )
 
 
 def version_of(node: Node) -> str:

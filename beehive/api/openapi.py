@@ -32,9 +32,9 @@ class Converter:
         assert isinstance(info, shapes.StructType)
         schema: Schema = {
             "type": "object",
-            "properties": {one.encode_name: self._field(kind, one) for one in info.fields},
+            "properties": {field.encode_name: self._field(kind, field) for field in info.fields},
         }
-        if required := [one.encode_name for one in info.fields if one.required]:
+        if required := [field.encode_name for field in info.fields if field.required]:
             schema["required"] = required
         return merged(schema, self._of_objects.get(kind, {}))
 
@@ -47,7 +47,7 @@ class Converter:
     def _type(self, type_: shapes.Type) -> Schema:
         match type_:
             case shapes.UnionType(types=types):
-                (inner,) = (one for one in types if not isinstance(one, shapes.NoneType))
+                (inner,) = (member for member in types if not isinstance(member, shapes.NoneType))
                 return self._type(inner)
             case shapes.StructType(cls=cls):
                 return self.struct(cls)
@@ -67,7 +67,7 @@ def _is_declared(default: object) -> bool:
 
 def defaults(kind: type[Struct]) -> dict[str, object]:
     """Return the defaults that the schema declares, in field order."""
-    return {one.encode_name: one.default for one in msgspec.structs.fields(kind) if _is_declared(one.default)}
+    return {field.encode_name: field.default for field in msgspec.structs.fields(kind) if _is_declared(field.default)}
 
 
 _SCALARS: Mapping[type[shapes.Type], str] = {
@@ -88,21 +88,21 @@ def merged(one: Schema, other: Mapping[str, Any]) -> Schema:
 
 def docstrings(kind: type[Struct]) -> dict[str, str]:
     """Return each field's docstring on one line. Raise KeyError, naming the fields, if any has none."""
-    found = explained(kind)
-    missing = [one.name for one in msgspec.structs.fields(kind) if one.name not in found]
+    by_field = explained(kind)
+    missing = [field.name for field in msgspec.structs.fields(kind) if field.name not in by_field]
     if missing:
         raise KeyError(f"{kind.__name__} does not explain {', '.join(missing)}")
-    return found
+    return by_field
 
 
 @lru_cache
 def explained(kind: type[Struct]) -> dict[str, str]:
     """Return the docstring of each field that has one, on one line. Inherited fields are included."""
-    found: dict[str, str] = {}
-    for one in reversed(kind.__mro__):
-        if issubclass(one, Struct) and one is not Struct:
-            found |= _field_docstrings(one)
-    return found
+    by_field: dict[str, str] = {}
+    for base in reversed(kind.__mro__):
+        if issubclass(base, Struct) and base is not Struct:
+            by_field |= _field_docstrings(base)
+    return by_field
 
 
 def _field_docstrings(kind: type[Struct]) -> dict[str, str]:

@@ -25,7 +25,7 @@ def with_phase(status: Json) -> Json:
     if status.get("phase"):
         return kept
     phase = {SUCCESSFUL: COMPLETED, _FAILED: FAILURE}.get(status.get("state", ""), NEW)
-    entries = [_entry(one) for one in status.get("status") or ()] if phase else []
+    entries = [_entry(item) for item in status.get("status") or ()] if phase else []
     return {**kept, "phase": phase, **({"nodeStatus": entries} if entries else {})}
 
 
@@ -33,11 +33,11 @@ def _entry(item: Json) -> Json:
     node = item.get("nodeStatus") or {}
     images = [
         {
-            "image": one.get("image", ""),
-            "status": str(one.get("state") == SUCCESSFUL),
-            "reason": one.get("reason", ""),
+            "image": image.get("image", ""),
+            "status": str(image.get("state") == SUCCESSFUL),
+            "reason": image.get("reason", ""),
         }
-        for one in item.get("imageStatus") or ()
+        for image in item.get("imageStatus") or ()
     ]
     phase = SUCCESSFUL if node.get("state") == SUCCESSFUL else FAILURE
     return {
@@ -54,7 +54,7 @@ def with_state(status: Json) -> Json:
         return status
     state = _JOB_STATES.get(status["phase"], INIT)
     time = status.get("completionTime") or status.get("startTime") or ""
-    items = [_item(one) for one in status.get("nodeStatus") or ()]
+    items = [_item(entry) for entry in status.get("nodeStatus") or ()]
     return {**status, **_progress(state, time), "status": items}
 
 
@@ -68,11 +68,11 @@ def _item(entry: Json) -> Json:
         progress["event"] = CHECK if entry["reasonCode"] == ReasonCode.CHECK_FAILED else "TimeOut"
     images = [
         {
-            "image": one.get("image", ""),
-            "state": {"True": SUCCESSFUL, "False": _FAILED}.get(one.get("status"), _PULLING),
-            "reason": one.get("reason", ""),
+            "image": image.get("image", ""),
+            "state": {"True": SUCCESSFUL, "False": _FAILED}.get(image.get("status"), _PULLING),
+            "reason": image.get("reason", ""),
         }
-        for one in entry.get("imageStatus") or ()
+        for image in entry.get("imageStatus") or ()
     ]
     return {"nodeStatus": {**node, **progress}, "imageStatus": images}
 

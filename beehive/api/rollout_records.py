@@ -124,10 +124,10 @@ def installation_on(node: Node, key: str) -> Installation | None:
     if not text or len(text) > _MAX_TEXT_LENGTH:
         return None
     try:
-        found = _DECODER.decode(text)
+        installation = _DECODER.decode(text)
     except (msgspec.MsgspecError, ValueError, RecursionError):
         return None
-    return found if is_plausible(found) else None
+    return installation if is_plausible(installation) else None
 
 
 def is_plausible(record: Installation) -> bool:

@@ -42,19 +42,21 @@ def matches(selector: LabelSelector, labels: Strings) -> bool:
     """Return whether the labels meet every requirement of the selector. `NotIn` matches if the label is absent."""
     if selector.match_labels and not selector.match_labels.items() <= labels.items():
         return False
-    return not selector.match_expressions or all(_holds(one, labels) for one in selector.match_expressions)
+    return not selector.match_expressions or all(
+        _holds(requirement, labels) for requirement in selector.match_expressions
+    )
 
 
-def _holds(one: SelectorRequirement, labels: Strings) -> bool:
-    there = one.key in labels
-    value = labels.get(one.key)
-    match one.operator:
+def _holds(requirement: SelectorRequirement, labels: Strings) -> bool:
+    is_present = requirement.key in labels
+    value = labels.get(requirement.key)
+    match requirement.operator:
         case "In":
-            return there and value in (one.values or ())
+            return is_present and value in (requirement.values or ())
         case "NotIn":
-            return not there or value not in (one.values or ())
+            return not is_present or value not in (requirement.values or ())
         case "Exists":
-            return there
+            return is_present
         case "DoesNotExist":
-            return not there
+            return not is_present
     return False

@@ -49,8 +49,8 @@ def problems(spec: NodeUpgradeJobSpec) -> list[str]:
     """Return all validation errors, in the order of the checks. The list is empty for a valid spec."""
     if not isinstance(spec, TaskJobSpec):
         return [*kubeedge_problems(spec), *_one_selector(spec), *_beehive_rules(spec)]
-    found = (*work_problems(spec), *_one_selector(spec), *_beehive_rules(spec))
-    return [kind_of(spec).located(problem) for problem in found]
+    errors = (*work_problems(spec), *_one_selector(spec), *_beehive_rules(spec))
+    return [kind_of(spec).located(problem) for problem in errors]
 
 
 # ---- KubeEdge's rules --------------------------------------------------------------------------------------------
@@ -58,12 +58,12 @@ def problems(spec: NodeUpgradeJobSpec) -> list[str]:
 
 def kubeedge_problems(spec: NodeUpgradeJobSpec) -> dict[str, str]:
     """Return the errors that are worded as in KubeEdge, each with its field, because they do not name one."""
-    found: dict[str, str] = {}
+    field_by_error: dict[str, str] = {}
     if not is_version_for(spec.version, spec.target):
-        found[f"invalid version {printable(spec.version)}"] = "version"
+        field_by_error[f"invalid version {printable(spec.version)}"] = "version"
     if spec.image and not is_text(spec.image, limits.IMAGE, limits.MAX_IMAGE_LENGTH):
-        found[f"invalid image repo {printable(spec.image)}"] = "image"
-    return found
+        field_by_error[f"invalid image repo {printable(spec.image)}"] = "image"
+    return field_by_error
 
 
 def _one_selector(spec: NodeUpgradeJobSpec) -> Iterator[str]:
@@ -229,18 +229,18 @@ def _selector(selector: LabelSelector) -> Iterator[str]:
     for key, value in labels.items():
         yield from _key("matchLabels", key)
         yield from _value("matchLabels", value)
-    for one in expressions:
-        yield from _key("matchExpressions", one.key)
-        wants = one.operator in {"In", "NotIn"}
-        if one.operator not in limits.OPERATORS:
+    for expression in expressions:
+        yield from _key("matchExpressions", expression.key)
+        needs_values = expression.operator in {"In", "NotIn"}
+        if expression.operator not in limits.OPERATORS:
             yield (
-                f"spec.labelSelector.matchExpressions: {quoted(one.operator)} is not an "
+                f"spec.labelSelector.matchExpressions: {quoted(expression.operator)} is not an "
                 f"operator; the operators are {_OPERATORS}"
             )
-        elif wants != bool(one.values):
-            what = "needs values" if wants else "takes no values"
-            yield f"spec.labelSelector.matchExpressions: {one.operator} {what}"
-        for value in one.values or ():
+        elif needs_values != bool(expression.values):
+            complaint = "needs values" if needs_values else "takes no values"
+            yield f"spec.labelSelector.matchExpressions: {expression.operator} {complaint}"
+        for value in expression.values or ():
             yield from _value("matchExpressions", value)
 
 

@@ -37,9 +37,9 @@ def clock(text: str) -> str:
 
 def days(written: Sequence[str]) -> tuple[str, ...]:
     """Return `Fri, Sat, Sun, Mon` for `friday, sat-mon`."""
-    if all(one in limits.DAYS for one in written):
+    if all(day in limits.DAYS for day in written):
         return tuple(written)  # even with a day twice, because a rollout's revision hash depends on it
-    return tuple(dict.fromkeys(day for one in written for day in _days_of(one)))
+    return tuple(dict.fromkeys(day for day_range in written for day in _days_of(day_range)))
 
 
 def _days_of(text: str) -> list[str]:
@@ -54,7 +54,7 @@ def in_spec(spec: dict[str, Any]) -> dict[str, Any]:
     windows = spec.get("windows")
     if not isinstance(windows, list):
         return spec
-    return spec | {"windows": [in_window(one) if isinstance(one, dict) else one for one in windows]}
+    return spec | {"windows": [in_window(window) if isinstance(window, dict) else window for window in windows]}
 
 
 def in_window(window: dict[str, Any]) -> dict[str, Any]:
@@ -62,6 +62,6 @@ def in_window(window: dict[str, Any]) -> dict[str, Any]:
     texts = {"start": clock, "end": clock, "timeZone": zone}
     written = window.get("days")
     result = window | {name: spell(window[name]) for name, spell in texts.items() if isinstance(window.get(name), str)}
-    if isinstance(written, list) and all(isinstance(one, str) for one in written):
+    if isinstance(written, list) and all(isinstance(day, str) for day in written):
         result["days"] = list(days(written))
     return result

@@ -41,7 +41,7 @@ def window_state(windows: tuple[Window, ...] | None, labels: Mapping[str, str] |
     """Return the state of these valid windows for a node with these labels."""
     if not windows:
         return ALWAYS_OPEN
-    values = tuple((labels or {}).get(one.time_zone_label) for one in windows)
+    values = tuple((labels or {}).get(window.time_zone_label) for window in windows)
     return _state(windows, values, int(now // 60 * 60))
 
 
@@ -51,8 +51,8 @@ def _state(windows: tuple[Window, ...], values: tuple[str | None, ...], now: int
     usable = [(window, ZoneInfo(name)) for window, name in zoned if name in zone_names()]
     if not usable:
         label = windows[0].time_zone_label
-        found = "is missing" if values[0] is None else "does not name a time zone"
-        return WindowState(False, math.inf, f"its label {label} {found}; set it to a zone such as Europe.Berlin")
+        complaint = "is missing" if values[0] is None else "does not name a time zone"
+        return WindowState(False, math.inf, f"its label {label} {complaint}; set it to a zone such as Europe.Berlin")
     moment: float = now
     while moment < now + _MAX_OPEN_SECONDS:
         periods = [next(_periods(window, zone, moment), (math.inf, math.inf)) for window, zone in usable]
@@ -60,7 +60,7 @@ def _state(windows: tuple[Window, ...], values: tuple[str | None, ...], now: int
         if not ends:
             return WindowState(True, moment) if moment > now else WindowState(False, min(periods)[0])
         moment = max(ends)
-    return WindowState(True, now + _MAX_OPEN_SECONDS) if any(one.except_ for one in windows) else ALWAYS_OPEN
+    return WindowState(True, now + _MAX_OPEN_SECONDS) if any(window.except_ for window in windows) else ALWAYS_OPEN
 
 
 def _zone(window: Window, label_value: str | None) -> str:

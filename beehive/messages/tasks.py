@@ -31,7 +31,7 @@ FEATURES = (
     ROLLBACK_FEATURE,
     TARGETS_FEATURE,
     PREFETCH_FEATURE,
-    *(one.feature for one in OPTIONAL_KINDS),
+    *(kind.feature for kind in OPTIONAL_KINDS),
     REBOOT_QUERY_FEATURE,
     VERSIONS_FEATURE,
     KEEP_DATA_FEATURE,
@@ -75,7 +75,7 @@ class TaskSpec(Struct, frozen=True, kw_only=True, gc=False, omit_defaults=True):
         return self.rollback or self.rollback_keeping_data
 
     def build_for(self, architecture: str) -> Build | None:
-        return next((one for one in self.builds if one.architecture == architecture), None)
+        return next((build for build in self.builds if build.architecture == architecture), None)
 
 
 def required_features(spec: TaskSpec) -> tuple[str, ...]:

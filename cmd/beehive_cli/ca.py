@@ -23,11 +23,11 @@ def ca() -> None:
 @where
 def show(where: Cluster) -> None:
     """Print the digests of the current CA and of earlier ones that are still trusted."""
-    found = with_pki_admin(where, lambda admin: admin.authority())
+    authority = with_pki_admin(where, lambda admin: admin.authority())
     click.echo(f"{'SHA-256':<64}  ROLE")
-    click.echo(f"{hashlib.sha256(found.ca.certificate).hexdigest()}  signs")
-    for one in found.trusted:
-        click.echo(f"{hashlib.sha256(one).hexdigest()}  trusted until: beehive ca retire")
+    click.echo(f"{hashlib.sha256(authority.ca.certificate).hexdigest()}  signs")
+    for certificate in authority.trusted:
+        click.echo(f"{hashlib.sha256(certificate).hexdigest()}  trusted until: beehive ca retire")
 
 
 @ca.command()
@@ -41,7 +41,7 @@ def rotate(where: Cluster, yes: bool, dry: bool) -> int:
     Existing join tokens become invalid. It asks for confirmation only on a terminal.
     """
     if dry or (not yes and sys.stdin.isatty()):
-        unexpired = sum(one.expires > now() for one in with_pki_admin(where, lambda admin: admin.all()))
+        unexpired = sum(token.expires > now() for token in with_pki_admin(where, lambda admin: admin.all()))
         effect = f"A new CA would sign all certificates. Join tokens that would become invalid: {unexpired}."
         click.echo(effect, err=not dry)
         if dry:

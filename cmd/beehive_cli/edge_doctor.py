@@ -32,7 +32,7 @@ def doctor(file: str | None, output: str | None, bundle: Path | None) -> int:
         finding = check.error(str(error), f"beehive config check {error.source}")
         return doctor_output.finish([finding], output, bundle, {})
     fix = "correct it, then: systemctl restart beehive-edge"
-    findings = [check.error(one.describe(), fix) for one in source.invalid]
+    findings = [check.error(drop_in.describe(), fix) for drop_in in source.invalid]
     findings += [check.warning(line, fix) for line in warnings(file, source, settings)]
     host = HostDoctor(settings)
     return doctor_output.finish([*findings, *host.examine()], output, bundle, host.collect() if bundle else {})

@@ -74,9 +74,9 @@ def install(
     layout = _layout(root)
     if token is not None:
         click.echo("beehive: --token is visible in the process list; prefer --token-file.", err=True)
-    for one in allow:
-        if not _ALLOWANCE.fullmatch(one):
-            raise click.UsageError(f"{one} is not TARGET=REPOSITORY, such as kubelet=registry.example/kubelet.")
+    for allowance in allow:
+        if not _ALLOWANCE.fullmatch(allowance):
+            raise click.UsageError(f"{allowance} is not TARGET=REPOSITORY, such as kubelet=registry.example/kubelet.")
     if token_file and not (Path(token_file).is_file() and os.access(token_file, os.R_OK)):
         raise click.UsageError(f"{token_file} cannot be read.")
     if url and not (token_file or token or os.environ.get(edge_join.TOKEN_VARIABLE)):
@@ -138,12 +138,12 @@ def _layout(root: str | None) -> Layout:
 
 def _hub(url: str, given: str) -> str:
     """Return the address that the agent connects to. Raises UsageError if either argument is malformed."""
-    found = _URL.fullmatch(url)
-    if not found:
+    match = _URL.fullmatch(url)
+    if not match:
         raise click.UsageError(f"{url} is not a URL such as https://cloud.example:10002.")
     if given and not _ADDRESS.fullmatch(given):
         raise click.UsageError(f"{given} is not an address such as cloud.example:10000.")
-    return given or f"{found[1]}:{_HUB_PORT}"
+    return given or f"{match[1]}:{_HUB_PORT}"
 
 
 @contextlib.contextmanager

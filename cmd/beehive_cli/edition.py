@@ -17,13 +17,13 @@ def has_cloud() -> bool:
     return has("job")
 
 
-def not_included(what: str) -> click.UsageError:
+def not_included(feature: str) -> click.UsageError:
     """Return the error for something that only the whole program does."""
     from importlib.metadata import version  # noqa: PLC0415 - slow, and needed only here
 
     architecture = {"x86_64": "amd64", "aarch64": "arm64"}.get(platform.machine(), platform.machine())
     return click.UsageError(
-        f"this is Beehive for edge hosts, which does not include {what}. Use the program in "
+        f"this is Beehive for edge hosts, which does not include {feature}. Use the program in "
         f"beehive-{version('beehive')}-linux-{architecture}.tar.gz, or the image beehive:{version('beehive')}."
     )
 

@@ -179,7 +179,7 @@ def delta(
         name = "layout.invalid/image"
     try:
         repository = parse_repository(name)
-        tags = {tag_of(one): one for one in origins}
+        tags = {tag_of(origin): origin for origin in origins}
         if without_tag(name) != name:
             raise RejectedError(
                 f"Write {without_tag(name)} without a tag or digest; --from and --to name the versions."
@@ -207,14 +207,14 @@ def _print(stored: Sequence[StoredPatch], output: str | None) -> None:
     else:
         rows = [
             (
-                one.architecture,
-                one.from_version,
-                str(one.layer),
-                _mb(one.layer_bytes),
-                _mb(one.patch_bytes),
-                ", ".join(one.bases),
+                patch.architecture,
+                patch.from_version,
+                str(patch.layer),
+                _mb(patch.layer_bytes),
+                _mb(patch.patch_bytes),
+                ", ".join(patch.bases),
             )
-            for one in stored
+            for patch in stored
         ]
         click.echo(
             "\n".join(table([("ARCH", "FROM", "LAYER", "SIZE", "PATCH", "HOST NEEDS"), *rows], screen=columns()))

@@ -78,7 +78,7 @@ def check(file: str | None, option: str | None) -> None:
     for line in warnings(file, source, load(sections(MODULES), source)):
         click.echo(f"Warning: {line}", err=True)
     if source.invalid:
-        raise ConfigError(source.name, [problem for one in source.invalid for problem in one.problems])
+        raise ConfigError(source.name, [problem for drop_in in source.invalid for problem in drop_in.problems])
     click.echo(f"{file or 'The configuration'} is valid.")
 
 

@@ -76,11 +76,13 @@ def list_(output: str | None, kind: str | None, options: ListOptions, where: Clu
     if options.watch:
         where.connect(lambda client: _watch_list(client, only, options, output))
         return
-    found = where.do(lambda jobs: jobs.all(only, options.selector) if only else jobs.of_all_kinds(options.selector))
+    listed_jobs = where.do(
+        lambda jobs: jobs.all(only, options.selector) if only else jobs.of_all_kinds(options.selector)
+    )
     if output in ("json", "yaml"):
-        show({"apiVersion": "v1", "kind": "List", "items": [one.raw for one in found]}, output)
-    elif found or output == "name":
-        _print_list(found, options, output)
+        show({"apiVersion": "v1", "kind": "List", "items": [item.raw for item in listed_jobs]}, output)
+    elif listed_jobs or output == "name":
+        _print_list(listed_jobs, options, output)
     else:
         click.echo("No job has these labels." if options.selector else render.EMPTY, err=True)
 
@@ -94,14 +96,14 @@ async def _watch_list(client: Client, only: JobKind | None, options: ListOptions
     await watch_objects(client, dict.fromkeys(resources, options.selector), print_updates)
 
 
-def _print_list(found: list[Found], options: ListOptions, output: str | None) -> None:
+def _print_list(jobs: list[Found], options: ListOptions, output: str | None) -> None:
     if output in ("json", "yaml"):
-        show_each((item.raw for item in found), output)
+        show_each((item.raw for item in jobs), output)
     elif output == "name":
-        listed(found, output)
+        listed(jobs, output)
     else:
         screen = columns()
-        rows = render.list_rows([item.job for item in found], now(), wide=output == "wide", screen=screen)
+        rows = render.list_rows([item.job for item in jobs], now(), wide=output == "wide", screen=screen)
         options.print_rows(rows, gap=2 if screen else 3)
 
 
@@ -111,11 +113,11 @@ def _print_list(found: list[Found], options: ListOptions, output: str | None) ->
 @output
 def get(name: str, output: str | None, where: Cluster) -> None:
     """Print one job as a table row, or in full with -o json or yaml."""
-    found = where.do(lambda jobs: jobs.get(name))
+    stored = where.do(lambda jobs: jobs.get(name))
     if output in ("json", "yaml"):
-        show(found.raw, output)
+        show(stored.raw, output)
     else:
-        listed([found], output)
+        listed([stored], output)
 
 
 @job.command()
@@ -129,15 +131,15 @@ def describe(name: str, output: str | None, everything: bool, where: Cluster) ->
     async def read(jobs: Jobs) -> tuple[Found, list[job_logs.Event]]:
         return await jobs.get(name), await job_logs.events_of(jobs)
 
-    found, events = where.do(read)
+    stored, events = where.do(read)
     if output in ("json", "yaml"):
-        show(found.raw, output)
+        show(stored.raw, output)
     elif output == "name":
-        listed([found], output)
+        listed([stored], output)
     else:
         wide = everything or output == "wide"
-        lines(render.described(found.job, now(), everything=wide, screen=columns()))
-        lines([*wrapped(job_logs.foreign_writer_warning(found.job, events, now()), columns())])
+        lines(render.described(stored.job, now(), everything=wide, screen=columns()))
+        lines([*wrapped(job_logs.foreign_writer_warning(stored.job, events, now()), columns())])
 
 
 @job.command()
@@ -236,17 +238,17 @@ def create_jobs(
                 await jobs.create(manifest, dry=True)
         results = []
         for manifest in manifests:
-            results.append(found := await jobs.create(manifest, dry=dry))
-            created = reference(found.job)
+            results.append(stored := await jobs.create(manifest, dry=dry))
+            created = reference(stored.job)
             if as_list:
-                print_warnings(found.warnings)
+                print_warnings(stored.warnings)
             else:
-                print_result(found, output, dry, f"Created job {created}. Follow it with: beehive job watch {created}")
+                print_result(stored, output, dry, f"Created job {created}. Follow it with: beehive job watch {created}")
         return results
 
     results = where.do(create_all)
     if as_list and output:
-        show({"apiVersion": "v1", "kind": "List", "items": [one.raw for one in results]}, output)
+        show({"apiVersion": "v1", "kind": "List", "items": [result.raw for result in results]}, output)
     return EXIT_OK
 
 
@@ -257,8 +259,8 @@ def _print_manifests(manifests: list[build.Manifest], output: str | None) -> Non
     if output == "name":
         lines(
             [
-                qualified(one["metadata"].get("name") or one["metadata"]["generateName"], one["kind"])
-                for one in manifests
+                qualified(manifest["metadata"].get("name") or manifest["metadata"]["generateName"], manifest["kind"])
+                for manifest in manifests
             ]
         )
     else:
@@ -276,20 +278,20 @@ def delete(names: list[str], yes: bool, dry: bool, output: str | None, where: Cl
     """Delete jobs. A running job stops as after an abort. Each node keeps its version and its upgrade history."""
 
     async def read(jobs: Jobs) -> list[Found]:
-        return [await jobs.get(one) for one in dict.fromkeys(names)]
+        return [await jobs.get(name) for name in dict.fromkeys(names)]
 
     async def delete_all(jobs: Jobs) -> None:
-        for one in found:
-            await jobs.delete(one.job, dry=dry)
-            name = one.job.metadata.name
+        for stored in stored_jobs:
+            await jobs.delete(stored.job, dry=dry)
+            name = stored.job.metadata.name
             click.echo(
-                qualified(name, one.job.kind) if output else f"{'Would delete' if dry else 'Deleted'} job {name}."
+                qualified(name, stored.job.kind) if output else f"{'Would delete' if dry else 'Deleted'} job {name}."
             )
 
-    found = where.do(read)
+    stored_jobs = where.do(read)
     if not yes and not dry:
-        lines([*wrapped((actions.would_delete(one.job) for one in found), columns())], err=True)
-        if not confirmed("Delete it?" if len(found) == 1 else f"Delete these {len(found)} jobs?"):
+        lines([*wrapped((actions.would_delete(stored.job) for stored in stored_jobs), columns())], err=True)
+        if not confirmed("Delete it?" if len(stored_jobs) == 1 else f"Delete these {len(stored_jobs)} jobs?"):
             return EXIT_USAGE
     where.do(delete_all)
     return EXIT_OK
@@ -307,8 +309,8 @@ def abort(name: str, yes: bool, dry: bool, output: str | None, where: Cluster) -
         lines(actions.would_abort(where.do(lambda jobs: jobs.get(name)).job), err=True)
         if not confirmed("Abort it?"):
             return EXIT_USAGE
-    found = where.do(lambda jobs: jobs.change(name, actions.abort, dry=dry))
-    print_result(found, output, dry, f"Job {name} is aborted. Follow it with: beehive job watch {name}")
+    changed = where.do(lambda jobs: jobs.change(name, actions.abort, dry=dry))
+    print_result(changed, output, dry, f"Job {name} is aborted. Follow it with: beehive job watch {name}")
     return EXIT_OK
 
 
@@ -319,8 +321,8 @@ def abort(name: str, yes: bool, dry: bool, output: str | None, where: Cluster) -
 @output
 def suspend(name: str, dry: bool, output: str | None, where: Cluster) -> None:
     """Pause a job. No further node starts, and nodes in progress finish."""
-    found = where.do(lambda jobs: jobs.change(name, actions.suspend, dry=dry))
-    print_result(found, output, dry, f"Job {name} is suspended. To continue, run: beehive job resume {name}")
+    changed = where.do(lambda jobs: jobs.change(name, actions.suspend, dry=dry))
+    print_result(changed, output, dry, f"Job {name} is suspended. To continue, run: beehive job resume {name}")
 
 
 @job.command()
@@ -330,8 +332,8 @@ def suspend(name: str, dry: bool, output: str | None, where: Cluster) -> None:
 @output
 def resume(name: str, dry: bool, output: str | None, where: Cluster) -> None:
     """Resume a suspended job."""
-    found = where.do(lambda jobs: jobs.change(name, actions.resume, dry=dry))
-    print_result(found, output, dry, f"Job {name} is resumed. Follow it with: beehive job watch {name}")
+    changed = where.do(lambda jobs: jobs.change(name, actions.resume, dry=dry))
+    print_result(changed, output, dry, f"Job {name} is resumed. Follow it with: beehive job watch {name}")
 
 
 @job.command()
@@ -346,8 +348,8 @@ def retry(name: str, yes: bool, dry: bool, output: str | None, where: Cluster) -
         lines(actions.would_retry(where.do(lambda jobs: jobs.get(name)).job), err=True)
         if not confirmed("Retry them?"):
             return EXIT_USAGE
-    found = where.do(lambda jobs: jobs.change(name, actions.retry, dry=dry))
-    print_result(found, output, dry, f"Job {name} is being retried. Follow it with: beehive job watch {name}")
+    changed = where.do(lambda jobs: jobs.change(name, actions.retry, dry=dry))
+    print_result(changed, output, dry, f"Job {name} is being retried. Follow it with: beehive job watch {name}")
     return EXIT_OK
 
 

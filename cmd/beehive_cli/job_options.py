@@ -96,7 +96,7 @@ def where(command: Any) -> Any:
     """Add the cluster options to a command and pass them as its `where` parameter."""
 
     @functools.wraps(command)
-    def found(kubeconfig: str, context: str, file: str, namespace: str, **rest: Any) -> Any:
+    def with_cluster(kubeconfig: str, context: str, file: str, namespace: str, **rest: Any) -> Any:
         if not re.fullmatch(r"[a-z0-9-]{0,63}", namespace):
             raise click.BadParameter("a namespace has lower-case letters, digits and '-'", param_hint="--namespace")
         return command(where=Cluster(kubeconfig, context, file, namespace), **rest)
@@ -107,7 +107,7 @@ def where(command: Any) -> Any:
         click.option("--config", "file", default="", metavar="FILE", help="Use the cloud's configuration file."),
         click.option("-n", "--namespace", default="", metavar="NAME", help="Beehive's namespace, if it is not found."),
     )
-    decorated: Any = found
+    decorated: Any = with_cluster
     for option in reversed(options):
         decorated = option(decorated)
     return decorated
@@ -119,7 +119,7 @@ def _complete(context: click.Context, _: click.Parameter, prefix: str) -> list[s
 
     async def names(jobs: Jobs) -> list[str]:
         async with asyncio.timeout(_COMPLETION_TIMEOUT):
-            return [reference(found.job) for found in await jobs.of_all_kinds()]
+            return [reference(stored.job) for stored in await jobs.of_all_kinds()]
 
     try:
         return [name for name in Cluster(*flags).do(names) if name.startswith(prefix)]
@@ -157,7 +157,7 @@ def _without_managed_fields(value: object) -> object:
         return value
     result = dict(value)
     if isinstance(metadata := value.get("metadata"), dict):
-        result["metadata"] = {key: one for key, one in metadata.items() if key != "managedFields"}
+        result["metadata"] = {key: field for key, field in metadata.items() if key != "managedFields"}
     if value.get("kind") == "List":
         result["items"] = [_without_managed_fields(item) for item in value["items"]]
     return result
@@ -174,12 +174,12 @@ def lines(text: Sequence[str], *, err: bool = False) -> None:
         click.echo(line, err=err)
 
 
-def listed(found: Sequence[Found], output: str | None) -> None:
+def listed(jobs: Sequence[Found], output: str | None) -> None:
     """Print the jobs as a table, with more columns for `-o wide`, or only their names."""
     if output == "name":
-        lines([qualified(one.job.metadata.name, one.job.kind) for one in found])
+        lines([qualified(stored.job.metadata.name, stored.job.kind) for stored in jobs])
         return
-    lines(render.listing([one.job for one in found], now(), wide=output == "wide", screen=columns()))
+    lines(render.listing([stored.job for stored in jobs], now(), wide=output == "wide", screen=columns()))
 
 
 def print_warnings(warnings: Sequence[str]) -> None:
@@ -187,13 +187,13 @@ def print_warnings(warnings: Sequence[str]) -> None:
     lines([f"Warning: {one_line(warning)}" for warning in warnings], err=True)
 
 
-def print_result(found: Found, output: str | None, dry: bool, text: str) -> None:
+def print_result(changed: Found, output: str | None, dry: bool, text: str) -> None:
     """Print the result of a change: the job if `-o` was given, otherwise a message."""
-    print_warnings(found.warnings)
+    print_warnings(changed.warnings)
     if output in ("json", "yaml"):
-        show(found.raw, output)
+        show(changed.raw, output)
     elif output:
-        listed([found], output)
+        listed([changed], output)
     else:
         click.echo("The API server would accept it. Nothing was changed." if dry else text)
 

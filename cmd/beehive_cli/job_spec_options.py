@@ -51,7 +51,7 @@ def moment(_: click.Context, __: click.Parameter, value: str) -> float | None:
 
 def windows(_: click.Context, __: click.Parameter, given: tuple[str, ...]) -> list[dict[str, Any]] | None:
     try:
-        return [build.window(one) for one in given] or None
+        return [build.window(text) for text in given] or None
     except ValueError as error:
         raise click.BadParameter(str(error)) from None
 
@@ -62,7 +62,7 @@ def _images(_: click.Context, __: click.Parameter, given: tuple[str, ...]) -> li
 
 def _settings(_: click.Context, __: click.Parameter, given: tuple[str, ...]) -> dict[str, str] | None:
     """Split each `PATH=VALUE` at its first `=`. No error quotes a value, because it may be secret."""
-    pairs = [one.partition("=") for one in given]
+    pairs = [setting.partition("=") for setting in given]
     if not all(equals for _, equals, _ in pairs):
         raise click.BadParameter("write PATH=VALUE, such as modules.edgeHub.heartbeat=30")
     if len({path for path, _, _ in pairs}) < len(pairs):
@@ -216,15 +216,15 @@ def _manifests_in(file: str) -> list[build.Manifest]:
 
 def _names_in(file: str, cluster: Cluster | None) -> tuple[str, ...]:
     try:
-        found = nodes_file.read(text_of(file))
-        if found.doubt and not (cluster and set(found.names) <= cluster.do(Jobs.nodes).keys()):
-            raise found.doubt
+        listed = nodes_file.read(text_of(file))
+        if listed.doubt and not (cluster and set(listed.names) <= cluster.do(Jobs.nodes).keys()):
+            raise listed.doubt
     except DocumentError as error:
         raise RejectedError(f"{source_of(file)}, line {error.line}: {error}.") from None
-    if not found.names:
+    if not listed.names:
         raise RejectedError(f"{source_of(file)} names no node; write one name per line.")
-    lines([f"{source_of(file)}: {note}" for note in found.notes], err=True)
-    return found.names
+    lines([f"{source_of(file)}: {note}" for note in listed.notes], err=True)
+    return listed.names
 
 
 def source_of(file: str) -> str:

@@ -17,20 +17,20 @@ def validate(files: tuple[str, ...]) -> None:
 
     A file is YAML or JSON and may hold several documents; - reads stdin. Exits with 1 if any is invalid.
     """
-    good = True
+    all_valid = True
     for file in files:
-        found = _read(file)
-        good = good and not found.problems
-        for problem in (*found.skipped, *found.problems):
+        validation = _read(file)
+        all_valid = all_valid and not validation.problems
+        for problem in (*validation.skipped, *validation.problems):
             where = f"{file}:{problem.line}" if problem.line else file
             click.echo(f"{where}: {problem.path + ': ' if problem.path else ''}{problem.message}")
-        for warning in found.warnings:
+        for warning in validation.warnings:
             click.echo(f"{file}:{warning.line}: {warning.message}", err=True)
-        if not found.problems:
-            counts = ((found.jobs, "job"), (found.rollouts, "rollout"))
-            what = " and ".join(f"{count} {noun}{'s' * (count > 1)}" for count, noun in counts if count)
-            click.echo(f"{file}: {what} {'is' if found.jobs + found.rollouts == 1 else 'are'} valid")
-    if not good:
+        if not validation.problems:
+            counts = ((validation.jobs, "job"), (validation.rollouts, "rollout"))
+            contents = " and ".join(f"{count} {noun}{'s' * (count > 1)}" for count, noun in counts if count)
+            click.echo(f"{file}: {contents} {'is' if validation.jobs + validation.rollouts == 1 else 'are'} valid")
+    if not all_valid:
         sys.exit(EXIT_FAILED)
 
 

@@ -23,13 +23,13 @@ def _execute_next(program: str, arguments: Sequence[str]) -> None:
     """Execute the next `keadm` on PATH, or return if there is none."""
     tried = [*filter(None, os.environ.get(_TRIED, "").split(os.pathsep)), os.path.realpath(program)]
     for directory in filter(os.path.isabs, os.get_exec_path()):
-        other = shutil.which("keadm", path=directory)
-        if other and os.path.realpath(other) not in tried:
-            environment = {**os.environ, _TRIED: os.pathsep.join([*tried, os.path.realpath(other)])}
+        next_keadm = shutil.which("keadm", path=directory)
+        if next_keadm and os.path.realpath(next_keadm) not in tried:
+            environment = {**os.environ, _TRIED: os.pathsep.join([*tried, os.path.realpath(next_keadm)])}
             try:
-                os.execve(other, [other, *arguments], environment)  # noqa: S606 - the user's own command
+                os.execve(next_keadm, [next_keadm, *arguments], environment)  # noqa: S606 - the user's own command
             except OSError as error:
-                sys.exit(f"{other} cannot be run: {error.strerror}")
+                sys.exit(f"{next_keadm} cannot be run: {error.strerror}")
 
 
 def _tell_agent(arguments: argparse.Namespace) -> int:

@@ -15,8 +15,8 @@ def kubectl(name: str, arguments: Sequence[str]) -> int:
 
     *before, begun = arguments or [""]
     inside = ["job"] if name.endswith("-nuj") else []
-    found = ShellComplete(beehive, {}, "beehive", "_BEEHIVE_COMPLETE").get_completions([*inside, *before], begun)
-    for one in found:
-        click.echo(f"{one.value}\t{one.help}" if one.help else str(one.value))
+    completions = ShellComplete(beehive, {}, "beehive", "_BEEHIVE_COMPLETE").get_completions([*inside, *before], begun)
+    for completion in completions:
+        click.echo(f"{completion.value}\t{completion.help}" if completion.help else str(completion.value))
     click.echo(_NO_FILES)
     return 0

@@ -51,7 +51,7 @@ def list_(output: str | None, options: ListOptions, where: Cluster) -> None:
         return
     nodes, jobs = _with_jobs(where, lambda client: list_nodes(client, options.selector))
     entries = entries_by_node(jobs)
-    summaries = [summary(one, entries) for one in nodes]
+    summaries = [summary(listed_node, entries) for listed_node in nodes]
     if output in ("json", "yaml"):
         show({"items": msgspec.to_builtins(summaries)}, output)
     elif summaries or output == "name":
@@ -85,17 +85,21 @@ def _print_list(summaries: list[NodeSummary], options: ListOptions, output: str 
 @click.option("-o", "--output", type=click.Choice(["json", "yaml"]), default=None, help="Print it as an object.")
 def describe(name: str, output: str | None, where: Cluster) -> None:
     """Show a node's inventory, its certificate's expiry, its upgrade history and its jobs."""
-    found, jobs = _with_jobs(where, lambda client: get_node(client, name.removeprefix("node/")))
+    described, jobs = _with_jobs(where, lambda client: get_node(client, name.removeprefix("node/")))
     entries = entries_by_node(jobs)
-    one = summary(found, entries)
-    own = entries.get(found.metadata.name, [])
+    node_summary = summary(described, entries)
+    own = entries.get(described.metadata.name, [])
     if output:
         show(
-            {**msgspec.to_builtins(one), "history": render.history(found, one), "jobs": msgspec.to_builtins(own)},
+            {
+                **msgspec.to_builtins(node_summary),
+                "history": render.history(described, node_summary),
+                "jobs": msgspec.to_builtins(own),
+            },
             output,
         )
     else:
-        click.echo("\n".join(render.described(found, one, own, now(), columns())))
+        click.echo("\n".join(render.described(described, node_summary, own, now(), columns())))
 
 
 @node.command()
@@ -106,8 +110,8 @@ def describe(name: str, output: str | None, where: Cluster) -> None:
 def hold(names: tuple[str, ...], reason: str, dry: bool, where: Cluster) -> None:
     """Keep every job and rollout off these nodes, including rollbacks. It needs the permission to patch Nodes."""
     text = holds.check_reason(reason)
-    for one in _change(where, names, lambda found: holds.hold(found, text), dry):
-        click.echo(f"Would hold node {one.metadata.name}." if dry else holds.describe_hold(one))
+    for held in _change(where, names, lambda current: holds.hold(current, text), dry):
+        click.echo(f"Would hold node {held.metadata.name}." if dry else holds.describe_hold(held))
 
 
 @node.command()
@@ -116,8 +120,10 @@ def hold(names: tuple[str, ...], reason: str, dry: bool, where: Cluster) -> None
 @dry_run
 def release(names: tuple[str, ...], dry: bool, where: Cluster) -> None:
     """End the hold of these nodes. A rollout then upgrades them, and a job that skipped them needs a retry."""
-    for one in _change(where, names, holds.release, dry):
-        click.echo(f"Would release node {one.metadata.name}." if dry else f"Released node {one.metadata.name}.")
+    for released in _change(where, names, holds.release, dry):
+        click.echo(
+            f"Would release node {released.metadata.name}." if dry else f"Released node {released.metadata.name}."
+        )
 
 
 @node.command(cls=JobCommand)
@@ -138,9 +144,9 @@ def reboot(name: str, yes: bool, dry: bool, offline: bool, output: str | None, w
 
 
 reboot.params[:0] = [
-    one
-    for one in reversed(spec_options(click.Command("job")).params)
-    if build.field_of("nodes" if one.name == "nodes_file" else one.name or "") in REBOOTS.shared
+    option
+    for option in reversed(spec_options(click.Command("job")).params)
+    if build.field_of("nodes" if option.name == "nodes_file" else option.name or "") in REBOOTS.shared
 ]
 
 
@@ -148,7 +154,7 @@ def _change(where: Cluster, names: Sequence[str], patch: Callable[[Node], Patch]
     """Patch the Nodes, unless one of them does not exist."""
 
     async def change_all(client: Client) -> list[Node]:
-        found = [await get_node(client, name.removeprefix("node/")) for name in dict.fromkeys(names)]
-        return [await change_node(client, one.metadata.name, patch, dry=dry) for one in found]
+        nodes = [await get_node(client, name.removeprefix("node/")) for name in dict.fromkeys(names)]
+        return [await change_node(client, stored.metadata.name, patch, dry=dry) for stored in nodes]
 
     return where.connect(change_all)

@@ -55,9 +55,9 @@ rollout.command_class = JobCommand
 
 
 async def _read(rollouts: Rollouts) -> rollout_plan.Cluster:
-    found = await rollouts.all()
+    stored_rollouts = await rollouts.all()
     jobs, nodes = await asyncio.gather(rollouts.jobs.all(), rollouts.jobs.nodes())
-    return rollout_plan.Cluster([one.rollout for one in found], [one.job for one in jobs], nodes)
+    return rollout_plan.Cluster([stored.rollout for stored in stored_rollouts], [stored.job for stored in jobs], nodes)
 
 
 def _stored(where: Cluster, name: str) -> NodeRollout:
@@ -76,11 +76,11 @@ def list_(output: str | None, options: ListOptions, where: Cluster) -> None:
     if options.watch:
         where.connect(lambda client: _watch_list(client, options, output))
         return
-    found = do(where, lambda rollouts: rollouts.all(options.selector))
+    stored_rollouts = do(where, lambda rollouts: rollouts.all(options.selector))
     if output in ("json", "yaml"):
-        show({"apiVersion": "v1", "kind": "List", "items": [one.raw for one in found]}, output)
-    elif found or output == "name":
-        _print_list(found, options, output)
+        show({"apiVersion": "v1", "kind": "List", "items": [item.raw for item in stored_rollouts]}, output)
+    elif stored_rollouts or output == "name":
+        _print_list(stored_rollouts, options, output)
     else:
         click.echo("No rollout has these labels." if options.selector else render.EMPTY, err=True)
 
@@ -94,13 +94,13 @@ async def _watch_list(client: Client, options: ListOptions, output: str | None) 
     await watch_objects(client, {resource.kind: options.selector}, print_updates)
 
 
-def _print_list(found: list[Found], options: ListOptions, output: str | None) -> None:
+def _print_list(rollouts: list[Found], options: ListOptions, output: str | None) -> None:
     if output in ("json", "yaml"):
-        show_each((item.raw for item in found), output)
+        show_each((item.raw for item in rollouts), output)
     elif output == "name":
-        printed(found, output)
+        printed(rollouts, output)
     else:
-        rows = render.list_rows([item.rollout for item in found], now(), wide=output == "wide")
+        rows = render.list_rows([item.rollout for item in rollouts], now(), wide=output == "wide")
         options.print_rows(rows, gap=2 if columns() else 3)
 
 
@@ -120,14 +120,14 @@ def get(name: str, output: str | None, where: Cluster) -> None:
 @click.option("--all", "everything", is_flag=True, help="List all of its jobs, as -o wide does.")
 def describe(name: str, output: str | None, everything: bool, where: Cluster) -> None:
     """Show a rollout's stages and jobs, what it is waiting for, and what to do."""
-    found = do(where, lambda rollouts: rollouts.get(name))
+    stored = do(where, lambda rollouts: rollouts.get(name))
     if output and output != "wide":
-        print_result(found, output, False, "")
+        print_result(stored, output, False, "")
         return
-    owned = owned_jobs(found.rollout, (one.job for one in where.do(lambda jobs: jobs.all())))
-    jobs = [one.job for one in owned]
+    owned = owned_jobs(stored.rollout, (item.job for item in where.do(lambda jobs: jobs.all())))
+    jobs = [item.job for item in owned]
     wide = everything or output == "wide"
-    lines(render.described(found.rollout, jobs, now(), everything=wide, screen=columns()))
+    lines(render.described(stored.rollout, jobs, now(), everything=wide, screen=columns()))
 
 
 @rollout.command()
@@ -190,8 +190,8 @@ def create(name: str, yes: bool, dry: bool, offline: bool, output: str | None, w
         lines(rollout_plan.lines(rollout_plan.preview(wanted, do(where, _read), now()), screen=columns()), err=True)
         if not confirmed("Create it?"):
             return EXIT_USAGE
-    found = do(where, lambda rollouts: rollouts.create(manifest, dry=dry))
-    print_result(found, output, dry, f"Created rollout {wanted.metadata.name}. {_follow(found)}")
+    created = do(where, lambda rollouts: rollouts.create(manifest, dry=dry))
+    print_result(created, output, dry, f"Created rollout {wanted.metadata.name}. {_follow(created)}")
     return EXIT_OK
 
 
@@ -216,9 +216,11 @@ def set_(name: str, yes: bool, dry: bool, output: str | None, where: Cluster, **
         lines(rollout_plan.lines(rollout_plan.preview(wanted, do(where, _read), now()), screen=columns()), err=True)
         if not confirmed("Set it?"):
             return EXIT_USAGE
-    found = do(where, lambda rollouts: rollouts.change(name, lambda one: actions.set_release(one, **release), dry=dry))
+    changed = do(
+        where, lambda rollouts: rollouts.change(name, lambda current: actions.set_release(current, **release), dry=dry)
+    )
     state = f"is set to {wanted.spec.template.version}" if patch else "has this release already"
-    print_result(found, output, dry, f"Rollout {name} {state}. {_follow(found)}")
+    print_result(changed, output, dry, f"Rollout {name} {state}. {_follow(changed)}")
     return EXIT_OK
 
 
@@ -248,12 +250,14 @@ def delete(name: str, yes: bool, dry: bool, where: Cluster) -> int:
 @output
 def approve(name: str, stage: str, revision: int | None, dry: bool, output: str | None, where: Cluster) -> None:
     """Let a stage with manual approval pass, in the current revision. Its soak and its checks still apply."""
-    found = do(where, lambda all_: all_.change(name, lambda one: actions.approve(one, stage, revision), dry=dry))
-    status = found.rollout.status
-    version = found.rollout.spec.template.version
+    changed = do(
+        where, lambda all_: all_.change(name, lambda current: actions.approve(current, stage, revision), dry=dry)
+    )
+    status = changed.rollout.status
+    version = changed.rollout.spec.template.version
     passed = any(row.name == stage and row.phase == PASSED for row in status.stages or ())
-    more = "It has passed already." if passed else _follow(found)
-    print_result(found, output, dry, f"Stage {stage} is approved for revision {status.revision} ({version}). {more}")
+    more = "It has passed already." if passed else _follow(changed)
+    print_result(changed, output, dry, f"Stage {stage} is approved for revision {status.revision} ({version}). {more}")
 
 
 @rollout.command()
@@ -276,12 +280,12 @@ def promote(
             return EXIT_USAGE
     patch = functools.partial(actions.promote_as_shown, shown, full=full)
     changed = do(where, lambda rollouts: rollouts.change(name, patch, dry=dry))
-    what = (
+    effect = (
         f"Rollout {name} skips its remaining soaks and approvals"
         if full
         else f"Stage {shown.status.stage} ends its soak"
     )
-    print_result(changed, output, dry, f"{what} in revision {shown.status.revision}. {_follow(changed)}")
+    print_result(changed, output, dry, f"{effect} in revision {shown.status.revision}. {_follow(changed)}")
     return EXIT_OK
 
 
@@ -292,8 +296,8 @@ def promote(
 @output
 def suspend(name: str, dry: bool, output: str | None, where: Cluster) -> None:
     """Pause a rollout. No further node starts, and nodes in progress finish."""
-    found = do(where, lambda rollouts: rollouts.change(name, actions.suspend, dry=dry))
-    print_result(found, output, dry, f"Rollout {name} is suspended. To continue, run: beehive rollout resume {name}")
+    changed = do(where, lambda rollouts: rollouts.change(name, actions.suspend, dry=dry))
+    print_result(changed, output, dry, f"Rollout {name} is suspended. To continue, run: beehive rollout resume {name}")
 
 
 @rollout.command()
@@ -303,8 +307,8 @@ def suspend(name: str, dry: bool, output: str | None, where: Cluster) -> None:
 @output
 def resume(name: str, dry: bool, output: str | None, where: Cluster) -> None:
     """Resume a suspended rollout, or release a restored one."""
-    found = do(where, lambda rollouts: rollouts.change(name, actions.resume, dry=dry))
-    print_result(found, output, dry, f"Rollout {name} is resumed. {_follow(found)}")
+    changed = do(where, lambda rollouts: rollouts.change(name, actions.resume, dry=dry))
+    print_result(changed, output, dry, f"Rollout {name} is resumed. {_follow(changed)}")
 
 
 @rollout.command()
@@ -322,8 +326,10 @@ def retry(name: str, yes: bool, dry: bool, output: str | None, where: Cluster) -
         lines([*wrapped(actions.would_retry(stored), columns())], err=True)
         if not confirmed("Retry it?"):
             return EXIT_USAGE
-    found = do(where, lambda rollouts: rollouts.change(name, lambda one: actions.retry(one, revision), dry=dry))
-    print_result(found, output, dry, f"Rollout {name} is being retried. {_follow(found)}")
+    changed = do(
+        where, lambda rollouts: rollouts.change(name, lambda current: actions.retry(current, revision), dry=dry)
+    )
+    print_result(changed, output, dry, f"Rollout {name} is being retried. {_follow(changed)}")
     return EXIT_OK
 
 
@@ -346,14 +352,14 @@ def undo(name: str, keep_data: bool, yes: bool, dry: bool, output: str | None, w
         if not confirmed("Undo it?"):
             return EXIT_USAGE
     patch_of = functools.partial(actions.undo, revision=revision, keeps_data=keep_data)
-    found = do(where, lambda rollouts: rollouts.change(name, patch_of, dry=dry))
-    print_result(found, output, dry, f"Rollout {name} is being undone. {_follow(found)}")
+    changed = do(where, lambda rollouts: rollouts.change(name, patch_of, dry=dry))
+    print_result(changed, output, dry, f"Rollout {name} is being undone. {_follow(changed)}")
     return EXIT_OK
 
 
-def _follow(found: Found) -> str:
-    name = found.rollout.metadata.name
-    is_held = found.rollout.status.held and RESUMED not in (found.rollout.metadata.annotations or {})
-    if found.rollout.spec.suspend or is_held:
+def _follow(stored: Found) -> str:
+    name = stored.rollout.metadata.name
+    is_held = stored.rollout.status.held and RESUMED not in (stored.rollout.metadata.annotations or {})
+    if stored.rollout.spec.suspend or is_held:
         return f"It is suspended; to continue, run: beehive rollout resume {name}"
     return f"Follow it with: beehive rollout watch {name}"

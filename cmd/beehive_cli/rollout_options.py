@@ -43,10 +43,10 @@ def _complete(context: click.Context, _: click.Parameter, prefix: str) -> list[s
     """Return the rollout names with this prefix. On an error or timeout return none, as completion must be silent."""
     where = Cluster(*(context.params.get(name) or "" for name in Cluster._fields))
     try:
-        found = do(where, lambda rollouts: asyncio.wait_for(rollouts.all(), _COMPLETION_TIMEOUT))
+        stored = do(where, lambda rollouts: asyncio.wait_for(rollouts.all(), _COMPLETION_TIMEOUT))
     except (BeehiveError, TimeoutError, OSError):
         return []
-    return [one.rollout.metadata.name for one in found if one.rollout.metadata.name.startswith(prefix)]
+    return [item.rollout.metadata.name for item in stored if item.rollout.metadata.name.startswith(prefix)]
 
 
 name: Decorator = click.argument(
@@ -56,7 +56,7 @@ name: Decorator = click.argument(
 
 def _stages(_: click.Context, __: click.Parameter, given: tuple[str, ...]) -> list[dict[str, Any]] | None:
     try:
-        return [build.stage(one) for one in given] or None
+        return [build.stage(text) for text in given] or None
     except ValueError as error:
         raise click.BadParameter(str(error)) from None
 
@@ -77,7 +77,7 @@ def spec_options(command: click.Command) -> click.Command:
         click.Option(["--on-failure"], type=click.Choice(ON_FAILURE), help="If a stage fails; default Halt."),
         click.Option(["--suspend"], is_flag=True, help="Create the rollout suspended."),
     )
-    command.params[:0] = [*own, *(one for one in reversed(of_jobs) if one.name not in _ONLY_FOR_JOBS)]
+    command.params[:0] = [*own, *(option for option in reversed(of_jobs) if option.name not in _ONLY_FOR_JOBS)]
     return command
 
 
@@ -97,20 +97,20 @@ def manifest_of(name: str, flags: dict[str, Any], *, required: bool) -> Manifest
     return build.manifest(name, version, given)
 
 
-def printed(found: Sequence[Found], output: str | None) -> None:
+def printed(rollouts: Sequence[Found], output: str | None) -> None:
     """Print the rollouts as a table, with more columns for `-o wide`, or only their names."""
     if output == "name":
-        lines([_QUALIFIER + one.rollout.metadata.name for one in found])
+        lines([_QUALIFIER + stored.rollout.metadata.name for stored in rollouts])
     else:
-        lines(render.listing([one.rollout for one in found], now(), wide=output == "wide", screen=columns()))
+        lines(render.listing([stored.rollout for stored in rollouts], now(), wide=output == "wide", screen=columns()))
 
 
-def print_result(found: Found, output: str | None, dry: bool, text: str) -> None:
+def print_result(changed: Found, output: str | None, dry: bool, text: str) -> None:
     """Print the result of a change: the rollout if `-o` was given, otherwise a message."""
-    print_warnings(found.warnings)
+    print_warnings(changed.warnings)
     if output in ("json", "yaml"):
-        show(found.raw, output)
+        show(changed.raw, output)
     elif output:
-        printed([found], output)
+        printed([changed], output)
     else:
         click.echo("The API server would accept it. Nothing was changed." if dry else text)

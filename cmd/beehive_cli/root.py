@@ -64,7 +64,7 @@ def _nearest(argument: str, known: Sequence[str]) -> str:
     return f". Did you mean {near[0]}?" if near else f". Choose from {', '.join(known)}."
 
 
-def _one_of(known: Callable[[], Sequence[str]], what: str) -> Callable[..., Any]:
+def _one_of(known: Callable[[], Sequence[str]], noun: str) -> Callable[..., Any]:
     """Return a click callback that rejects unknown values and suggests the closest match."""
 
     def check(_: click.Context, __: click.Parameter, value: str | None) -> str | None:
@@ -72,7 +72,7 @@ def _one_of(known: Callable[[], Sequence[str]], what: str) -> Callable[..., Any]
             return None
         for argument in value.split(","):
             if argument not in known():
-                raise click.BadParameter(f'"{argument}" is not a {what}{_nearest(argument, known())}')
+                raise click.BadParameter(f'"{argument}" is not a {noun}{_nearest(argument, known())}')
         return value
 
     return check
@@ -161,7 +161,12 @@ def _pass_on(context: click.Context, subcommand: str, given: dict[str, str]) -> 
         if isinstance(command, click.Group):
             return {name: defaults(command.get_command(context, name)) for name in command.list_commands(context)}
         parameters = command.params if command else ()
-        return {one.name: given[flag] for one in parameters for flag in one.opts if one.name and flag in given}
+        return {
+            parameter.name: given[flag]
+            for parameter in parameters
+            for flag in parameter.opts
+            if parameter.name and flag in given
+        }
 
     if given:
         context.default_map = {subcommand: defaults(beehive.get_command(context, subcommand))}

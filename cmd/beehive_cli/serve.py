@@ -50,7 +50,7 @@ def serve(mode: str, file: str | None, only: Sequence[str], flags: Mapping[str, 
     source = read(file, flags)
 
     def arrange(settings: dict[str, Any]) -> Sequence[ModuleSpec]:
-        invalid = [one.describe() for one in source.invalid]
+        invalid = [drop_in.describe() for drop_in in source.invalid]
         for line in (*invalid, *warnings(file, source, settings, on_host=mode == "edge")):
             logging.getLogger("beehive.config").warning("%s", line)
         return arranged(settings, source.invalid)

@@ -17,16 +17,16 @@ from beehive.settings import Reader, did_you_mean, former_keys, is_struct, join
 def unread_files(path: Path, source: Source) -> Iterator[str]:
     """Name the files that look like a part of the configuration, but are not read."""
     directory = drop_in_directory(path)
-    known = {*dict(source.drop_ins), *(one.name for one in source.invalid)}
+    known = {*dict(source.drop_ins), *(drop_in.name for drop_in in source.invalid)}
     if os.path.lexists(directory) and not (directory.is_dir() and os.access(directory, os.R_OK | os.X_OK)):
         yield f"{directory.name} is not read: it is not a directory that this user can list"
-    for one in sorted(directory.glob("*")):
+    for file in sorted(directory.glob("*")):
         # Kubernetes keeps the content of a mounted ConfigMap in entries that begin with two dots.
-        if (name := f"{directory.name}/{one.name}") not in known and not one.name.startswith(".."):
+        if (name := f"{directory.name}/{file.name}") not in known and not file.name.startswith(".."):
             yield f"{name} is not read: a drop-in's name ends in .yaml or .yml, and does not begin with a dot"
-    for one in (path.with_name(path.stem + suffix) for suffix in (".yml", ".d", ".yml.d", ".yaml.d")):
-        if one not in (path, directory) and os.path.lexists(one):
-            yield f"{one.name} is not read: move its settings to {path.name} or into {directory.name}"
+    for file in (path.with_name(path.stem + suffix) for suffix in (".yml", ".d", ".yml.d", ".yaml.d")):
+        if file not in (path, directory) and os.path.lexists(file):
+            yield f"{file.name} is not read: move its settings to {path.name} or into {directory.name}"
 
 
 def unused_settings(settings: Mapping[str, Struct], source: Source) -> Iterator[tuple[str, str]]:
@@ -38,7 +38,11 @@ def unused_settings(settings: Mapping[str, Struct], source: Source) -> Iterator[
             yield name, "it is not a group of settings; write one `name: value` per line"
             continue
         for path, value in _leaves(tree, ""):
-            below = (found for other, found in winners.items() if other.startswith(f"{path}."))
+            below = (
+                source_and_value
+                for known_path, source_and_value in winners.items()
+                if known_path.startswith(f"{path}.")
+            )
             winner, used = next(below, None) or winners.setdefault(path, (name, value))
             if used != value:
                 yield f"{path} in {name}", f"{winner} outranks it; remove one of the two"

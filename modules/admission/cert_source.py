@@ -49,17 +49,17 @@ async def _from_secret(config: Config, ask: Ask, now: float) -> Keys:
     """Read the Secret and renew it if needed. Compare-and-swap ensures that concurrent replicas create one CA."""
     names = (*config.names, *service_names(config.register))
     for _ in range(_MAX_CONFLICTS):
-        found = await ask_informer(ask, GetSecret(name=config.secret))
-        if isinstance(found, Unreachable):
-            raise UnavailableError(found.reason)
-        ca = Pair(found.data.get("ca.crt", b""), found.data.get("ca.key", b""))
-        server = Pair(found.data.get("tls.crt", b""), found.data.get("tls.key", b""))
+        secret = await ask_informer(ask, GetSecret(name=config.secret))
+        if isinstance(secret, Unreachable):
+            raise UnavailableError(secret.reason)
+        ca = Pair(secret.data.get("ca.crt", b""), secret.data.get("ca.key", b""))
+        server = Pair(secret.data.get("tls.crt", b""), secret.data.get("tls.key", b""))
         if is_valid(ca, server, names, now):
             return Keys(server, ca.certificate)
         ca = ca if is_ca(ca) else make_ca(now)
         server = make_server(ca, names, now, config.lifetime)
         data = {"ca.crt": ca.certificate, "ca.key": ca.key, "tls.crt": server.certificate, "tls.key": server.key}
-        put = PutSecret(name=config.secret, data={**found.data, **data}, resource_version=found.resource_version)
+        put = PutSecret(name=config.secret, data={**secret.data, **data}, resource_version=secret.resource_version)
         result = await ask_informer(ask, put)
         if isinstance(result, Patched):
             return Keys(server, ca.certificate)

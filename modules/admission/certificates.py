@@ -81,7 +81,9 @@ def is_valid(ca: Pair, server: Pair, names: Sequence[str], now: float) -> bool:
     end = certificate.not_valid_after_utc.timestamp()
     is_current = begin <= now < end - (end - begin) / 3
     return (
-        is_current and certificate.public_key() == key.public_key() and {_general(one) for one in names} <= set(covered)
+        is_current
+        and certificate.public_key() == key.public_key()
+        and {_general(name) for name in names} <= set(covered)
     )
 
 

@@ -40,4 +40,4 @@ def build_view(nodes: tuple[Node, ...], jobs: tuple[NodeUpgradeJob, ...]) -> Clu
 def _open_nodes(job: NodeUpgradeJob, nodes: Mapping[str, Node]) -> tuple[str, ...]:
     if job.status.node_status is None:
         return selected(job.spec, nodes)
-    return tuple(one.node_name for one in job.status.node_status if one.phase in (PENDING, IN_PROGRESS))
+    return tuple(entry.node_name for entry in job.status.node_status if entry.phase in (PENDING, IN_PROGRESS))

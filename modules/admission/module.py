@@ -109,13 +109,13 @@ class Admission:
             server_socket.close()
 
     async def _start(self, endpoint: Endpoint, server_socket: socket.socket, serving: TaskGroup) -> None:
-        found = await self._keys(endpoint)
-        self._record_keys(found)
-        self.webhook = Webhook(self._environment, context(found.server), ClusterPoller(endpoint.ask))
+        first_keys = await self._keys(endpoint)
+        self._record_keys(first_keys)
+        self.webhook = Webhook(self._environment, context(first_keys.server), ClusterPoller(endpoint.ask))
         serving.start_soon(self.webhook.serve, server_socket)
         await self.webhook.until_started()
         endpoint.ready()
-        await self._maintain(endpoint, self.webhook, found)
+        await self._maintain(endpoint, self.webhook, first_keys)
 
     async def _maintain(self, endpoint: Endpoint, webhook: Webhook, before: Keys) -> None:
         """Maintain the registration and certificate until cancelled.
@@ -126,26 +126,26 @@ class Admission:
         while True:
             await self._register(endpoint, trusted)
             await anyio.sleep(self._config.resync_interval)
-            found = await self._keys(endpoint)
+            current = await self._keys(endpoint)
             self.warning = self._unreachable
-            trusted = (found.ca,)
-            if found == before:
+            trusted = (current.ca,)
+            if current == before:
                 continue
-            if found.ca != before.ca:
-                trusted = (found.ca, before.ca)
+            if current.ca != before.ca:
+                trusted = (current.ca, before.ca)
                 await self._register(endpoint, trusted)
             log.info("the webhook's certificate was renewed")
-            webhook.context = context(found.server)
-            before = found
-            self._record_keys(found)
+            webhook.context = context(current.server)
+            before = current
+            self._record_keys(current)
 
     def _record_keys(self, keys: Keys) -> None:
         self.ca = keys.ca
-        found: dict[str, float] = {}
+        expiries: dict[str, float] = {}
         for name, certificate in (("webhook", keys.server.certificate), ("webhook_ca", keys.ca)):
             with contextlib.suppress(ValueError):  # OpenSSL may accept an external file that cannot be parsed here
-                found[name] = expiry(certificate)
-        self._expiry = found
+                expiries[name] = expiry(certificate)
+        self._expiry = expiries
 
     def _seconds_until_expiry(self) -> dict[Labels, float]:
         return {(name,): end - self._environment.now() for name, end in self._expiry.items()}
@@ -153,13 +153,13 @@ class Admission:
     async def _keys(self, endpoint: Endpoint) -> Keys:
         for delay in doubling(self._config.initial_backoff, self._config.max_backoff):
             try:
-                found = await keys(self._config, endpoint.ask, self._environment.now())
-                context(found.server)
+                loaded = await keys(self._config, endpoint.ask, self._environment.now())
+                context(loaded.server)
             except (UnavailableError, RejectedError) as problem:
                 self._report_certificate_error(endpoint, problem)
                 await anyio.sleep(delay)
             else:
-                return found
+                return loaded
         raise AssertionError("the backoff sequence is infinite")
 
     def _report_certificate_error(self, endpoint: Endpoint, problem: UnavailableError | RejectedError) -> None:

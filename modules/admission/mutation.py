@@ -36,8 +36,8 @@ def mutated(request: Request) -> Response:
 
 
 def _is_new_job(request: Request) -> bool:
-    ours = (request.resource.group, request.resource.resource) == (GROUP, PLURAL)
-    return ours and request.operation == "CREATE" and not request.sub_resource
+    is_upgrade_job = (request.resource.group, request.resource.resource) == (GROUP, PLURAL)
+    return is_upgrade_job and request.operation == "CREATE" and not request.sub_resource
 
 
 def _operations(request: Request) -> Iterator[dict[str, Any]]:

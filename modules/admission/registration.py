@@ -39,7 +39,7 @@ _ONLY_STOPS = (
 API server would wait for them again after each write of the status, so a busy rollout could not be stopped.
 """
 _RESOURCES = ((GROUP, VERSION, PLURAL), (noderollout.GROUP, noderollout.VERSION, noderollout.PLURAL))
-_VALIDATED = (*_RESOURCES, *((one.group, one.api_version.partition("/")[2], one.plural) for one in OPTIONAL_KINDS))
+_VALIDATED = (*_RESOURCES, *((kind.group, kind.api_version.partition("/")[2], kind.plural) for kind in OPTIONAL_KINDS))
 OPTIONAL_CRD = f"{_DEFINITIONS}/{PULLS.crd_name}"
 """The CRD of pulls, which may be missing. KubeEdge's has no conversion webhook, and so rejects the patch."""
 NAME = "beehive"
@@ -171,5 +171,5 @@ def shipped() -> str:
     for kind, path in ((VALIDATING, VALIDATE_PATH), (MUTATING, MUTATE_PATH)):
         objects.append(configuration(kind, NAME, {"service": {**SERVICE, "path": path}}))
     # shared objects would become YAML anchors
-    plain = [msgspec.json.decode(msgspec.json.encode(one)) for one in objects]
-    return _HEAD + "---\n".join(msgspec.yaml.encode(one).decode() for one in plain)
+    plain = [msgspec.json.decode(msgspec.json.encode(manifest)) for manifest in objects]
+    return _HEAD + "---\n".join(msgspec.yaml.encode(manifest).decode() for manifest in plain)

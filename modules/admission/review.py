@@ -69,14 +69,18 @@ def find_permissions(request: Request) -> dict[str, Permission]:
     if rollout_review.is_rollout(request):
         old, new = rollout_review.read_templates(request)
         known = _list_permissions(old, "spec.template")
-        return {field: one for field, one in _list_permissions(new, "spec.template").items() if field not in known}
+        return {
+            field: permission
+            for field, permission in _list_permissions(new, "spec.template").items()
+            if field not in known
+        }
     if request.operation != "CREATE" or request.sub_resource or _kind_of(request) is None:
         return {}
     try:
         spec = _spec(request, _OBJECT.decode(_in_v1alpha2(request, request.object)) or _Object())
     except msgspec.MsgspecError:
         return {}
-    return {field: one for field, one in _list_permissions(spec, "spec").items() if one != "drain"}
+    return {field: permission for field, permission in _list_permissions(spec, "spec").items() if permission != "drain"}
 
 
 def _list_permissions(spec: NodeUpgradeJobSpec | None, path: str) -> dict[str, Permission]:

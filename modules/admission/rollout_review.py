@@ -59,11 +59,11 @@ def record_approvers(request: Request) -> Iterator[dict[str, Any]]:
     """Yield the JSON Patch that names the user of each new approval or promotion, and undoes other changes to it."""
     try:
         old, new = (
-            _at(msgspec.json.decode(one), "metadata", "annotations") for one in (request.old_object, request.object)
+            _at(msgspec.json.decode(raw), "metadata", "annotations") for raw in (request.old_object, request.object)
         )
     except RecursionError:
         return
-    old, new = (one if isinstance(one, dict) else {} for one in (old, new))
+    old, new = (annotations if isinstance(annotations, dict) else {} for annotations in (old, new))
     stages = {key.partition("/")[2] for key in new if key.startswith((APPROVAL_PREFIX, APPROVER_PREFIX))}
     requests = {APPROVAL_PREFIX + stage: APPROVER_PREFIX + stage for stage in sorted(stages)} | {PROMOTE: PROMOTED_BY}
     for request_key, key in requests.items():

@@ -19,13 +19,13 @@ _OLD_VERSION = f"{GROUP}/v1alpha1 is for older clients and has fewer fields; use
 
 def warnings_for(spec: NodeUpgradeJobSpec, view: ClusterView, client_version: str = "") -> tuple[str, ...]:
     """Return the warnings for a job. `client_version` is the API version that the client used."""
-    found = [
+    warnings = [
         *([_OLD_VERSION] if client_version == v1alpha1.VERSION and not work_of(spec) else []),
         *spec_warnings(spec),
         *selector_warnings(spec, view.nodes),
         *(_nodes(spec, view.nodes, view.held) if view.nodes is not None else ()),
     ]
-    return tuple(one if len(one) <= MAX_WARNING_LENGTH else f"{one[: MAX_WARNING_LENGTH - 1]}…" for one in found)
+    return tuple(text if len(text) <= MAX_WARNING_LENGTH else f"{text[: MAX_WARNING_LENGTH - 1]}…" for text in warnings)
 
 
 def _nodes(spec: NodeUpgradeJobSpec, nodes: Mapping[str, Node], held: Mapping[str, str]) -> Iterator[str]:

@@ -262,8 +262,8 @@ class _Term:
         if isinstance(body, SendToNode):
             self._directory.route(body)
         elif isinstance(body, PostResult):
-            if found := self._posts.pop(body.ticket, None):
-                found[0].send(replace(body, ticket=found[1]))
+            if pending := self._posts.pop(body.ticket, None):
+                pending[0].send(replace(body, ticket=pending[1]))
         else:
             names = [name for name in self._access.secrets if isinstance(body, Lagged) or name == body.name]
             for name, link in itertools.product(names, self._links.values()):

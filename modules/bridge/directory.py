@@ -164,7 +164,9 @@ class Directory:
     def expire(self) -> None:
         """Evict the sessions that have not answered their probe, and forget the duplicates that have not recurred."""
         now = self._clock()
-        for node, place in [(node, one.probed) for node, one in self._contests.items() if one.deadline <= now]:
+        for node, place in [
+            (node, contest.probed) for node, contest in self._contests.items() if contest.deadline <= now
+        ]:
             self._send(place.hub, EvictSession(node=node, epoch=place.epoch))
             self.offline(place.hub, node, place.epoch)
         for node in [node for node, until in self._duplicates.items() if until <= now]:
@@ -198,10 +200,14 @@ class Directory:
             place.session = replace(place.session, duplicate=not place.session.duplicate)
             self._announce(place.session)
 
-    def _announce(self, one: Session) -> None:
+    def _announce(self, session: Session) -> None:
         self._publish(
             NodeOnline(
-                node=one.node, epoch=one.epoch, legacy=one.legacy, features=one.features, duplicate=one.duplicate
+                node=session.node,
+                epoch=session.epoch,
+                legacy=session.legacy,
+                features=session.features,
+                duplicate=session.duplicate,
             )
         )
 

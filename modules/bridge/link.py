@@ -98,10 +98,10 @@ class Link:
         stream = self.stream
         while not self._closed:  # nats-py swallows a cancellation while it flushes.
             self._wake.clear()
-            if found := stream.outgoing(clock()):
+            if batch := stream.outgoing(clock()):
                 self._side.counters["retransmissions"] += stream.retransmitted
-                header = Header(self.hub, self.number, self.token, found[0], stream.handled)
-                await self._side.publish(self, codec.pack(header, found[1]))
+                header = Header(self.hub, self.number, self.token, batch[0], stream.handled)
+                await self._side.publish(self, codec.pack(header, batch[1]))
                 continue
             with anyio.move_on_at(stream.due):
                 await self._wake.wait()

@@ -23,7 +23,7 @@ class Roster:
         """Record that a hub has listed its sessions, and the hubs that an earlier leader told it about."""
         self._seen.add(hub)
         self.forget(hub)
-        self.missing |= {other: 0.0 for other in others if other not in self._seen}
+        self.missing |= {other_hub: 0.0 for other_hub in others if other_hub not in self._seen}
         self._seen.update(self.missing)
 
     def lost(self, hub: str, nodes: Collection[str]) -> None:

@@ -56,11 +56,11 @@ class CertStore:
         """Identify the holder of a TLS-verified certificate. Raise RejectedError if it is invalid, expired or
         revoked.
         """
-        found = Holder(identity.node_of(certificate), *identity.lifetime_of(certificate))
-        if self._environment.now() > found.ends:
+        holder = Holder(identity.node_of(certificate), *identity.lifetime_of(certificate))
+        if self._environment.now() > holder.ends:
             raise identity.ExpiredError(identity.EXPIRED)
-        self.revocations.check(found.node, found.begins)
-        return found
+        self.revocations.check(holder.node, holder.begins)
+        return holder
 
     async def load_revocations(self) -> None:
         """Add the revocation list and its copy to the known revocations, and bring the copy up to date.

@@ -106,7 +106,9 @@ class NodeConnection(WSListener):
         self.claims = headers.get("node_id", "")
         self.legacy = headers.get(wire.PROTOCOL_HEADER) != wire.PROTOCOL
         announced = headers.get(wire.FEATURES_HEADER, "").split(",")
-        self.features = FEATURES if announced == list(FEATURES) else tuple(one for one in FEATURES if one in announced)
+        self.features = (
+            FEATURES if announced == list(FEATURES) else tuple(feature for feature in FEATURES if feature in announced)
+        )
         """The features that both ends know."""
         self.node = ""
         """The node name from the certificate, set once the connection is admitted."""
@@ -219,8 +221,8 @@ class NodeConnection(WSListener):
             self.close(WSCloseCode.OK, "")
         elif kind != _PONG:
             self._part(frame)
-        elif found := _NUMBERED_PROBE.fullmatch(frame.get_payload_as_bytes()):
-            self._registry.probe_answered(self, int(found[1]))
+        elif probe := _NUMBERED_PROBE.fullmatch(frame.get_payload_as_bytes()):
+            self._registry.probe_answered(self, int(probe[1]))
 
     def on_ws_disconnected(self, transport: WSTransport) -> None:
         self._transport = None

@@ -58,11 +58,11 @@ class FairQueue(Generic[T]):
         """The number of slots in use."""
         return self._all_served
 
-    def arrive(self, address: str, one: T) -> T | None:
+    def arrive(self, address: str, arrival: T) -> T | None:
         """Enqueue an item. Return the item that must be dropped for lack of space, if any; it may be this one."""
         if len(self._waiting.get(address, ())) >= self._capacity.queue_each:
-            return one
-        self._waiting.setdefault(address, deque()).append(one)
+            return arrival
+        self._waiting.setdefault(address, deque()).append(arrival)
         if self._all_waiting >= self._capacity.queue:
             return self._drop(address)
         self._all_waiting += 1
@@ -72,11 +72,11 @@ class FairQueue(Generic[T]):
         """Drop the last item of the longest queue. In a tie, drop the new item unless a slot is free for it."""
         waiting = self._waiting
         capacity = self._capacity
-        max_delay = max(map(len, waiting.values()))
+        longest = max(map(len, waiting.values()))
         is_free = self._all_served < capacity.places and self._served[newest] < capacity.places_each
         address = newest
-        if is_free or len(waiting[newest]) < max_delay:
-            address = next(one for one, queue in waiting.items() if len(queue) == max_delay)
+        if is_free or len(waiting[newest]) < longest:
+            address = next(candidate for candidate, queue in waiting.items() if len(queue) == longest)
         last = waiting[address].pop()
         if not waiting[address]:
             del waiting[address]
@@ -92,14 +92,14 @@ class FairQueue(Generic[T]):
         return None
 
     def _serve(self, address: str, queue: deque[T]) -> T:
-        one = queue.popleft()
+        oldest = queue.popleft()
         del self._waiting[address]
         if queue:
             self._waiting[address] = queue  # move this address to the back
         self._served[address] += 1
         self._all_served += 1
         self._all_waiting -= 1
-        return one
+        return oldest
 
     def left(self, address: str) -> None:
         """Release a slot held by this address."""

@@ -46,10 +46,10 @@ class _Websocket(WSProtocol):  # type: ignore[misc]
     __slots__ = ("__weakref__",)
 
     def __init__(self, upgrade: Upgrade, timeout: float) -> None:
-        this = weakref.proxy(self)
+        weak_self = weakref.proxy(self)
 
         def answer(request: WSUpgradeRequest) -> WSUpgradeResponseWithListener:  # picows drops this after calling it
-            return upgrade(request, this.transport.underlying_transport.get_extra_info("peercert") or {})
+            return upgrade(request, weak_self.transport.underlying_transport.get_extra_info("peercert") or {})
 
         super().__init__(
             None,
@@ -101,11 +101,13 @@ class HandshakeHandler:
         self._contexts = cert_store.websocket
         self._failed = fleet.handshake_failed
 
-    async def receive(self, one: socket.socket, address: str) -> bool:
+    async def receive(self, accepted: socket.socket, address: str) -> bool:
         """Perform the TLS handshake and return whether it succeeded. The upgrade follows with its own `timeout`."""
-        one.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, _SEND_BUFFER)
-        one.setsockopt(socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT, int(self._unread * 1000))
-        return await received(self._protocol, one, address, self._contexts, self._timeout, self._failed) is not None
+        accepted.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, _SEND_BUFFER)
+        accepted.setsockopt(socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT, int(self._unread * 1000))
+        return (
+            await received(self._protocol, accepted, address, self._contexts, self._timeout, self._failed) is not None
+        )
 
     def _protocol(self) -> asyncio.BaseProtocol:
         return _Websocket(partial(self._upgrade, self._contexts.retirements), self._timeout)
@@ -151,7 +153,7 @@ def _refusal(status: int, why: str) -> WSUpgradeResponseWithListener:
 
 async def received(
     protocol: Callable[[], asyncio.BaseProtocol],
-    one: socket.socket,
+    accepted: socket.socket,
     address: str,
     contexts: Contexts,
     timeout: float,
@@ -160,13 +162,17 @@ async def received(
     """Perform TLS on an accepted socket. Return the connected protocol, or None if the handshake fails."""
     loop = asyncio.get_running_loop()
     try:
-        _, made = await loop.connect_accepted_socket(
-            protocol, one, ssl=contexts.current, ssl_handshake_timeout=timeout, ssl_shutdown_timeout=SHUTDOWN_TIMEOUT
+        _, connected = await loop.connect_accepted_socket(
+            protocol,
+            accepted,
+            ssl=contexts.current,
+            ssl_handshake_timeout=timeout,
+            ssl_shutdown_timeout=SHUTDOWN_TIMEOUT,
         )
     except ssl.SSLError as error:
         failed(address, getattr(error, "verify_message", "") or error.reason or str(error))
     except (OSError, TimeoutError) as error:
         failed(address, error.strerror or str(error) or type(error).__name__)
     else:
-        return made
+        return connected
     return None

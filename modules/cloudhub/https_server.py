@@ -114,10 +114,10 @@ class HttpsServer:
         )
         self._config.load()
 
-    async def receive(self, one: socket.socket, address: str) -> bool:
+    async def receive(self, accepted: socket.socket, address: str) -> bool:
         """Serve a connection until it ends or the mirror takes it over. Return whether it has a trusted certificate."""
         protocol = _Protocol(self._config, self._state, self._contexts)
-        if await received(lambda: protocol, one, address, self._contexts, self._timeout, self._failed):
+        if await received(lambda: protocol, accepted, address, self._contexts, self._timeout, self._failed):
             if not protocol.is_lost:
                 self._open.add(protocol)
                 protocol.when_lost.append(lambda: self._open.discard(protocol))

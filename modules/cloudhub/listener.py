@@ -27,8 +27,8 @@ _NO_ROOM = (errno.EMFILE, errno.ENFILE, errno.ENOBUFS, errno.ENOMEM)
 class Listener:
     """A port that can be opened and shut. The constructor raises RuntimeFailedError if it cannot be bound."""
 
-    def __init__(self, what: str, address: str, port: int) -> None:
-        self._socket = _bound(what, address, port)
+    def __init__(self, section: str, address: str, port: int) -> None:
+        self._socket = _bound(section, address, port)
         self.port: int = self._socket.getsockname()[1]
         self.rejected = 0
         """The number of connections that were closed at once, because the port was shut or the queue was full."""
@@ -113,26 +113,28 @@ class Listener:
             self._busy.add(task)
             task.add_done_callback(self._busy.discard)
 
-    async def _attend(self, receive: Receive, line: FairQueue[socket.socket], address: str, one: socket.socket) -> None:
-        self._fresh.discard(one)
-        one.setblocking(False)
+    async def _attend(
+        self, receive: Receive, queue: FairQueue[socket.socket], address: str, accepted: socket.socket
+    ) -> None:
+        self._fresh.discard(accepted)
+        accepted.setblocking(False)
         try:
-            await receive(one, address)
+            await receive(accepted, address)
         finally:
-            line.left(address)
-            if line is self._queue:
+            queue.left(address)
+            if queue is self._queue:
                 self._resume_reading()
 
 
-def _bound(what: str, address: str, port: int) -> socket.socket:
+def _bound(section: str, address: str, port: int) -> socket.socket:
     try:
         bound = ports.bind(address, port)
         bound.listen(BACKLOG)
     except OSError as error:
         why = "it is in use" if error.errno == errno.EADDRINUSE else error.strerror or str(error)
         raise RuntimeFailedError(
-            f"cloudhub cannot listen on port {port} of {address} ({what}): {why}; "
-            f"set cloudhub.{what}.port to a free one"
+            f"cloudhub cannot listen on port {port} of {address} ({section}): {why}; "
+            f"set cloudhub.{section}.port to a free one"
         ) from None
     bound.setblocking(False)
     return bound

@@ -78,4 +78,4 @@ async def _serve(endpoint: Endpoint, grants: JobGrants, envelope: Envelope) -> N
 
 async def node_exists(endpoint: Endpoint, name: str) -> bool:
     """Return whether the informer has a Node of this name. Raise RequestTimeoutError or PeerFailedError."""
-    return any(one.metadata.name == name for one in (await endpoint.ask(ListNodes(), 5.0)).items)
+    return any(node.metadata.name == name for node in (await endpoint.ask(ListNodes(), 5.0)).items)

@@ -117,7 +117,7 @@ class MirrorUsage:
 
 def connected(sessions: tuple[Session, ...]) -> dict[Labels, float]:
     """Count the sessions by kind of peer. Both kinds are always present."""
-    legacy = sum(one.legacy for one in sessions)
+    legacy = sum(session.legacy for session in sessions)
     return {("beehive",): len(sessions) - legacy, ("legacy",): legacy}
 
 

@@ -181,7 +181,7 @@ class Running:
         self._opening: anyio.TaskHandle[None] | None = None
         self._lease_changed = asyncio.Event()
         """Set when the end of the leader lease changes."""
-        self._watchers = [SecretWatcher(one, self._load_failed) for one in (self._load_revocations, self._load_pki)]
+        self._watchers = [SecretWatcher(load, self._load_failed) for load in (self._load_revocations, self._load_pki)]
         self._trust = TrustMonitor(endpoint, self._config.secrets, self._environment, hub.metrics)
         self._web: HttpsServer | None = None
         self._mirror: Mirror | None = None

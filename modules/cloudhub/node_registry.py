@@ -319,21 +319,21 @@ class NodeRegistry:
         except Exception as error:  # a `with` block would add a tenth to the cost of a message
             self._drop_frame(peer, None, "failed", f"internal error {self._boundary.record_failure(error, node=node)}")
 
-    def _other(self, peer: NodeConnection, read: wire.FromEdge, other: wire.Other) -> None:
+    def _other(self, peer: NodeConnection, read: wire.FromEdge, message: wire.Other) -> None:
         """Handle a non-task frame: ignore keepalives, keep inventories, acknowledge control, and reject the rest."""
-        if other.operation == wire.KEEPALIVE:
+        if message.operation == wire.KEEPALIVE:
             return
-        if other.operation == wire.INVENTORY and not peer.legacy:
-            inventory = encoded(wire.inventory_in(other))
+        if message.operation == wire.INVENTORY and not peer.legacy:
+            inventory = encoded(wire.inventory_in(message))
             if self.sessions.set_inventory(peer.node, peer.epoch, inventory):
                 self._endpoint.publish(InventoryReported(node=peer.node, epoch=peer.epoch, inventory=inventory))
             return
-        if other.operation in wire.CONTROL:
+        if message.operation in wire.CONTROL:
             self._answer(peer, read, wire.RESPONSE, "ack")
             return
         self.counters["unknown_operations"] += 1
-        if not peer.legacy and other.operation not in (wire.RESPONSE, wire.ERROR):
-            self._answer(peer, read, wire.ERROR, f"the operation {other.operation[:60]!r} is unknown")
+        if not peer.legacy and message.operation not in (wire.RESPONSE, wire.ERROR):
+            self._answer(peer, read, wire.ERROR, f"the operation {message.operation[:60]!r} is unknown")
 
     def _drop_frame(self, peer: NodeConnection, read: wire.FromEdge | None, counter: str, reason: str) -> None:
         self.counters[counter] += 1
@@ -391,7 +391,7 @@ class NodeRegistry:
     async def announce_ca(self, digest: str) -> None:
         """Notify all connected Beehive agents of a new CA, so that they renew before the old one is retired."""
         data = wire.ca_changed(digest, self._new_id(), self._environment.now())
-        for nth, peer in enumerate([one for one in self._peers.values() if not one.legacy], 1):
+        for nth, peer in enumerate([connection for connection in self._peers.values() if not connection.legacy], 1):
             self._write(peer, data)
             if nth % YIELD_EVERY == 0:
                 await asyncio.sleep(0)

@@ -19,7 +19,7 @@ _USUAL_NODES = 10_000
 def make_room(max_nodes: int) -> int:
     """Raise the soft limit, which is often 1,024, and return how many nodes to accept. `max_nodes` is 0 for any."""
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
-    files, allowed = (_ENOUGH if one == resource.RLIM_INFINITY else min(one, _ENOUGH) for one in (soft, hard))
+    files, allowed = (_ENOUGH if limit == resource.RLIM_INFINITY else min(limit, _ENOUGH) for limit in (soft, hard))
     if files < allowed:
         with contextlib.suppress(ValueError, OSError):
             resource.setrlimit(resource.RLIMIT_NOFILE, (allowed, hard))

@@ -169,7 +169,9 @@ def is_good_server(ca: Pair, server: Pair, names: Sequence[str], now: float) -> 
     begin = certificate.not_valid_before_utc.timestamp()
     end = certificate.not_valid_after_utc.timestamp()
     lasting = now < end - min(end - begin, SERVER_LIFETIME) / 3
-    return lasting and certificate.public_key() == key.public_key() and {_general(one) for one in names} <= set(covered)
+    return (
+        lasting and certificate.public_key() == key.public_key() and {_general(name) for name in names} <= set(covered)
+    )
 
 
 def has_issued(ca: Pair, certificate: bytes) -> bool:
@@ -188,19 +190,19 @@ def end_of(der: bytes) -> float:
 
 def split(concatenated: bytes) -> tuple[bytes, ...]:
     """Split concatenated DER certificates. Raise RejectedError if any is malformed."""
-    found: list[bytes] = []
+    certificates: list[bytes] = []
     while concatenated:
         if concatenated[:2] != b"\x30\x82" or len(concatenated) < 4:
             raise RejectedError("a list of certificates in DER cannot be read")
         length = 4 + int.from_bytes(concatenated[2:4], "big")
-        found.append(concatenated[:length])
+        certificates.append(concatenated[:length])
         concatenated = concatenated[length:]
     try:
-        for one in found:
-            x509.load_der_x509_certificate(one)
+        for certificate in certificates:
+            x509.load_der_x509_certificate(certificate)
     except _UNREADABLE as error:
         raise RejectedError(f"a list of certificates in DER cannot be read: {error}") from None
-    return tuple(found)
+    return tuple(certificates)
 
 
 def to_pem(der: bytes) -> bytes:

@@ -34,12 +34,14 @@ class HandshakeLimiter:
         last.
         """
 
-    async def receive(self, one: socket.socket, address: str) -> None:
+    async def receive(self, accepted: socket.socket, address: str) -> None:
         """Handle a connection, and return only when its slot may be reused."""
-        if one.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, 1) != _ESTABLISHED:
-            self._failed(address, "the peer gave up while it was queued" if _has_sent(one) else "the peer disconnected")
-            one.close()
-        elif not await self._receive(one, address) and self._limit.rate > 0:
+        if accepted.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, 1) != _ESTABLISHED:
+            self._failed(
+                address, "the peer gave up while it was queued" if _has_sent(accepted) else "the peer disconnected"
+            )
+            accepted.close()
+        elif not await self._receive(accepted, address) and self._limit.rate > 0:
             await asyncio.sleep(self._charge(address, asyncio.get_running_loop().time()))
 
     def _charge(self, address: str, now: float) -> float:

@@ -34,10 +34,10 @@ class Revocations:
 
     def __init__(self, entries: tuple[Revocation, ...] = ()) -> None:
         self._by_node: dict[str, Revocation] = {}
-        for one in entries:
-            known = self._by_node.get(one.node)
-            if known is None or (one.before, not one.readmitted) > (known.before, not known.readmitted):
-                self._by_node[one.node] = one
+        for entry in entries:
+            known = self._by_node.get(entry.node)
+            if known is None or (entry.before, not entry.readmitted) > (known.before, not known.readmitted):
+                self._by_node[entry.node] = entry
 
     def __len__(self) -> int:
         return len(self._by_node)
@@ -48,29 +48,33 @@ class Revocations:
 
     def including(self, earlier: "Revocations") -> "Revocations":
         """Return this list with what it has lost of an earlier one. No command removes an entry or dates one back."""
-        return Revocations((*self.all(), *(one for one in earlier.all() if one.before > self.not_before(one.node))))
+        return Revocations(
+            (*self.all(), *(entry for entry in earlier.all() if entry.before > self.not_before(entry.node)))
+        )
 
     def check(self, node: str, begins: float) -> None:
         """Raise RejectedError if the node's certificate, which is valid from `begins`, is revoked."""
-        found = self._by_node.get(node)
-        if found is not None and begins < found.before:
-            raise RejectedError(f"its certificate was revoked{': ' * bool(found.reason)}{found.reason}")
+        revocation = self._by_node.get(node)
+        if revocation is not None and begins < revocation.before:
+            raise RejectedError(f"its certificate was revoked{': ' * bool(revocation.reason)}{revocation.reason}")
 
     def not_before(self, node: str) -> float:
         """Return the earliest start of validity at which a new certificate for this node is not revoked."""
-        found = self._by_node.get(node)
-        return float(found.before) if found else 0.0
+        revocation = self._by_node.get(node)
+        return float(revocation.before) if revocation else 0.0
 
     def bars_pod(self, node: str) -> bool:
         """Return whether a Pod's token is refused for this node. Its age proves nothing, as a kubelet renews it."""
-        found = self._by_node.get(node)
-        return found is not None and not found.readmitted
+        revocation = self._by_node.get(node)
+        return revocation is not None and not revocation.readmitted
 
     def readmit(self, node: str) -> "Revocations":
         """Return a new list that lets the node's Pod join again. Raise RejectedError if the node is not revoked."""
         if node not in self._by_node:
             raise RejectedError(f"{node[:60]} is not revoked. To list the revoked nodes, run: beehive edge revoked")
-        return Revocations(tuple(replace(one, readmitted=True) if one.node == node else one for one in self.all()))
+        return Revocations(
+            tuple(replace(entry, readmitted=True) if entry.node == node else entry for entry in self.all())
+        )
 
     def revoke(self, node: str, now: float, reason: str = "") -> "Revocations":
         """Return a new list that also revokes all of the node's current certificates."""

@@ -200,8 +200,8 @@ def _address(request: Request) -> str:
 
 
 def _certificate(request: Request) -> Mapping[str, Any] | None:
-    found: Mapping[str, Any] | None = getattr(request.state, "certificate", None)
-    return found
+    certificate: Mapping[str, Any] | None = getattr(request.state, "certificate", None)
+    return certificate
 
 
 def _check_headers(request: Request) -> None:

@@ -58,8 +58,8 @@ class SecretStore:
 
         Without `may_replace`, a CA is created only if no hub has had one.
         """
-        if found := read_authority(await self.read(self.names.ca), self.names.ca):
-            return found
+        if stored := read_authority(await self.read(self.names.ca), self.names.ca):
+            return stored
         if known or not may_replace:
             served = (await self.read(self.names.server)).get(SERVER_CERTIFICATE)
             if served and not (known and pki.has_issued(known.ca, served)):  # `known` may have been retired since.
@@ -67,8 +67,8 @@ class SecretStore:
         if known:
             content = {**write_authority(known), RESTORED: rfc3339(now).encode()}
         else:
-            made = pki.make_ca(now)
-            content = {"cadata": made.certificate, "cakeydata": made.key}
+            new_ca = pki.make_ca(now)
+            content = {"cadata": new_ca.certificate, "cakeydata": new_ca.key}
 
         def change(data: Mapping[str, bytes]) -> dict[str, bytes] | None:
             return None if read_authority(data, self.names.ca) else {**data, **content}
@@ -81,8 +81,8 @@ class SecretStore:
         return self._authority(data)
 
     def _authority(self, data: Mapping[str, bytes]) -> Authority:
-        if found := read_authority(data, self.names.ca):
-            return found
+        if authority := read_authority(data, self.names.ca):
+            return authority
         raise RejectedError(f"the Secret {self.names.ca} holds no usable CA, as it is missing or empty; run: {RESTORE}")
 
     async def revocations(self) -> Revocations:
@@ -132,14 +132,14 @@ class SecretStore:
     async def update(self, name: str, change: Change) -> Mapping[str, bytes]:
         """Apply `change` to a Secret, retrying on conflicts, and return the data that is stored in the end."""
         for _ in range(_MAX_CONFLICTS):
-            found = await self._asked(GetSecret(name=name))
-            if isinstance(found, Unreachable):
-                raise UnavailableError(found.reason)
-            wanted = change(found.data)
+            secret = await self._asked(GetSecret(name=name))
+            if isinstance(secret, Unreachable):
+                raise UnavailableError(secret.reason)
+            wanted = change(secret.data)
             if wanted is None:
-                data: Mapping[str, bytes] = found.data
+                data: Mapping[str, bytes] = secret.data
                 return data
-            answer = await self._asked(PutSecret(name=name, data=wanted, resource_version=found.resource_version))
+            answer = await self._asked(PutSecret(name=name, data=wanted, resource_version=secret.resource_version))
             if isinstance(answer, Patched):
                 return wanted
             if isinstance(answer, Unreachable):

@@ -17,20 +17,20 @@ from modules.cloudhub.pki import Authority, Pair
 
 def context(authority: Authority, server: Pair, client_certificate: ssl.VerifyMode) -> ssl.SSLContext:
     """Build a server context. `client_certificate` says whether a client certificate is required or optional."""
-    made = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
-    made.minimum_version = ssl.TLSVersion.TLSv1_2
-    made.options |= ssl.OP_NO_RENEGOTIATION | ssl.OP_NO_COMPRESSION | ssl.OP_NO_TICKET
-    made.num_tickets = 0
+    server_context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    server_context.minimum_version = ssl.TLSVersion.TLSv1_2
+    server_context.options |= ssl.OP_NO_RENEGOTIATION | ssl.OP_NO_COMPRESSION | ssl.OP_NO_TICKET
+    server_context.num_tickets = 0
     certificates = (authority.ca.certificate, *authority.trusted)
-    made.load_verify_locations(cadata="".join(pki.to_pem(one).decode() for one in certificates))
-    made.verify_mode = client_certificate
-    chain = b"".join(pki.to_pem(one) for one in (server.certificate, *authority.crosses))
+    server_context.load_verify_locations(cadata="".join(pki.to_pem(der).decode() for der in certificates))
+    server_context.verify_mode = client_certificate
+    chain = b"".join(pki.to_pem(der) for der in (server.certificate, *authority.crosses))
     with tempfile.TemporaryDirectory(prefix="beehive-hub-") as directory:  # OpenSSL loads a chain only from a file
         path = Path(directory, "server.pem")
         path.touch(0o600)
         path.write_bytes(chain + pki.key_to_pem(server.key))
-        made.load_cert_chain(path)
-    return made
+        server_context.load_cert_chain(path)
+    return server_context
 
 
 class Contexts:

@@ -161,7 +161,7 @@ def redeem(stored: TokenList | None, text: str, use: Use, now: float, revoked: f
     if len(token.used) >= token.uses:
         raise RejectedError(f"{_FAILURE}err: the token is used up")
     updated = replace(token, used=(*token.used, use))
-    return replace(stored, tokens=tuple(updated if one.id == token.id else one for one in stored.tokens))
+    return replace(stored, tokens=tuple(updated if listed.id == token.id else listed for listed in stored.tokens))
 
 
 def _known(stored: TokenList, text: str) -> Token:

@@ -54,7 +54,7 @@ def problems(
         message = f"the Secret {names.revoked} has lost entries; the hub keeps those hosts out by its own copy"
         yield Problem("SecretMissing", names.revoked, message, "beehive edge revoked")
     if authority := read_authority(stored[names.ca], names.ca):
-        accepted = {hashlib.sha256(one).hexdigest() for one in (authority.ca.certificate, *authority.trusted)}
+        accepted = {hashlib.sha256(der).hexdigest() for der in (authority.ca.certificate, *authority.trusted)}
         locked_out = sorted(node.metadata.name for node in nodes if _trusts_only_others(node, accepted))
         if named := some([name for name in locked_out if not revoked.not_before(name)], limit=_MAX_NAMED):
             message = f"these hosts are locked out, because the Secret {names.ca} lacks the CA that they trust: {named}"

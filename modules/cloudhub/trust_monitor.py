@@ -40,10 +40,10 @@ class TrustMonitor:
         registry.derived(metrics.TRUST_PROBLEMS, self._series)
 
     def _series(self) -> dict[Labels, float]:
-        found: dict[Labels, float] = {
+        series: dict[Labels, float] = {
             (problem.reason, problem.nodes or problem.secret): 1 for problem in self._problems
         }
-        return found or {("none", "none"): 0}
+        return series or {("none", "none"): 0}
 
     async def run(self) -> None:
         """Compare after each change of a Secret and at regular intervals, until cancelled."""
@@ -73,10 +73,10 @@ class TrustMonitor:
         self._node_count = len(nodes.items)
         return list(trust.problems(names, self._stored, nodes.items, self._now()))
 
-    async def _report(self, found: list[trust.Problem]) -> None:
+    async def _report(self, problems: list[trust.Problem]) -> None:
         known = self._problems
-        self._problems = found
-        for problem in found:
+        self._problems = problems
+        for problem in problems:
             if problem not in known:
                 note = f"{problem.message}. Remedy: {problem.remedy}"
                 name = problem.secret

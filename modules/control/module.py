@@ -90,12 +90,12 @@ class Control:
             await anyio.sleep(_LISTEN_RETRY_DELAY)
             listener = self._try_to_listen(endpoint)
         endpoint.ready()
-        ours = self._path.lstat().st_ino
+        own_inode = self._path.lstat().st_ino
         try:
             yield listener
         finally:
             with contextlib.suppress(OSError):
-                if self._path.lstat().st_ino == ours:
+                if self._path.lstat().st_ino == own_inode:
                     self._path.unlink()
 
     def _try_to_listen(self, endpoint: Endpoint) -> socket.socket | None:
@@ -160,8 +160,8 @@ class Control:
             case Status():
                 return await self._status(endpoint)
             case Logs():
-                found = await self._ask(endpoint, ReadLogs(lines=request.lines), "the logs")
-                return ControlResponse(problem=found) if isinstance(found, str) else ControlResponse(lines=found.lines)
+                logs = await self._ask(endpoint, ReadLogs(lines=request.lines), "the logs")
+                return ControlResponse(problem=logs) if isinstance(logs, str) else ControlResponse(lines=logs.lines)
             case Decide():
                 decided = await self._decide(endpoint, request)
                 return ControlResponse(decided=decided, problem=decided.problem)
@@ -176,7 +176,7 @@ class Control:
             node=None if isinstance(node, str) else node,
             attempts=None if isinstance(attempts, str) else attempts,
             link=None if isinstance(link, str) else link,
-            problem="; ".join(one for one in (node, attempts, link) if isinstance(one, str)),
+            problem="; ".join(answer for answer in (node, attempts, link) if isinstance(answer, str)),
         )
 
     async def _decide(self, endpoint: Endpoint, request: Decide) -> ConfirmationResult:

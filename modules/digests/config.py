@@ -36,7 +36,7 @@ class Config(Struct, frozen=True, kw_only=True, rename="camel"):
 
     def allows(self, host: str) -> bool:
         """Return whether a registry is on the allowlist."""
-        return address(host) in {address(one) for one in self.hosts}
+        return address(host) in {address(allowed) for allowed in self.hosts}
 
     def problems(self) -> Iterator[tuple[str, str]]:
         """Yield the field name and error message for each invalid setting."""

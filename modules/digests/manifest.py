@@ -67,8 +67,14 @@ def parse_response(response: RegistryResponse, source: str, image: str) -> Diges
 
 
 def _of_index(entries: tuple[PlatformEntry, ...], digest: str, source: str, image: str) -> DigestsResult:
-    platforms = [one.platform for one in entries if one.platform is not None and one.platform.os == "linux"]
-    names = sorted({_name(one) for one in platforms if one.architecture.isascii() and one.architecture.isalnum()})
+    platforms = [entry.platform for entry in entries if entry.platform is not None and entry.platform.os == "linux"]
+    names = sorted(
+        {
+            _name(platform)
+            for platform in platforms
+            if platform.architecture.isascii() and platform.architecture.isalnum()
+        }
+    )
     if not names:
         return NoDigests(f"{image} in {source} is not built for any Linux platform")
     if len(names) > MAX_ARCHITECTURES:

@@ -54,8 +54,12 @@ class DigestsModule:
         try:
             return await anyio.to_thread.run_sync(self._in_layout, request, abandon_on_cancel=True)
         except ImageNotFoundError as error:
-            found = await self._in_registry(request)
-            return NoDigests(f"{error} Also, {found.reason}", found.may_pass) if isinstance(found, NoDigests) else found
+            in_registry = await self._in_registry(request)
+            return (
+                NoDigests(f"{error} Also, {in_registry.reason}", in_registry.may_pass)
+                if isinstance(in_registry, NoDigests)
+                else in_registry
+            )
         except (RejectedError, UnavailableError) as error:
             return NoDigests(str(error), may_pass=isinstance(error, UnavailableError))
 

@@ -63,9 +63,9 @@ class CertificateRenewer:
         while True:
             try:
                 about = identity.read(self._directory)
-                what = renewal.decide(about, self._now(), self._draw, self._other, _steady() - began)
-                if what is not Action.WAIT:
-                    await self._do(what, about)
+                action = renewal.decide(about, self._now(), self._draw, self._other, _steady() - began)
+                if action is not Action.WAIT:
+                    await self._do(action, about)
                 self.problem = ""
                 self.clock_is_ahead = False
                 pause = self._until_due()
@@ -93,10 +93,10 @@ class CertificateRenewer:
         self.problem = str(error)
         self._counters["renewal_failures"] += 1
 
-    async def _do(self, what: Action, about: About) -> None:
+    async def _do(self, action: Action, about: About) -> None:
         errors = []
-        ways = [what]
-        if what is Action.EITHER:
+        ways = [action]
+        if action is Action.EITHER:
             ways = [Action.RENEW, Action.JOIN] if self._config.token_file else [Action.RENEW]
         for way, url in product(ways, renewal.places(self._config.cloud or about.cloud, self._config.servers)):
             try:
@@ -133,11 +133,11 @@ class CertificateRenewer:
             log.warning("the clock of this host is wrong: the cloud's time is about %s", rfc3339(self._now()))
         self._renewed()
 
-    async def _ask(self, what: Action, url: str, about: About) -> None:
+    async def _ask(self, action: Action, url: str, about: About) -> None:
         from modules.edgehub import join  # noqa: PLC0415 - loads cryptography only when it is needed
 
         config = self._config
-        if what is Action.RENEW:
+        if action is Action.RENEW:
             _, context = identity.load(self._directory, self._environment.now(), config.ca_file)
             await join.renew(self._directory, url, join.Through(context, proxy=config.proxy))
         else:

@@ -76,10 +76,10 @@ async def join(
     context.check_hostname = False
     context.verify_mode = ssl.CERT_NONE  # The CA is verified against the token's hash below.
     ca = await _get(f"{url}/ca.crt", Through(context, timeout, proxy))
-    found = hashlib.sha256(ca).hexdigest()
-    if not hmac.compare_digest(wanted, found):
+    ca_hash = hashlib.sha256(ca).hexdigest()
+    if not hmac.compare_digest(wanted, ca_hash):
         raise RejectedError(
-            f"failed to validate CA certificate. tokenCAhash: {wanted}, CAhash: {found}; is {url} the cloud?"
+            f"failed to validate CA certificate. tokenCAhash: {wanted}, CAhash: {ca_hash}; is {url} the cloud?"
         )
     through = Through(_trusting(ca, ca_file), timeout, proxy)
     try:

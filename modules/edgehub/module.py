@@ -95,7 +95,7 @@ class EdgeHub:
         endpoint.waiting_for(f"the cloud: {self._error}")
         with contextlib.closing(Routes(self.nudge)):
             async with anyio.create_task_group() as group:
-                tasks = [group.create_task(one) for one in (self._stay_connected(endpoint), self._renewer.run())]
+                tasks = [group.create_task(work) for work in (self._stay_connected(endpoint), self._renewer.run())]
                 await self._listen(endpoint)
                 for task in tasks:
                     task.cancel()

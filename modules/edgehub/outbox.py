@@ -39,7 +39,7 @@ class Outbox:
     """The unacknowledged reports, oldest attempt first."""
 
     def __init__(self, kept: Iterable[Kept] = ()) -> None:
-        self._kept: dict[Key, Kept] = {key(one.report): one for one in kept}
+        self._kept: dict[Key, Kept] = {key(entry.report): entry for entry in kept}
 
     def __len__(self) -> int:
         return len(self._kept)

@@ -19,8 +19,8 @@ class OutboxStore:
     def load(self) -> list[Kept]:
         """Return the reports that were unacknowledged when the previous process exited."""
         names = filter(lambda name: name.startswith("report-"), self._journal.keys())
-        found = (self._journal.load(name, Kept) for name in names)
-        return [kept for kept in found if kept is not None]
+        records = (self._journal.load(name, Kept) for name in names)
+        return [kept for kept in records if kept is not None]
 
     def save(self, kept: Kept) -> None:
         """Persist a report."""

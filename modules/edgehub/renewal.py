@@ -41,11 +41,11 @@ class OtherCa(Struct, frozen=True):
     """When the CA was first announced, in seconds since the epoch."""
 
 
-def due(about: About, draw: float, other: OtherCa | None = None) -> float:
+def due(about: About, draw: float, other_ca: OtherCa | None = None) -> float:
     """Return the renewal time in seconds since the epoch. `draw` is this node's random number in [0, 1)."""
     at = about.begins + (about.ends - about.begins) * (_FROM + (_TO - _FROM) * draw)
-    if other is not None and other.digest != about.ca:
-        return min(at, other.since + _AFTER_ROTATION * draw)
+    if other_ca is not None and other_ca.digest != about.ca:
+        return min(at, other_ca.since + _AFTER_ROTATION * draw)
     return at
 
 
@@ -59,7 +59,7 @@ def is_wrong(now: float, new: About) -> bool:
     return now < new.begins or now - made_at(new) > 2.0 + (new.ends - new.begins) / 20
 
 
-def decide(about: About, now: float, draw: float, other: OtherCa | None = None, running: float = 0.0) -> Action:
+def decide(about: About, now: float, draw: float, other_ca: OtherCa | None = None, running: float = 0.0) -> Action:
     """Return the action to take at `now`, when the agent has been running for `running` seconds."""
     if not about.ends:
         return Action.WAIT
@@ -67,7 +67,7 @@ def decide(about: About, now: float, draw: float, other: OtherCa | None = None, 
         return Action.EITHER if running > TO_BE_SET * (1 + draw) else Action.WAIT
     if now >= about.ends:
         return Action.JOIN
-    return Action.RENEW if now >= due(about, draw, other) else Action.WAIT
+    return Action.RENEW if now >= due(about, draw, other_ca) else Action.WAIT
 
 
 def places(cloud: str, servers: Sequence[str]) -> list[str]:

@@ -71,7 +71,7 @@ class Session:
         self._ca_announced(self._connection.ca)
         async with anyio.create_task_group() as group:
             work = (self._heartbeat(config), self._repeat(endpoint, config), self._close_on_request())
-            tasks = [group.create_task(one) for one in work]
+            tasks = [group.create_task(coroutine) for coroutine in work]
             try:
                 async for data in self._connection.frames():
                     await self._handle(endpoint, data)
@@ -240,23 +240,23 @@ class Session:
             self._counters["undeliverable"] += 1
         return True
 
-    async def _other(self, endpoint: Endpoint, data: bytes, read: wire.FromCloud, other: wire.Other) -> None:
+    async def _other(self, endpoint: Endpoint, data: bytes, read: wire.FromCloud, message: wire.Other) -> None:
         message_id = self._environment.new_id()
         now = self._environment.now()
-        if other.operation in (wire.ERROR, wire.RESPONSE):  # Replying could start an endless exchange.
-            self._counters["errors_from_cloud"] += other.operation == wire.ERROR
+        if message.operation in (wire.ERROR, wire.RESPONSE):  # Replying could start an endless exchange.
+            self._counters["errors_from_cloud"] += message.operation == wire.ERROR
             return
-        if other.operation == wire.CA_CHANGED:
-            self._ca_announced(wire.ca_in(other))
+        if message.operation == wire.CA_CHANGED:
+            self._ca_announced(wire.ca_in(message))
             return
-        failed = unsupported_tasks.answer(other, self._node, message_id, now)
+        failed = unsupported_tasks.answer(message, self._node, message_id, now)
         if failed is not None:
             self._counters["foreign_tasks"] += 1
             await self._send(failed)
-        elif other.operation in wire.CONTROL:
+        elif message.operation in wire.CONTROL:
             await self._send(wire.answer(read, wire.RESPONSE, "ack", message_id, now))
         else:
-            reason = f"the operation {other.operation[:60]!r} is unknown"
+            reason = f"the operation {message.operation[:60]!r} is unknown"
             await self._drop("unknown_operations", reason, read)
             await self._reject(endpoint, data, reason)
 

@@ -42,25 +42,27 @@ class _Response(Struct, frozen=True, rename="pascal"):
     external_message: str = ""
 
 
-def answer(other: wire.Other, node: str, message_id: str, now: float) -> bytes | None:
+def answer(message: wire.Other, node: str, message_id: str, now: float) -> bytes | None:
     """Return the failure report for an unsupported task, or None if the message is not a task for this node."""
-    parts = other.resource.split("/")
-    second = len(parts) == 6 and parts[0] == "operations.kubeedge.io" and parts[2] in _V2 and parts[5] == node
-    if second and other.operation in _ACTIONS:
-        return wire.legacy_status(other.resource, other.operation, REASON, message_id, now)
-    if len(parts) == 4 and parts[0] in _V1 and parts[3] == node and other.operation in _V1:
-        return _first_generation(other, parts[1], node, message_id, now)
+    parts = message.resource.split("/")
+    is_second_generation = (
+        len(parts) == 6 and parts[0] == "operations.kubeedge.io" and parts[2] in _V2 and parts[5] == node
+    )
+    if is_second_generation and message.operation in _ACTIONS:
+        return wire.legacy_status(message.resource, message.operation, REASON, message_id, now)
+    if len(parts) == 4 and parts[0] in _V1 and parts[3] == node and message.operation in _V1:
+        return _first_generation(message, parts[1], node, message_id, now)
     return None
 
 
-def _first_generation(other: wire.Other, task: str, node: str, message_id: str, now: float) -> bytes:
+def _first_generation(message: wire.Other, task: str, node: str, message_id: str, now: float) -> bytes:
     try:
-        request = msgspec.json.decode(other.frame.content, type=_Request)
+        request = msgspec.json.decode(message.frame.content, type=_Request)
     except (msgspec.MsgspecError, ValueError, RecursionError):
         request = _Request("")
     # Nodes older than v1.16 receive a request without a state, and report on the whole upgrade.
     event = "Upgrade" if request.state is None else _EVENTS.get(request.state, "Init")
     body = _Response(node, "", event, "Failure", REASON, rfc3339(now))
-    route = wire.Route("websocket", "", "hub", other.operation, f"task/{task}/node/{node}")
+    route = wire.Route("websocket", "", "hub", message.operation, f"task/{task}/node/{node}")
     header = wire.Header(message_id, timestamp=int(now * 1000))
     return wire.encode(wire.Frame(header, route, msgspec.Raw(msgspec.json.encode(body))))

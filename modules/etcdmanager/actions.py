@@ -68,14 +68,14 @@ def choose_action(
     plan = evaluate_removals(observed, known)
     if leaving or not known.has_quorum:
         return None, plan
-    learners = [one for one in observed.members if one.is_learner and limits.managed]
+    learners = [member for member in observed.members if member.is_learner and limits.managed]
     unwanted = {observed.nodes[node] for node in observed.removals & observed.nodes.keys()}
-    for one in learners:
-        if one.name not in unwanted and not why_not_promoted(one, observed, known, limits):
-            return Promote(one.id, label(one)), plan
-    for one in learners:
-        if not why_not_evicted(one, observed, known, clocks[one.id], now, limits):
-            return Evict(one.id, label(one)), plan
+    for learner in learners:
+        if learner.name not in unwanted and not why_not_promoted(learner, observed, known, limits):
+            return Promote(learner.id, label(learner)), plan
+    for learner in learners:
+        if not why_not_evicted(learner, observed, known, clocks[learner.id], now, limits):
+            return Evict(learner.id, label(learner)), plan
     return plan.action, plan
 
 
@@ -87,7 +87,7 @@ def evaluate_removals(observed: ClusterSnapshot, known: Facts) -> RemovalPlan:
     claims = nodes_of(observed)
     for node in sorted(observed.removals & observed.nodes.keys()):
         name = observed.nodes[node]
-        named = [one for one in observed.members if one.name == name]
+        named = [member for member in observed.members if member.name == name]
         if not name:
             refused[node] = "the Node has no annotation that names its member"
         elif len(claims[name]) > 1 or len(named) > 1:
@@ -107,9 +107,9 @@ def evaluate_removals(observed: ClusterSnapshot, known: Facts) -> RemovalPlan:
 def _removal(member: Member, node: str, observed: ClusterSnapshot, known: Facts) -> tuple[Action | None, str]:
     if member.id != known.leader:
         return Remove(member.id, member.name, node), ""
-    able = [one for one in known.voters if one.id != member.id and state_of(one, observed) == ANSWERED]
-    able = [one for one in able if one.id not in known.doubtful]
-    if not able:
+    successors = [voter for voter in known.voters if voter.id != member.id and state_of(voter, observed) == ANSWERED]
+    successors = [voter for voter in successors if voter.id not in known.doubtful]
+    if not successors:
         return None, "it is the leader, and no other voter that could take over responds"
-    best = max(able, key=lambda one: (observed.probes[one.id].applied, one.id))
+    best = max(successors, key=lambda voter: (observed.probes[voter.id].applied, voter.id))
     return MoveLeader(best.id, label(best)), ""

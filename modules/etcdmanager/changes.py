@@ -62,15 +62,15 @@ class Changes:
         Do not skip this write while there is a learner. In etcd 3.6, an idle learner that joined from a snapshot hangs
         until a new entry is committed.
         """
-        oldest = min(clocks, key=lambda one: (clocks[one].since, one), default=0)
+        oldest = min(clocks, key=lambda member_id: (clocks[member_id].since, member_id), default=0)
         puts = [
-            rpc.RequestOp(request_put=rpc.PutRequest(key=key(one).encode(), value=write_own(clock)))
-            for one, clock in clocks.items()
+            rpc.RequestOp(request_put=rpc.PutRequest(key=key(member_id).encode(), value=write_own(clock)))
+            for member_id, clock in clocks.items()
         ]
         if oldest:
             put = rpc.PutRequest(key=self._config.progress_key.encode(), value=write_k3s(oldest, clocks[oldest]))
             puts.append(rpc.RequestOp(request_put=put))
-        known = {key(one) for one in clocks}
+        known = {key(member_id) for member_id in clocks}
         gone = [
             rpc.RequestOp(request_delete_range=rpc.DeleteRangeRequest(key=name.encode()))
             for name in sorted(listing.own.keys() - known)

@@ -119,7 +119,7 @@ def _usable(config: Config) -> None:
         files = ", ".join(name for name in (config.ca_file, config.cert_file, config.key_file) if name)
         raise RejectedError(f"{files} are not a valid CA, certificate and matching key: {error.reason}") from None
     except OSError as error:
-        name = next((one for one in (config.ca_file, config.cert_file, config.key_file) if _missing(one)), "")
+        name = next((file for file in (config.ca_file, config.cert_file, config.key_file) if _missing(file)), "")
         raise RejectedError(f"{name}: {error.strerror}; etcdmanager needs it for TLS") from None
 
 

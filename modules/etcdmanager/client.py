@@ -57,7 +57,7 @@ class _Responses(Struct):
     def rivals(self, listing: Listing) -> list[str]:
         """Return the URLs that belong to another cluster. After a restore, it may have the same cluster ID."""
         others = sorted(self.listings.items())
-        return [url for url, one in others if not (_includes(listing, one) and _includes(one, listing))]
+        return [url for url, other in others if not (_includes(listing, other) and _includes(other, listing))]
 
     def error(self) -> UnavailableError:
         """Return the error for a probe in which no endpoint returned any list."""
@@ -69,8 +69,8 @@ class _Responses(Struct):
 
 def _includes(listing: Listing, other: Listing) -> bool:
     """Return whether this list has the member that returned the other list."""
-    responder = {(one.id, one.client_urls) for one in other.members if one.id == other.responder}
-    listed = {(one.id, one.client_urls) for one in listing.members}
+    responder = {(member.id, member.client_urls) for member in other.members if member.id == other.responder}
+    listed = {(member.id, member.client_urls) for member in listing.members}
     return listing.cluster_id == other.cluster_id and responder <= listed
 
 
@@ -111,12 +111,12 @@ class EtcdClient:
             listing = replace(listing, fenced=False)
             why_unconfirmed = f"{url} is not in the same cluster as {' and '.join(rivals)}"
             probes = await self._probe_all(listing, leaving)
-        members = [one for one in listing.members if one.id in probes]
+        members = [member for member in listing.members if member.id in probes]
         if not listing.fenced:
             # Without a quorum no endpoint can confirm a list, so do not report those that respond.
-            responding = _urls(one for one in members if not probes[one.id].problem)
+            responding = _urls(member for member in members if not probes[member.id].problem)
             problems = {url: why for url, why in problems.items() if url not in responding}
-        self._known = (*_urls(one for one in members if not one.is_learner), *rivals)
+        self._known = (*_urls(member for member in members if not member.is_learner), *rivals)
         await self.channels.keep_only(frozenset((*self._config.endpoints, *self._known, *_urls(members))))
         observed = ClusterSnapshot(
             listing.members,
@@ -170,7 +170,7 @@ class EtcdClient:
             True,
             first.value if first else None,
             first.mod_revision if first else 0,
-            {one.key.decode("utf-8", "replace"): one.value for one in own.kvs},
+            {pair.key.decode("utf-8", "replace"): pair.value for pair in own.kvs},
             response.header.member_id,
         )
 
@@ -204,16 +204,18 @@ class EtcdClient:
 
     async def _probe_all(self, listing: Listing, leaving: frozenset[int]) -> dict[int, Probe]:
         # A confirmed list contains no removed member, so every member in it is safe to probe.
-        members = [one for one in listing.members if one.client_urls and (listing.fenced or one.id not in leaving)]
+        members = [
+            member for member in listing.members if member.client_urls and (listing.fenced or member.id not in leaving)
+        ]
         results = await anyio.gather(*map(self.probe, members))
         return {member.id: result for member, result in zip(members, results, strict=True)}
 
     async def probe(self, member: Member) -> Probe:
         """Request the member's status at all its client URLs concurrently. Errors are returned in the Probe."""
         responses = await anyio.gather(*(self._probe(member, url) for url in member.client_urls))
-        good = [one for one in responses if not one.problem]
-        own = [one for one in good if one.member_id == member.id]
-        return (own or good or sorted(responses, key=lambda one: one.state == SILENT))[0]
+        good = [probe for probe in responses if not probe.problem]
+        own = [probe for probe in good if probe.member_id == member.id]
+        return (own or good or sorted(responses, key=lambda probe: probe.state == SILENT))[0]
 
     async def _probe(self, member: Member, url: str) -> Probe:
         diagnosis: tuple[str, str] | None = None
@@ -280,11 +282,13 @@ class EtcdClient:
             return refused.reason
 
     async def _with_progress(self, observed: ClusterSnapshot) -> ClusterSnapshot:
-        leads = facts(observed).leader
-        found = next((one for one in observed.members if one.id == leads), None)
-        if found is None or not any(one.is_learner or probe_problem(one, observed) for one in observed.members):
+        leader_id = facts(observed).leader
+        leader = next((member for member in observed.members if member.id == leader_id), None)
+        if leader is None or not any(
+            member.is_learner or probe_problem(member, observed) for member in observed.members
+        ):
             return observed
-        progress, why = await debugvars.progress(found, self._config)
+        progress, why = await debugvars.progress(leader, self._config)
         problems = observed.endpoint_problems
         if why and self._config.http_url:  # without httpUrl, /debug/vars is optional
             problems = {**problems, "etcdmanager.httpUrl": why}
@@ -315,9 +319,10 @@ async def _first(
 
 def _members(response: Any) -> tuple[Member, ...]:
     return tuple(
-        Member(one.ID, one.name, tuple(one.clientURLs), one.isLearner, tuple(one.peerURLs)) for one in response.members
+        Member(member.ID, member.name, tuple(member.clientURLs), member.isLearner, tuple(member.peerURLs))
+        for member in response.members
     )
 
 
 def _urls(members: Iterable[Member]) -> list[str]:
-    return [url for one in members for url in one.client_urls]
+    return [url for member in members for url in member.client_urls]

@@ -42,8 +42,8 @@ class ObservedCondition(Struct, frozen=True):
 def condition_of(node: Node) -> ObservedCondition:
     """Read the condition and Beehive's annotation from a Node."""
     conditions = node.status.conditions or ()
-    mine = next((one for one in conditions if one.type == CONDITION), None)
-    return ObservedCondition(mine, bool((node.metadata.annotations or {}).get(OBSERVER_ANNOTATION)))
+    etcd_condition = next((condition for condition in conditions if condition.type == CONDITION), None)
+    return ObservedCondition(etcd_condition, bool((node.metadata.annotations or {}).get(OBSERVER_ANNOTATION)))
 
 
 def due(state: MemberState, old: NodeCondition | None, now: float, heartbeat: float) -> NodeCondition | None:
@@ -74,28 +74,35 @@ def foreign_writer(
 
     No controller can write during an outage, so the time counts from `outage_at`, when one was last seen, if later.
     """
-    for name, one in sorted(nodes.items()):
+    for name, observed in sorted(nodes.items()):
         # K3s never writes Unknown, so that status comes from another Beehive process.
-        if one.condition is None or one.condition.status == "Unknown" or now - max(one.heartbeat, outage_at) > FOREIGN:
+        if (
+            observed.condition is None
+            or observed.condition.status == "Unknown"
+            or now - max(observed.heartbeat, outage_at) > FOREIGN
+        ):
             continue
-        ours = written.get(name)
-        if ours is None:
-            if not one.marked:
+        last_written = written.get(name)
+        if last_written is None:
+            if not observed.marked:
                 return name
-        elif one.condition != ours and one.heartbeat > ObservedCondition(ours, marked=True).heartbeat:
+        elif (
+            observed.condition != last_written
+            and observed.heartbeat > ObservedCondition(last_written, marked=True).heartbeat
+        ):
             return name
     return ""
 
 
 def is_stale(conditions: Iterable[ObservedCondition], now: float, heartbeat: float, period: float) -> bool:
     """Return whether even the newest condition is more than three periods overdue for its heartbeat."""
-    latest = max((one.heartbeat for one in conditions if one.condition), default=0.0)
+    latest = max((observed.heartbeat for observed in conditions if observed.condition), default=0.0)
     return 0.0 < latest < now - heartbeat - PERIODS_UNTIL_STALE * period
 
 
 def states(nodes: Mapping[str, ObservedCondition]) -> dict[str, MemberState]:
     """Return the member state that each Node's condition currently shows."""
-    return {name: _member_state(one.condition) for name, one in nodes.items() if one.condition}
+    return {name: _member_state(observed.condition) for name, observed in nodes.items() if observed.condition}
 
 
 def _member_state(condition: NodeCondition) -> MemberState:

@@ -75,13 +75,13 @@ def read(body: bytes) -> Progress | None:
     """Parse the progress from a response body. Return None if it has none, as on followers and learners."""
     try:
         raft = _vars.decode(body).raft
-        followers = {int(name, 16): one for name, one in ((raft.progress if raft else None) or {}).items()}
+        followers = {int(name, 16): follower for name, follower in ((raft.progress if raft else None) or {}).items()}
     except (msgspec.MsgspecError, ValueError, RecursionError):
         return None
     if not followers:
         return None
-    snapshot = frozenset(name for name, one in followers.items() if one.state == "StateSnapshot")
-    return Progress({name: one.match for name, one in followers.items()}, snapshot)
+    snapshot = frozenset(name for name, follower in followers.items() if follower.state == "StateSnapshot")
+    return Progress({name: follower.match for name, follower in followers.items()}, snapshot)
 
 
 def urls(leader: Member, config: Config) -> list[str]:
@@ -102,8 +102,8 @@ async def progress(leader: Member, config: Config) -> tuple[Progress | None, str
     why = "the leader has no client URL"
     for url in urls(leader, config):
         try:
-            if found := read(await _get(url, "/debug/vars", config, float(config.probe_timeout))):
-                return found, ""
+            if followers := read(await _get(url, "/debug/vars", config, float(config.probe_timeout))):
+                return followers, ""
             why = f"{url}/debug/vars does not show the followers' progress"
         except UnavailableError as error:
             why = error.reason
@@ -122,7 +122,7 @@ async def metrics(url: str, config: Config, seconds: float) -> Metrics:
     try:
         return Metrics(
             int(_SERVER_ID.findall(body)[-1], 16),
-            frozenset(int(one, 16) for one in _ACTIVE_PEER.findall(body)),
+            frozenset(int(peer_id, 16) for peer_id in _ACTIVE_PEER.findall(body)),
             Sample(asked, anyio.current_time(), value(b'etcd_network_peer_received_bytes_total{From="0"}')),
             max(0, value(b"etcd_debugging_mvcc_compact_revision")),
             value(b"process_start_time_seconds"),
@@ -139,7 +139,9 @@ async def flags(url: str, config: Config, seconds: float) -> Flags:
         words = ()
     if not words:
         raise UnavailableError(f"{url}/debug/vars does not show a command line")
-    election, reading = ("".join(one.findall(" ".join(words))[-1:]) for one in (_ELECTION_TIMEOUT, _READ_TIMEOUT))
+    election, reading = (
+        "".join(pattern.findall(" ".join(words))[-1:]) for pattern in (_ELECTION_TIMEOUT, _READ_TIMEOUT)
+    )
     read_timeout = sum(float(number) * _UNITS[unit] for number, unit in _DURATION.findall(reading))
     return Flags(any(map(_FORCE.fullmatch, words)), int(election or 0) / 1000, max(_MIN_READ_TIMEOUT, read_timeout) / 3)
 

@@ -25,9 +25,9 @@ def with_local_defaults(config: Config) -> Config:
     """Fill in the endpoint and certificates of the server that this runs on. Raise RejectedError if it is none."""
     if config.endpoints and (config.ca_file or all(url.startswith("http://") for url in config.endpoints)):
         return config
-    for name, one in DISTRIBUTIONS.items():
-        ca = f"{one.certificates}/{one.ca}"
-        client = f"{one.certificates}/{one.client}"
+    for name, distribution in DISTRIBUTIONS.items():
+        ca = f"{distribution.certificates}/{distribution.ca}"
+        client = f"{distribution.certificates}/{distribution.client}"
         if os.access(ca, os.R_OK):
             return _replace(
                 config,
@@ -50,20 +50,20 @@ async def probe_once(config: Config, now: float) -> Report:
     etcd = EtcdClient(checked(config))
     began = anyio.current_time()
     try:
-        made = await _probe(etcd, config, now)
-        while COUNTING in made.may_go_down and anyio.current_time() < began + _MAX_COUNTING:
+        latest = await _probe(etcd, config, now)
+        while COUNTING in latest.may_go_down and anyio.current_time() < began + _MAX_COUNTING:
             await anyio.sleep(_PAUSE)
-            made = await _probe(etcd, config, now + anyio.current_time() - began)
+            latest = await _probe(etcd, config, now + anyio.current_time() - began)
     finally:
         await etcd.close()
-    rows = tuple(_replace(one, node="-") for one in made.members)
-    return _replace(made, members=rows, nodes=(), critical_nodes=())
+    rows = tuple(_replace(row, node="-") for row in latest.members)
+    return _replace(latest, members=rows, nodes=(), critical_nodes=())
 
 
 async def _probe(etcd: EtcdClient, config: Config, now: float) -> Report:
     observed = (await etcd.probe_cluster({}, frozenset(), frozenset())).observed
     # The Nodes are unknown, so each member stands for its own Node and none counts as an orphan.
-    observed = _replace(observed, nodes={one.name: one.name for one in observed.members if one.name})
+    observed = _replace(observed, nodes={member.name: member.name for member in observed.members if member.name})
     limits = LearnerLimits(managed=False)
     context = ReportContext(now, "this command", period=float(config.period), limits=limits)
     return report(observed, evaluate(observed, Memory(), now, limits), context)

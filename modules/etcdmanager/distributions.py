@@ -56,9 +56,9 @@ DISTRIBUTIONS = {
 
 def own_manager(nodes: Collection[Node], configured: str) -> str:
     """Return the title of the distribution that manages the members itself, or an empty string if there is none."""
-    for name, one in DISTRIBUTIONS.items():
-        if one.program and (name == configured or any(_shows(node, one.program) for node in nodes)):
-            return one.title
+    for name, distribution in DISTRIBUTIONS.items():
+        if distribution.program and (name == configured or any(_shows(node, distribution.program) for node in nodes)):
+            return distribution.title
     return ""
 
 

@@ -68,7 +68,7 @@ class Executor:
 
     def adopt(self, data: Mapping[str, str]) -> None:
         """Take over what the observers have stored in the report's ConfigMap."""
-        standing = {(one.id, one.check): one for one in (*stored_findings(data), *self.memory.findings)}
+        standing = {(finding.id, finding.check): finding for finding in (*stored_findings(data), *self.memory.findings)}
         self.shared = data
         self.memory = msgspec.structs.replace(self.memory, findings=tuple(standing.values()))
 
@@ -76,7 +76,7 @@ class Executor:
         self, nodes: Mapping[str, str], removals: frozenset[str]
     ) -> tuple[ProbeResult, Evaluation, tuple[str, ...]]:
         """Probe and evaluate the cluster, and remember only the findings. Raise UnavailableError if that fails."""
-        self._etcd.suspects_data = any(one.check == DATA for one in self.memory.findings)
+        self._etcd.suspects_data = any(finding.check == DATA for finding in self.memory.findings)
         began = self._environment.now()
         probed = await self._etcd.probe_cluster(nodes, removals, self.memory.leaving)
         now = self._environment.now()
@@ -88,7 +88,7 @@ class Executor:
         known = msgspec.structs.replace(self.memory, clocks=merged(self.memory.clocks, k3s, own))
         evaluation = evaluate(probed.observed, known, now, self.limits)
         self.memory = msgspec.structs.replace(self.memory, findings=evaluation.memory.findings)
-        return probed, evaluation, tuple(one for one in (damaged, damaged_own) if one)
+        return probed, evaluation, tuple(problem for problem in (damaged, damaged_own) if problem)
 
     async def observe(self, probed: ProbeResult, evaluation: Evaluation, problems: tuple[str, ...]) -> Result:
         """Store the evaluation's state without changing the cluster."""
@@ -99,12 +99,12 @@ class Executor:
         self, probed: ProbeResult, evaluation: Evaluation, problems: tuple[str, ...], may_act: Callable[[], bool]
     ) -> Result:
         """Write the progress records and apply at most one change. `may_act` is checked just before the change."""
-        if kept := await self._save_progress(probed, evaluation):
-            problems = (*problems, f"progress record not written: {kept}")
+        if write_error := await self._save_progress(probed, evaluation):
+            problems = (*problems, f"progress record not written: {write_error}")
         if evaluation.action is None:
             return await self.observe(probed, evaluation, problems)
         again, fresh, _ = await self.probe_cluster(probed.observed.nodes, probed.observed.removals)
-        leader = next((one for one in again.observed.members if one.id == fresh.facts.leader), None)
+        leader = next((member for member in again.observed.members if member.id == fresh.facts.leader), None)
         if fresh.action != evaluation.action or leader is None or not again.observed.fenced or not may_act():
             return await self.observe(again, fresh, problems)
         outcome = await self._changes.apply_change(evaluation.action, leader)
@@ -129,7 +129,7 @@ class Executor:
         return Result(last.observed, evaluation, action, outcome, problems)
 
     async def _save_progress(self, probed: ProbeResult, evaluation: Evaluation) -> str | None:
-        leader = next((one for one in probed.observed.members if one.id == evaluation.facts.leader), None)
+        leader = next((member for member in probed.observed.members if member.id == evaluation.facts.leader), None)
         if not self.limits.managed:
             return None
         if leader is None or not leader.client_urls or not probed.listing.fenced or not evaluation.facts.has_quorum:
@@ -144,7 +144,7 @@ class Executor:
 
 def _votes(member_id: int, observed: ClusterSnapshot) -> bool:
     """Return whether both the list and the member's own status show it as a voter, or the member is gone."""
-    member = next((one for one in observed.members if one.id == member_id), None)
+    member = next((listed for listed in observed.members if listed.id == member_id), None)
     return member is None or (
         not member.is_learner and not probe_problem(member, observed) and not observed.probes[member_id].is_learner
     )

@@ -60,27 +60,29 @@ def findings(
 ) -> tuple[dict[int, Finding], tuple[Standing, ...]]:
     """Return the most serious finding of each voter that has one, by member ID, and all that must be kept."""
     differing = _different_data(observed.inspections)
-    found = {}
+    most_serious = {}
     kept: dict[tuple[int, str], Standing] = {}
     for member in known.voters:
         made = _checks_made(member, observed, known)
         own = [differing[member.id]] if member.id in differing else []
         own += _of_member(member, observed, known, now)
         own += [
-            Finding(one.text, one.check != _LINKS, figures="as last checked", check=one.check)
-            for one in earlier
-            if one.id == f"{member.id:x}" and not made.get(one.check, True)
+            Finding(standing.text, standing.check != _LINKS, figures="as last checked", check=standing.check)
+            for standing in earlier
+            if standing.id == f"{member.id:x}" and not made.get(standing.check, True)
         ]
         if own:
-            found[member.id] = min(own, key=lambda one: (not one.prevents_restarts, one.is_uncertain))
-        for one in own:
-            kept.setdefault((member.id, one.check), Standing(f"{member.id:x}", one.check, one.text))
-    return found, tuple(one for one in kept.values() if one.check)
+            most_serious[member.id] = min(
+                own, key=lambda finding: (not finding.prevents_restarts, finding.is_uncertain)
+            )
+        for finding in own:
+            kept.setdefault((member.id, finding.check), Standing(f"{member.id:x}", finding.check, finding.text))
+    return most_serious, tuple(standing for standing in kept.values() if standing.check)
 
 
 def _checks_made(member: Member, observed: ClusterSnapshot, known: Facts) -> dict[str, bool]:
     own = observed.inspections.get(member.id, Inspection())
-    compared = sum(one.hash is not None for one in observed.inspections.values())
+    compared = sum(inspection.hash is not None for inspection in observed.inspections.values())
     return {
         DATA: own.hash is not None and compared >= known.needed,
         _LINKS: bool(own.links and own.links.complete is not None),
@@ -135,12 +137,16 @@ def _of_member(member: Member, observed: ClusterSnapshot, known: Facts, now: flo
 
 def _knows_peer_ca(observed: ClusterSnapshot) -> bool:
     """If no peer certificate is from the clients' CA, the peers have one of their own."""
-    peers = [one.peer for one in observed.inspections.values() if one.peer and one.peer.validity]
-    return observed.has_peer_ca or not all(one.has_other_ca for one in peers)
+    peers = [
+        inspection.peer for inspection in observed.inspections.values() if inspection.peer and inspection.peer.validity
+    ]
+    return observed.has_peer_ca or not all(peer.has_other_ca for peer in peers)
 
 
 def _ports(inspection: Inspection) -> list[tuple[str, Handshake]]:
-    return [(port, one) for port, one in (("server", inspection.client), ("peer", inspection.peer)) if one]
+    return [
+        (port, handshake) for port, handshake in (("server", inspection.client), ("peer", inspection.peer)) if handshake
+    ]
 
 
 def _why_unusable(result: Handshake, now: float, *, knows_ca: bool) -> str | None:
@@ -164,14 +170,14 @@ def _missing_links(member: Member, observed: ClusterSnapshot, known: Facts) -> I
     The heartbeats decide. The gauge reacts sooner and names the peer, so it counts until then if both ends agree.
     """
     views = {
-        one: found.connected | _heard(found)
-        for one, found in observed.inspections.items()
-        if found.connected is not None and not found.behind
+        member_id: inspection.connected | _heard(inspection)
+        for member_id, inspection in observed.inspections.items()
+        if inspection.connected is not None and not inspection.behind
     }
-    for other in known.voters:
-        both_known = other.id != member.id and {member.id, other.id} <= views.keys()
-        if both_known and not (other.id in views[member.id] or member.id in views[other.id]):
-            yield Finding(f"it is not connected to {label(other)}", check=_LINKS)
+    for peer in known.voters:
+        both_known = peer.id != member.id and {member.id, peer.id} <= views.keys()
+        if both_known and not (peer.id in views[member.id] or member.id in views[peer.id]):
+            yield Finding(f"it is not connected to {label(peer)}", check=_LINKS)
     links = observed.inspections.get(member.id, Inspection()).links
     if links and links.complete is False:
         yield Finding("the heartbeats of another member do not reach it", check=_LINKS)
@@ -189,37 +195,39 @@ def _different_data(inspections: Mapping[int, Inspection]) -> dict[int, Finding]
 
     With etcd's initial corruption check, which kubeadm and K3s turn on, a member may not start beside such a peer.
     """
-    revisions = {one: found.revisions for one, found in inspections.items() if found.revisions}
+    revisions = {
+        member_id: inspection.revisions for member_id, inspection in inspections.items() if inspection.revisions
+    }
     differs: dict[int, list[int]] = {}
-    for one, other in combinations(revisions, 2):
-        overlap = revisions[one][0] <= revisions[other][1] and revisions[other][0] <= revisions[one][1]
-        if not overlap or inspections[one].hash != inspections[other].hash:
-            differs.setdefault(one, []).append(other)
-            differs.setdefault(other, []).append(one)
+    for first, second in combinations(revisions, 2):
+        overlap = revisions[first][0] <= revisions[second][1] and revisions[second][0] <= revisions[first][1]
+        if not overlap or inspections[first].hash != inspections[second].hash:
+            differs.setdefault(first, []).append(second)
+            differs.setdefault(second, []).append(first)
     most = max(map(len, differs.values()), default=0)
     return {
-        one: Finding(
+        member_id: Finding(
             "its data differs from that of the other members",
             prevents_restarts=True,
-            figures=f"revision {revisions[one][1]} against {revisions[others[0]][1]}",
+            figures=f"revision {revisions[member_id][1]} against {revisions[others[0]][1]}",
             check=DATA,
         )
-        for one, others in differs.items()
+        for member_id, others in differs.items()
         if len(others) == most
     }
 
 
 def certificates(observed: ClusterSnapshot) -> dict[str, Validity]:
     """Return the validity of every certificate that was seen, by description."""
-    found = dict(observed.own_certificates)
+    validities = dict(observed.own_certificates)
     for member in sorted(observed.members, key=label):
         for port, result in _ports(observed.inspections.get(member.id, Inspection())):
             if result.validity:
-                found[f"the {port} certificate of {label(member)}"] = result.validity
-    return found
+                validities[f"the {port} certificate of {label(member)}"] = result.validity
+    return validities
 
 
 def expiry_warnings(observed: ClusterSnapshot, now: float) -> tuple[str, ...]:
     """Describe each certificate that expires within 30 days."""
     seen = certificates(observed).items()
-    return tuple(f"{title} {_expiry(one, now)}" for title, one in seen if now >= one.ends - _WARNING)
+    return tuple(f"{title} {_expiry(validity, now)}" for title, validity in seen if now >= validity.ends - _WARNING)

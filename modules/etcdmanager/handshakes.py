@@ -32,7 +32,7 @@ def as_peer(config: Config) -> Config | None:
     key = config.peer_key_file
     if not ca:
         ca, certificate, key = (str(Path(config.ca_file).parent / name) for name in PEER_FILES)
-        if not (config.ca_file and all(os.access(one, os.R_OK) for one in (ca, certificate, key))):
+        if not (config.ca_file and all(os.access(file, os.R_OK) for file in (ca, certificate, key))):
             return None
     return replace(config, ca_file=ca, cert_file=certificate, key_file=key)
 
@@ -102,20 +102,20 @@ async def _connect(url: str, own: ssl.SSLContext | None, finish: bool = False) -
 
 def own_certificates(config: Config) -> dict[str, Validity]:
     """Return the validity of the observer's certificate and of the newest CA, by description."""
-    found = {}
+    validities = {}
     with contextlib.suppress(OSError, ValueError):  # The channels report a file that is unusable.
-        found["the CA certificate"] = max(_authorities(config.ca_file))
+        validities["the CA certificate"] = max(_authorities(config.ca_file))
     with contextlib.suppress(OSError, ValueError):
         first = _validity(x509.load_pem_x509_certificate(Path(config.cert_file).read_bytes()))
-        found["Beehive's client certificate"] = min([first, *_authorities(config.cert_file)])
-    return found
+        validities["Beehive's client certificate"] = min([first, *_authorities(config.cert_file)])
+    return validities
 
 
 def _authorities(file: str) -> list[Validity]:
     """Have OpenSSL read the CAs in a file. Those of K3s have the serial number 0, which `cryptography` objects to."""
     store = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     store.load_verify_locations(file)
-    dates = ((str(one["notAfter"]), str(one["notBefore"])) for one in store.get_ca_certs())
+    dates = ((str(ca["notAfter"]), str(ca["notBefore"])) for ca in store.get_ca_certs())
     return [Validity(*map(ssl.cert_time_to_seconds, pair)) for pair in dates]
 
 

@@ -92,12 +92,12 @@ class Hasher:
     async def _stored(self, urls: Mapping[int, str], compaction: int, seconds: float) -> dict[int, int]:
         """Return the hashes that the members have kept of this compaction, or nothing unless all have one."""
         responses = {}
-        for one, url in urls.items():
+        for member_id, url in urls.items():
             try:
-                responses[one] = await self._hash(url, compaction, seconds)
+                responses[member_id] = await self._hash(url, compaction, seconds)
             except EtcdError:
                 return {}
-            if responses[one].compact_revision >= compaction:  # It has restarted since, perhaps with other data.
+            if responses[member_id].compact_revision >= compaction:  # It has restarted since, perhaps with other data.
                 return {}
         return _comparable(responses)
 
@@ -111,13 +111,13 @@ class Hasher:
         for is_last in (False, False, True):
             revision = 0 if is_last else await self._revision(urls)
             try:
-                responses = {one: await self._hash(url, revision, seconds) for one, url in urls.items()}
+                responses = {member_id: await self._hash(url, revision, seconds) for member_id, url in urls.items()}
             except EtcdError as error:
                 problem = f"no hash from {error}"
                 if error.timed_out:
                     break
                 continue
-            same_revision = revision or len({one.header.revision for one in responses.values()}) == 1
+            same_revision = revision or len({response.header.revision for response in responses.values()}) == 1
             if same_revision and (hashes := _comparable(responses)):
                 return Comparison(hashes)
         return Comparison(problem=problem)
@@ -128,6 +128,6 @@ class Hasher:
 
 
 def _comparable(responses: Mapping[int, Any]) -> dict[int, int]:
-    if len({one.compact_revision for one in responses.values()}) > 1:
+    if len({response.compact_revision for response in responses.values()}) > 1:
         return {}
-    return {one: int(response.hash) for one, response in responses.items()}
+    return {member_id: int(response.hash) for member_id, response in responses.items()}

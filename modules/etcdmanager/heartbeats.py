@@ -64,8 +64,8 @@ class HeartbeatCounter:
             self._samples = []
             self._conditions = (peers, active)
             self._result_until = -math.inf
-        results = (_all_arrived(one, sample, peers.values()) for one in reversed(self._samples))
-        complete = next((one for one in results if one is not None), None) if peers else True
+        results = (_all_arrived(earlier, sample, peers.values()) for earlier in reversed(self._samples))
+        complete = next((result for result in results if result is not None), None) if peers else True
         self._samples = [*self._samples[-_MAX_SAMPLES:], sample]
         if complete is not None:
             self._result = complete
@@ -79,7 +79,7 @@ def _all_arrived(first: Sample, last: Sample, links: Collection[Link]) -> bool |
     arrived = last.received - first.received
     shortest = last.asked - first.answered - _LATE
     longest = last.answered - first.asked + _EARLY
-    if arrived < sum(one.size * math.floor(shortest / one.interval) for one in links):
+    if arrived < sum(link.size * math.floor(shortest / link.interval) for link in links):
         return False
-    most = [one.size * math.ceil(longest / one.interval) for one in links]
+    most = [link.size * math.ceil(longest / link.interval) for link in links]
     return True if arrived > sum(most) - min(most) else None

@@ -56,27 +56,29 @@ class Inspector:
         """Return the snapshot with an inspection of each voter, except for those whose probe timed out."""
         known = facts(observed)
         probes = observed.probes
-        voters = [one for one in known.voters if one.id in probes and not probes[one.id].timed_out]
+        voters = [voter for voter in known.voters if voter.id in probes and not probes[voter.id].timed_out]
         following = {
-            one.id: probes[one.id].url
-            for one in voters
-            if observed.fenced and known.leader and not probe_problem(one, observed)
-            if probes[one.id].leader == known.leader
+            voter.id: probes[voter.id].url
+            for voter in voters
+            if observed.fenced and known.leader and not probe_problem(voter, observed)
+            if probes[voter.id].leader == known.leader
         }
         if (voters, following) != self._connected_to or anyio.current_time() >= self._connect_at:
-            results = await anyio.gather(*(self._connect(one, probes[one.id]) for one in voters))
-            self._connections = {one.id: result for one, result in zip(voters, results, strict=True)}
+            results = await anyio.gather(*(self._connect(voter, probes[voter.id]) for voter in voters))
+            self._connections = {voter.id: result for voter, result in zip(voters, results, strict=True)}
             self._connected_to = (voters, following)
             self._connect_at = anyio.current_time() + _RECONNECT_AFTER
-        found = dict(self._connections)
-        for one, read in (await self._read_twice(following)).items():
-            found[one] = (
-                replace(found[one], behind=read) if isinstance(read, str) else replace(found[one], revisions=read)
+        inspections = dict(self._connections)
+        for member_id, read in (await self._read_twice(following)).items():
+            inspections[member_id] = (
+                replace(inspections[member_id], behind=read)
+                if isinstance(read, str)
+                else replace(inspections[member_id], revisions=read)
             )
-        current = {one: url for one, url in following.items() if found[one].revisions}
+        current = {member_id: url for member_id, url in following.items() if inspections[member_id].revisions}
         own = own_certificates(self._config)
         has_peer_ca = as_peer(self._config) is not None
-        observed = replace(observed, inspections=found, own_certificates=own, has_peer_ca=has_peer_ca)
+        observed = replace(observed, inspections=inspections, own_certificates=own, has_peer_ca=has_peer_ca)
         return await self._with_links_and_hashes(observed, current, suspects_data)
 
     async def _with_links_and_hashes(
@@ -84,48 +86,52 @@ class Inspector:
     ) -> ClusterSnapshot:
         """Complete the inspections of these voters, which keep up with the leader."""
         readings = await self._links.read(urls, _CHECK_TIMEOUT)
-        if timeouts := [one.flags.election_timeout for one in readings.values() if one.flags]:
+        if timeouts := [reading.flags.election_timeout for reading in readings.values() if reading.flags]:
             self._election_timeout = min(max(ELECTION_TIMEOUT, min(timeouts)), _MAX_ELECTION_TIMEOUT)
         links = self._links.count(observed, readings)
-        found = dict(observed.inspections)
+        inspections = dict(observed.inspections)
         databases = _databases(observed, urls, readings)
         compared = await self._hasher.compare(databases, _CHECK_TIMEOUT, is_suspect=suspects_data)
-        for one, reading in readings.items():
-            found[one] = replace(
-                found[one],
-                hash=compared.hashes.get(one),
+        for member_id, reading in readings.items():
+            inspections[member_id] = replace(
+                inspections[member_id],
+                hash=compared.hashes.get(member_id),
                 connected=reading.metrics.active if reading.metrics else None,
                 forces_new_cluster=reading.flags.forces_new_cluster if reading.flags else None,
-                links=links[one],
+                links=links[member_id],
                 is_local=reading.is_local,
             )
-        return replace(observed, inspections=found, why_not_compared=compared.problem)
+        return replace(observed, inspections=inspections, why_not_compared=compared.problem)
 
     async def _connect(self, member: Member, probe: Probe) -> Inspection:
         """Connect to the member's ports."""
         ports = [(probe.url or member.client_urls[0], self._config)]
         ports += [(url, as_peer(self._config) or self._config) for url in member.peer_urls]
         finish = version_numbers(probe.version) < (3, 6)
-        client, *peers = await anyio.gather(*(handshake(*one, self._seconds, finish=finish) for one in ports))
-        return Inspection(client, min(peers, key=lambda one: (bool(one.unreachable), bool(one.invalid)), default=None))
+        client, *peers = await anyio.gather(*(handshake(*port, self._seconds, finish=finish) for port in ports))
+        return Inspection(
+            client, min(peers, key=lambda peer: (bool(peer.unreachable), bool(peer.invalid)), default=None)
+        )
 
     async def _read_twice(self, urls: Mapping[int, str]) -> dict[int, tuple[int, int] | str]:
         """Return two revisions of each member, or why it is behind.
 
         With the same data, no member's second read can show a lower revision than any member's first.
         """
-        found: dict[int, tuple[int, int] | str] = {}
+        outcomes: dict[int, tuple[int, int] | str] = {}
         first: dict[int, int] = {}
         for _ in range(2):
-            asked = [one for one in urls if one not in found]
-            for one, read in zip(asked, await anyio.gather(*(self._read(urls[one]) for one in asked)), strict=True):
+            asked = [member_id for member_id in urls if member_id not in outcomes]
+            for member_id, read in zip(
+                asked, await anyio.gather(*(self._read(urls[member_id]) for member_id in asked)), strict=True
+            ):
                 if isinstance(read, str):
-                    found[one] = read
-                elif one in first:
-                    found[one] = (first[one], read)
+                    outcomes[member_id] = read
+                elif member_id in first:
+                    outcomes[member_id] = (first[member_id], read)
                 else:
-                    first[one] = read
-        return found
+                    first[member_id] = read
+        return outcomes
 
     async def _read(self, url: str) -> int | str:
         """Return the revision of a linearizable read, or why it fails. The member must reach the leader's index."""
@@ -142,14 +148,14 @@ class Inspector:
 
     async def _common_revision(self, urls: Mapping[int, str]) -> int:
         reads = await anyio.gather(*map(self._read, urls.values()))
-        return min((one for one in reads if isinstance(one, int)), default=0)
+        return min((read for read in reads if isinstance(read, int)), default=0)
 
 
 def _databases(observed: ClusterSnapshot, urls: Mapping[int, str], readings: Mapping[int, Reading]) -> Databases:
-    metrics = [one.metrics for one in readings.values() if one.metrics]
+    metrics = [reading.metrics for reading in readings.values() if reading.metrics]
     return Databases(
         urls,
-        size=max((observed.probes[one].db_in_use for one in urls), default=0),
-        compacted=min((one.compacted for one in metrics), default=0),
-        epoch=(observed.cluster_id, facts(observed).term, {one.member_id: one.started for one in metrics}),
+        size=max((observed.probes[member_id].db_in_use for member_id in urls), default=0),
+        compacted=min((member.compacted for member in metrics), default=0),
+        epoch=(observed.cluster_id, facts(observed).term, {member.member_id: member.started for member in metrics}),
     )

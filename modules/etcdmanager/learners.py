@@ -54,7 +54,11 @@ class LearnerClock(Struct, frozen=True):
 
 def clocks(observed: ClusterSnapshot, before: Mapping[int, LearnerClock], now: float) -> dict[int, LearnerClock]:
     """Return the updated progress of each learner. Members that were promoted or removed are dropped."""
-    return {one.id: _clock(one, observed, before.get(one.id), now) for one in observed.members if one.is_learner}
+    return {
+        member.id: _clock(member, observed, before.get(member.id), now)
+        for member in observed.members
+        if member.is_learner
+    }
 
 
 def _clock(member: Member, observed: ClusterSnapshot, old: LearnerClock | None, now: float) -> LearnerClock:
@@ -88,7 +92,7 @@ def why_not_promoted(member: Member, observed: ClusterSnapshot, known: Facts, li
         return "it did not respond"
     if not observed.probes[member.id].is_learner:
         return "it reports that it is not a learner"
-    if blocked := [one for one in alarms(observed) if one.kind == "CORRUPT" or one.member_id == member.id]:
+    if blocked := [alarm for alarm in alarms(observed) if alarm.kind == "CORRUPT" or alarm.member_id == member.id]:
         return f"alarm {blocked[0].kind}"
     behind = lag(member, observed, known)
     if behind is None or behind > limits.lag:

@@ -45,7 +45,9 @@ class LinkWatcher:
     async def read(self, urls: Mapping[int, str], seconds: float) -> dict[int, Reading]:
         """Return a reading for each of the members with these client URLs."""
         if not self._only_local:
-            readings = await anyio.gather(*(self._of_member(one, url, seconds) for one, url in urls.items()))
+            readings = await anyio.gather(
+                *(self._of_member(member_id, url, seconds) for member_id, url in urls.items())
+            )
             return dict(zip(urls, readings, strict=True))
         if not (self._local_url and urls):
             return dict.fromkeys(urls, _ON_LOOPBACK)
@@ -53,10 +55,12 @@ class LinkWatcher:
             own = await debugvars.metrics(self._local_url, self._config, seconds)
         except UnavailableError as error:
             failure = self._failure(self._local_url, error)
-            return {one: replace(failure, is_local=one == self._local_member) for one in urls}
+            return {member_id: replace(failure, is_local=member_id == self._local_member) for member_id in urls}
         self._local_member = own.member_id
         self._served.add(self._local_url)
-        return {one: Reading(own, is_local=True) if one == own.member_id else _ON_LOOPBACK for one in urls}
+        return {
+            member_id: Reading(own, is_local=True) if member_id == own.member_id else _ON_LOOPBACK for member_id in urls
+        }
 
     async def _of_member(self, member_id: int, client_url: str, seconds: float) -> Reading:
         config = self._config
@@ -81,20 +85,22 @@ class LinkWatcher:
 
     def count(self, observed: ClusterSnapshot, readings: Mapping[int, Reading]) -> dict[int, Links]:
         """Return the state of the links between these voters, all of which keep up with the leader."""
-        self._counters = {one: self._counters.get(one) or HeartbeatCounter() for one in readings}
-        return {one: self._count(one, observed, readings) for one in readings}
+        self._counters = {member_id: self._counters.get(member_id) or HeartbeatCounter() for member_id in readings}
+        return {member_id: self._count(member_id, observed, readings) for member_id in readings}
 
     def _count(self, member_id: int, observed: ClusterSnapshot, readings: Mapping[int, Reading]) -> Links:
         reading = readings[member_id]
         probes = observed.probes
         if (metrics := reading.metrics) is None:
             return Links(problem=reading.problem, is_served=reading.is_served)
-        learners = {one.id for one in observed.members if one.is_learner and not probe_problem(one, observed)}
+        learners = {
+            member.id for member in observed.members if member.is_learner and not probe_problem(member, observed)
+        }
         peers = {
-            one: Link(
-                heartbeat_size(probes[one].version, probes[member_id].version),
-                (readings.get(one, reading).flags or Flags()).heartbeat_interval,
+            peer_id: Link(
+                heartbeat_size(probes[peer_id].version, probes[member_id].version),
+                (readings.get(peer_id, reading).flags or Flags()).heartbeat_interval,
             )
-            for one in (readings.keys() | (learners & metrics.active)) - {member_id}
+            for peer_id in (readings.keys() | (learners & metrics.active)) - {member_id}
         }
         return self._counters[member_id].count(metrics.heartbeats, peers, metrics.active)

@@ -90,15 +90,17 @@ OBSERVER_STALE = MemberState("Unknown", "ObserverStale", "the etcd cluster has n
 def evaluate(observed: ClusterSnapshot, memory: Memory, now: float, limits: LearnerLimits) -> Evaluation:
     """Evaluate a snapshot. `now` is wall-clock time."""
     known = facts(observed)
-    found, standing = findings(observed, known, now, memory.findings)
-    known = replace(known, doubtful=frozenset(found))
+    voter_findings, standing = findings(observed, known, now, memory.findings)
+    known = replace(known, doubtful=frozenset(voter_findings))
     rebuilt = 0 < known.term < memory.term and bool(known.leader)
     before = Memory() if rebuilt else memory
     times = clocks(observed, before.clocks, now)
-    leaving = frozenset() if observed.fenced else before.leaving & {one.id for one in observed.members}
+    leaving = frozenset() if observed.fenced else before.leaving & {member.id for member in observed.members}
     chosen, plan = choose_action(observed, known, times, leaving, now, limits)
     after = Memory(
-        silent={one.id: _silence(one, before) for one in observed.members if state_of(one, observed) != ANSWERED},
+        silent={
+            member.id: _silence(member, before) for member in observed.members if state_of(member, observed) != ANSWERED
+        },
         last_seen=_last_seen(observed, before, now),
         clocks=times,
         leaving=leaving,
@@ -106,8 +108,8 @@ def evaluate(observed: ClusterSnapshot, memory: Memory, now: float, limits: Lear
         term=known.term if known.leader else before.term,
         findings=standing,
     )
-    quorum_state = quorum(observed, known, found, frozenset(before.silent))
-    return Evaluation(after.states, chosen, after, quorum_state, known, plan, rebuilt, found)
+    quorum_state = quorum(observed, known, voter_findings, frozenset(before.silent))
+    return Evaluation(after.states, chosen, after, quorum_state, known, plan, rebuilt, voter_findings)
 
 
 def _silence(member: Member, before: Memory) -> Unresponsive:
@@ -117,28 +119,28 @@ def _silence(member: Member, before: Memory) -> Unresponsive:
 
 def _last_seen(observed: ClusterSnapshot, before: Memory, now: float) -> dict[int, float]:
     return {
-        one.id: now if state_of(one, observed) == ANSWERED else before.last_seen[one.id]
-        for one in observed.members
-        if state_of(one, observed) == ANSWERED or one.id in before.last_seen
+        member.id: now if state_of(member, observed) == ANSWERED else before.last_seen[member.id]
+        for member in observed.members
+        if state_of(member, observed) == ANSWERED or member.id in before.last_seen
     }
 
 
 def _member_states(observed: ClusterSnapshot, known: Facts, before: Memory) -> dict[str, MemberState]:
     claims = nodes_of(observed)
-    found = {}
+    states = {}
     for node, name in observed.nodes.items():
-        members = [one for one in observed.members if name and one.name == name]
+        members = [member for member in observed.members if name and member.name == name]
         if not known.leader:
-            found[node] = LEADER_MISSING
+            states[node] = LEADER_MISSING
         elif not members:
-            found[node] = NOT_A_MEMBER
+            states[node] = NOT_A_MEMBER
         elif len(members) > 1:
-            found[node] = _mismatch(f"{len(members)} members are named {name}")
+            states[node] = _mismatch(f"{len(members)} members are named {name}")
         elif len(claims[name]) > 1:
-            found[node] = _mismatch(f"{' and '.join(claims[name])} both claim the member {name}")
+            states[node] = _mismatch(f"{' and '.join(claims[name])} both claim the member {name}")
         else:
-            found[node] = _member_state(members[0], observed, before, before.states.get(node))
-    return found
+            states[node] = _member_state(members[0], observed, before, before.states.get(node))
+    return states
 
 
 def _member_state(member: Member, observed: ClusterSnapshot, before: Memory, last: MemberState | None) -> MemberState:

@@ -34,8 +34,8 @@ ALL = tuple(METRICS.values())
 
 def gauge_values(observed: ClusterSnapshot, evaluation: Evaluation, now: float) -> dict[str, float]:
     """Return the gauge values of one cycle. Times are in seconds."""
-    learners = [one for one in observed.members if one.is_learner]
-    lags = [found for one in learners if (found := lag(one, observed, evaluation.facts)) is not None]
+    learners = [member for member in observed.members if member.is_learner]
+    lags = [entries for learner in learners if (entries := lag(learner, observed, evaluation.facts)) is not None]
     first = min(certificates(observed).values(), default=None)
     return {
         **({_EXPIRY: first.ends} if first else {}),
@@ -46,7 +46,9 @@ def gauge_values(observed: ClusterSnapshot, evaluation: Evaluation, now: float) 
         "etcd_learners": len(learners),
         "etcd_members_unhealthy": len(observed.members) - len(evaluation.facts.alive),
         "etcd_learner_lag_entries": max(lags, default=0),
-        "etcd_learner_idle_seconds": max((now - one.since for one in evaluation.memory.clocks.values()), default=0.0),
+        "etcd_learner_idle_seconds": max(
+            (now - clock.since for clock in evaluation.memory.clocks.values()), default=0.0
+        ),
         "etcd_ghosts": len(orphans(observed)),
         "etcd_membership_mismatches": len(mismatches(evaluation)),
         "etcd_alarms": len(alarms(observed)),

@@ -108,8 +108,8 @@ class EtcdManager:
         self._logged: frozenset[str] = frozenset()
 
     def _gauge(self, name: str) -> Values:
-        found = self.gauges.get(name)
-        return {} if found is None else {(): found}
+        value = self.gauges.get(name)
+        return {} if value is None else {(): value}
 
     async def run(self, endpoint: Endpoint) -> None:
         """Run cycles until the inbox closes."""
@@ -134,7 +134,7 @@ class EtcdManager:
 
     def _is_leader(self) -> bool:
         """A scan can outlast a renewal of the Lease, so the renewals that have arrived during a cycle count too."""
-        renewals = (one.body.until for one in self._arrived if isinstance(one.body, LeadershipChanged))
+        renewals = (envelope.body.until for envelope in self._arrived if isinstance(envelope.body, LeadershipChanged))
         ends = (self._leadership.until, *renewals)
         return all(ends) and anyio.current_time() < ends[-1]
 
@@ -181,18 +181,18 @@ class EtcdManager:
             self._outage_at = self._environment.now()
             return _Cycle(self._environment.now(), False, {}, (), "the Nodes have not been listed yet")
         wanted = self.config.node_selector.items()
-        nodes = {one.metadata.name: one for one in listed if wanted <= (one.metadata.labels or {}).items()}
-        marked = (one for one in listed if OBSERVER_ANNOTATION in (one.metadata.annotations or {}))
-        former = tuple(one for one in marked if one.metadata.name not in nodes)
+        nodes = {node.metadata.name: node for node in listed if wanted <= (node.metadata.labels or {}).items()}
+        marked = (node for node in listed if OBSERVER_ANNOTATION in (node.metadata.annotations or {}))
+        former = tuple(node for node in marked if node.metadata.name not in nodes)
         observing = self._why_only_observe(nodes)
         if observing and observing != self._observing:
             _log.info("only observing: %s", observing)
         self._observing = observing
         key = self.config.member_annotation
         unselected = {
-            one.metadata.name: member
-            for one in listed
-            if (member := (one.metadata.annotations or {}).get(key)) and one.metadata.name not in nodes
+            node.metadata.name: member
+            for node in listed
+            if (member := (node.metadata.annotations or {}).get(key)) and node.metadata.name not in nodes
         }
         return _Cycle(self._environment.now(), True, nodes, former, observing, unselected)
 
@@ -237,15 +237,26 @@ class EtcdManager:
         gauges = gauge_values(result.observed, result.evaluation, now)
         self.gauges = gauges if cycle.listed else without_nodes(gauges)
         self._count(result)
-        made = report(result.observed, result.evaluation, self._context(cycle, result.problems))
+        cluster_report = report(result.observed, result.evaluation, self._context(cycle, result.problems))
         if cycle.listed:
-            found = verdict(made, config.node_selector)
-            self._etcd_nodes = found.nodes or ()
-            endpoint.publish(no_verdict(self._unread, config.node_selector, found.nodes) if self._unread else found)
+            evaluated = verdict(cluster_report, config.node_selector)
+            self._etcd_nodes = evaluated.nodes or ()
+            endpoint.publish(
+                no_verdict(self._unread, config.node_selector, evaluated.nodes) if self._unread else evaluated
+            )
         lost = () if result.evaluation.facts.has_quorum else (f"etcd has no quorum: {result.evaluation.quorum.reason}",)
         unwritten = filter(None, (self._writer.problem, self._unread))
-        self._log_new_problems((*lost, *made.problems, *made.alarms, *made.warnings, *made.unobserved, *unwritten))
-        return made
+        self._log_new_problems(
+            (
+                *lost,
+                *cluster_report.problems,
+                *cluster_report.alarms,
+                *cluster_report.warnings,
+                *cluster_report.unobserved,
+                *unwritten,
+            )
+        )
+        return cluster_report
 
     def _context(self, cycle: _Cycle, problems: tuple[str, ...] = ()) -> ReportContext:
         return ReportContext(

@@ -130,12 +130,12 @@ class NodeWriter:
             note = f"etcd learner {change.name} was removed, because it made no progress; repair it and add it again"
             await self._event(endpoint, node, "EtcdLearnerRemoved", note, warning=True)
 
-    async def mismatches(self, endpoint: Endpoint, nodes: Mapping[str, Node], found: Mapping[str, str]) -> None:
+    async def mismatches(self, endpoint: Endpoint, nodes: Mapping[str, Node], reasons: Mapping[str, str]) -> None:
         """Record an Event for each mismatch that the previous cycle did not have."""
-        for name, why in found.items():
+        for name, why in reasons.items():
             if self._mismatches.get(name) != why:
                 await self._event(endpoint, nodes[name], "EtcdMembershipMismatch", why, warning=True)
-        self._mismatches = found
+        self._mismatches = reasons
 
     async def annotate(self, endpoint: Endpoint, node: Node, values: Mapping[str, str | None]) -> bool:
         """Set or delete annotations, and return whether the Node has these values now. A conflict is retried."""

@@ -70,19 +70,19 @@ def read_k3s(text: bytes, now: float) -> tuple[dict[int, LearnerClock], str]:
 
 def read_own(entries: Mapping[str, bytes], now: float) -> tuple[dict[int, LearnerClock], str]:
     """Decode Beehive's records. Return a Clock for each valid one, and the error of the last invalid one."""
-    found = {}
+    clocks = {}
     problem = ""
     for name, text in entries.items():
         try:
             record = _own.decode(text)
             snapshot = min(from_rfc3339(record.snapshot_since), now) if record.snapshot_since else 0.0
             since = min(from_rfc3339(record.last_progress), now)
-            found[int(name.removeprefix(PREFIX), 16)] = LearnerClock(
+            clocks[int(name.removeprefix(PREFIX), 16)] = LearnerClock(
                 record.name, record.match, record.applied, since, snapshot
             )
         except (msgspec.MsgspecError, ValueError, RecursionError, OverflowError) as error:
             problem = f"the progress record {name} cannot be read and counts as absent: {error}"
-    return found, problem
+    return clocks, problem
 
 
 def merged(

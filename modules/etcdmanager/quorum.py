@@ -46,24 +46,26 @@ class Quorum(Struct, frozen=True):
 
 
 def quorum(
-    observed: ClusterSnapshot, known: Facts, found: Mapping[int, Finding], silent_before: frozenset[int]
+    observed: ClusterSnapshot, known: Facts, findings: Mapping[int, Finding], silent_before: frozenset[int]
 ) -> Quorum:
     """Evaluate the quorum. `silent_before` holds the members that did not respond in the previous cycle.
 
     A member may go down only if the other voters that are certainly healthy form a majority, and nothing stands in the
     way of writes or of its return.
     """
-    healthy = {one.id for one in known.voters if one.id not in found and _is_certainly_healthy(one, observed)}
-    obstacle, unknown = _obstacle(observed, known, found)
-    not_added = unknown or why_not_add(observed, known, silent_before) or _listed(known, found)
-    critical = _critical(observed, known, found, healthy, holds_all=bool(obstacle or unknown))
-    running = [one for one in known.voters if one.id in known.alive and one not in critical]
+    healthy = {
+        voter.id for voter in known.voters if voter.id not in findings and _is_certainly_healthy(voter, observed)
+    }
+    obstacle, unknown = _obstacle(observed, known, findings)
+    not_added = unknown or why_not_add(observed, known, silent_before) or _listed(known, findings)
+    critical = _critical(observed, known, findings, healthy, holds_all=bool(obstacle or unknown))
+    running = [voter for voter in known.voters if voter.id in known.alive and voter not in critical]
     if running and (why := unchecked(observed, known)):
-        critical += [one for one in observed.members if one.id in known.alive and one not in critical]
+        critical += [member for member in observed.members if member.id in known.alive and member not in critical]
         # "Unknown" would also hold the Node of a silent member, which a job may repair.
         obstacle, unknown = ("", why) if len(critical) == len(observed.members) else (why, "")
     state = "; ".join(
-        filter(None, (_describe(known, healthy, spare=len(healthy) > known.needed), _listed(known, found)))
+        filter(None, (_describe(known, healthy, spare=len(healthy) > known.needed), _listed(known, findings)))
     )
     return Quorum(
         len(known.voters),
@@ -71,7 +73,7 @@ def quorum(
         known.needed,
         not critical,
         _critical_nodes(observed, critical),
-        frozenset(one.id for one in critical),
+        frozenset(member.id for member in critical),
         obstacle or unknown or state,
         not_added,
         unknown,
@@ -79,19 +81,19 @@ def quorum(
 
 
 def _critical(
-    observed: ClusterSnapshot, known: Facts, found: Mapping[int, Finding], healthy: set[int], *, holds_all: bool
+    observed: ClusterSnapshot, known: Facts, findings: Mapping[int, Finding], healthy: set[int], *, holds_all: bool
 ) -> list[Member]:
-    held = found.keys() & known.alive  # After a restart, a member serves no client until it has caught up.
+    held = findings.keys() & known.alive  # After a restart, a member serves no client until it has caught up.
     if holds_all or not known.has_quorum:
-        held = {one.id for one in observed.members}
+        held = {member.id for member in observed.members}
     if known.has_quorum and observed.fenced and not alarms(observed):
-        held -= found.keys() - known.alive  # The finding of a member that is down does not prevent its repair.
-    return [one for one in observed.members if one.id in held or len(healthy - {one.id}) < known.needed]
+        held -= findings.keys() - known.alive  # The finding of a member that is down does not prevent its repair.
+    return [member for member in observed.members if member.id in held or len(healthy - {member.id}) < known.needed]
 
 
-def _obstacle(observed: ClusterSnapshot, known: Facts, found: Mapping[int, Finding]) -> tuple[str, str]:
+def _obstacle(observed: ClusterSnapshot, known: Facts, findings: Mapping[int, Finding]) -> tuple[str, str]:
     """Return why no member may go down, however many respond, or else why that is not known."""
-    serious = {one: finding for one, finding in found.items() if finding.prevents_restarts}
+    serious = {member_id: finding for member_id, finding in findings.items() if finding.prevents_restarts}
     if raised := alarms(observed):
         return f"etcd takes no writes while the alarm {raised[0].kind} is raised", ""
     if not all(finding.is_uncertain for finding in serious.values()):
@@ -101,8 +103,10 @@ def _obstacle(observed: ClusterSnapshot, known: Facts, found: Mapping[int, Findi
     return "", observed.why_unconfirmed or _listed(known, serious)
 
 
-def _listed(known: Facts, found: Mapping[int, Finding]) -> str:
-    return "; ".join(sorted(f"{label(one)}: {found[one.id].text}" for one in known.voters if one.id in found))
+def _listed(known: Facts, findings: Mapping[int, Finding]) -> str:
+    return "; ".join(
+        sorted(f"{label(voter)}: {findings[voter.id].text}" for voter in known.voters if voter.id in findings)
+    )
 
 
 def _critical_nodes(observed: ClusterSnapshot, critical: list[Member]) -> tuple[str, ...]:
@@ -112,8 +116,8 @@ def _critical_nodes(observed: ClusterSnapshot, critical: list[Member]) -> tuple[
     member is after a faulty restore, it may also run another part of the cluster.
     """
     claims = nodes_of(observed)
-    names = Counter(one.name for one in observed.members if one.name)
-    needed = {one.name for one in critical if one.name}
+    names = Counter(member.name for member in observed.members if member.name)
+    needed = {member.name for member in critical if member.name}
     if len(critical) == len(observed.members) or any(names[name] > len(claims.get(name, ())) for name in needed):
         needed |= {name for name in observed.nodes.values() if name not in names or len(claims[name]) > 1}
     return tuple(node for node, name in sorted(observed.nodes.items()) if name in needed)
@@ -124,7 +128,7 @@ def _is_certainly_healthy(member: Member, observed: ClusterSnapshot) -> bool:
     if not member.name or probe_problem(member, observed):
         return False
     probe = observed.probes[member.id]
-    namesakes = sum(one.name == member.name for one in observed.members)
+    namesakes = sum(listed.name == member.name for listed in observed.members)
     nodes = nodes_of(observed).get(member.name, ())
     if namesakes > 1 or len(nodes) > 1 or observed.removals.intersection(nodes):
         return False
@@ -133,13 +137,13 @@ def _is_certainly_healthy(member: Member, observed: ClusterSnapshot) -> bool:
 
 def _describe(known: Facts, healthy: set[int], *, spare: bool) -> str:
     state = f"{known.responding_voters} of {len(known.voters)} voters respond, {known.needed} are needed"
-    if silent := ", ".join(sorted(label(one) for one in known.voters if one.id not in known.alive)):
+    if silent := ", ".join(sorted(label(voter) for voter in known.voters if voter.id not in known.alive)):
         state += f" (unresponsive: {silent})"
     if not known.leader:
         return f"{state}; no majority of them agrees on a leader"
     if known.leader not in known.alive:
         return f"{state}; their leader does not respond, and they have not elected another"
-    if doubtful := ", ".join(sorted(label(one) for one in known.voters if one.id in known.alive - healthy)):
+    if doubtful := ", ".join(sorted(label(voter) for voter in known.voters if voter.id in known.alive - healthy)):
         state += f" (not certainly healthy: {doubtful})"
     return state if spare else f"{state}: losing another one would lose the quorum"
 
@@ -151,13 +155,13 @@ def why_not_add(observed: ClusterSnapshot, known: Facts, silent_before: frozense
     """
     if not known.has_quorum:
         return "the cluster has no live majority"
-    learners = [label(one) for one in observed.members if one.is_learner]
+    learners = [label(member) for member in observed.members if member.is_learner]
     if learners:
         return f"{learners[0]} is still a learner; members join one at a time"
-    silent = sorted(label(one) for one in known.voters if one.id not in known.alive or one.id in silent_before)
+    silent = sorted(label(voter) for voter in known.voters if voter.id not in known.alive or voter.id in silent_before)
     if silent:
         return f"{', '.join(silent)} failed one of the last two probes; repair or remove it first"
-    if raised := [one.kind for one in alarms(observed)]:
+    if raised := [alarm.kind for alarm in alarms(observed)]:
         return f"alarm {raised[0]} is raised"
     return ""
 
@@ -169,17 +173,17 @@ def why_not_remove(member: Member, observed: ClusterSnapshot, known: Facts) -> s
     with a finding.
     """
     if not known.has_quorum:
-        two = len(known.voters) == 2 and known.responding_voters == 1
-        return f"one of two voters is dead: {_TWO_VOTERS}" if two else "the cluster has no live majority"
+        is_half_dead = len(known.voters) == 2 and known.responding_voters == 1
+        return f"one of two voters is dead: {_TWO_VOTERS}" if is_half_dead else "the cluster has no live majority"
     if observed.why_unconfirmed:
         return observed.why_unconfirmed
     if member.is_learner:
         return ""
-    rest = [one for one in known.voters if one.id != member.id]
+    rest = [voter for voter in known.voters if voter.id != member.id]
     if not rest:
         return "it is the only voter"
     named = nodes_of(observed)
-    healthy = sum(one.id in known.alive and one.id not in known.doubtful and one.name in named for one in rest)
+    healthy = sum(voter.id in known.alive and voter.id not in known.doubtful and voter.name in named for voter in rest)
     if healthy < majority(len(rest)):
         return f"{healthy} of the {len(rest)} remaining voters would be healthy, and {majority(len(rest))} are needed"
     return ""
@@ -187,14 +191,14 @@ def why_not_remove(member: Member, observed: ClusterSnapshot, known: Facts) -> s
 
 def nodes_of(observed: ClusterSnapshot) -> Mapping[str, tuple[str, ...]]:
     """Return the Nodes that claim each member name."""
-    found: dict[str, tuple[str, ...]] = {}
+    claims: dict[str, tuple[str, ...]] = {}
     for node, name in sorted(observed.nodes.items()):
         if name:
-            found[name] = (*found.get(name, ()), node)
-    return found
+            claims[name] = (*claims.get(name, ()), node)
+    return claims
 
 
 def orphans(observed: ClusterSnapshot) -> tuple[Member, ...]:
     """Return the orphan members, which have a name that no Node claims."""
     named = nodes_of(observed)
-    return tuple(one for one in observed.members if one.name and one.name not in named)
+    return tuple(member for member in observed.members if member.name and member.name not in named)

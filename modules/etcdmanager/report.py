@@ -128,20 +128,20 @@ def blind_report(
 
 def report(observed: ClusterSnapshot, evaluation: Evaluation, context: ReportContext) -> Report:
     """Build the report for a cycle whose probe succeeded."""
-    lines = [_line(one, observed, evaluation, context) for one in observed.members]
-    known = {one.name for one in observed.members}
+    lines = [_line(member, observed, evaluation, context) for member in observed.members]
+    known = {member.name for member in observed.members}
     lines += [
         MemberLine(node, name or "-", "", "-", *_member_state(evaluation, node))
         for node, name in observed.nodes.items()
         if not name or name not in known
     ]
-    raised = tuple(_describe_alarm(one.kind, one.member_id, observed) for one in alarms(observed))
-    lines.sort(key=lambda one: (one.node == "-", one.node, one.id))
+    raised = tuple(_describe_alarm(alarm.kind, alarm.member_id, observed) for alarm in alarms(observed))
+    lines.sort(key=lambda line: (line.node == "-", line.node, line.id))
     problems = (*context.problems, *(f"{url}: {why}" for url, why in sorted(observed.endpoint_problems.items())))
     if context.node_selector and not observed.nodes:
         labels = ", ".join(f"{key}={value}" for key, value in context.node_selector.items())
         problems = (*problems, f"no Node has the labels {labels}; set etcdmanager.distribution or nodeSelector")
-    leads = next((label(one) for one in observed.members if one.id == evaluation.facts.leader), "")
+    leader = next((label(member) for member in observed.members if member.id == evaluation.facts.leader), "")
     unselected = tuple(node for node, name in context.unselected.items() if name in known)
     return Report(
         rfc3339(context.now),
@@ -151,7 +151,7 @@ def report(observed: ClusterSnapshot, evaluation: Evaluation, context: ReportCon
         len(observed.members) - evaluation.quorum.voters,
         evaluation.quorum.responding,
         evaluation.quorum.needed,
-        leads,
+        leader,
         evaluation.facts.term,
         tuple(lines),
         may_go_down(evaluation),
@@ -173,7 +173,7 @@ def report(observed: ClusterSnapshot, evaluation: Evaluation, context: ReportCon
 
 def may_go_down(evaluation: Evaluation) -> str:
     """Return a sentence that says whether a node may go down now."""
-    sound = {one.id for one in evaluation.facts.voters} & evaluation.facts.alive - evaluation.facts.doubtful
+    sound = {voter.id for voter in evaluation.facts.voters} & evaluation.facts.alive - evaluation.facts.doubtful
     if not evaluation.quorum.spare and sound and sound.isdisjoint(evaluation.quorum.critical_members):
         return f"Yes, one that is certainly healthy: {evaluation.quorum.reason}."
     if not evaluation.quorum.spare:
@@ -182,21 +182,22 @@ def may_go_down(evaluation: Evaluation) -> str:
 
 
 def _healthy(evaluation: Evaluation, raised: tuple[str, ...], observed: ClusterSnapshot) -> bool:
-    sound = all(one.status == "True" or one.reason == "MemberIsLearner" for one in evaluation.states.values())
+    sound = all(state.status == "True" or state.reason == "MemberIsLearner" for state in evaluation.states.values())
     return (
         evaluation.facts.has_quorum
         and sound
         and not (raised or evaluation.findings or evaluation.quorum.unknown)
         and not orphans(observed)
         and all(
-            state_of(one, observed) == ANSWERED or (one.is_learner and not one.client_urls) for one in observed.members
+            state_of(member, observed) == ANSWERED or (member.is_learner and not member.client_urls)
+            for member in observed.members
         )
     )
 
 
 def _member_state(evaluation: Evaluation, node: str) -> tuple[str, str, str]:
-    one = evaluation.states[node]
-    return one.status, one.reason, evaluation.removals.refused.get(node, one.message)
+    state = evaluation.states[node]
+    return state.status, state.reason, evaluation.removals.refused.get(node, state.message)
 
 
 def _line(member: Member, observed: ClusterSnapshot, evaluation: Evaluation, context: ReportContext) -> MemberLine:
@@ -245,12 +246,12 @@ def _describe_problem(
         return f"{waits}; {stuck or 'removed next'}" if clock.since < context.now else waits
     if node == "-":
         return "orphan: no Node claims this member"
-    one = evaluation.states[node]
-    return "" if one.status == "True" and one.reason == "MemberNotLearner" else one.message
+    state = evaluation.states[node]
+    return "" if state.status == "True" and state.reason == "MemberNotLearner" else state.message
 
 
 def _describe_alarm(kind: str, member_id: int, observed: ClusterSnapshot) -> str:
     if not member_id:
         return f"{kind}: etcd does not name the member"
-    owner = next((label(one) for one in observed.members if one.id == member_id), None)
+    owner = next((label(member) for member in observed.members if member.id == member_id), None)
     return f"{kind} of {owner}" if owner else f"{kind} of {member_id:x}, a removed member; it remains until disarmed"

@@ -40,27 +40,35 @@ def stored_findings(data: Mapping[str, str]) -> tuple[Standing, ...]:
 def own_links(observed: ClusterSnapshot, data: Mapping[str, str], now: float, period: float) -> dict[str, str | None]:
     """Return the keys to write for this server's member, and None for those of members that have been removed."""
     own = {
-        _key(member_id): msgspec.json.encode(_Record(now, period, one.links, one.connected)).decode()
-        for member_id, one in observed.inspections.items()
-        if one.is_local and one.links
+        _key(member_id): msgspec.json.encode(_Record(now, period, inspection.links, inspection.connected)).decode()
+        for member_id, inspection in observed.inspections.items()
+        if inspection.is_local and inspection.links
     }
-    gone = {key for key in data if key.startswith(_PREFIX)} - {_key(one.id) for one in observed.members}
+    gone = {key for key in data if key.startswith(_PREFIX)} - {_key(member.id) for member in observed.members}
     return {**dict.fromkeys(gone), **own} if own else {}
 
 
 def with_shared_links(observed: ClusterSnapshot, data: Mapping[str, str], now: float) -> ClusterSnapshot:
     """Add what the other servers' observers have counted. One may be absent, because a link has two ends."""
-    found = dict(observed.inspections)
-    if not any(one.is_local or _key(member_id) in data for member_id, one in found.items()):
+    inspections = dict(observed.inspections)
+    if not any(inspection.is_local or _key(member_id) in data for member_id, inspection in inspections.items()):
         return observed
-    voters = {member_id for member_id, one in found.items() if one.links}
-    unseen = [member_id for member_id, one in found.items() if one.links and not one.links.is_served]
-    records = {one: record for one in unseen if (record := _current(data.get(_key(one), ""), now))}
+    voters = {member_id for member_id, inspection in inspections.items() if inspection.links}
+    unseen = [
+        member_id
+        for member_id, inspection in inspections.items()
+        if inspection.links and not inspection.links.is_served
+    ]
+    records = {member_id: record for member_id in unseen if (record := _current(data.get(_key(member_id), ""), now))}
     absent = Links(problem=_ABSENT, is_served=len(unseen) - len(records) > 1)
-    for one in unseen:
-        record = records.get(one)
-        found[one] = _adopt(found[one], record, voters - {one}) if record else replace(found[one], links=absent)
-    return replace(observed, inspections=found)
+    for member_id in unseen:
+        record = records.get(member_id)
+        inspections[member_id] = (
+            _adopt(inspections[member_id], record, voters - {member_id})
+            if record
+            else replace(inspections[member_id], links=absent)
+        )
+    return replace(observed, inspections=inspections)
 
 
 def _adopt(inspection: Inspection, record: _Record, peers: set[int]) -> Inspection:

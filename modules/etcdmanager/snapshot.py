@@ -167,7 +167,7 @@ class Facts(Struct, frozen=True):
 
     @property
     def responding_voters(self) -> int:
-        return sum(one.id in self.alive for one in self.voters)
+        return sum(voter.id in self.alive for voter in self.voters)
 
     @property
     def has_quorum(self) -> bool:
@@ -182,9 +182,9 @@ def majority(voters: int) -> int:
 
 def facts(observed: ClusterSnapshot) -> Facts:
     """Derive the facts from a snapshot."""
-    voters = tuple(one for one in observed.members if not one.is_learner)
-    responses = [observed.probes[one.id] for one in voters if not probe_problem(one, observed)]
-    alive = frozenset(one.id for one in observed.members if state_of(one, observed) in (ANSWERED, BUSY))
+    voters = tuple(member for member in observed.members if not member.is_learner)
+    responses = [observed.probes[voter.id] for voter in voters if not probe_problem(voter, observed)]
+    alive = frozenset(member.id for member in observed.members if state_of(member, observed) in (ANSWERED, BUSY))
     term = max((response.term for response in responses), default=0)
     index = max((response.index for response in responses), default=0)
     return Facts(voters, alive, _leader(voters, responses, term), term, index)
@@ -198,7 +198,7 @@ def leader(observed: ClusterSnapshot) -> int:
 def _leader(voters: tuple[Member, ...], responses: list[Probe], term: int) -> int:
     named = Counter(response.leader for response in responses if response.term == term and response.leader)
     for candidate, votes in named.items():
-        if votes >= majority(len(voters)) and any(one.id == candidate for one in voters):
+        if votes >= majority(len(voters)) and any(voter.id == candidate for voter in voters):
             return candidate
     return 0
 
@@ -242,11 +242,11 @@ class Alarm(Struct, frozen=True, order=True):
 
 def alarms(observed: ClusterSnapshot) -> tuple[Alarm, ...]:
     """Return the distinct alarms that the members report."""
-    found = set()
-    for one in observed.members:
-        if not probe_problem(one, observed):
-            found |= {alarm for text in observed.probes[one.id].errors if (alarm := _parse_alarm(text))}
-    return tuple(sorted(found))
+    raised = set()
+    for member in observed.members:
+        if not probe_problem(member, observed):
+            raised |= {alarm for text in observed.probes[member.id].errors if (alarm := _parse_alarm(text))}
+    return tuple(sorted(raised))
 
 
 def own_errors(member_id: int, errors: tuple[str, ...]) -> list[str]:
@@ -262,13 +262,13 @@ def own_errors(member_id: int, errors: tuple[str, ...]) -> list[str]:
 
 
 def _parse_alarm(text: str) -> Alarm | None:
-    found = _ALARM.fullmatch(text)
-    return Alarm(found[2], int(found[1] or 0)) if found else None
+    match = _ALARM.fullmatch(text)
+    return Alarm(match[2], int(match[1] or 0)) if match else None
 
 
 def version_numbers(version: str) -> tuple[int, ...]:
     """Return the numbers of a version such as `3.5.21-k3s1`."""
-    return tuple(int(one) for one in version.partition("-")[0].split(".") if one.isdecimal())
+    return tuple(int(part) for part in version.partition("-")[0].split(".") if part.isdecimal())
 
 
 def label(member: Member) -> str:

@@ -50,7 +50,7 @@ def verdict(report: Report, node_selector: Mapping[str, str], read_at: float = m
     A member that no Node claims is attributed to the Node of the same name, or of that name without the suffix that K3s
     and RKE2 add. That keeps the gate closed for a Node that was registered again without its labels and annotations.
     """
-    rows = [(name, one) for one in report.members for name in _nodes_of(one)]
+    rows = [(name, row) for row in report.members for name in _nodes_of(row)]
     nodes = tuple(sorted({*dict(rows), *(report.nodes or ())}))
     selector = report.node_selector or dict(node_selector)
     if probed_at(report) > read_at + _MAX_CLOCK_DIFFERENCE:
@@ -60,7 +60,7 @@ def verdict(report: Report, node_selector: Mapping[str, str], read_at: float = m
     if report.unknown and not report.members:
         return no_verdict(report.unknown, selector, nodes)
     at = min(probed_at(report), read_at)
-    critical = {*report.critical_nodes, *(name for name, one in rows if one.may_go_down == "no")}
+    critical = {*report.critical_nodes, *(name for name, row in rows if row.may_go_down == "no")}
     return QuorumEvaluated(
         critical_nodes=tuple(sorted(critical)),
         reason=report.unknown or report.may_go_down,
@@ -70,7 +70,7 @@ def verdict(report: Report, node_selector: Mapping[str, str], read_at: float = m
         voters=report.voters,
         observed_at=at,
         valid_until=at + lifetime(report),
-        versions=tuple(one.version for one in report.members if one.id),
+        versions=tuple(row.version for row in report.members if row.id),
     )
 
 

@@ -28,12 +28,12 @@ class CloudCoreDetector:
     async def run(self) -> None:
         """Poll until cancelled. A request that fails leaves the last answer in force, and is soon repeated."""
         while True:
-            found = await self._ask()
-            if found is not None and (found or self._present):
-                self._present = found
-                self._publish(found)
+            is_present = await self._ask()
+            if is_present is not None and (is_present or self._present):
+                self._present = is_present
+                self._publish(is_present)
             self.checked.set()
-            await anyio.sleep(_INTERVAL if found is not None else _INTERVAL / 10)
+            await anyio.sleep(_INTERVAL if is_present is not None else _INTERVAL / 10)
 
     async def _ask(self) -> bool | None:
         try:

@@ -55,9 +55,9 @@ class ForeignWriters:
 
         def recording(raw: bytes | msgspec.Raw) -> NodeUpgradeJob:
             job = read(raw)
-            found = foreign(raw)
-            if found is not None:  # managedFields loses this entry when Beehive's next write takes over its fields
-                self._last[job.metadata.name] = found
+            writer = foreign(raw)
+            if writer is not None:  # managedFields loses this entry when Beehive's next write takes over its fields
+                self._last[job.metadata.name] = writer
             return job
 
         return recording
@@ -68,17 +68,17 @@ class ForeignWriters:
 
     def recent(self, now: float) -> Mapping[str, str]:
         """Return the other managers that wrote a status within the last ten minutes, by job name."""
-        return {name: one.manager for name, one in list(self._last.items()) if now - one.at < RECENT}
+        return {name: writer.manager for name, writer in list(self._last.items()) if now - writer.at < RECENT}
 
 
 def foreign(raw: bytes | msgspec.Raw) -> Foreign | None:
     """Return the most recent writer of the job's status other than Beehive, if any."""
-    found = [
-        Foreign(one.manager, _timestamp(one.time))
-        for one in _decode_metadata(raw).metadata.managed_fields or ()
-        if one.subresource == "status" and one.manager != FIELD_MANAGER
+    writers = [
+        Foreign(entry.manager, _timestamp(entry.time))
+        for entry in _decode_metadata(raw).metadata.managed_fields or ()
+        if entry.subresource == "status" and entry.manager != FIELD_MANAGER
     ]
-    return max(found, key=lambda one: one.at, default=None)
+    return max(writers, key=lambda writer: writer.at, default=None)
 
 
 def _timestamp(text: str) -> float:

@@ -47,21 +47,23 @@ class JobStore:
 
         self._reflectors = {name: reflector(kind) for name, kind in KINDS.items()}
         self.upgrades = self._reflectors[UPGRADES.name]
-        self.patchers = {name: Patcher(one, client, leader_until, on_changes) for name, one in self._reflectors.items()}
+        self.patchers = {
+            name: Patcher(of_kind, client, leader_until, on_changes) for name, of_kind in self._reflectors.items()
+        }
         self._optional = [OptionalKind(self._reflectors[kind.name], client) for kind in OPTIONAL_KINDS]
 
     def watch_optional(self, group: TaskGroup) -> None:
-        for one in self._optional:
-            group.start_soon(one.run, lambda: None)
+        for optional in self._optional:
+            group.start_soon(optional.run, lambda: None)
 
     def relist_optional(self) -> None:
         """List the optional kinds again, because etcd was restored."""
-        for one in self._optional:
-            one.reflector.relist()
+        for optional in self._optional:
+            optional.reflector.relist()
 
     def objects(self) -> tuple[NodeUpgradeJob, ...]:
         """Return the cached jobs of all kinds."""
-        return tuple(job for one in self._reflectors.values() for job in one.cache.objects())
+        return tuple(job for reflector in self._reflectors.values() for job in reflector.cache.objects())
 
     async def refresh_optional(self, *, fresh: bool) -> None:
         """List the optional kinds that have never been listed, or all if `fresh`. Raise UnavailableError on failure.
@@ -70,15 +72,15 @@ class JobStore:
         """
         errors: list[UnavailableError] = []
 
-        async def refresh(one: OptionalKind[NodeUpgradeJob]) -> None:
+        async def refresh(optional: OptionalKind[NodeUpgradeJob]) -> None:
             try:
-                await one.refresh()
+                await optional.refresh()
             except UnavailableError as error:
                 errors.append(error)
 
         async with anyio.create_task_group() as group:
-            for one in self._optional:
-                if fresh or not one.is_known:
-                    group.start_soon(refresh, one)
+            for optional in self._optional:
+                if fresh or not optional.is_known:
+                    group.start_soon(refresh, optional)
         if errors:
             raise errors[0]

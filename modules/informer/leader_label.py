@@ -78,8 +78,8 @@ class LeaderLabel:
             await self._label(self._pod, None, leader_until=None)
             return
         labelled = await self._labelled()
-        for other in sorted(labelled - {self._pod}):
-            await self._label(other, None, self._leader_until)
+        for other_pod in sorted(labelled - {self._pod}):
+            await self._label(other_pod, None, self._leader_until)
         if self._pod not in labelled:
             await self._label(self._pod, LEADER, self._leader_until)
 

@@ -207,7 +207,9 @@ class NodeCount:
 
 def _counted(job: NodeUpgradeJob) -> Counter[Labels]:
     entries = job.status.node_status or ()
-    return Counter((one.phase if one.phase in _NODE_PHASES else "Other", bounded(one.reason_code)) for one in entries)
+    return Counter(
+        (entry.phase if entry.phase in _NODE_PHASES else "Other", bounded(entry.reason_code)) for entry in entries
+    )
 
 
 def budgets(jobs: Iterable[NodeUpgradeJob]) -> dict[Labels, float]:
@@ -237,8 +239,8 @@ def _lost(job: NodeUpgradeJob) -> int:
 
 
 def _oldest_open(jobs: Iterable[NodeUpgradeJob]) -> Sequence[NodeUpgradeJob]:
-    found = [job for job in jobs if is_open(job) and job.status.total]
-    return sorted(found, key=lambda job: (job.metadata.creation_timestamp or "", job.metadata.uid))[:_MAX_JOBS]
+    open_jobs = [job for job in jobs if is_open(job) and job.status.total]
+    return sorted(open_jobs, key=lambda job: (job.metadata.creation_timestamp or "", job.metadata.uid))[:_MAX_JOBS]
 
 
 def unanswered(jobs: Iterable[NodeUpgradeJob], now: float) -> float:

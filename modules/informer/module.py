@@ -208,7 +208,9 @@ class _Run:
         metrics.derived(declared.HEALTH, self._health.series)
         self._rollouts = RolloutStore(client, config, environment, leader_until, self._publish_rollouts)
         self._handlers = self._request_handlers(config, nodes, UncachedObjects(client, config.namespace))
-        self._cloudcore = CloudCoreDetector(client, lambda found: endpoint.publish(CloudCoreDetected(present=found)))
+        self._cloudcore = CloudCoreDetector(
+            client, lambda present: endpoint.publish(CloudCoreDetected(present=present))
+        )
         self._reachable = True
 
     def _request_handlers(
@@ -288,7 +290,7 @@ class _Run:
     def _report_status(self) -> None:
         """Report readiness, or what the module is waiting for."""
         errors = (self._nodes.last_error, self._jobs.last_error, self._elector.last_error)
-        error = next((one for one in errors if one), "")
+        error = next((text for text in errors if text), "")
         reachable = not (self._nodes.last_error or self._elector.last_error)
         if reachable != self._reachable:
             self._reachable = reachable
@@ -298,7 +300,7 @@ class _Run:
         elif self._is_synced():
             self._endpoint.ready()
         else:
-            missing = [one.kind.title for one in self._required if not one.synced.is_set()]
+            missing = [reflector.kind.title for reflector in self._required if not reflector.synced.is_set()]
             self._endpoint.waiting_for(f"the first list of {' and '.join(missing)} from {self._client.where}")
 
     # ---- requests ---------------------------------------------------------------------------------------------------

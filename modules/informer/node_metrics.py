@@ -60,7 +60,7 @@ def _versions(node: Node) -> list[Labels]:
     inventory = inventory_of(node)
     if inventory is None:
         return [("unknown", version_of(node)[:63] or "unknown")] if is_edge(node) else []
-    return [(one.name[:63], running_version(node, one.name)[:63] or "unknown") for one in inventory.targets]
+    return [(target.name[:63], running_version(node, target.name)[:63] or "unknown") for target in inventory.targets]
 
 
 def health_states(node: Node) -> list[Labels]:

@@ -141,7 +141,9 @@ class Patcher(Generic[T]):
         address = f"{self._address(name)}{subresource}"
         query = STRICT if crd_check else None
         # The CRD check overwrites part of the object, so the request's leading tests must run before it.
-        tests: tuple[PatchOperation, ...] = tuple(takewhile(lambda one: one.op == "test", request.operations))
+        tests: tuple[PatchOperation, ...] = tuple(
+            takewhile(lambda operation: operation.op == "test", request.operations)
+        )
         operations = (*tests, *crd_check, *request.operations[len(tests) :])
         result: WriteResult = Conflict()
         for _ in range(_MAX_ATTEMPTS):
@@ -190,15 +192,15 @@ class Patcher(Generic[T]):
 
     def _learn(self, reply: Reply) -> T:
         try:
-            one = self._kind.read(reply.body)
+            current = self._kind.read(reply.body)
         except (msgspec.MsgspecError, ValueError) as error:
             raise UnavailableError(
                 f"the response to a request for {self._kind.title} cannot be decoded: {error}"
             ) from None
-        changes = self._cache.learn(one)
+        changes = self._cache.learn(current)
         if changes:
             self._on_changes(changes)
-        return one
+        return current
 
     def _address(self, name: str) -> str:
         return f"{self._kind.path}/{quote(name, safe='')}"

@@ -41,7 +41,9 @@ def label_patch(node: Node, *, may_add: bool) -> PatchNode | None:
     out one taint. Only a label can therefore keep offline hosts from holding up a change for the others.
     """
     meta = node.metadata
-    is_silent = any(one.status == "Unknown" and one.type == "Ready" for one in node.status.conditions or ())
+    is_silent = any(
+        condition.status == "Unknown" and condition.type == "Ready" for condition in node.status.conditions or ()
+    )
     is_offline = is_silent and not is_connected(node)
     has_label = OFFLINE_LABEL in (meta.labels or {})
     if has_label and not is_offline:

@@ -220,8 +220,8 @@ class _Term:
         self._missed = []
         listed: tuple[Nodes, Online] | None = None
         with contextlib.suppress(*_NO_ANSWER):
-            if (found := await self._endpoint.ask(ListOnline(), _REQUEST_TIMEOUT)).open_since:
-                listed = await self._endpoint.ask(ListNodes(), _REQUEST_TIMEOUT), found
+            if (connected := await self._endpoint.ask(ListOnline(), _REQUEST_TIMEOUT)).open_since:
+                listed = await self._endpoint.ask(ListNodes(), _REQUEST_TIMEOUT), connected
         missed = self._missed
         self._missed = None
         if listed is None:

@@ -182,24 +182,24 @@ def _own(part: Raw | UnsetType, decoder: "msgspec.json.Decoder[Any]") -> Any:
 
 def _check(body: Upstream | Downstream, task: Task, route: Route) -> None:
     """Validate every untrusted value that may later reach a path, a key or a log line."""
-    what = route.operation
+    operation = route.operation
     if not task.possible:
-        raise RejectedError(f"{what} has an invalid job or node name")
+        raise RejectedError(f"{operation} has an invalid job or node name")
     if body.job != task.job:
-        raise RejectedError(f"{what} names a different job than its resource")
+        raise RejectedError(f"{operation} names a different job than its resource")
     seconds = 0.0
     legacy = False
     if isinstance(body, TaskReport):
         legacy = body.attempt == LEGACY_ATTEMPT and body.uid == LEGACY_UID
         seconds = body.wait_seconds
         if len(body.results) > MAX_RESULTS or body.revision < 0:
-            raise RejectedError(f"{what} carries more than {MAX_RESULTS} results, or a negative revision")
+            raise RejectedError(f"{operation} carries more than {MAX_RESULTS} results, or a negative revision")
     elif isinstance(body, StartTask | ReportAck):
         seconds = body.lease_seconds
     if not (legacy or _UID.fullmatch(body.uid)) or body.attempt not in _ATTEMPTS:
-        raise RejectedError(f"{what} has an invalid UID or attempt")
+        raise RejectedError(f"{operation} has an invalid UID or attempt")
     if not 0.0 <= seconds < math.inf:
-        raise RejectedError(f"{what} has an invalid duration")
+        raise RejectedError(f"{operation} has an invalid duration")
 
 
 _ATTEMPTS = range(LEGACY_ATTEMPT, 1 << 31)

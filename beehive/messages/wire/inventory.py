@@ -33,21 +33,23 @@ def inventory_in(message: Other) -> Inventory:
     """Decode an inventory, and make it safe to store on a Node and to print. Raise RejectedError if it is invalid."""
     if len(message.frame.content) > _MAX_BYTES:
         raise RejectedError(f"an inventory may have at most {_MAX_BYTES} bytes")
-    found = decoded(message.frame.content, _DECODER, "an inventory")
-    targets = {one.name: _target(one) for one in found.targets[:_MAX_TARGETS] if _NAME.fullmatch(one.name)}
+    reported = decoded(message.frame.content, _DECODER, "an inventory")
+    targets = {
+        target.name: _target(target) for target in reported.targets[:_MAX_TARGETS] if _NAME.fullmatch(target.name)
+    }
     return Inventory(
-        agent_version=_text(found.agent_version),
-        architecture=_text(found.architecture),
-        os=_text(found.os),
-        capabilities=tuple(filter(_NAME.fullmatch, found.capabilities[:_MAX_LISTED])),
+        agent_version=_text(reported.agent_version),
+        architecture=_text(reported.architecture),
+        os=_text(reported.os),
+        capabilities=tuple(filter(_NAME.fullmatch, reported.capabilities[:_MAX_LISTED])),
         targets=tuple(targets.values()),
-        default_target=found.default_target if found.default_target in targets else "",
-        trusted_cas=tuple(filter(_DIGEST.fullmatch, found.trusted_cas[:_MAX_LISTED])),
-        certificate_ends=_text(found.certificate_ends),
-        kernel=_text(found.kernel),
-        reboot_pending=found.reboot_pending,
-        reboot_unknown=found.reboot_unknown,
-        allows_reboot=found.allows_reboot,
+        default_target=reported.default_target if reported.default_target in targets else "",
+        trusted_cas=tuple(filter(_DIGEST.fullmatch, reported.trusted_cas[:_MAX_LISTED])),
+        certificate_ends=_text(reported.certificate_ends),
+        kernel=_text(reported.kernel),
+        reboot_pending=reported.reboot_pending,
+        reboot_unknown=reported.reboot_unknown,
+        allows_reboot=reported.allows_reboot,
     )
 
 

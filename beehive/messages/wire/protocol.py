@@ -29,5 +29,5 @@ def spread_reason(seconds: float, why: str) -> str:
 
 def spread_of(reason: str) -> float | None:
     """Return the seconds in a reason built by `spread_reason`, or None for any other reason."""
-    found = _SPREAD.fullmatch(reason)
-    return int(found[1]) / 1000 if found else None
+    match = _SPREAD.fullmatch(reason)
+    return int(match[1]) / 1000 if match else None

@@ -51,36 +51,40 @@ async def preview(spec: NodeRolloutSpec, config: Prometheus) -> list[CheckPrevie
         if not config.url:
             return CheckPreview(stage, check.name, NOT_RUN)
         try:
-            if found := await ask(check.query):
-                return CheckPreview(stage, check.name, FIRES, one_line(found))
+            if firing := await ask(check.query):
+                return CheckPreview(stage, check.name, FIRES, one_line(firing))
             names = metric_names(check.query)
             missing = [name for name in names if not await ask(f'count({{__name__="{name}"}})')]
         except UnavailableError as error:
             return CheckPreview(stage, check.name, UNAVAILABLE, one_line(error.reason))
         return CheckPreview(stage, check.name, PASSES, missing_metrics=tuple(missing))
 
-    return await asyncio.gather(*(run(stage.name, one) for stage in spec.all_stages() for one in stage.checks or ()))
+    return await asyncio.gather(
+        *(run(stage.name, check) for stage in spec.all_stages() for check in stage.checks or ())
+    )
 
 
 def warnings(checks: Sequence[CheckPreview]) -> Iterator[str]:
     """Yield a warning for each check that fires, has no result or selects nothing, and one if none was run."""
-    if not_run := [one.name for one in checks if one.result == NOT_RUN]:
+    if not_run := [check.name for check in checks if check.result == NOT_RUN]:
         yield (
             f"the checks were not run ({some(list(dict.fromkeys(not_run)))}), because this command does not know "
             "the cloud's Prometheus; give --prometheus URL, for example of a kubectl port-forward, or --config FILE"
         )
-    for one in checks:
-        which = f"check {one.name} of stage {one.stage}"
-        if one.result == FIRES:
-            yield f"{which} already fires, and would fail the stage: {one.message}"
-        elif one.result == UNAVAILABLE:
-            yield f"{which} could not be run from here: {one.message}"
-        elif one.missing_metrics:
-            yield f"{which} names a metric that has no series now: {some(one.missing_metrics)}; check its spelling"
+    for check in checks:
+        which = f"check {check.name} of stage {check.stage}"
+        if check.result == FIRES:
+            yield f"{which} already fires, and would fail the stage: {check.message}"
+        elif check.result == UNAVAILABLE:
+            yield f"{which} could not be run from here: {check.message}"
+        elif check.missing_metrics:
+            yield f"{which} names a metric that has no series now: {some(check.missing_metrics)}; check its spelling"
 
 
 def lines(checks: Sequence[CheckPreview]) -> list[str]:
     """Return a line about the checks that pass, and the warnings."""
-    passing = [f"{one.stage}/{one.name}" for one in checks if one.result == PASSES and not one.missing_metrics]
+    passing = [
+        f"{check.stage}/{check.name}" for check in checks if check.result == PASSES and not check.missing_metrics
+    ]
     summary = [f"Checks that pass now: {some(passing, limit=10)}."] if passing else []
-    return [*summary, *(f"Warning: {one}" for one in warnings(checks))]
+    return [*summary, *(f"Warning: {warning}" for warning in warnings(checks))]

@@ -94,9 +94,9 @@ async def stored_verdict(client: Client, config: Config, now: float) -> QuorumEv
         return no_verdict(error.reason, selector, ())
     if report is None:
         return no_verdict(NOBODY_PROBES, selector, ())
-    found = verdict(report, selector, now)
-    is_fresh = now < (found.valid_until or 0)  # a plan for a later time assumes that the observers keep running
-    return msgspec.structs.replace(found, valid_until=None) if is_fresh else found
+    evaluated = verdict(report, selector, now)
+    is_fresh = now < (evaluated.valid_until or 0)  # a plan for a later time assumes that the observers keep running
+    return msgspec.structs.replace(evaluated, valid_until=None) if is_fresh else evaluated
 
 
 async def probe(config: Config, now: float) -> Report:
@@ -144,12 +144,12 @@ def healthy(report: Report, now: float) -> bool:
 
 def lines(report: Report, now: float, screen: int | None = None) -> list[str]:
     """Format the report as text. `screen` is the terminal's width, or None without a terminal."""
-    rows = [HEADER, *(_row(one, now) for one in report.members)]
+    rows = [HEADER, *(_row(member, now) for member in report.members)]
     plain_rows = [list(map(_plain, row)) for row in rows]
     members = table(plain_rows, screen=screen, gap=2) if report.members else []
-    notes = [f"Alarm: {one}" for one in report.alarms]
-    notes += [f"Error: {one}" for one in report.problems]
-    notes += [f"Warning: {one}" for one in (*report.warnings, *report.unobserved)]
+    notes = [f"Alarm: {alarm}" for alarm in report.alarms]
+    notes += [f"Error: {problem}" for problem in report.problems]
+    notes += [f"Warning: {warning}" for warning in (*report.warnings, *report.unobserved)]
     if report.observing:
         notes.append(f"Beehive only observes: {report.observing}.")
     go_down = report.may_go_down
@@ -161,12 +161,12 @@ def lines(report: Report, now: float, screen: int | None = None) -> list[str]:
         go_down = add = "Unknown, because the report is stale."
     notes += [f"May a node go down now?  {go_down}", f"May a member be added?   {add}"]
     summary = wrapped([_plain(_summary(report, now))], screen, 10)
-    return [*summary, *members, *wrapped([_plain(one) for one in notes], screen)]
+    return [*summary, *members, *wrapped([_plain(note) for note in notes], screen)]
 
 
 def _plain(text: str) -> str:
     """Replace unprintable characters, so that text from etcd members cannot control the terminal."""
-    return "".join(one if one.isprintable() else "?" for one in text)
+    return "".join(character if character.isprintable() else "?" for character in text)
 
 
 def _summary(report: Report, now: float) -> str:
@@ -180,14 +180,14 @@ def _summary(report: Report, now: float) -> str:
     return f"CLUSTER   {members}   quorum {report.needed} of {report.voters}   {leads}   term {report.term}   {as_of}"
 
 
-def _row(one: MemberLine, now: float) -> tuple[str, ...]:
-    why = _PROBE.sub("", one.why)
-    if one.last_seen:
-        why += f"; last seen {format_age(_since(one.last_seen, now))} ago"
-    if one.reason not in ("", "MemberNotLearner", "MemberIsLearner"):
-        why = f"{one.reason}: {why}"
-    lag = "-" if one.lag is None else f"{one.lag:,}"
-    return (one.node, one.member, one.role, one.status, lag, _size(one.db_size), why)
+def _row(member: MemberLine, now: float) -> tuple[str, ...]:
+    why = _PROBE.sub("", member.why)
+    if member.last_seen:
+        why += f"; last seen {format_age(_since(member.last_seen, now))} ago"
+    if member.reason not in ("", "MemberNotLearner", "MemberIsLearner"):
+        why = f"{member.reason}: {why}"
+    lag = "-" if member.lag is None else f"{member.lag:,}"
+    return (member.node, member.member, member.role, member.status, lag, _size(member.db_size), why)
 
 
 def _size(size: int | None) -> str:

@@ -85,12 +85,12 @@ def _cloud(link: Link, now: float) -> tuple[str, str]:
 
 def _targets(node: HostState) -> Iterator[str]:
     """Yield a row for the default target, unless the host has only others, and one for each further target."""
-    others = [one for one in node.targets if one.service != node.service]
+    others = [target for target in node.targets if target.service != node.service]
     if not others or len(others) < len(node.targets):
         yield _row("version", node.version or "no answer", _service(node))
-    for one in others:
-        runs = f"active, pid {one.pid}" if one.active else "not active"
-        yield _row("target", f"{one.name} ", f"{one.version or 'no answer'}, {one.service}.service {runs}")
+    for target in others:
+        runs = f"active, pid {target.pid}" if target.active else "not active"
+        yield _row("target", f"{target.name} ", f"{target.version or 'no answer'}, {target.service}.service {runs}")
 
 
 def _service(node: HostState) -> str:
@@ -121,14 +121,14 @@ def _upgrade(status: HostStatus, now: float) -> Iterator[str]:
         yield _row("upgrade", "none")
 
 
-def _current_attempt(one: CurrentAttempt) -> str:
-    step = f"{'in' if one.begun else 'before'} {one.step}"
-    if one.work and one.step == UPGRADE:  # The step that does the work has this name in every kind.
-        step = "in progress" if one.begun else "about to begin"
-    before = f"{one.from_version} → " if one.from_version else ""
-    what = one.work or f"{before}{one.version}"
-    reason = f"; {one.reason}" if one.reason else ""
-    return f"job {one.job}, attempt {one.attempt}: {_named(one.target)}{what}, {step}{reason}"
+def _current_attempt(attempt: CurrentAttempt) -> str:
+    step = f"{'in' if attempt.begun else 'before'} {attempt.step}"
+    if attempt.work and attempt.step == UPGRADE:  # The step that does the work has this name in every kind.
+        step = "in progress" if attempt.begun else "about to begin"
+    before = f"{attempt.from_version} → " if attempt.from_version else ""
+    change = attempt.work or f"{before}{attempt.version}"
+    reason = f"; {attempt.reason}" if attempt.reason else ""
+    return f"job {attempt.job}, attempt {attempt.attempt}: {_named(attempt.target)}{change}, {step}{reason}"
 
 
 def _named(target: str) -> str:
@@ -138,10 +138,10 @@ def _named(target: str) -> str:
 def _last(last: LastAttempt) -> str:
     when = rfc3339(last.at)
     reason = f": {last.reason}" if last.reason else ""
-    what = {"ConfigUpdate": "configuration", "Reboot": "reboot"}.get(
+    change = {"ConfigUpdate": "configuration", "Reboot": "reboot"}.get(
         last.event, f"{last.from_version} → {last.to_version}"
     )
     return (
-        f"{_named(last.target)}{what}, {last.result}, {when[:10]} {when[11:16]} UTC, "
+        f"{_named(last.target)}{change}, {last.result}, {when[:10]} {when[11:16]} UTC, "
         f"{format_duration(last.seconds)}{reason}"
     )

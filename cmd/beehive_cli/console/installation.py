@@ -60,13 +60,13 @@ async def locate(client: Client, settings: dict[str, Any], *, search: bool) -> d
     namespace = settings["informer"].namespace
     hub = settings["cloudhub"]
     etcd = settings["etcdmanager"]
-    found = await _find(client, "/api/v1", "configmaps", _SETTINGS, namespace, search) or await _find(
+    markers = await _find(client, "/api/v1", "configmaps", _SETTINGS, namespace, search) or await _find(
         client, "/apis/coordination.k8s.io/v1", "leases", settings["informer"].lease.name, namespace, search
     )
-    if len(found) > 1:
-        namespaces = " and ".join(sorted(one.metadata.namespace for one in found))
+    if len(markers) > 1:
+        namespaces = " and ".join(sorted(marker.metadata.namespace for marker in markers))
         raise RejectedError(f"Beehive's objects are in the namespaces {namespaces}. Choose one with --namespace NAME.")
-    if not found:
+    if not markers:
         secret = await _get(client, f"/api/v1/namespaces/{namespace}/secrets/{quote(hub.secrets.server, safe='')}")
         if secret.status != _NOT_FOUND:  # A user who may not read it may have rights to single objects there.
             return settings
@@ -75,8 +75,8 @@ async def locate(client: Client, settings: dict[str, Any], *, search: bool) -> d
             f"Beehive was not found in {where}, so nothing was changed. "
             "Give its namespace with --namespace NAME, or the cloud side's settings with --config FILE."
         )
-    namespace = found[0].metadata.namespace
-    names = _names_in(found[0])
+    namespace = markers[0].metadata.namespace
+    names = _names_in(markers[0])
     reply = await _get(client, f"/apis/apps/v1/namespaces/{namespace}/deployments/beehive")
     variables = variables_of(msgspec.json.decode(reply.body) if succeeded(reply) else None)
     if hub.secrets == Secrets():
@@ -104,18 +104,18 @@ async def _find(client: Client, group: str, plural: str, name: str, namespace: s
 
 def variables_of(deployment: dict[str, Any] | None) -> dict[str, str]:
     """Return the environment of the cloud side, which outranks its ConfigMap, as far as its Deployment shows it."""
-    found: dict[str, str] = {}
+    variables: dict[str, str] = {}
     if deployment is None:
-        return found
+        return variables
     for container in deployment["spec"]["template"]["spec"]["containers"]:
         if container["name"] != "beehive":
             continue
         for entry in container.get("env", ()):
             if "value" in entry:
-                found[entry["name"]] = _REFERENCE.sub(lambda name: found.get(name[1], name[0]), entry["value"])
+                variables[entry["name"]] = _REFERENCE.sub(lambda name: variables.get(name[1], name[0]), entry["value"])
             elif entry.get("valueFrom", {}).get("fieldRef", {}).get("fieldPath") == "metadata.namespace":
-                found[entry["name"]] = deployment["metadata"]["namespace"]
-    return found
+                variables[entry["name"]] = deployment["metadata"]["namespace"]
+    return variables
 
 
 async def _get(client: Client, path: str) -> Reply:
@@ -125,12 +125,12 @@ async def _get(client: Client, path: str) -> Reply:
     return reply
 
 
-def _names_in(found: _Object) -> _Names:
+def _names_in(config_map: _Object) -> _Names:
     try:
-        parsed = documents.parse((found.data or {}).get("cloud.yaml", ""))
+        parsed = documents.parse((config_map.data or {}).get("cloud.yaml", ""))
         return msgspec.convert(documents.value_of(parsed[0]) if parsed else {}, _Names)
     except (documents.DocumentError, msgspec.MsgspecError, ValueError) as error:
         raise NotInstalledError(
-            f"The ConfigMap {found.metadata.namespace}/{_SETTINGS} cannot be read: {error}. "
+            f"The ConfigMap {config_map.metadata.namespace}/{_SETTINGS} cannot be read: {error}. "
             "Correct it, or give the cloud side's settings with --config FILE."
         ) from None

@@ -83,21 +83,23 @@ class Validation(NamedTuple):
 
 def validate_text(text: str) -> Validation:
     """Validate a YAML or JSON text, which may contain jobs and rollouts in several documents and Lists."""
-    found = read(text)[0]
+    of_jobs = read(text)[0]
     try:
         items = [item for document in documents.parse(text) for item in _items(document)]
     except documents.DocumentError:
-        return found
+        return of_jobs
     rollouts = [item for item in items if _other_kind(item) == noderollout.KIND]
     if not rollouts:
-        return found if found.jobs else found._replace(problems=(Problem(0, "", "it contains no job or rollout"),))
+        return (
+            of_jobs if of_jobs.jobs else of_jobs._replace(problems=(Problem(0, "", "it contains no job or rollout"),))
+        )
     results = [_validate_rollout(item) for item in rollouts]
-    problems = [one for some, _ in results for one in some]
+    problems = [problem for of_rollout, _ in results for problem in of_rollout]
     return Validation(
-        found.jobs,
-        (*(found.problems if found.jobs else ()), *_with_paste_advice(problems, text)),
+        of_jobs.jobs,
+        (*(of_jobs.problems if of_jobs.jobs else ()), *_with_paste_advice(problems, text)),
         _list_skipped([item for item in items if item not in rollouts]),
-        (*found.warnings, *(one for _, warnings in results for one in warnings)),
+        (*of_jobs.warnings, *(warning for _, warnings in results for warning in warnings)),
         len(rollouts),
     )
 
@@ -110,8 +112,8 @@ def read(text: str) -> tuple[Validation, list[dict[str, Any]]]:
         return Validation(0, (Problem(error.line, "", str(error)),)), []
     jobs = [item for item in items if not _other_kind(item)]
     skipped = _list_skipped(items)
-    found = [problem for job in jobs for problem in sorted(_validate_item(job), key=attrgetter("line"))]
-    problems = _with_paste_advice(found, text)
+    job_problems = [problem for job in jobs for problem in sorted(_validate_item(job), key=attrgetter("line"))]
+    problems = _with_paste_advice(job_problems, text)
     if problems or not jobs:
         return Validation(len(jobs), problems or (Problem(0, "", "it contains no job"),), skipped), []
     manifests = [_current(_plain(job)) for job in jobs]
@@ -129,10 +131,13 @@ def _with_paste_advice(problems: list[Problem], text: str) -> tuple[Problem, ...
     """Add to each problem whether its line has a character that is hard to tell from the right one."""
     if not problems or text.isascii():
         return tuple(problems)
-    wanted = {one.line for one in problems}
+    wanted = {problem.line for problem in problems}
     lines = enumerate(documents.lines_of(text), 1)
     advice = {number: documents.paste_advice(line.partition(" #")[0]) for number, line in lines if number in wanted}
-    return tuple(one._replace(message="; ".join(filter(None, (one.message, advice.get(one.line))))) for one in problems)
+    return tuple(
+        problem._replace(message="; ".join(filter(None, (problem.message, advice.get(problem.line)))))
+        for problem in problems
+    )
 
 
 def _current(job: dict[str, Any]) -> dict[str, Any]:
@@ -149,28 +154,32 @@ def _list_skipped(items: list[Node]) -> tuple[Problem, ...]:
 def _validate_rollout(node: Node) -> tuple[list[Problem], list[Problem]]:
     """Return a rollout's problems and its warnings."""
     children = dict(_children(node))
-    found = [*_unknown(node, _TOP_FIELDS, ""), *_duplicates(node, "")]
+    problems = [*_unknown(node, _TOP_FIELDS, ""), *_duplicates(node, "")]
     if _text(children.get("apiVersion")) != noderollout.API_VERSION:
-        found.append(Problem(_line(children.get("apiVersion", node)), "apiVersion", f"write {noderollout.API_VERSION}"))
+        problems.append(
+            Problem(_line(children.get("apiVersion", node)), "apiVersion", f"write {noderollout.API_VERSION}")
+        )
     for field, kind in (("metadata", _Metadata), ("spec", NodeRolloutSpec)):
         missing = [Problem(_line(node), field, "it is missing")]
-        found += _shape(children[field], shapes.type_info(kind), field) if field in children else missing
+        problems += _shape(children[field], shapes.type_info(kind), field) if field in children else missing
     name = _text(dict(_children(children.get("metadata"))).get("name"))
     if not name and "metadata" in children:
-        found.append(Problem(_line(children["metadata"]), "metadata.name", "it is missing"))
-    if found:
-        return sorted(found), []
+        problems.append(Problem(_line(children["metadata"]), "metadata.name", "it is missing"))
+    if problems:
+        return sorted(problems), []
     spec = msgspec.convert(_without_nulls(_plain(children["spec"])), NodeRolloutSpec)
     parts = (message.partition(": ") for message in rollout_problems(name, spec))
-    found = sorted(Problem(_line_of(node, path), path, detail) for path, _, detail in parts)
-    return found, [] if found else [Problem(_line(node), "", f"warning: {text}") for text in rollout_warnings(spec)]
+    problems = sorted(Problem(_line_of(node, path), path, detail) for path, _, detail in parts)
+    return problems, [] if problems else [
+        Problem(_line(node), "", f"warning: {text}") for text in rollout_warnings(spec)
+    ]
 
 
 def _without_nulls(value: Any) -> Any:
     """Return the value without its empty fields, which the API server drops."""
     if isinstance(value, dict):
-        return {name: _without_nulls(one) for name, one in value.items() if one is not None}
-    return [_without_nulls(one) for one in value] if isinstance(value, list) else value
+        return {name: _without_nulls(inner) for name, inner in value.items() if inner is not None}
+    return [_without_nulls(item) for item in value] if isinstance(value, list) else value
 
 
 def _other_kind(node: Node) -> str:
@@ -184,7 +193,7 @@ def _other_kind(node: Node) -> str:
 def _nearest_kind(kind: str, cutoff: float) -> str | None:
     """Return the kind of Beehive's that is most like this one, in any case, or None if none is similar enough."""
     names = {name.lower(): name for name in _KIND_NAMES}
-    return next((names[one] for one in difflib.get_close_matches(kind.lower(), names, cutoff=cutoff)), None)
+    return next((names[close] for close in difflib.get_close_matches(kind.lower(), names, cutoff=cutoff)), None)
 
 
 def _items(node: Node) -> list[Node]:
@@ -220,7 +229,7 @@ def _validate_item(node: Node) -> Iterator[Problem]:
     shape = list(_shape(children["spec"], shapes.type_info(kind), "spec"))
     yield from shape
     if not (shape and KINDS[name].work):
-        yield from _rule_problems(node, KINDS[name], version, frozenset(_field_of(one.path) for one in shape))
+        yield from _rule_problems(node, KINDS[name], version, frozenset(_field_of(problem.path) for problem in shape))
 
 
 def _field_of(path: str) -> str:
@@ -252,23 +261,25 @@ def _shape(node: Node, kind: shapes.Type, path: str) -> Iterator[Problem]:
     if isinstance(kind, shapes.UnionType):
         if _is_null(node):
             return
-        members = [one for one in kind.types if not isinstance(one, shapes.NoneType)]
-        kind = next((one for one in members if _TYPE_NAMES[type(one)][0] == documents.type_of(node)), members[0])
+        members = [member for member in kind.types if not isinstance(member, shapes.NoneType)]
+        kind = next(
+            (member for member in members if _TYPE_NAMES[type(member)][0] == documents.type_of(node)), members[0]
+        )
     if isinstance(kind, shapes.StructType) and isinstance(node, yaml.MappingNode):
         yield from _struct_shape(node, kind, path)
     elif isinstance(kind, shapes.VarTupleType) and isinstance(node, yaml.SequenceNode):
-        for index, one in enumerate(node.value):
-            yield from _shape(one, kind.item_type, f"{path}[{index}]")
+        for index, child in enumerate(node.value):
+            yield from _shape(child, kind.item_type, f"{path}[{index}]")
     elif isinstance(kind, shapes.DictType) and isinstance(node, yaml.MappingNode):
         yield from _duplicates(node, path)
-        for name, one in _children(node):
-            yield from _shape(one, kind.value_type, f"{path}.{name}")
+        for name, child in _children(node):
+            yield from _shape(child, kind.value_type, f"{path}.{name}")
     else:
         yield from _leaf(node, kind, path)
 
 
 def _struct_shape(node: yaml.MappingNode, kind: shapes.StructType, path: str) -> Iterator[Problem]:
-    fields = {one.encode_name: one for one in kind.fields}
+    fields = {field.encode_name: field for field in kind.fields}
     yield from _unknown(node, tuple(fields), path)
     yield from _duplicates(node, path)
     children = dict(_children(node))
@@ -291,13 +302,13 @@ _TYPE_NAMES: Mapping[type[shapes.Type], tuple[str, str]] = {
 
 def _leaf(node: Node, kind: shapes.Type, path: str) -> Iterator[Problem]:
     tag, wanted = _TYPE_NAMES[type(kind)]
-    found = documents.type_of(node)
-    if found == tag or (found == "float" and type(_plain(node)).__name__ == tag):
+    actual = documents.type_of(node)
+    if actual == tag or (actual == "float" and type(_plain(node)).__name__ == tag):
         if tag == "int" and len(node.value) > _MAX_DIGITS:
             yield Problem(_line(node), path, f"a number of {len(node.value):,} digits is too large")
         return
     written = (
-        printable(str(node.value)) if isinstance(node, yaml.ScalarNode) else {"map": "fields", "seq": "a list"}[found]
+        printable(str(node.value)) if isinstance(node, yaml.ScalarNode) else {"map": "fields", "seq": "a list"}[actual]
     )
     yield Problem(
         _line(node), path, f"expected {wanted}, found {written or 'nothing'}{_hint(node, tag, path, written)}"
@@ -318,8 +329,8 @@ def _hint(node: Node, tag: str, path: str, written: str) -> str:
 
 
 def _version_hint(written: str) -> str:
-    found = re.fullmatch(r"[vV]?([0-9]+\.[0-9]+)(\.[0-9]+)?", written)
-    return f"; write one like v{found[1]}{found[2] or '.0'}" if found else "; write one like v1.23.0"
+    match = re.fullmatch(r"[vV]?([0-9]+\.[0-9]+)(\.[0-9]+)?", written)
+    return f"; write one like v{match[1]}{match[2] or '.0'}" if match else "; write one like v1.23.0"
 
 
 def _unknown(node: Node, known: tuple[str, ...], path: str) -> Iterator[Problem]:
@@ -398,7 +409,7 @@ def _plain(node: Node) -> Any:
     if isinstance(node, yaml.MappingNode):
         return {name: _plain(value) for name, value in _children(node)}
     if isinstance(node, yaml.SequenceNode):
-        return [_plain(one) for one in node.value]
+        return [_plain(child) for child in node.value]
     try:
         return documents.value_of(node)
     except ValueError:  # a number with thousands of digits

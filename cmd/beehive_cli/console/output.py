@@ -173,4 +173,4 @@ def relative(text: str, now: float) -> str:
 
     A status stores the timestamp because it stays the same between writes, but a duration is easier to read.
     """
-    return _SINCE.sub(lambda found: f"for {since(found[1], now)}", text)
+    return _SINCE.sub(lambda match: f"for {since(match[1], now)}", text)

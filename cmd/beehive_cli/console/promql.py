@@ -11,17 +11,17 @@ _KEYWORDS = _BEFORE_LABELS | {"and", "or", "unless", "atan2", "bool", "offset", 
 
 def metric_names(query: str) -> list[str]:
     """Return each metric that the query selects by name, once. Those that a regular expression selects are left out."""
-    words = [one for one in _WORD.findall(query) if not one.startswith("#")]
-    found = []
+    words = [token for token in _WORD.findall(query) if not token.startswith("#")]
+    names = []
     closing = ""
     for index, word in enumerate(words):
         following = words[index + 1].lower() if index + 1 < len(words) else ""
         if closing:  # inside a list of labels or of matchers
             if word == "__name__" and following == "=":
-                found += [one[1:-1] for one in words[index + 2 : index + 3] if re.fullmatch(_NAME, one[1:-1])]
+                names += [quoted[1:-1] for quoted in words[index + 2 : index + 3] if re.fullmatch(_NAME, quoted[1:-1])]
             closing = "" if word == closing else closing
         elif word == "{" or (word.lower() in _BEFORE_LABELS and following == "("):
             closing = ")" if following == "(" else "}"
         elif re.fullmatch(_NAME, word) and word.lower() not in _KEYWORDS and following not in ("(", "by", "without"):
-            found.append(word)
-    return list(dict.fromkeys(found))
+            names.append(word)
+    return list(dict.fromkeys(names))

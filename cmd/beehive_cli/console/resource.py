@@ -183,16 +183,16 @@ async def list_with_version(
     client: Client, kind: Kind, item: type[T], *, page_size: int = _PAGE, selector: str = ""
 ) -> tuple[list[T], str]:
     """List the objects as `list_items` does. Also return the resource version from which a watch continues."""
-    found: list[T] = []
+    items: list[T] = []
     token = ""
     while True:
         reply = await client.list(kind.path, page_size, token, selector)
         if not succeeded(reply):
             raise kind.error_for(reply, "list", kind.path.partition("?")[0].rpartition("/")[2], client.where)
         page = decoded(reply.body, _Page[item], kind)  # type: ignore[valid-type]
-        found += page.items or ()
+        items += page.items or ()
         if not (token := page.metadata.continue_):
-            return found, page.metadata.resource_version
+            return items, page.metadata.resource_version
 
 
 def path_of(kind: Kind, name: str) -> str:

@@ -25,8 +25,8 @@ def lines(registry: Sequence[ModuleSpec], mode: str) -> Iterator[tuple[str, str,
     """Yield (kind, message, senders, receivers) for each message type, sorted by name."""
     known = declared(registry, mode)
     table_ = routes(known)
-    for message in sorted({*table_.owners, *table_.subscribers}, key=lambda one: one.__name__):
-        senders = [one.name for one in known if message in (*one.sends, *one.asks)]
+    for message in sorted({*table_.owners, *table_.subscribers}, key=lambda kind: kind.__name__):
+        senders = [module.name for module in known if message in (*module.sends, *module.asks)]
         receivers = table_.subscribers[message] if message in table_.subscribers else (table_.owners[message],)
         no_sender = "kernel" if message in CORE_EVENTS else "-"
         yield _kind(message), message.__name__, ", ".join(senders) or no_sender, ", ".join(receivers) or "-"
@@ -37,7 +37,7 @@ def table(registry: Sequence[ModuleSpec], mode: str) -> str:
     rows = [("KIND", "MESSAGE", "FROM", "TO"), *lines(registry, mode)]
     widths = [column_width(rows, column) for column in range(3)]
     body = [f"{a:<{widths[0]}}  {b:<{widths[1]}}  {c:<{widths[2]}}  {d}".rstrip() for a, b, c, d in rows]
-    return "\n".join((f"mode {mode}: {', '.join(one.name for one in declared(registry, mode))}", *body, ""))
+    return "\n".join((f"mode {mode}: {', '.join(module.name for module in declared(registry, mode))}", *body, ""))
 
 
 _SIGNS = {"command": "-", "event": "~", "request": "="}

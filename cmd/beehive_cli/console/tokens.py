@@ -56,14 +56,14 @@ class PkiAdmin:
 
     async def all(self) -> tuple[Token, ...]:
         """Return the metadata of all tokens. The tokens themselves are not included."""
-        found: list[Token] = []
+        collected: list[Token] = []
 
         def collect(data: Mapping[str, bytes]) -> None:
             token_list = tokens.read(data)
-            found[:] = token_list.tokens if token_list else ()
+            collected[:] = token_list.tokens if token_list else ()
 
         await self._store.update(self._store.names.tokens, collect)
-        return tuple(found)
+        return tuple(collected)
 
     async def revoke(self, token_id: str) -> None:
         """Revoke a token. Raise RejectedError if there is no token with this ID."""
@@ -97,10 +97,10 @@ class PkiAdmin:
 
     async def revoked(self) -> tuple[Revocation, ...]:
         """Return all certificate revocations."""
-        found = await self._store.revocations()
+        listed = await self._store.revocations()
         with suppress(UnavailableError):  # The user may have the right to read only the list.
-            found = found.including(revocations.read(await self._store.read(self._store.names.server)))
-        return found.all()
+            listed = listed.including(revocations.read(await self._store.read(self._store.names.server)))
+        return listed.all()
 
     async def authority(self) -> Authority:
         """Return the current CA and the earlier ones that are still trusted."""
@@ -109,15 +109,15 @@ class PkiAdmin:
     async def rotate(self) -> Authority:
         """Create a new CA. The previous one remains trusted until `retire` is called."""
         await self.authority()
-        return await self._store.change_authority(lambda one: pki.rotate(one, self._environment.now()))
+        return await self._store.change_authority(lambda current: pki.rotate(current, self._environment.now()))
 
     async def retire(self) -> Authority:
         """Stop trusting the earlier CAs. Raise RejectedError if there are none."""
 
-        def change(one: Authority) -> Authority:
-            if not one.trusted:
+        def change(current: Authority) -> Authority:
+            if not current.trusted:
                 raise RejectedError("there is no earlier CA to retire; beehive ca rotate creates a new one")
-            return pki.retire(one)
+            return pki.retire(current)
 
         return await self._store.change_authority(change)
 
@@ -162,7 +162,7 @@ def read_backup(file: BinaryIO) -> tuple[Authority, Revocations]:
         saved = [msgspec.convert(item.data or {}, dict[str, bytes]) for item in objects if item.kind == "Secret"]
     except (documents.DocumentError, msgspec.MsgspecError, ValueError):
         raise RejectedError(f"{file.name} is not a file of Kubernetes Secrets. {advice}") from None
-    authorities = {found for data in saved if (found := read_authority(data, f"in {file.name}"))}
+    authorities = {authority for data in saved if (authority := read_authority(data, f"in {file.name}"))}
     if len(authorities) != 1:
         raise RejectedError(f"{file.name} has {len(authorities)} CAs, and must have one. {advice}")
     return authorities.pop(), Revocations(tuple(entry for data in saved for entry in revocations.read(data).all()))

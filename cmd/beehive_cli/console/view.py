@@ -66,7 +66,7 @@ def row(entry: NodeEntry, running: str, why: str, kind: JobKind = UPGRADES) -> R
 
 def lines(rows: Sequence[Row], width: int = 100, *, versions: bool = True) -> list[str]:
     """Format a borderless table with one line per row, truncating the last column to fit `width`."""
-    rows = [one._replace(node=_abbreviated(one.node, max(_MIN_NAME_WIDTH, width // 3))) for one in rows]
+    rows = [row._replace(node=_abbreviated(row.node, max(_MIN_NAME_WIDTH, width // 3))) for row in rows]
     table = narrowed([HEADER, *rows]) if width < NARROW or not versions else [HEADER, *rows]
     return [cut(f"{start}{why}".rstrip(), width) for start, why in _starts(table)]
 
@@ -79,7 +79,7 @@ def _abbreviated(name: str, width: int) -> str:
 
 def narrowed(table: Sequence[Row]) -> list[tuple[str, ...]]:
     """Return the rows without the FROM and RUNNING columns."""
-    return [(one.node, one.phase, one.step, one.why) for one in table]
+    return [(row.node, row.phase, row.step, row.why) for row in table]
 
 
 def whole(rows: Sequence[Row], width: int, *, versions: bool = True) -> list[list[str]]:
@@ -93,8 +93,8 @@ def whole(rows: Sequence[Row], width: int, *, versions: bool = True) -> list[lis
 def _starts(table: Sequence[tuple[str, ...]]) -> Iterator[tuple[str, str]]:
     """Yield each row as its aligned leading columns and its last column."""
     widths = [column_width(table, column) for column in range(len(table[0]) - 1)]
-    for one in table:
-        yield "".join([" ", *(f"{text:<{size}}  " for text, size in zip(one, widths, strict=False))]), one[-1]
+    for row in table:
+        yield "".join([" ", *(f"{text:<{size}}  " for text, size in zip(row, widths, strict=False))]), row[-1]
 
 
 def fitted(status: JobStatus, tolerated: int, seconds: float, width: int, more: str = "") -> str:
@@ -117,7 +117,7 @@ def bar(status: JobStatus, tolerated: int, seconds: float, size: int = _BAR) -> 
 def summary(job: NodeUpgradeJob, seconds: float) -> str:
     """Return the final sentence, which counts the nodes by outcome."""
     status = job.status
-    rolled_back = sum(one.reason_code == ReasonCode.ROLLED_BACK for one in status.node_status or ())
+    rolled_back = sum(entry.reason_code == ReasonCode.ROLLED_BACK for entry in status.node_status or ())
     rolled_back = rolled_back if not job.spec.is_rollback else 0  # A rollback that was reverted has failed.
     counts = (
         (status.successful, outcome_of(job)),
@@ -126,7 +126,7 @@ def summary(job: NodeUpgradeJob, seconds: float) -> str:
         (status.unknown, "unknown"),
         (status.skipped, "skipped"),
     )
-    parts = ", ".join(f"{count} {what}" for count, what in counts if count)
+    parts = ", ".join(f"{count} {outcome}" for count, outcome in counts if count)
     phase = f"{status.phase} ({status.reason})" if status.reason else status.phase
     return f" Done in {seconds:.1f} s: {parts or 'nothing to do'}. Job {job.metadata.name} is {phase}."
 
@@ -234,15 +234,17 @@ def _limited(lines: list[str], more: str) -> list[str]:
 
 def _verification_warnings(entries: Sequence[NodeEntry]) -> list[str]:
     """Return lines that name the probes or targets that were not verified, and their nodes."""
-    remarks = {one.node_name: find_unverified(one.reason) for one in entries}
+    remarks = {entry.node_name: find_unverified(entry.reason) for entry in entries}
     lines = []
-    for prefix, what in (
+    for prefix, explanation in (
         (IGNORED_PROBES, "probes that already failed were left out"),
         (UNVERIFIED_TARGETS, "targets that were not healthy before were not verified"),
     ):
-        if found := {node: text.removeprefix(prefix) for node, text in remarks.items() if text.startswith(prefix)}:
-            names = sorted({name for text in found.values() for name in text.split(", ")})
-            lines.append(f"Warning: {what} on {some(list(found))}: {some(names)}.")
+        if names_by_node := {
+            node: text.removeprefix(prefix) for node, text in remarks.items() if text.startswith(prefix)
+        }:
+            names = sorted({name for text in names_by_node.values() for name in text.split(", ")})
+            lines.append(f"Warning: {explanation} on {some(list(names_by_node))}: {some(names)}.")
     return lines
 
 
@@ -250,7 +252,7 @@ def details_of(entry: NodeEntry) -> list[str]:
     """Return a line for each setting that changes on the node, and for each of its images."""
     words = {"True": "pulled", "False": "failed"}
     images = (
-        ": ".join(filter(None, (one.image, words.get(one.status, "pulling"), one.reason)))
-        for one in entry.image_status or ()
+        ": ".join(filter(None, (image.image, words.get(image.status, "pulling"), image.reason)))
+        for image in entry.image_status or ()
     )
     return [*(entry.changes or ()), *images]

@@ -88,19 +88,19 @@ def pause_after_poll(began: float, at_least: float) -> None:
     time.sleep(max(at_least, min(2 * (time.monotonic() - began), 0.5)))
 
 
-def wait_until(condition: Callable[[], T], seconds: float, what: str, *children: Child) -> T:
+def wait_until(condition: Callable[[], T], seconds: float, awaited: str, *children: Child) -> T:
     """Poll `condition` until it returns a true value. Raise RuntimeFailedError on timeout or if a child exits."""
     end = time.monotonic() + seconds
     while (began := time.monotonic()) < end:
         for child in children:
             child.must_run()
         with contextlib.suppress(OSError, httpx.HTTPError):
-            found = condition()
-            if found:
-                return found
+            result = condition()
+            if result:
+                return result
         pause_after_poll(began, 0.05)
     logs = "\n".join(f"  {child.name}:\n{tail(child.log)}" for child in children)
-    raise RuntimeFailedError(f"{what} did not happen within {seconds:g} s.\n{logs}")
+    raise RuntimeFailedError(f"{awaited} did not happen within {seconds:g} s.\n{logs}")
 
 
 def tail(log: Path, lines: int = 12) -> str:

@@ -147,8 +147,8 @@ class Cluster:
 
     def node(self, name: str) -> dict[str, Any]:
         """Read the Node from the API server."""
-        found: dict[str, Any] = json.loads(self._call("GET", f"/api/v1/nodes/{name}"))
-        return found
+        node: dict[str, Any] = json.loads(self._call("GET", f"/api/v1/nodes/{name}"))
+        return node
 
     # ---- internals --------------------------------------------------------------------------------------------------
 

@@ -79,12 +79,14 @@ class EtcdRunner(ScenarioRunner):
 
     def _await(self, reason: str) -> None:
         def condition() -> dict[str, str]:
-            found = self.cluster.node(self._joiner.name)["status"]["conditions"]
-            return next((one for one in found if (one["type"], one.get("reason")) == (CONDITION, reason)), {})
+            conditions = self.cluster.node(self._joiner.name)["status"]["conditions"]
+            return next(
+                (entry for entry in conditions if (entry["type"], entry.get("reason")) == (CONDITION, reason)), {}
+            )
 
-        found = wait_until(condition, _TIMEOUT, f"The state {reason} of {self._joiner.name}")
-        self.states.append(found["reason"])
-        self._tell(f"    {self._joiner.name}  {CONDITION}={found['status']}  {found['reason']}")
+        reached = wait_until(condition, _TIMEOUT, f"The state {reason} of {self._joiner.name}")
+        self.states.append(reached["reason"])
+        self._tell(f"    {self._joiner.name}  {CONDITION}={reached['status']}  {reached['reason']}")
         time.sleep(self._pause)
 
     def _allow_promotion(self) -> None:

@@ -27,9 +27,9 @@ def find_etcd() -> str:
     if not (path := shutil.which("etcd")):
         raise RejectedError(f"This scenario runs real etcd members, and there is no etcd on the PATH. {_HOW}")
     with contextlib.suppress(OSError, subprocess.SubprocessError):
-        said = subprocess.check_output((path, "--version"), text=True, errors="replace", timeout=60)
-        found = re.search(r"etcd Version: ([0-9]+)\.([0-9]+)", said)
-        if found and (int(found[1]), int(found[2])) >= _FIRST_WITH_LEARNERS:
+        output = subprocess.check_output((path, "--version"), text=True, errors="replace", timeout=60)
+        version = re.search(r"etcd Version: ([0-9]+)\.([0-9]+)", output)
+        if version and (int(version[1]), int(version[2])) >= _FIRST_WITH_LEARNERS:
             return str(Path(path).absolute())
     raise RejectedError(f"This scenario needs etcd 3.4 or newer, which {path} is not. {_HOW}")
 
@@ -55,7 +55,7 @@ class Members:
             *("env", "-i", self._program, f"--name={name}", f"--data-dir={directory / 'etcd'}"),
             *(f"--{flag}-client-urls={self._clients[name]}" for flag in ("listen", "advertise")),
             *(f"--{flag}-peer-urls={self._peers[name]}" for flag in ("listen", "initial-advertise")),
-            "--initial-cluster=" + ",".join(f"{one}={self._peers[one]}" for one in known),
+            "--initial-cluster=" + ",".join(f"{member}={self._peers[member]}" for member in known),
             f"--initial-cluster-state={state}",
         )
         return f"until {shlex.join(words)}; do sleep 1; done >> {shlex.quote(str(directory / 'etcd.log'))} 2>&1 &"

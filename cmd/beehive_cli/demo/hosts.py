@@ -238,9 +238,9 @@ class Host:
 
 def _session_members(sessions: set[int]) -> list[int]:
     """Return the IDs of the live processes in these sessions."""
-    found = []
+    pids = []
     for pid in (int(entry.name) for entry in Path("/proc").iterdir() if entry.name.isdigit()):
         with contextlib.suppress(OSError):
             if os.getsid(pid) in sessions and start_ticks(pid):
-                found.append(pid)
-    return found
+                pids.append(pid)
+    return pids

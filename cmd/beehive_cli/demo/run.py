@@ -31,7 +31,7 @@ _UNCUT = 1000
 def run(scenario_name: str, *, as_json: bool, keep: bool, ui: bool = False) -> int:
     """Run a scenario and print the result. Return 0 if it ended as expected, otherwise 1."""
     scenario = page.SCENARIO if ui and not SCENARIOS[scenario_name].etcd else SCENARIOS[scenario_name]
-    members = Members([one.name for one in scenario.hosts]) if scenario.etcd else None
+    members = Members([host.name for host in scenario.hosts]) if scenario.etcd else None
     sections = {"etcdmanager": members.settings()} if members else {}
     for number in (signal.SIGTERM, signal.SIGHUP):
         signal.signal(number, _stop)
@@ -53,12 +53,12 @@ def run(scenario_name: str, *, as_json: bool, keep: bool, ui: bool = False) -> i
                 with contextlib.suppress(KeyboardInterrupt, SystemExit):
                     page.run_page(runner, lambda text: _print(text, quiet=False))
                 return 0
-            good = (_run_rollout if scenario.staged else _run_job)(scenario_name, runner, as_json)
+            as_expected = (_run_rollout if scenario.staged else _run_job)(scenario_name, runner, as_json)
             if keep:
                 _keep_running(runner, directory)
         finally:
             runner.end()
-    return 0 if good else 1
+    return 0 if as_expected else 1
 
 
 def _run_job(name: str, runner: ScenarioRunner, as_json: bool) -> bool:
@@ -139,8 +139,8 @@ def _print_conclusion(name: str, result: str, deviations: list[str]) -> None:
         console.print(text)
     if not deviations:
         suggestions = [(f"--scenario {scenario}", SCENARIOS[scenario].title) for scenario in _next_scenarios(name)]
-        for option, what in (*suggestions, ("--keep", "leave it running, to try the other commands")):
-            for text in wrapped([f"   # {what}"], columns()):
+        for option, description in (*suggestions, ("--keep", "leave it running, to try the other commands")):
+            for text in wrapped([f"   # {description}"], columns()):
                 console.print(text)
             print(f"   {hints.beehive()} demo {option}", flush=True)
 

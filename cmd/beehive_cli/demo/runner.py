@@ -38,19 +38,19 @@ class Outcome(Struct, frozen=True):
         status = self.job.status
         scenario = self.scenario
         entries = {entry.node_name: entry for entry in status.node_status or ()}
-        found = [] if status.phase == scenario.phase else [f"the job is {status.phase}, not {scenario.phase}"]
+        messages = [] if status.phase == scenario.phase else [f"the job is {status.phase}, not {scenario.phase}"]
         for plan in scenario.hosts:
             entry = entries[plan.name]
             ended = f"{entry.phase}/{entry.reason_code}" if entry.reason_code else entry.phase
             if ended not in plan.ends:
-                found.append(f"{plan.name} is {ended}, not {' or '.join(plan.ends)}")
+                messages.append(f"{plan.name} is {ended}, not {' or '.join(plan.ends)}")
         for host in self.hosts:
             wanted = NEW if entries[host.name].phase == api.SUCCESSFUL else OLD
             if host.reported_version() != wanted or not host.runs():
-                found.append(f"{host.name} should run {wanted} but reports {host.reported_version() or 'nothing'}")
+                messages.append(f"{host.name} should run {wanted} but reports {host.reported_version() or 'nothing'}")
             if host.configuration() != SETTINGS:
-                found.append(f"{host.name} should have its first configuration")
-        return found
+                messages.append(f"{host.name} should have its first configuration")
+        return messages
 
     def as_json(self) -> dict[str, Any]:
         """Return the object that `--json` prints."""

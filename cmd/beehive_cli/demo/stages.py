@@ -30,12 +30,12 @@ class StagedOutcome(Struct, frozen=True):
     def deviations(self) -> list[str]:
         """Return a message for each outcome that differs from what the scenario expects."""
         status = self.rollout.status
-        found = [] if status.phase == api.COMPLETED else [f"the rollout is {status.phase}: {status.waiting}"]
-        found += [f"stage {row.name} upgraded no host" for row in status.stages or () if not row.upgraded]
+        messages = [] if status.phase == api.COMPLETED else [f"the rollout is {status.phase}: {status.waiting}"]
+        messages += [f"stage {row.name} upgraded no host" for row in status.stages or () if not row.upgraded]
         for host in self.hosts:
             if host.reported_version() != NEW or not host.runs():
-                found.append(f"{host.name} should run {NEW} but reports {host.reported_version() or 'nothing'}")
-        return found
+                messages.append(f"{host.name} should run {NEW} but reports {host.reported_version() or 'nothing'}")
+        return messages
 
     def as_json(self) -> dict[str, Any]:
         """Return the object that `--json` prints."""

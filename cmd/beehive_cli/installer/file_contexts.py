@@ -17,7 +17,7 @@ def add_rule(layout: Layout) -> None:
     """Add the rule if the host has SELinux and lacks it. A failure is only reported."""
     if not (layout.is_this_host and selinux.is_enabled()) or _rules(layout):
         return
-    if not any(_semanage("--add", "--type", selinux.PROGRAM_TYPE, one) for one in (_PROGRAMS, _ALIASED)):
+    if not any(_semanage("--add", "--type", selinux.PROGRAM_TYPE, pattern) for pattern in (_PROGRAMS, _ALIASED)):
         say(
             "the program has its SELinux label, but would lose it if the file system were relabelled. "
             "To prevent that, install semanage (policycoreutils-python-utils), then run this again"
@@ -28,8 +28,8 @@ def remove_rule(layout: Layout) -> None:
     """Remove the rule, if there is one."""
     if not layout.is_this_host:
         return
-    for one in _rules(layout):
-        _semanage("--delete", one)
+    for pattern in _rules(layout):
+        _semanage("--delete", pattern)
 
 
 def _rules(layout: Layout) -> set[str]:

@@ -129,7 +129,10 @@ def enable_targets(layout: Layout, allow: Sequence[str]) -> bool:
     before = _content(layout.etc / "targets.yaml")
     say("jobs can upgrade these targets:")
     command = [str(layout.program), "keadm", "targets", "--detect", "--quiet", "--settings", str(layout.settings)]
-    command += [*(() if layout.is_this_host else ("--root", str(layout.root))), *(f"--allow={one}" for one in allow)]
+    command += [
+        *(() if layout.is_this_host else ("--root", str(layout.root))),
+        *(f"--allow={allowance}" for allowance in allow),
+    ]
     try:
         enabled = subprocess.run(command, stdin=subprocess.DEVNULL, check=False).returncode == 0
     except OSError as error:

@@ -32,4 +32,4 @@ def adapted(unit: str, version: int | None) -> str:
 def systemd_version(root: Path) -> int | None:
     """Return the version of the systemd that is installed below `root`, which its private library's name has."""
     names = (path.name for directory in _SHARED for path in root.glob(f"{directory}/libsystemd-shared-*.so"))
-    return max((int(found[1]) for name in names if (found := re.search(r"-(\d+)", name))), default=None)
+    return max((int(match[1]) for name in names if (match := re.search(r"-(\d+)", name))), default=None)

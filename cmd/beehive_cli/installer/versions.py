@@ -38,7 +38,7 @@ def remove_all(files: Files, lib: Path) -> None:
     """Remove the installed versions, and their directory unless an administrator keeps something else in it."""
     _sweep(files, lib)
     current = link_text(lib / "current")
-    for tree in sorted(filter(is_agent_tree, lib.glob("*")), key=lambda one: one.name == current):
+    for tree in sorted(filter(is_agent_tree, lib.glob("*")), key=lambda path: path.name == current):
         files.discard_tree(tree)
     for name in ("current", "tool", ".current.new", ".tool.new", "uninstall.sh"):
         files.remove(lib / name)

@@ -64,10 +64,10 @@ class Action(NamedTuple):
 def find(request: Request, snapshot: Snapshot, now: float) -> Action:
     """Return the requested action. Raise RejectedError if it is not on offer, or if its object has changed."""
     choices = offered(request.kind, request.name, snapshot, now, request)
-    found = next((one for one in choices if one.name == request.action), None)
-    if found is None or request.confirmed not in ("", found.state):
+    action = next((choice for choice in choices if choice.name == request.action), None)
+    if action is None or request.confirmed not in ("", action.state):
         raise _changed(request.kind)
-    return found
+    return action
 
 
 def offered(kind: str, name: str, snapshot: Snapshot, now: float, request: Request | None = None) -> list[Action]:
@@ -130,9 +130,9 @@ def _of_job(job: NodeUpgradeJob, snapshot: Snapshot) -> Iterator[Action]:
         f"Job {name} will not start its {nodes(status.pending)} until it is resumed.",
         _finishing(status.in_progress),
     ]
-    what = summary_of(job.spec)
+    goal = summary_of(job.spec)
     pending = nodes(status.pending)
-    work = f"{kind.verb} {what} on {pending}" if kind.work else f"upgrade {pending} to {what}"
+    work = f"{kind.verb} {goal} on {pending}" if kind.work else f"upgrade {pending} to {goal}"
     resumed = [f"Job {name} will {work}, {job.spec.concurrency:,} at a time."]
     for action, change, describe in (
         ("suspend", job_actions.suspend, lambda: suspended),

@@ -66,7 +66,7 @@ class Page:
         self._environment = environment
         self._read_only = read_only
         self._access = Access(client)
-        self._files = {one.name: one.read_bytes() for one in (files(__package__) / "static").iterdir()}
+        self._files = {file.name: file.read_bytes() for file in (files(__package__) / "static").iterdir()}
         self._views: Mapping[str, View] = {
             "fleet": Fleet(),
             "jobs": job_list,
@@ -144,14 +144,14 @@ class Page:
             return []
         return [
             {
-                "action": one.name,
-                "label": one.label,
-                "isDangerous": one.is_dangerous,
+                "action": action.name,
+                "label": action.label,
+                "isDangerous": action.is_dangerous,
                 "denial": "The cluster is unreachable."
                 if snapshot.outage
-                else await self._access.denial(one.permission),
+                else await self._access.denial(action.permission),
             }
-            for one in actions.offered(view, name, snapshot, self._environment.now())
+            for action in actions.offered(view, name, snapshot, self._environment.now())
         ]
 
     async def _plan(self, request: Request) -> Response:

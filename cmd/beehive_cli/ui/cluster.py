@@ -108,12 +108,16 @@ class ClusterView:
     def snapshot(self) -> Snapshot:
         """Return the last known state."""
         if self._snapshot is None:
-            self._listed |= {title: one for title, one in self._reflectors.items() if one.synced.is_set()}
-            errors = {title: one.last_error for title, one in self._reflectors.items() if one.last_error}
+            self._listed |= {
+                title: reflector for title, reflector in self._reflectors.items() if reflector.synced.is_set()
+            }
+            errors = {
+                title: reflector.last_error for title, reflector in self._reflectors.items() if reflector.last_error
+            }
             relisting = any(
-                one is not self._reflectors[title] and title not in errors
-                for title, one in self._listed.items()
-                if one.kind not in _OTHER_JOBS
+                reflector is not self._reflectors[title] and title not in errors
+                for title, reflector in self._listed.items()
+                if reflector.kind not in _OTHER_JOBS
             )
             outage = self._outage or ("the objects are being listed again" if relisting else "")
             self._snapshot = Snapshot(
@@ -132,7 +136,7 @@ class ClusterView:
 
     def _objects(self, kind: Kind[T]) -> dict[str, T]:
         reflector = self._listed.get(kind.title)
-        return {one.metadata.name: one for one in reflector.cache.objects()} if reflector else {}
+        return {resource.metadata.name: resource for resource in reflector.cache.objects()} if reflector else {}
 
     def _notify(self) -> None:
         self._snapshot = None

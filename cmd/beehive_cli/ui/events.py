@@ -40,7 +40,7 @@ class Events:
             reply = await self._client.get(f"/api/v1/namespaces/default/events?{query}", 3.0)
             if not succeeded(reply):
                 return error_message(reply)
-            found = msgspec.json.decode(reply.body, type=_List).items or ()
+            events = msgspec.json.decode(reply.body, type=_List).items or ()
         except (UnavailableError, msgspec.MsgspecError) as error:
             return str(error)
-        return sorted(found, key=lambda one: one.last_timestamp or "")[::-1][:_MAX_EVENTS]
+        return sorted(events, key=lambda event: event.last_timestamp or "")[::-1][:_MAX_EVENTS]

@@ -82,7 +82,8 @@ class Cache(Generic[T]):
         """
         number = int(version)
         return number < self.floor or any(
-            int(one.metadata.resource_version) < self._changed_at(one.metadata.name) <= number for one in objects
+            int(resource.metadata.resource_version) < self._changed_at(resource.metadata.name) <= number
+            for resource in objects
         )
 
     def _changed_at(self, name: str) -> int:
@@ -95,30 +96,30 @@ class Cache(Generic[T]):
         restored = self.is_restored(objects, version)
         if restored:
             self._deleted.clear()
-        listed = {one.metadata.name: one for one in objects if not self._was_deleted(one)}
+        listed = {resource.metadata.name: resource for resource in objects if not self._was_deleted(resource)}
         changes: list[Change[T]] = []
         for name, entry in list(self._entries.items()):
             if name not in listed and (restored or entry.version <= number):
                 del self._entries[name]
                 changes.append(Gone(name, entry.object.metadata.uid))
-        for one in listed.values():
-            changes += self._take(one, force=restored)
+        for resource in listed.values():
+            changes += self._take(resource, force=restored)
         self.floor = number
         self.newest = number if restored else max(self.newest, number)
         self._deleted = {name: at for name, at in self._deleted.items() if at > number}
         return changes
 
-    def put(self, one: T) -> list[Change[T]]:
+    def put(self, resource: T) -> list[Change[T]]:
         """Apply an ADDED or MODIFIED watch event and return the changes."""
-        return self._take(one) if int(one.metadata.resource_version) > self.floor else []
+        return self._take(resource) if int(resource.metadata.resource_version) > self.floor else []
 
-    def learn(self, one: T) -> list[Change[T]]:
+    def learn(self, resource: T) -> list[Change[T]]:
         """Update an object from a write or read response. Never add one, as it may have been deleted since."""
-        return self._take(one) if one.metadata.name in self._entries else []
+        return self._take(resource) if resource.metadata.name in self._entries else []
 
-    def add(self, one: T) -> list[Change[T]]:
+    def add(self, resource: T) -> list[Change[T]]:
         """Add an object from the response to its creation, unless a list or its deletion has been seen since."""
-        return [] if self._was_deleted(one) else self.put(one)
+        return [] if self._was_deleted(resource) else self.put(resource)
 
     def passed(self, version: str) -> None:
         """Record the watch's progress, including bookmarks, so that a restore is detected even if no object changes."""
@@ -138,8 +139,8 @@ class Cache(Generic[T]):
             del self._deleted[next(iter(self._deleted))]
         return [Gone(name, entry.object.metadata.uid)]
 
-    def _was_deleted(self, one: T) -> bool:
-        return int(one.metadata.resource_version) <= self._deleted.get(one.metadata.name, -1)
+    def _was_deleted(self, resource: T) -> bool:
+        return int(resource.metadata.resource_version) <= self._deleted.get(resource.metadata.name, -1)
 
     def guard(self, name: str, uid: str, version: str) -> str:
         """Return the resource version to use as the precondition of a write that was decided on `version`.
@@ -151,24 +152,24 @@ class Cache(Generic[T]):
             return version
         return str(entry.version) if entry.since <= int(version) <= entry.version else version
 
-    def _take(self, one: T, force: bool = False) -> list[Change[T]]:
-        name = one.metadata.name
-        version = int(one.metadata.resource_version)
+    def _take(self, resource: T, force: bool = False) -> list[Change[T]]:
+        name = resource.metadata.name
+        version = int(resource.metadata.resource_version)
         self.newest = max(self.newest, version)
         entry = self._entries.get(name)
         if entry is None:
-            self._entries[name] = _Entry(one, version, version)
-            return [Changed(one)]
+            self._entries[name] = _Entry(resource, version, version)
+            return [Changed(resource)]
         if version <= entry.version and not force:
             return []
         old = entry.object
-        recreated = old.metadata.uid != one.metadata.uid
-        same = not recreated and self._equivalent(old, one)
-        entry.object = self._share(old, one) if same and self._share else one
+        recreated = old.metadata.uid != resource.metadata.uid
+        same = not recreated and self._equivalent(old, resource)
+        entry.object = self._share(old, resource) if same and self._share else resource
         entry.version = version
         if same and not force:
             return []
         entry.since = version
         if same:
             return []
-        return [Gone(name, old.metadata.uid), Changed(one)] if recreated else [Changed(one)]
+        return [Gone(name, old.metadata.uid), Changed(resource)] if recreated else [Changed(resource)]

@@ -83,9 +83,9 @@ class Client:
 
     def impersonating(self, user: str) -> "Client":
         """Return a client on the same connection that acts as this user."""
-        other = copy.copy(self)
-        other._user = user
-        return other
+        client = copy.copy(self)
+        client._user = user
+        return client
 
     async def get(self, path: str, timeout: float | None = None) -> Reply:
         """Read the current state of one object."""

@@ -207,10 +207,10 @@ def _settings_fingerprint(settings: _Settings) -> tuple[object, ...]:
 def _state(path: str | None) -> tuple[str, int, int] | None:
     """Return the file's path, modification time and inode, or None if the file is not accessible."""
     try:
-        found = Path(path).stat() if path else None
+        status = Path(path).stat() if path else None
     except OSError:
-        found = None
-    return (path, found.st_mtime_ns, found.st_ino) if path and found else None
+        status = None
+    return (path, status.st_mtime_ns, status.st_ino) if path and status else None
 
 
 def _client(settings: _Settings, headers: list[tuple[str, str]]) -> aiohttp.ClientSession:

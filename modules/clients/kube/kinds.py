@@ -86,18 +86,18 @@ def header(raw: bytes | msgspec.Raw) -> ObjectMeta:
         return ObjectMeta()
 
 
-def same_job(one: NodeUpgradeJob | NodeRollout, other: NodeUpgradeJob | NodeRollout) -> bool:
+def same_job(old: NodeUpgradeJob | NodeRollout, new: NodeUpgradeJob | NodeRollout) -> bool:
     """Return whether two states of a job or a rollout are equal, ignoring the resource version."""
-    return _same_meta(one.metadata, other.metadata) and one.spec == other.spec and one.status == other.status
+    return _same_meta(old.metadata, new.metadata) and old.spec == new.spec and old.status == new.status
 
 
-def same_node(one: Node, other: Node) -> bool:
+def same_node(old: Node, new: Node) -> bool:
     """Return whether two states of a Node are equal, ignoring the resource version and heartbeat times."""
     return (
-        _same_meta(one.metadata, other.metadata)
-        and one.spec == other.spec
-        and one.status.node_info == other.status.node_info
-        and _condition_states(one) == _condition_states(other)
+        _same_meta(old.metadata, new.metadata)
+        and old.spec == new.spec
+        and old.status.node_info == new.status.node_info
+        and _condition_states(old) == _condition_states(new)
     )
 
 
@@ -113,26 +113,26 @@ def _after_heartbeat(old: Node, new: Node) -> Node:
 
 
 def _condition_states(node: Node) -> list[tuple[str, str, str, str, str | None]]:
-    return [_state(one) for one in node.status.conditions or ()]
+    return [_state(condition) for condition in node.status.conditions or ()]
 
 
-def _state(one: NodeCondition) -> tuple[str, str, str, str, str | None]:
-    return one.type, one.status, one.reason, one.message, one.last_transition_time
+def _state(condition: NodeCondition) -> tuple[str, str, str, str, str | None]:
+    return condition.type, condition.status, condition.reason, condition.message, condition.last_transition_time
 
 
-def same_secret(one: SecretDigest, other: SecretDigest) -> bool:
+def same_secret(old: SecretDigest, new: SecretDigest) -> bool:
     """Return whether two states of a Secret have the same UID and data."""
-    return one.metadata.uid == other.metadata.uid and one.digest == other.digest
+    return old.metadata.uid == new.metadata.uid and old.digest == new.digest
 
 
-def _same_meta(one: ObjectMeta, other: ObjectMeta) -> bool:
+def _same_meta(old: ObjectMeta, new: ObjectMeta) -> bool:
     return (
-        one.uid == other.uid
-        and one.generation == other.generation
-        and one.labels == other.labels
-        and one.annotations == other.annotations
-        and one.finalizers == other.finalizers
-        and one.deletion_timestamp == other.deletion_timestamp
+        old.uid == new.uid
+        and old.generation == new.generation
+        and old.labels == new.labels
+        and old.annotations == new.annotations
+        and old.finalizers == new.finalizers
+        and old.deletion_timestamp == new.deletion_timestamp
     )
 
 
@@ -141,11 +141,11 @@ _rollout = msgspec.json.Decoder(NodeRollout).decode
 _secret = msgspec.json.Decoder(_SecretBody).decode
 
 
-def _numbered(one: T) -> T:
-    version = one.metadata.resource_version
-    if not version.isdecimal() or not one.metadata.name:
-        raise ValueError(f"{one.metadata.name!r} has the version {version!r}, which is not a number")
-    return one
+def _numbered(resource: T) -> T:
+    version = resource.metadata.resource_version
+    if not version.isdecimal() or not resource.metadata.name:
+        raise ValueError(f"{resource.metadata.name!r} has the version {version!r}, which is not a number")
+    return resource
 
 
 def _compacted(job: NodeUpgradeJob) -> NodeUpgradeJob:

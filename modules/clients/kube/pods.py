@@ -7,7 +7,9 @@ from beehive.messages.drain import NodePod
 
 _MIRROR = "kubernetes.io/config.mirror"
 _CORDON_TAINT = "node.kubernetes.io/unschedulable"
-_OWN_LABELS = [{"app.kubernetes.io/name": "beehive", "app.kubernetes.io/component": one} for one in ("cloud", "hub")]
+_OWN_LABELS = [
+    {"app.kubernetes.io/name": "beehive", "app.kubernetes.io/component": component} for component in ("cloud", "hub")
+]
 
 
 class _Owner(Struct, frozen=True):
@@ -63,6 +65,7 @@ def summary(pod: Pod) -> NodePod:
         is_beehive=any(own.items() <= (meta.labels or {}).items() for own in _OWN_LABELS),
         has_empty_dir=any(volume.empty_dir is not None for volume in pod.spec.volumes or ()),
         tolerates_cordon=any(
-            one.key in ("", _CORDON_TAINT) and one.effect in ("", "NoSchedule") for one in tolerations
+            toleration.key in ("", _CORDON_TAINT) and toleration.effect in ("", "NoSchedule")
+            for toleration in tolerations
         ),
     )

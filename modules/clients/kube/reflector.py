@@ -186,17 +186,17 @@ class Reflector(Generic[T]):
 
     async def _readable(self, items: Iterable[msgspec.Raw], version: str) -> list[T]:
         """Decode the items of a list. For an item that cannot be decoded, keep the cached object, if any."""
-        found = list[T]()
+        resources = list[T]()
         size = 0
         for raw in items:
-            one = self._known(raw, version) or self._read(raw) or self.cache.get(header(raw).name)
-            if one is not None:
-                found.append(one)
+            resource = self._known(raw, version) or self._read(raw) or self.cache.get(header(raw).name)
+            if resource is not None:
+                resources.append(resource)
             size += len(memoryview(raw))
             if size >= _BYTES_PER_YIELD:
                 size = 0
                 await anyio.lowlevel.checkpoint()
-        return found
+        return resources
 
     def _known(self, raw: msgspec.Raw, version: str) -> T | None:
         """Return the cached object if it has the item's UID and version, to avoid decoding it again.
@@ -259,10 +259,10 @@ class Reflector(Generic[T]):
 
     def _event(self, event: WatchLine, changes: list[Change[T]]) -> str:
         """Apply one watch event, add its changes to `changes` and return its resource version."""
-        one = self._read(event.object) if event.type in {"ADDED", "MODIFIED"} else None
-        if one is not None:
-            changes += self.cache.put(one)
-            return one.metadata.resource_version
+        resource = self._read(event.object) if event.type in {"ADDED", "MODIFIED"} else None
+        if resource is not None:
+            changes += self.cache.put(resource)
+            return resource.metadata.resource_version
         head = header(event.object)
         if event.type == "DELETED" and head.resource_version.isdecimal():
             changes += self.cache.remove(head.name, head.resource_version)

@@ -43,11 +43,11 @@ def _timeout(error: BaseException) -> str | None:
         (httpx.WriteTimeout, "write", "it accepted nothing"),
         (httpx.PoolTimeout, "pool", "no connection became free"),
     )
-    for kind, name, what in kinds:
+    for kind, name, description in kinds:
         if isinstance(error, kind):
             with contextlib.suppress(RuntimeError, KeyError, TypeError):  # The error may not know its request.
-                return f"{what} within {error.request.extensions['timeout'][name]:g} s"
-            return f"{what} in time"
+                return f"{description} within {error.request.extensions['timeout'][name]:g} s"
+            return f"{description} in time"
     return None
 
 
@@ -55,5 +55,5 @@ def is_from_proxy(response: "httpx.Response", proxy: Proxy | None) -> bool:
     """Return whether a proxy produced an error response to a plain HTTP request, instead of forwarding it."""
     if proxy is None or response.url.scheme != "http":
         return False
-    said = response.headers
-    return response.status_code == 407 or "x-squid-error" in said or "error=" in said.get("proxy-status", "")
+    headers = response.headers
+    return response.status_code == 407 or "x-squid-error" in headers or "error=" in headers.get("proxy-status", "")

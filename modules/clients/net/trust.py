@@ -53,7 +53,7 @@ def load_system_cas(context: ssl.SSLContext, environment: Mapping[str, str] = os
 
     def load(path: Path) -> None:
         """Parse a file, which is slow, unless it has nothing new. A directory often repeats the bundle three times."""
-        certificates = {one.strip() for one in path.read_bytes().split(b"-----END CERTIFICATE-----")}
+        certificates = {pem.strip() for pem in path.read_bytes().split(b"-----END CERTIFICATE-----")}
         if not certificates <= loaded:
             context.load_verify_locations(path)
             loaded.update(certificates)

@@ -32,7 +32,7 @@ _TOKEN: Final = msgspec.json.Decoder(_Token)
 
 def parse(header: str) -> list[Challenge]:
     """Return the challenges in a header, stopping at the first part that cannot be parsed."""
-    found: list[Challenge] = []
+    challenges: list[Challenge] = []
     at = 0
     text = header[:_MAX_LENGTH]
     while scheme := _SCHEME.match(text, at):
@@ -43,14 +43,14 @@ def parse(header: str) -> list[Challenge]:
             quoted = parameter[2]
             plain = parameter[3]
             parameters[parameter[1].lower()] = re.sub(r"\\(.)", r"\1", quoted) if plain is None else plain
-        found.append(Challenge(scheme[1].lower(), parameters))
-    return found
+        challenges.append(Challenge(scheme[1].lower(), parameters))
+    return challenges
 
 
 def for_pushing(challenge: Challenge, repository: str) -> Challenge:
     """Return the challenge with a scope that includes pushing, if it asks only for pulling."""
     scopes = (challenge.parameters.get("scope") or f"repository:{repository}:pull").split()
-    scope = " ".join(f"{one},push" if one.endswith(":pull") else one for one in scopes)
+    scope = " ".join(f"{asked},push" if asked.endswith(":pull") else asked for asked in scopes)
     return Challenge(challenge.scheme, {**challenge.parameters, "scope": scope})
 
 

@@ -110,15 +110,15 @@ def _is_host(host: str, pattern: str) -> bool:
 
 def parse(data: bytes, *, is_legacy: bool = False) -> dict[str, Credentials]:
     """Return the complete credentials by `host[:port][/path]`. Raise ValueError, which never quotes the content."""
-    found = {}
+    by_prefix = {}
     of_hosts = {}
     for key, credentials in entries(data, is_legacy=is_legacy).items():
         if credentials.is_complete:
             host, path = _split(key)
-            found[f"{host}/{path}".rstrip("/")] = credentials
+            by_prefix[f"{host}/{path}".rstrip("/")] = credentials
             if "://" in key:  # The kubelet takes the path of a URL for a repository's, and Docker ignores it.
                 of_hosts[host] = credentials
-    return of_hosts | found
+    return of_hosts | by_prefix
 
 
 def best_match(logins: Mapping[str, Credentials], address: str, repository: str) -> Credentials | None:

@@ -34,8 +34,8 @@ def explanation(body: bytes, content_type: str, secrets: Iterable[str]) -> str:
     is_text = content_type.startswith("text/plain") and body.strip() != b"404 page not found"
     text = body.decode("utf-8", "replace") if is_text else ""
     with contextlib.suppress(msgspec.MsgspecError, UnicodeDecodeError, RecursionError):
-        found = msgspec.json.decode(body, type=_Body)
-        texts = (*map(_text, found.errors), found.message, found.details, found.error_description)
+        decoded = msgspec.json.decode(body, type=_Body)
+        texts = (*map(_text, decoded.errors), decoded.message, decoded.details, decoded.error_description)
         text = "; ".join(dict.fromkeys(filter(None, texts)))
     for secret in sorted(filter(None, secrets), key=len, reverse=True):
         text = text.replace(secret, "***")

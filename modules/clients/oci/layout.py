@@ -54,12 +54,12 @@ class Layout:
         fits = [(fit(entry.annotations, repository, tag), entry.digest) for entry in self._entries()]
         named = {digest for how, digest in fits if how == "name"}
         tagged = {digest for how, digest in fits if how == "tag"}
-        found = named or tagged
-        if not found:
+        digests = named or tagged
+        if not digests:
             raise ImageNotFoundError(f"Layout {self._directory} has no {repository.name}:{tag}.")
-        if len(found) > 1:
+        if len(digests) > 1:
             raise RejectedError(f"Layout {self._directory} has several images under the name {repository.name}:{tag}.")
-        return found.pop()
+        return digests.pop()
 
     def _entries(self) -> tuple[NamedEntry, ...]:
         path = self._directory / "index.json"

@@ -77,11 +77,11 @@ def read_document(body: bytes, declared: str = "") -> Index | Manifest:
 
     A document that is valid as both is rejected, because different clients could install different images from it.
     """
-    what = "The image's manifest"
-    kind = decode(_KIND, body, what)
+    subject = "The image's manifest"
+    kind = decode(_KIND, body, subject)
     if bool(bytes(kind.manifests)) == bool(bytes(kind.layers)):
         raise RejectedError(_unsupported(kind))
-    document = decode(_MANIFEST, body, what) if bytes(kind.layers) else decode(_INDEX, body, what)
+    document = decode(_MANIFEST, body, subject) if bytes(kind.layers) else decode(_INDEX, body, subject)
     fitting = INDEX_TYPES if isinstance(document, Index) else MANIFEST_TYPES
     for media_type in filter(None, (kind.media_type, declared)):
         if media_type in INDEX_TYPES + MANIFEST_TYPES and media_type not in fitting:

@@ -268,14 +268,14 @@ class RegistryHttp:
         login = await anyio.to_thread.run_sync(self._endpoint.login) if self._endpoint.login else None
         self._secrets |= {login.password, login.identity_token} if login else set()
         explanation = self._explanation
-        for one in challenges:
-            if one.scheme == "bearer":
+        for offered in challenges:
+            if offered.scheme == "bearer":
                 try:
-                    return f"Bearer {await self._token(one, login)}"
+                    return f"Bearer {await self._token(offered, login)}"
                 except ImageNotFoundError:  # the 404 is the token server's, and says nothing about the image
                     self._explanation = explanation
                     raise self._status_error(response, self._name) from None
-        if login and login.password and any(one.scheme == "basic" for one in challenges):
+        if login and login.password and any(offered.scheme == "basic" for offered in challenges):
             return challenge.basic(login.username, login.password)
         if self._endpoint.token:
             raise self._status_error(response, self._name)

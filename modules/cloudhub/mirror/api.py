@@ -129,19 +129,19 @@ class MirrorApi:
 
 
 def _certificate(request: Request) -> Mapping[str, Any] | None:
-    found: Mapping[str, Any] | None = getattr(request.state, "certificate", None)
-    return found
+    certificate: Mapping[str, Any] | None = getattr(request.state, "certificate", None)
+    return certificate
 
 
 def _connection(request: Request) -> Connection | None:
-    found: Connection | None = getattr(request.state, "connection", None)
-    return found
+    connection: Connection | None = getattr(request.state, "connection", None)
+    return connection
 
 
 def _part(header: str, size: int) -> range | None:
     """Return the requested bytes, or None for all. As HTTP permits, any other kind of range is ignored."""
-    found = _RANGE.fullmatch(header)
-    return range(int(found[1]), min(size, int(found[2] or size) + 1)) if found else None
+    match = _RANGE.fullmatch(header)
+    return range(int(match[1]), min(size, int(match[2] or size) + 1)) if match else None
 
 
 def _document(document: Document) -> Response:

@@ -49,8 +49,8 @@ class Blob:
 
 async def is_intact(calls: SharedCalls, path: Path, digest: str) -> bool:
     """Return whether a file has this digest. The result is reused while the file is unchanged. Raises OSError."""
-    found = await asyncio.to_thread(path.stat)
-    key = (path, found.st_ino, found.st_size, found.st_ctime_ns)
+    status = await asyncio.to_thread(path.stat)
+    key = (path, status.st_ino, status.st_size, status.st_ctime_ns)
     return await calls.run(key, lambda: asyncio.to_thread(_digest_of, path), _RECHECK_AFTER) == digest
 
 

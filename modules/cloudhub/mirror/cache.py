@@ -79,8 +79,8 @@ class BlobCache:
 
     def _list(self) -> list[tuple[str, int]]:
         self._directory.mkdir(0o700, parents=True, exist_ok=True)
-        found = {path.name: path.stat() for path in self._directory.iterdir() if _NAME.fullmatch(path.name)}
-        return [(name, found[name].st_size) for name in sorted(found, key=lambda name: found[name].st_mtime)]
+        stats = {path.name: path.stat() for path in self._directory.iterdir() if _NAME.fullmatch(path.name)}
+        return [(name, stats[name].st_size) for name in sorted(stats, key=lambda name: stats[name].st_mtime)]
 
     async def _verify(self, blob: Blob) -> None:
         with contextlib.suppress(OSError):
@@ -99,7 +99,7 @@ class BlobCache:
         self._usage.cached = self._used()
 
     def _evict(self, down_to: int) -> None:
-        for blob in [one for one in self._blobs.values() if one.is_complete and not one.readers]:
+        for blob in [cached for cached in self._blobs.values() if cached.is_complete and not cached.readers]:
             if self._used() > down_to:
                 self._remove(blob, UnavailableError(f"{blob.digest} has just left its cache"))
 

@@ -66,10 +66,10 @@ class ControllerGrants:
 
     async def find(self, request: ListGrants) -> tuple[list[Grant], Collection[Grant]]:
         try:
-            found = await self._ask(request)
+            grants = await self._ask(request)
         except (RequestTimeoutError, PeerFailedError) as error:
             raise UnavailableError(f"it cannot ask the controller about the jobs: {error}") from None
-        return _decode(found.of_node), _decode(found.of_all_jobs)
+        return _decode(grants.of_node), _decode(grants.of_all_jobs)
 
     def close(self) -> None:
         """Do nothing, since each request ends with its caller."""

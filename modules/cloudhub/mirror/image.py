@@ -47,8 +47,8 @@ class Image:
 
     def has_manifest(self, reference: str) -> bool:
         """Return whether this tag or digest is known to belong to the image."""
-        if found := _ATTACHED_TAG.fullmatch(reference):
-            return self.has_subject(f"sha256:{found[1]}")
+        if match := _ATTACHED_TAG.fullmatch(reference):
+            return self.has_subject(f"sha256:{match[1]}")
         return reference == self._grant.tag or reference in self._own or reference in self._attached
 
     def has_subject(self, digest: str) -> bool:

@@ -65,8 +65,8 @@ class Permissions:
 
     def of(self, node: str, path: str, host: str = "") -> list[Grant]:
         """Return the node's images in the repository with this path, on the given registry or on any."""
-        grants = (one for entry in self._entries.values() if node in entry.nodes for one in entry.grants)
-        return [one for one in grants if one.repository.path == path and host in ("", one.repository.host)]
+        grants = (grant for entry in self._entries.values() if node in entry.nodes for grant in entry.grants)
+        return [grant for grant in grants if grant.repository.path == path and host in ("", grant.repository.host)]
 
 
 def _entry(job: NodeUpgradeJob, further: Sequence[str]) -> _Entry:
@@ -91,7 +91,10 @@ def _of_upgrade(job: NodeUpgradeJob, further: Sequence[str]) -> Iterable[Grant]:
     try:
         digests = tuple(sorted(set(map(check_digest, pins.values()))))
         bound = tuple(
-            check_digest(one) for build in release_of(job).builds for one in (build.index, build.manifest) if one
+            check_digest(digest)
+            for build in release_of(job).builds
+            for digest in (build.index, build.manifest)
+            if digest
         )
         grant = Grant(job.metadata.uid, spec.retry, parse_repository(spec.image), tag_of(spec.version), digests, bound)
     except RejectedError:
@@ -102,5 +105,5 @@ def _of_upgrade(job: NodeUpgradeJob, further: Sequence[str]) -> Iterable[Grant]:
 def _further(grant: Grant, images: Sequence[str]) -> Iterator[Grant]:
     for image in images:
         with contextlib.suppress(RejectedError):  # The tag may become too long.
-            found = parse_tagged(image.replace("{registry}", grant.repository.host).replace("{tag}", grant.tag))
-            yield Grant(grant.uid, grant.retry, found.repository, found.tag, (found.pin,) if found.pin else ())
+            tagged = parse_tagged(image.replace("{registry}", grant.repository.host).replace("{tag}", grant.tag))
+            yield Grant(grant.uid, grant.retry, tagged.repository, tagged.tag, (tagged.pin,) if tagged.pin else ())

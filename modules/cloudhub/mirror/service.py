@@ -81,11 +81,11 @@ class Mirror:
         A node can be told to start before the informer has seen that change, so a refusal needs a fresh list of jobs.
         """
         tried = await self._images_of(wanted, fresh=False)
-        if found := await _first(wanted, tried, has):
-            return found
+        if matching := await _first(wanted, tried, has):
+            return matching
         images = await self._images_of(wanted, fresh=True)
-        if found := await _first(wanted, [image for image in images if image not in tried], has):
-            return found
+        if matching := await _first(wanted, [image for image in images if image not in tried], has):
+            return matching
         if not images:
             why = f"no unfinished job names {wanted.repository} for the node {wanted.node}"
             raise DeniedError(f"{why}, nor does cloudhub.mirror.images")
@@ -107,9 +107,9 @@ class Mirror:
 
 async def _first(wanted: Wanted, images: list[Image], has: Callable[[Image], bool]) -> Image | None:
     """Return the image for which the condition holds. The failure of one job's image does not affect another's."""
-    found = next(filter(has, images), None)
-    if found or not wanted.reference.startswith("sha256"):
-        return found
+    matching = next(filter(has, images), None)
+    if matching or not wanted.reference.startswith("sha256"):
+        return matching
     problems: list[BeehiveError] = []
     for image in images:
         try:
@@ -118,5 +118,5 @@ async def _first(wanted: Wanted, images: list[Image], has: Callable[[Image], boo
         except BeehiveError as error:
             problems.append(error)
     if problems:
-        raise next((one for one in problems if isinstance(one, UnavailableError)), problems[0])
+        raise next((problem for problem in problems if isinstance(problem, UnavailableError)), problems[0])
     return None

@@ -64,7 +64,7 @@ class Sources:
         if config.layout and is_shared:
             layout = Layout(Path(config.layout))
             references = grant.pins if grant.pins and allowed else (*grant.pins, grant.tag)
-            if await asyncio.to_thread(lambda: any(layout.has(repository, one) for one in references)):
+            if await asyncio.to_thread(lambda: any(layout.has(repository, reference) for reference in references)):
                 return LayoutSource(layout, repository, self._calls)
         if allowed:
             return RegistrySource(config, repository, self._cache, self._calls, uses_login=is_shared)

@@ -30,7 +30,10 @@ def at(value: Any, *keys: str) -> Any:
 
 def has_condition(value: Object, kind: str) -> bool:
     """Return whether the object's condition of this type is True."""
-    return any((one["type"], one["status"]) == (kind, "True") for one in at(value, "status", "conditions") or ())
+    return any(
+        (condition["type"], condition["status"]) == (kind, "True")
+        for condition in at(value, "status", "conditions") or ()
+    )
 
 
 def _error_for(reply: Reply, *_: str) -> BeehiveError:
@@ -69,7 +72,7 @@ class Cluster:
             below = f" below {subchart}" if subchart else ""
             change = f"set the chart values {' and '.join(values)}{below}, and " if values else ""
             return f"{change}apply or sync {f'the release {release}' if release else 'the manifests'} again"
-        changed = "".join(f" --set {one}" for one in values)
+        changed = "".join(f" --set {value}" for value in values)
         return f"helm upgrade {shlex.quote(release)} {CHART} -n {self.namespace} --reset-then-reuse-values{changed}"
 
     async def get(self, path: str) -> Object | None:
@@ -85,12 +88,12 @@ class Cluster:
         """Return the objects of a collection, or none if its CRD is missing. Each is decoded only when it is needed."""
         if (path, selector) not in self._lists:
             try:
-                found = await list_items(
+                listed = await list_items(
                     self.client, Kind("object", path, "", _error_for), msgspec.Raw, selector=selector
                 )
             except _NotServedError:
-                found = []
-            self._lists[path, selector] = found
+                listed = []
+            self._lists[path, selector] = listed
         return map(msgspec.json.Decoder(item).decode, self._lists[path, selector])
 
     async def workload(self, plural: str, name: str) -> Object | None:

@@ -25,7 +25,7 @@ _LABEL = b'{"metadata": {"labels": {"beehive/doctor": "dry-run"}}}'
 
 async def pods(cluster: Cluster, check: Check) -> list[Finding]:
     """Check that a Pod of each of the chart's workloads would be admitted."""
-    found = []
+    findings = []
     admitted = []
     for plural, name in _WORKLOADS:
         if not (workload := await cluster.workload(plural, name)):
@@ -39,10 +39,10 @@ async def pods(cluster: Cluster, check: Check) -> list[Finding]:
         elif "cannot create resource" in why:
             raise RejectedError(why)
         elif "exceeded quota" in why:
-            found.append(check.warning(f"no further Pod of {name} fits: {why}", cluster.kubectl("describe quota")))
+            findings.append(check.warning(f"no further Pod of {name} fits: {why}", cluster.kubectl("describe quota")))
         else:
-            found.append(check.error(f"the Pods of {name} are rejected: {why}", _remedy(cluster, plural, name, why)))
-    return [check.ok(f"the API server admits the Pods of {', '.join(admitted)}"), *found] if admitted else found
+            findings.append(check.error(f"the Pods of {name} are rejected: {why}", _remedy(cluster, plural, name, why)))
+    return [check.ok(f"the API server admits the Pods of {', '.join(admitted)}"), *findings] if admitted else findings
 
 
 def _remedy(cluster: Cluster, plural: str, name: str, why: str) -> str:

@@ -51,17 +51,17 @@ async def examine(cluster: Cluster, *, has_settings: bool) -> list[Finding]:
     await cluster.get("/apis")
     cluster.has_settings = has_settings
     checks = _CHECKS if has_settings else (("settings", _adopt_settings, False), *_CHECKS)
-    found: list[Finding] = []
+    findings: list[Finding] = []
     for name, function, needs_installation in checks:
         check = Check(name)
         try:
             if not needs_installation or await cluster.is_installed():
-                found += await function(cluster, check)
+                findings += await function(cluster, check)
         except UnavailableError as error:  # Scripts must not take a cluster that was not examined for a healthy one.
-            return [*found, check.error(f"the examination ended here: {error}", "kubectl get --raw /readyz")]
+            return [*findings, check.error(f"the examination ended here: {error}", "kubectl get --raw /readyz")]
         except (BeehiveError, msgspec.MsgspecError, ValueError) as error:
-            found.append(check.unknown(f"this cannot be checked: {error}"))
-    return found
+            findings.append(check.unknown(f"this cannot be checked: {error}"))
+    return findings
 
 
 async def _own_settings(cluster: Cluster) -> str:

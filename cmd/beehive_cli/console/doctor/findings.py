@@ -59,16 +59,16 @@ class Report(Struct, frozen=True):
 
 def report_of(findings: Sequence[Finding]) -> Report:
     """Return the findings with their verdict."""
-    return Report(all(one.level != "error" for one in findings), findings)
+    return Report(all(finding.level != "error" for finding in findings), findings)
 
 
 def lines(findings: Sequence[Finding], screen: int | None) -> Iterator[str]:
     """Yield the findings as text. A fix is never wrapped, so that it can be copied."""
-    width = max((len(one.check) for one in findings), default=0) + 2
-    for one in findings:
-        start = f"{one.level.upper() if one.level in ('warning', 'error') else one.level:<9}{one.check:<{width}}"
-        yield from hanging_indent(start, one.message, screen) if screen else [start + one.message]
-        if one.fix:
-            yield f"{'':<{len(start)}}-> {one.fix}"
+    width = max((len(finding.check) for finding in findings), default=0) + 2
+    for finding in findings:
+        start = f"{finding.level.upper() if finding.level in ('warning', 'error') else finding.level:<9}{finding.check:<{width}}"
+        yield from hanging_indent(start, finding.message, screen) if screen else [start + finding.message]
+        if finding.fix:
+            yield f"{'':<{len(start)}}-> {finding.fix}"
     counts = Counter(finding.level for finding in findings)
     yield f"Errors: {counts['error']}. Warnings: {counts['warning']}. Not checked: {counts['unknown']}."

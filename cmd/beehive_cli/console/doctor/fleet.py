@@ -39,9 +39,9 @@ _ETCD_LABEL = "node-role.kubernetes.io/etcd"
 async def agents(cluster: Cluster, check: Check) -> list[Finding]:
     """Check that the edge Nodes have a connected, current agent. Hosts may be offline, so this only warns."""
     nodes = [
-        one
-        for one in await cluster.items(NODES, Node)
-        if EDGE_LABEL in (one.metadata.labels or {}) or connection_of(one)
+        node
+        for node in await cluster.items(NODES, Node)
+        if EDGE_LABEL in (node.metadata.labels or {}) or connection_of(node)
     ]
     if not nodes:
         return [
@@ -51,20 +51,22 @@ async def agents(cluster: Cluster, check: Check) -> list[Finding]:
         ]
     if not await cluster.is_installed():
         return [check.ok(f"edge Nodes: {len(nodes)}")]
-    found = []
-    connected = [one for one in nodes if is_connected(one)]
+    findings = []
+    connected = [node for node in nodes if is_connected(node)]
     has_installer = await cluster.workload("daemonsets", "beehive-agent")
     install = (
         cluster.kubectl("get pods -o wide -l app.kubernetes.io/component=agent")
         if has_installer
         else cluster.helm("agent.enabled=true")
     )
-    if never := [one.metadata.name for one in nodes if not connection_of(one)]:
-        found.append(check.warning(f"no agent has ever connected for {some(never)}", install))
-    if away := [one.metadata.name for one in nodes if connection_of(one) and not is_connected(one)]:
-        found.append(check.warning(f"the agent is not connected on {some(away)}", f"beehive node describe {away[0]}"))
-    found += await _outdated_agents(cluster, check, connected, install)
-    return [check.ok(f"{len(connected)} of {len(nodes)} agents are connected"), *found] if connected else found
+    if never := [node.metadata.name for node in nodes if not connection_of(node)]:
+        findings.append(check.warning(f"no agent has ever connected for {some(never)}", install))
+    if away := [node.metadata.name for node in nodes if connection_of(node) and not is_connected(node)]:
+        findings.append(
+            check.warning(f"the agent is not connected on {some(away)}", f"beehive node describe {away[0]}")
+        )
+    findings += await _outdated_agents(cluster, check, connected, install)
+    return [check.ok(f"{len(connected)} of {len(nodes)} agents are connected"), *findings] if connected else findings
 
 
 async def _outdated_agents(cluster: Cluster, check: Check, connected: list[Node], install: str) -> list[Finding]:
@@ -77,17 +79,17 @@ async def _outdated_agents(cluster: Cluster, check: Check, connected: list[Node]
             too_old.append(node.metadata.name)
         elif inventory.agent_version and is_newer(cluster.version, clean_version(inventory.agent_version)):
             old.append(node.metadata.name)
-    found = []
+    findings = []
     if too_old:
         message = f"no job can upgrade the old agent on {some(too_old)}; the installer's Pod replaces it"
-        found.append(check.warning(message, install))
+        findings.append(check.warning(message, install))
     if old:
         allowed = at(await cluster.agent_request(), "config", "upgrader", "targets", "beehive", "allow")
         image = allowed[0] if allowed else "REPOSITORY"
         job = f"--target beehive --version v{cluster.version} --image {image} --selector {EDGE_LABEL}"
         fix = f"beehive job create agents {job}"
-        found.append(check.warning(f"the agent is older than {cluster.version} on {some(old)}", fix))
-    return found
+        findings.append(check.warning(f"the agent is older than {cluster.version} on {some(old)}", fix))
+    return findings
 
 
 async def installer(cluster: Cluster, check: Check) -> list[Finding]:
@@ -106,7 +108,7 @@ async def installer(cluster: Cluster, check: Check) -> list[Finding]:
         ]
     if daemon_set is None:
         return []
-    found = list(_unready(cluster, check, await cluster.pods("agent")))
+    findings = list(_unready(cluster, check, await cluster.pods("agent")))
     wanted, started = (
         at(daemon_set, "status", key) or 0 for key in ("desiredNumberScheduled", "updatedNumberScheduled")
     )
@@ -114,8 +116,8 @@ async def installer(cluster: Cluster, check: Check) -> list[Finding]:
         text = (
             f"{started} of {wanted} hosts have a Pod with the current values; Pods that are not Ready hold up the rest"
         )
-        found.append(check.warning(text, cluster.kubectl("describe daemonset beehive-agent")))
-    return check.or_ok(found, f"the installer's Pods are Ready on all {wanted} selected Nodes")
+        findings.append(check.warning(text, cluster.kubectl("describe daemonset beehive-agent")))
+    return check.or_ok(findings, f"the installer's Pods are Ready on all {wanted} selected Nodes")
 
 
 def _unready(cluster: Cluster, check: Check, pods: Iterator[Object]) -> Iterator[Finding]:
@@ -128,10 +130,10 @@ def _unready(cluster: Cluster, check: Check, pods: Iterator[Object]) -> Iterator
             general = re.sub(rf"(?<![\w.-]){re.escape(node)}(?![\w-])", "NODE", why.rpartition("beehive: ")[2])
             has_failed = "beehive: " in why  # The installer wrote it.
             by_reason.setdefault((has_failed, shortened(general, 500)), []).append({"name": name, "node": node})
-    for (has_failed, why), same in sorted(by_reason.items(), key=lambda one: (not one[0][0], -len(one[1])))[
+    for (has_failed, why), same in sorted(by_reason.items(), key=lambda group: (not group[0][0], -len(group[1])))[
         :_MAX_REASONS
     ]:
-        where = some([one["node"] for one in same])
+        where = some([pod["node"] for pod in same])
         pod_name = same[0]["name"]
         if has_failed:
             yield check.error(f"the installer failed on {where}: {why}", cluster.kubectl(f"logs {pod_name}"))
@@ -141,21 +143,23 @@ def _unready(cluster: Cluster, check: Check, pods: Iterator[Object]) -> Iterator
 
 async def work(cluster: Cluster, check: Check) -> list[Finding]:
     """Check for jobs and rollouts that do not advance by themselves."""
-    found = [one for job in await cluster.items(JOBS, NodeUpgradeJob) if (one := _of_job(check, job, cluster.now))]
+    findings = [
+        finding for job in await cluster.items(JOBS, NodeUpgradeJob) if (finding := _of_job(check, job, cluster.now))
+    ]
     for rollout in await cluster.items(ROLLOUTS, NodeRollout):
         name = rollout.metadata.name
         status = rollout.status
         stalled = condition(status.conditions or (), noderollout.STALLED)
         if stalled and stalled.status == "True":
             text = f"rollout {name} is {status.phase}: {status.waiting or status.reason}"
-            found.append(check.warning(text, f"beehive rollout describe {name}"))
+            findings.append(check.warning(text, f"beehive rollout describe {name}"))
         elif status.phase == noderollout.AWAITING_APPROVAL:
-            found.append(
+            findings.append(
                 check.warning(f"rollout {name} awaits approval", f"beehive rollout approve {name} {status.stage}")
             )
         elif status.phase == noderollout.SUSPENDED:
-            found.append(check.warning(f"rollout {name} is suspended", f"beehive rollout resume {name}"))
-    return check.or_ok(found, "no job or rollout is held or stalled")
+            findings.append(check.warning(f"rollout {name} is suspended", f"beehive rollout resume {name}"))
+    return check.or_ok(findings, "no job or rollout is held or stalled")
 
 
 def _of_job(check: Check, job: NodeUpgradeJob, now: float) -> Finding | None:

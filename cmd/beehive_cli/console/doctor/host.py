@@ -67,13 +67,13 @@ class HostDoctor:
             "signatures": self._signatures,
             "kubeedge": self._kubeedge,
         }
-        found: list[Finding] = []
+        findings: list[Finding] = []
         for name, function in checks.items():
             try:
-                found += function(Check(name))
+                findings += function(Check(name))
             except (BeehiveError, OSError) as error:
-                found.append(Check(name).unknown(f"this cannot be checked: {describe_error(error)}"))
-        return found
+                findings.append(Check(name).unknown(f"this cannot be checked: {describe_error(error)}"))
+        return findings
 
     def collect(self) -> dict[str, object]:
         """Return the settings, state and logs for the bundle. It has no key, and none of the targets' files."""
@@ -167,20 +167,20 @@ class HostDoctor:
     def _disk(self, check: Check) -> Iterator[Finding]:
         config = self._settings["upgrader"]
         layout = self._hosts.layout
-        found = []
+        findings = []
         for name, host in self._hosts.installed().items():
             # The next image is taken to be as large as the installed program.
             for space in disk_space(host, "v0.0.0", host.program.size()):
                 if space.free < (needed := sum(space.needs.values())):
                     text = f"an upgrade of {name} needs about {needed // 10**6} MB in {space.path}"
-                    found.append(
+                    findings.append(
                         check.error(f"{text}, and {space.free // 10**6} MB are free", f"du -xh -d1 {space.path}")
                     )
         for path in map(layout.below, config.limits.disk_paths):
             if (used := disk_percent(path)) > config.limits.disk_percent:
                 text = f"{path} is {used:.0f}% full, so a job that checks the disk fails"
-                found.append(check.warning(text, f"du -xh -d1 {path}"))
-        yield from check.or_ok(found, f"{disk_free(layout.etc) // 10**6:,} MB are free for {layout.etc}")
+                findings.append(check.warning(text, f"du -xh -d1 {path}"))
+        yield from check.or_ok(findings, f"{disk_free(layout.etc) // 10**6:,} MB are free for {layout.etc}")
 
     def _targets(self, check: Check) -> Iterator[Finding]:
         installed = self._hosts.installed()
@@ -239,7 +239,7 @@ class HostDoctor:
     def _signatures(self, check: Check) -> Iterator[Finding]:
         if not self._settings["upgrader"].images.signatures:
             return
-        found = [
+        findings = [
             check.warning(
                 f"this host requires signatures, but lets jobs set {name}'s {some(fields, limit=1)}, "
                 "so the cloud side, a hub or NATS can run an unsigned program",
@@ -248,7 +248,7 @@ class HostDoctor:
             for name, host in self._hosts.installed().items()
             if (fields := allowed_fields_that_run_programs(host))
         ]
-        yield from check.or_ok(found, "configuration updates may set no field that is known to run programs")
+        yield from check.or_ok(findings, "configuration updates may set no field that is known to run programs")
 
     def _kubeedge(self, check: Check) -> Iterator[Finding]:
         host = self._hosts.installed().get("edgecore")

@@ -21,7 +21,10 @@ from modules.upgrader.staging.stager import access_of, sources_of
 def registries(hosts: Hosts, check: Check) -> Iterator[Finding]:
     """Check each allowed repository that is not a pattern. A host may allow more than it uses, so this only warns."""
     configs = {
-        one: host.config for host in hosts.installed().values() for one in host.config.images.allow if "*" not in one
+        repository: host.config
+        for host in hosts.installed().values()
+        for repository in host.config.images.allow
+        if "*" not in repository
     }
     for image, config in configs.items():
         try:

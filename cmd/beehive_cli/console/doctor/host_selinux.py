@@ -21,7 +21,7 @@ def labels_and_denials(root: Path, now: float, output: Callable[..., str], check
     if not selinux.is_enabled():
         return
     programs = {(root / "usr/local/lib/beehive" / link / "beehive").resolve() for link in ("current", "tool")}
-    found = [
+    findings = [
         check.warning(
             f"{program} has the type {selinux.type_of(program) or 'none'}, so SELinux may confine or refuse its units",
             f"chcon -t {selinux.PROGRAM_TYPE} {program} && systemctl restart beehive-edge",
@@ -31,8 +31,10 @@ def labels_and_denials(root: Path, now: float, output: Callable[..., str], check
     ]
     lines = f"{_audit_log(root)}\n{output(*_JOURNAL)}".splitlines()
     denials = dict.fromkeys(filter(None, (_denial(line, now) for line in reversed(lines))))
-    found += [check.warning(one, "ausearch -m avc -ts today | grep beehive") for one in list(denials)[:_MAX_NAMED]]
-    yield from check.or_ok(found, "the programs are labelled, and no denial was logged in the last hour")
+    findings += [
+        check.warning(denial, "ausearch -m avc -ts today | grep beehive") for denial in list(denials)[:_MAX_NAMED]
+    ]
+    yield from check.or_ok(findings, "the programs are labelled, and no denial was logged in the last hour")
 
 
 def _audit_log(root: Path) -> str:
@@ -50,5 +52,5 @@ def _denial(line: str, now: float) -> str | None:
     assignments = (word.partition("=") for word in rest.split())
     fields = {key: value.strip('"') for key, _, value in assignments}
     source, target = ("".join(fields.get(key, "").split(":")[2:3]) for key in ("scontext", "tcontext"))
-    what = " ".join(fields[key] for key in ("tclass", "path", "name", "dest") if key in fields)
-    return f"SELinux denied {fields.get('comm', 'a process')} ({source}) the access {access} to {what} ({target})"
+    resource = " ".join(fields[key] for key in ("tclass", "path", "name", "dest") if key in fields)
+    return f"SELinux denied {fields.get('comm', 'a process')} ({source}) the access {access} to {resource} ({target})"

@@ -42,13 +42,13 @@ async def hub(cluster: Cluster, check: Check) -> list[Finding]:
     if not (ca and server):
         return [check.error("the hub has not created its certificates", cluster.kubectl("logs deploy/beehive"))]
     extension = x509.load_der_x509_certificate(server).extensions.get_extension_for_class(x509.SubjectAlternativeName)
-    certified = [str(one.value) for one in extension.value]
+    certified = [str(name.value) for name in extension.value]
     service = await cluster.get(cluster.path("services", "beehive-hub"))
     urls, servers = await _host_addresses(cluster, service)
     server_urls = [f"//{address}" for address in servers]
     names = dict.fromkeys(urlsplit(url).hostname or "" for url in (*urls, *server_urls))
     certified_names = {name.lower() for name in certified}
-    found = [
+    findings = [
         check.error(
             f"hosts connect to {name}, but the hub's certificate is for {some(certified)}", _advertise(cluster, name)
         )
@@ -56,26 +56,26 @@ async def hub(cluster: Cluster, check: Check) -> list[Finding]:
         if not {name, re.sub(r"^[^.]+", "*", name)} & certified_names
     ]
     if at(service, "spec", "type") == "LoadBalancer" and not at(service, "status", "loadBalancer", "ingress"):
-        found.append(
+        findings.append(
             check.warning("the Service beehive-hub has no load balancer", cluster.helm("hub.service.type=NodePort"))
         )
-    if any(one.level == "error" for one in found):
-        return found
+    if any(finding.level == "error" for finding in findings):
+        return findings
     tried = await asyncio.gather(
-        *(_https(cluster, check, url, ca) for url in urls), *(_port(cluster, check, one, ca) for one in servers)
+        *(_https(cluster, check, url, ca) for url in urls), *(_port(cluster, check, address, ca) for address in servers)
     )
-    return [*found, *tried]
+    return [*findings, *tried]
 
 
 async def _host_addresses(cluster: Cluster, service: object) -> tuple[list[str], list[str]]:
     """Return the HTTPS URLs and the websocket addresses at which hosts reach the hub's Service."""
     config = cluster.settings["cloudhub"]
     is_node_port = at(service, "spec", "type") == "NodePort"
-    ports = {one["name"]: one["nodePort" if is_node_port else "port"] for one in at(service, "spec", "ports") or ()}
+    ports = {port["name"]: port["nodePort" if is_node_port else "port"] for port in at(service, "spec", "ports") or ()}
     hosts = [f"[{name}]" if ":" in name else name for name in config.advertise if not name.startswith("*")]
     given = at(await cluster.agent_request(), "config", "edgehub") or {}
-    urls = [given["cloud"]] if given else [f"https://{one}:{ports.get('https', config.https.port)}" for one in hosts]
-    servers = given.get("servers") or [f"{one}:{ports.get('websocket', config.websocket.port)}" for one in hosts]
+    urls = [given["cloud"]] if given else [f"https://{host}:{ports.get('https', config.https.port)}" for host in hosts]
+    servers = given.get("servers") or [f"{host}:{ports.get('websocket', config.websocket.port)}" for host in hosts]
     return urls, servers
 
 
@@ -132,11 +132,11 @@ async def hosts_trust(cluster: Cluster, check: Check) -> list[Finding]:
     for name in (names.server, names.ca, names.revoked):
         data = at(await cluster.get(cluster.path("secrets", name)), "data") or {}
         stored[name] = {key: base64.b64decode(value) for key, value in data.items()}
-    found = [
+    findings = [
         (check.error if problem.is_error else check.warning)(problem.message, problem.remedy)
         for problem in problems(names, stored, await cluster.items(NODES, Node), cluster.now)
     ]
-    return check.or_ok(found, "no Node shows a CA that the hub lacks") if stored[names.ca] else found
+    return check.or_ok(findings, "no Node shows a CA that the hub lacks") if stored[names.ca] else findings
 
 
 async def certificates(cluster: Cluster, check: Check) -> list[Finding]:
@@ -148,16 +148,16 @@ async def certificates(cluster: Cluster, check: Check) -> list[Finding]:
         ("the hub's certificate", secrets.server, "cloudcoredata", restart),
         ("the webhook's certificate", cluster.settings["admission"].secret, "tls.crt", restart),
     )
-    found = list(_of_nodes(cluster, check, await cluster.items(NODES, Node)))
-    for what, secret, key, fix in stored:
+    findings = list(_of_nodes(cluster, check, await cluster.items(NODES, Node)))
+    for title, secret, key, fix in stored:
         if data := await _stored(cluster, secret, key):
             is_pem = data.startswith(b"-----")
             end = x509.load_pem_x509_certificate(data).not_valid_after_utc.timestamp() if is_pem else pki.end_of(data)
             if end < cluster.now:
-                found.append(check.error(f"{what} expired {until(end, cluster.now)}", fix))
+                findings.append(check.error(f"{title} expired {until(end, cluster.now)}", fix))
             elif end < cluster.now + _SOON:
-                found.append(check.warning(f"{what} expires {until(end, cluster.now)}", fix))
-    return check.or_ok(found, "no certificate expires within 30 days")
+                findings.append(check.warning(f"{title} expires {until(end, cluster.now)}", fix))
+    return check.or_ok(findings, "no certificate expires within 30 days")
 
 
 def _of_nodes(cluster: Cluster, check: Check, nodes: Iterator[Node]) -> Iterator[Finding]:

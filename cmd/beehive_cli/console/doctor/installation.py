@@ -24,7 +24,7 @@ EDGE_LABEL = "node-role.kubernetes.io/edge"
 NODES = "/api/v1/nodes"
 DEFINITIONS = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions"
 WEBHOOKS = tuple(
-    f"/apis/admissionregistration.k8s.io/v1/{one}webhookconfigurations" for one in ("validating", "mutating")
+    f"/apis/admissionregistration.k8s.io/v1/{kind}webhookconfigurations" for kind in ("validating", "mutating")
 )
 _KUBELET_PORT = 10250
 _WEBHOOK_TIMEOUT = 10
@@ -45,27 +45,27 @@ async def kubernetes(cluster: Cluster, check: Check) -> list[Finding]:
 
 async def crds(cluster: Cluster, check: Check) -> list[Finding]:
     """Check that the CRDs have all the versions and fields of this program's."""
-    found = []
+    findings = []
     shipped: tuple[tuple[Any, str], ...] = ((crd.crd(), ""), (noderollout_crd.rollout_crd(), " noderollouts"))
     for wanted, argument in shipped:
         name = wanted["metadata"]["name"]
         fix = f"beehive crd{argument} | kubectl apply --server-side --force-conflicts -f -"
         installed = await cluster.get(f"{DEFINITIONS}/{name}")
         if installed is None and await _is_built_in(cluster, wanted):
-            found += [check.ok(f"{name} is built into this API server")]
+            findings += [check.ok(f"{name} is built into this API server")]
         elif installed is None:
             is_needed = await cluster.is_installed()
-            found += [
+            findings += [
                 check.error(f"the CRD {name} is missing", fix) if is_needed else check.ok(f"Helm will install {name}")
             ]
-        elif missing := sorted(_fields(wanted) - _fields(installed), key=lambda one: (one.count("."), one)):
-            found += [check.error(f"the CRD {name} is KubeEdge's or an older one: it lacks {missing[0]}", fix)]
+        elif missing := sorted(_fields(wanted) - _fields(installed), key=lambda field: (field.count("."), field)):
+            findings += [check.error(f"the CRD {name} is KubeEdge's or an older one: it lacks {missing[0]}", fix)]
         elif not has_condition(installed, "Established"):
-            found += [check.error(f"the CRD {name} is not established", f"kubectl describe crd {name}")]
+            findings += [check.error(f"the CRD {name} is not established", f"kubectl describe crd {name}")]
         else:
-            served = " and ".join(one["name"] for one in installed["spec"]["versions"] if one["served"])
-            found += [check.ok(f"{name} serves {served}")]
-    return [*found, *[finding for kind in OPTIONAL_KINDS for finding in await _optional_crd(cluster, check, kind)]]
+            served = " and ".join(version["name"] for version in installed["spec"]["versions"] if version["served"])
+            findings += [check.ok(f"{name} serves {served}")]
+    return [*findings, *[finding for kind in OPTIONAL_KINDS for finding in await _optional_crd(cluster, check, kind)]]
 
 
 async def _is_built_in(cluster: Cluster, definition: Object) -> bool:
@@ -73,9 +73,9 @@ async def _is_built_in(cluster: Cluster, definition: Object) -> bool:
     if await cluster.get(DEFINITIONS.rpartition("/")[0]):
         return False
     spec = definition["spec"]
-    version = next(one["name"] for one in spec["versions"] if one["storage"])
+    version = next(listed["name"] for listed in spec["versions"] if listed["storage"])
     served = at(await cluster.get(f"/apis/{spec['group']}/{version}"), "resources") or ()
-    return any(one["name"] == spec["names"]["plural"] for one in served)
+    return any(resource["name"] == spec["names"]["plural"] for resource in served)
 
 
 async def _optional_crd(cluster: Cluster, check: Check, kind: JobKind) -> list[Finding]:
@@ -93,8 +93,8 @@ def _fields(definition: Object) -> set[str]:
         for name, inner in (at(schema, "properties") or at(schema, "items", "properties") or {}).items():
             yield from below(inner, f"{path}.{name}")
 
-    served = (one for one in definition["spec"]["versions"] if one["served"])
-    return {field for one in served for field in below(at(one, "schema", "openAPIV3Schema"), one["name"])}
+    served = (version for version in definition["spec"]["versions"] if version["served"])
+    return {field for version in served for field in below(at(version, "schema", "openAPIV3Schema"), version["name"])}
 
 
 async def cloud(cluster: Cluster, check: Check) -> list[Finding]:
@@ -109,49 +109,49 @@ async def cloud(cluster: Cluster, check: Check) -> list[Finding]:
     wanted = deployment["spec"]["replicas"]
     ready = at(deployment, "status", "readyReplicas") or 0
     version = at(deployment, "metadata", "labels", "app.kubernetes.io/version")
-    found = [check.ok(f"{ready} of {wanted} replicas of {version} are ready")]
+    findings = [check.ok(f"{ready} of {wanted} replicas of {version} are ready")]
     if not wanted:
-        found = [check.error("the cloud side is scaled to 0", cluster.kubectl("scale deploy/beehive --replicas=2"))]
+        findings = [check.error("the cloud side is scaled to 0", cluster.kubectl("scale deploy/beehive --replicas=2"))]
     elif ready < wanted:
         why = next(filter(None, map(why_not_ready, await cluster.pods("cloud"))), "Pods are missing")
         fix = cluster.kubectl("describe pods -l app.kubernetes.io/component=cloud")
-        found = [(check.warning if ready else check.error)(f"{ready} of {wanted} replicas are ready: {why}", fix)]
+        findings = [(check.warning if ready else check.error)(f"{ready} of {wanted} replicas are ready: {why}", fix)]
     if version and version != cluster.version:
         text = f"this program is {cluster.version} and the cloud side is {version}, so some findings may not apply"
-        found.append(check.warning(text, cluster.helm()))
-    return [*found, *await _separate_hubs(cluster, check)]
+        findings.append(check.warning(text, cluster.helm()))
+    return [*findings, *await _separate_hubs(cluster, check)]
 
 
 async def _separate_hubs(cluster: Cluster, check: Check) -> list[Finding]:
     """Check the Pods of the hubs and of NATS, if the chart runs them."""
-    found = []
-    for plural, component, what in (("deployments", "hub", "hubs"), ("statefulsets", "nats", "NATS servers")):
+    findings = []
+    for plural, component, title in (("deployments", "hub", "hubs"), ("statefulsets", "nats", "NATS servers")):
         if workload := await cluster.workload(plural, f"beehive-{component}"):
             wanted = workload["spec"]["replicas"]
             ready = at(workload, "status", "readyReplicas") or 0
-            text = f"{ready} of {wanted} {what} are ready"
+            text = f"{ready} of {wanted} {title} are ready"
             if 0 < wanted <= ready:
-                found.append(check.ok(text))
+                findings.append(check.ok(text))
                 continue
             why = next(filter(None, map(why_not_ready, await cluster.pods(component))), "Pods are missing")
             fix = cluster.kubectl(f"logs -l app.kubernetes.io/component={component}")
-            found.append((check.warning if ready else check.error)(f"{text}: {why}", fix))
-    return found
+            findings.append((check.warning if ready else check.error)(f"{text}: {why}", fix))
+    return findings
 
 
 async def _room(cluster: Cluster, check: Check) -> list[Finding]:
     install = f"helm upgrade --install beehive {CHART} -n {cluster.namespace} --create-namespace"
-    found = [
+    findings = [
         check.ok(
             f"Beehive is not installed in the namespace {cluster.namespace}",
             f"{install} --set 'hub.advertise={{ADDRESS}}'",
         )
     ]
     nodes = await cluster.items(NODES, Node)
-    if not any(EDGE_LABEL not in (one.metadata.labels or {}) and not one.spec.unschedulable for one in nodes):
+    if not any(EDGE_LABEL not in (node.metadata.labels or {}) and not node.spec.unschedulable for node in nodes):
         text = "no schedulable Node is without the edge label, so the cloud side's Pods would stay Pending"
-        found.append(check.warning(text, f"{install} --set allowEdgeNodes=true"))
-    return found
+        findings.append(check.warning(text, f"{install} --set allowEdgeNodes=true"))
+    return findings
 
 
 def why_not_ready(pod: Object) -> str:
@@ -159,10 +159,14 @@ def why_not_ready(pod: Object) -> str:
     if has_condition(pod, "Ready"):
         return ""
     reasons = []
-    for one in at(pod, "status", "containerStatuses") or ():
-        reasons += [at(one, state, "terminated", "message") for state in ("state", "lastState")]
-        reasons += [at(one, "state", "waiting", key) for key in ("message", "reason")]
-    reasons += [one.get("message") for one in at(pod, "status", "conditions") or () if one["type"] == "PodScheduled"]
+    for container in at(pod, "status", "containerStatuses") or ():
+        reasons += [at(container, state, "terminated", "message") for state in ("state", "lastState")]
+        reasons += [at(container, "state", "waiting", key) for key in ("message", "reason")]
+    reasons += [
+        condition.get("message")
+        for condition in at(pod, "status", "conditions") or ()
+        if condition["type"] == "PodScheduled"
+    ]
     return next(filter(None, reasons), f"the Pod is {at(pod, 'status', 'phase') or 'Pending'} and not Ready")
 
 
@@ -196,19 +200,19 @@ async def webhooks(cluster: Cluster, check: Check) -> list[Finding]:
         is_served = any(resource["name"] == PLURAL for resource in resources)
         remark = "" if is_served else ", and v1alpha1 is not served"
         return [check.ok(f"the webhooks are off, so only the CRD validates jobs{remark}")]
-    found = []
+    findings = []
     logs = cluster.kubectl("logs deploy/beehive")
     for path in WEBHOOKS:
         name = f"{path.rpartition('/')[2]}/{register.name}"
         registered = await cluster.get(f"{path}/{register.name}")
         if registered is None:
-            found.append(check.error(f"{name} is missing", cluster.helm()))
-        elif not all(at(one, "clientConfig", "caBundle") for one in registered.get("webhooks") or [{}]):
-            found.append(check.error(f"{name} has no CA, which a running replica fills in", logs))
+            findings.append(check.error(f"{name} is missing", cluster.helm()))
+        elif not all(at(hook, "clientConfig", "caBundle") for hook in registered.get("webhooks") or [{}]):
+            findings.append(check.error(f"{name} has no CA, which a running replica fills in", logs))
         elif missing := sorted(
             _resources(registration.webhooks(registered["kind"], {})) - _resources(registered["webhooks"])
         ):
-            found.append(check.warning(f"{name} is outdated, and omits {', '.join(missing)}", cluster.helm()))
+            findings.append(check.warning(f"{name} is outdated, and omits {', '.join(missing)}", cluster.helm()))
     reply = await _create_through_webhook(cluster)
     if reply.status >= 500:
         why = error_message(reply)
@@ -219,10 +223,10 @@ async def webhooks(cluster: Cluster, check: Check) -> list[Finding]:
             if port != _KUBELET_PORT:
                 why += f"; most allow {_KUBELET_PORT}"
                 fix = cluster.helm(f"webhook.securePort={_KUBELET_PORT}")
-        found.append(check.error(f"the API server cannot call the webhook: {why}", fix))
-    elif not (succeeded(reply) or found):
+        findings.append(check.error(f"the API server cannot call the webhook: {why}", fix))
+    elif not (succeeded(reply) or findings):
         raise RejectedError(error_message(reply))
-    return check.or_ok(found, "the API server reaches the webhook")
+    return check.or_ok(findings, "the API server reaches the webhook")
 
 
 async def _create_through_webhook(cluster: Cluster) -> Reply:

@@ -16,15 +16,15 @@ _NAMESPACE = "kubeedge"
 
 async def kubeedge(cluster: Cluster, check: Check) -> list[Finding]:
     """Check that no other controller is enabled, and that none has written a job lately."""
-    found = await _writers(cluster, check)
+    findings = await _writers(cluster, check)
     if await cluster.get(cloudcore.GROUP) is None:
-        return check.or_ok(found, "KubeEdge is not installed")
-    found += [await _task_manager(cluster, check), await _controller_manager(cluster, check)]
+        return check.or_ok(findings, "KubeEdge is not installed")
+    findings += [await _task_manager(cluster, check), await _controller_manager(cluster, check)]
     if cluster.settings["taskmanager"].cloud.init_phase == "always":
         text = "jobs are stored in phase Init, which makes CloudCore's memory grow"
-        found.append(check.warning(text, cluster.helm("config.taskmanager.cloud.initPhase=auto")))
+        findings.append(check.warning(text, cluster.helm("config.taskmanager.cloud.initPhase=auto")))
     text = "EdgeCore's task manager shows only on its host; it gets no task while CloudCore's is off"
-    return [*found, check.unknown(text, "beehive edge doctor")]
+    return [*findings, check.unknown(text, "beehive edge doctor")]
 
 
 async def _task_manager(cluster: Cluster, check: Check) -> Finding:
@@ -46,11 +46,11 @@ async def _task_manager(cluster: Cluster, check: Check) -> Finding:
 async def _controller_manager(cluster: Cluster, check: Check) -> Finding:
     for deployment in await cluster.items(f"/apis/apps/v1/namespaces/{_NAMESPACE}/deployments", Object):
         name = deployment["metadata"]["name"]
-        images = deployment["spec"]["template"]["spec"]["containers"]
-        is_it = name == "kubeedge-controller-manager" or any(
-            "kubeedge/controller-manager" in one["image"] for one in images
+        containers = deployment["spec"]["template"]["spec"]["containers"]
+        is_controller_manager = name == "kubeedge-controller-manager" or any(
+            "kubeedge/controller-manager" in container["image"] for container in containers
         )
-        if is_it and deployment["spec"]["replicas"]:
+        if is_controller_manager and deployment["spec"]["replicas"]:
             fix = f"kubectl -n {_NAMESPACE} scale deploy/{name} --replicas=0"
             return check.error("KubeEdge's controller manager runs, and would start nodes too", fix)
     return check.ok("KubeEdge's controller manager does not run")

@@ -84,45 +84,45 @@ async def permissions(cluster: Cluster, check: Check) -> list[Finding]:
         return [check.ok("you may install the chart")]
     account = at(deployment, "spec", "template", "spec", "serviceAccountName")
     user = f"system:serviceaccount:{cluster.namespace}:{account}"
-    found = []
+    findings = []
     features = list(_features(cluster, await _open_specs(cluster)))
     for feature, needs, values in features:
         if denied := await _denied(cluster, user, needs):
             text = f"for {feature}, {account} must be allowed to {some(denied)}"
-            found.append(check.error(text, cluster.helm(*values)))
-    return check.or_ok(found, f"{account} has what it needs for {', '.join(name for name, _, _ in features)}")
+            findings.append(check.error(text, cluster.helm(*values)))
+    return check.or_ok(findings, f"{account} has what it needs for {', '.join(name for name, _, _ in features)}")
 
 
 async def limits(cluster: Cluster, check: Check) -> list[Finding]:
     """Name what the cloud side and the operators can do beyond their tasks."""
     served = at(await cluster.get(_ADMISSION), "resources") or ()
     fix = f"{cluster.helm()}  # without Helm: kubectl apply --server-side -f configs/policies.yaml"
-    if not any(one["name"] == "validatingadmissionpolicies" for one in served):
+    if not any(resource["name"] == "validatingadmissionpolicies" for resource in served):
         fix = f"upgrade the control plane to 1.30 or later, which has admission policies, then: {fix}"
-    found = [
+    findings = [
         check.warning(f"without the admission policy {name}, the cloud side can {text}", fix)
         for name, text in _UNGUARDED.items()
         if not await _is_enforced(cluster, name)
     ]
     rules = at(await cluster.get("/apis/rbac.authorization.k8s.io/v1/clusterroles/beehive-operator"), "rules") or ()
     if any("hold" in rule["verbs"] for rule in rules) and not await _is_enforced(cluster, "beehive-holds"):
-        found.append(check.error("without the admission policy beehive-holds, beehive-operator can edit Nodes", fix))
+        findings.append(check.error("without the admission policy beehive-holds, beehive-operator can edit Nodes", fix))
     account = at(await cluster.workload("deployments", "beehive"), "spec", "template", "spec", "serviceAccountName")
     user = f"system:serviceaccount:{cluster.namespace}:{account or 'beehive'}"
     if len(await _denied(cluster, user, (Need("get list", "secrets", namespaced=True),))) < 2:
         fix = f"take {cluster.namespace} out of pullSecrets.namespaces, and remove other roles that grant this"
-        found.append(check.warning(f"the cloud side can read every Secret in {cluster.namespace}", fix))
-    if found:
-        return found
+        findings.append(check.warning(f"the cloud side can read every Secret in {cluster.namespace}", fix))
+    if findings:
+        return findings
     refused = await try_limits(cluster, user)
     fix = "install from the chart or the Kustomize base, whose policies follow the namespace"
-    found = [
+    findings = [
         check.warning(f"the admission policy {name} does not stop {user}, which can {_UNGUARDED[name]}", fix)
         for name in refused
         if not refused[name]
     ]
     tried = ", ".join(name.removeprefix("beehive-") for name in refused)
-    return check.or_ok(found, f"admission policies limit the cloud side's account, as dry runs show for {tried}")
+    return check.or_ok(findings, f"admission policies limit the cloud side's account, as dry runs show for {tried}")
 
 
 async def _is_enforced(cluster: Cluster, name: str) -> bool:
@@ -133,7 +133,7 @@ async def _is_enforced(cluster: Cluster, name: str) -> bool:
 
 async def _open_specs(cluster: Cluster) -> list[Object]:
     """Return the job specs that may still run. A job that was rejected for a missing permission counts too."""
-    specs = [at(one, "spec", "template") for one in await cluster.items(ROLLOUTS, Object)]
+    specs = [at(rollout, "spec", "template") for rollout in await cluster.items(ROLLOUTS, Object)]
     return specs + [
         job["spec"]
         for job in await cluster.items(JOBS, Object)
@@ -161,7 +161,7 @@ def _features(cluster: Cluster, specs: list[Object]) -> Iterator[tuple[str, tupl
 
 async def _denied(cluster: Cluster, user: str, needs: tuple[Need, ...]) -> list[str]:
     asked = [(verb, need) for need in needs for verb in need.verbs.split()]
-    answers = await asyncio.gather(*(_is_allowed(cluster, user, *one) for one in asked), return_exceptions=True)
+    answers = await asyncio.gather(*(_is_allowed(cluster, user, *access) for access in asked), return_exceptions=True)
     for answer in answers:
         if isinstance(answer, BaseException):
             raise answer

@@ -34,7 +34,9 @@ async def publish(
     name, _, variant = architecture.partition("/")
     platform = {"architecture": name, "os": "linux", **({"variant": variant} if variant else {})}
     layers = await anyio.to_thread.run_sync(_accepted_layers, files)
-    config = msgspec.json.encode({**platform, "rootfs": {"type": "layers", "diff_ids": [one for _, one in layers]}})
+    config = msgspec.json.encode(
+        {**platform, "rootfs": {"type": "layers", "diff_ids": [diff_id for _, diff_id in layers]}}
+    )
     blobs = [(describe(oci.CONFIG, config), config), *((describe(oci.GZIP_LAYER, data), data) for data, _ in layers)]
     parts = [_reference(blob) for blob, _ in blobs]
     manifest = _document(oci.MANIFEST, config=parts[0], layers=parts[1:])
@@ -65,11 +67,11 @@ async def _read_entries(images: Images, tag: str, *, replace: bool) -> dict[str,
             return {}
         raise RejectedError(f"The tag {tag} already has an image that was built in another way. {_REPLACE}")
     entries: dict[str, Json] = {}
-    for one in document.manifests:
-        if (found := one.platform) and found.os == "linux":
-            platform = {key: value for key, value in msgspec.to_builtins(found).items() if value}
-            name = f"{found.architecture}/{found.variant}".rstrip("/").replace("arm64/v8", "arm64")
-            entries[name] = {**_reference(one), "platform": platform}
+    for entry in document.manifests:
+        if (built_for := entry.platform) and built_for.os == "linux":
+            platform = {key: value for key, value in msgspec.to_builtins(built_for).items() if value}
+            name = f"{built_for.architecture}/{built_for.variant}".rstrip("/").replace("arm64/v8", "arm64")
+            entries[name] = {**_reference(entry), "platform": platform}
     return entries
 
 

@@ -65,7 +65,7 @@ class DeltaMaker:
         self, origins: Sequence[str], version: str, paths: Sequence[str], architectures: Sequence[str]
     ) -> list[StoredPatch]:
         """Store patches from each of `origins` to `version`. Raises RejectedError if there is none to store."""
-        offered = {one: await self._architectures(one) for one in (version, *origins)}
+        offered = {release: await self._architectures(release) for release in (version, *origins)}
         stored: list[StoredPatch] = []
         for architecture in architectures or offered[version]:
             new = await self._load(version, architecture)
@@ -84,7 +84,11 @@ class DeltaMaker:
         except ImageNotFoundError:
             raise RejectedError(f"{self._images.name} has no such image with the tag {tag_of(version)}.") from None
         if isinstance(document, Index):
-            platforms = [(one.os, one.architecture, one.variant) for e in document.manifests if (one := e.platform)]
+            platforms = [
+                (platform.os, platform.architecture, platform.variant)
+                for entry in document.manifests
+                if (platform := entry.platform)
+            ]
         else:
             config = decode(CONFIG, await self._images.small(document.config), "The image's configuration")
             platforms = [(config.os, config.architecture, config.variant)]
@@ -94,10 +98,10 @@ class DeltaMaker:
     async def _load(self, version: str, architecture: str) -> _Image:
         self._say(f"Reading {version} for {architecture}.")
         request = ImageRequest(image=self._image, version=version, architecture=architecture)
-        found = await resolve_image(self._images, request, _LIMITS)
-        blobs = zip(found.manifest.layers, found.config.rootfs.diff_ids, strict=True)
+        resolved = await resolve_image(self._images, request, _LIMITS)
+        blobs = zip(resolved.manifest.layers, resolved.config.rootfs.diff_ids, strict=True)
         layers = [Layer(await self._images.layer(blob, self._work), blob.digest, diff_id) for blob, diff_id in blobs]
-        return _Image(found, tuple(layers), read_tree(layers, _LIMITS, _never_cancelled))
+        return _Image(resolved, tuple(layers), read_tree(layers, _LIMITS, _never_cancelled))
 
     async def _between(self, old: _Image, new: _Image, origin: str, paths: Sequence[str]) -> list[StoredPatch]:
         architecture = new.found.image.architecture
@@ -105,7 +109,7 @@ class DeltaMaker:
         assert digest
         places = _programs(old.tree, new.tree, paths)
         files = [WantedFile(path=path, to=self._work / f"base-{n}", policy="any") for n, path in enumerate(places)]
-        bases = {one.path: one for one in extract(old.layers, files, architecture, _LIMITS, _never_cancelled).files}
+        bases = {file.path: file for file in extract(old.layers, files, architecture, _LIMITS, _never_cancelled).files}
         keadm = [new.tree.find(KEADM_IN_IMAGE).place[0]] if _is_file(new.tree, KEADM_IN_IMAGE) else []
         lowest = min([*places.values(), *keadm])
         tag = artifact.tag_for(digest)
@@ -131,7 +135,7 @@ class DeltaMaker:
     async def _store(self, tag: str, added: Delta) -> None:
         """Add patches to the delta at `tag`, keeping those from other versions."""
         before = self._stored.get(tag) or await self._existing(tag) or Delta(added.lowest, ())
-        patches = {(one.diff_id, one.bases): one for one in (*before.patches, *added.patches)}
+        patches = {(patch.diff_id, patch.bases): patch for patch in (*before.patches, *added.patches)}
         merged = Delta(min(before.lowest, added.lowest), tuple(patches.values())[-artifact.MAX_PATCHES :])
         config = describe(artifact.ARTIFACT_TYPE, artifact.CONFIG)
         await self._writer.put_blob(config, artifact.CONFIG)
@@ -152,7 +156,9 @@ class DeltaMaker:
 
 def _programs(old: Tree, new: Tree, paths: Sequence[str]) -> dict[str, int]:
     """Return the files that hosts have installed, each with the index of its layer in the newer image."""
-    known = list(dict.fromkeys([Target().image_path, *(one.target.image_path for one in presets.PRESETS.values())]))
+    known = list(
+        dict.fromkeys([Target().image_path, *(preset.target.image_path for preset in presets.PRESETS.values())])
+    )
     programs = list(paths) or [path for path in known if _is_file(old, path) and _is_file(new, path)]
     if not programs:
         raise RejectedError(

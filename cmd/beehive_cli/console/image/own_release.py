@@ -39,9 +39,9 @@ class Release(Struct, frozen=True, kw_only=True):
 
     def check_architecture(self, file: Path) -> None:
         """Raise RejectedError if the file is a binary for another architecture."""
-        if (found := architecture_in(header_of(file))) not in (None, self.architecture.partition("/")[0]):
+        if (built_for := architecture_in(header_of(file))) not in (None, self.architecture.partition("/")[0]):
             raise RejectedError(
-                f"{self.shown(file)} is built for {found}, not for {self.architecture}. Correct --arch, or the file."
+                f"{self.shown(file)} is built for {built_for}, not for {self.architecture}. Correct --arch, or the file."
             )
 
     def check_reported(self, file: Path, reported: str) -> None:

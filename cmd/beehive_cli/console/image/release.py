@@ -87,11 +87,13 @@ def _check_program(file: Path, release: Release) -> None:
 def _check_packages(files: Sequence[Path], version: str, architecture: str) -> None:
     """Check that all fit the architecture, and that one has the version. The others may be its dependencies."""
     described: Mapping[Path, tuple[str, str]] = {file: _describe(file) for file in files}
-    for file, (_, found) in described.items():
-        if _PACKAGE_ARCHITECTURES.get(found, found) not in ("all", "noarch", architecture.partition("/")[0]):
-            raise RejectedError(f"{file} is built for {found}, not for {architecture}. Correct --arch, or the file.")
-    versions = [re.sub(r"^[0-9]+:", "", found) for found, _ in described.values()]
-    if not any(all_numbers(found) == all_numbers(version) for found in versions):
+    for file, (_, built_for) in described.items():
+        if _PACKAGE_ARCHITECTURES.get(built_for, built_for) not in ("all", "noarch", architecture.partition("/")[0]):
+            raise RejectedError(
+                f"{file} is built for {built_for}, not for {architecture}. Correct --arch, or the file."
+            )
+    versions = [re.sub(r"^[0-9]+:", "", packaged) for packaged, _ in described.values()]
+    if not any(all_numbers(packaged) == all_numbers(version) for packaged in versions):
         raise RejectedError(f"No package has the version {version}; they have {', '.join(versions)}.")
 
 

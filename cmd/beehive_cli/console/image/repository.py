@@ -124,12 +124,12 @@ class _LayoutWriter:
         file = self._directory / "index.json"
         index = msgspec.json.decode(file.read_bytes())
         names = [name for entry in index["manifests"] for name in _names(entry)]
-        prefix = next((one.rpartition(":")[0] for one in names if self._is_own(one)), "")
+        prefix = next((existing.rpartition(":")[0] for existing in names if self._is_own(existing)), "")
         if not prefix and tag not in names and self._names_in_full:
             prefix = self._repository.name
         name = f"{prefix}:{tag}" if prefix else tag
         entry = {"mediaType": manifest.media_type, "digest": manifest.digest, "size": manifest.size}
-        others = [one for one in index["manifests"] if not {name, tag} & set(_names(one))]
+        others = [listed for listed in index["manifests"] if not {name, tag} & set(_names(listed))]
         index["manifests"] = [*others, {**entry, "annotations": {_REF_NAME: name}}]
         self._replace(file, msgspec.json.encode(index))
 

@@ -99,9 +99,9 @@ def would_abort(job: NodeUpgradeJob) -> list[str]:
     """Describe the effect of an abort. Raise RejectedError as `abort` does."""
     abort(job)
     status = job.status
-    what = f"{'for' if kind_of(job).work else 'to'} {summary_of(job.spec)}"
+    goal = f"{'for' if kind_of(job).work else 'to'} {summary_of(job.spec)}"
     return [
-        f"Job {job.metadata.name} {what}: {status.done or '0/0'} done.",
+        f"Job {job.metadata.name} {goal}: {status.done or '0/0'} done.",
         f"  {nodes(status.pending)} will not be started.",
         f"  {nodes(status.in_progress)} in progress will stop{_unless(job)}.",
         "An abort cannot be undone. To pause the job instead, use beehive job suspend.",
@@ -155,7 +155,9 @@ async def preview(jobs: Jobs, manifest: Manifest, now: float, quorum: QuorumEval
     """Preview what the job would do. Raise RejectedError, listing all problems, if it is invalid."""
     job = job_of(manifest)
     others, known, api_server = await asyncio.gather(jobs.of_all_kinds(), jobs.nodes(), jobs.server_version())
-    expected = with_verdict(plan.preview(job, [one.job for one in others], known, now, api_server), known, quorum, now)
+    expected = with_verdict(
+        plan.preview(job, [existing.job for existing in others], known, now, api_server), known, quorum, now
+    )
     names = (name for group in expected.groups if group.phase in (IN_PROGRESS, PENDING) for name in group.nodes)
     drained = {
         name for name in names if (node := known.get(name)) and disrupts(job.spec, node) and drain_of(job.spec, node)
@@ -229,7 +231,9 @@ def _awaits_agent_reports(job: NodeUpgradeJob) -> bool:
 def _shortfall(job: NodeUpgradeJob) -> str | None:
     """Describe the selected nodes that did not end at the job's version. Return None if all did."""
     entries = job.status.node_status or ()
-    behind = [one.node_name for one in entries if one.phase != SUCCESSFUL and one.reason_code not in codes.SATISFIED]
+    behind = [
+        entry.node_name for entry in entries if entry.phase != SUCCESSFUL and entry.reason_code not in codes.SATISFIED
+    ]
     if behind:
         return (
             f"Not {kind_of(job).done}: {some(behind)}."

@@ -49,9 +49,9 @@ def from_text(text: str, source: str) -> tuple[list[Manifest], list[str]]:
     """
     validation, jobs = read(text)
     if validation.problems:
-        problems = (f"* {one.describe()}" for one in validation.problems)
+        problems = (f"* {problem.describe()}" for problem in validation.problems)
         raise RejectedError("\n".join((f"{source} is invalid:", *problems)))
-    return jobs, [f"{source}: {one.describe()}" for one in validation.skipped]
+    return jobs, [f"{source}: {note.describe()}" for note in validation.skipped]
 
 
 def job_of(result: Manifest) -> NodeUpgradeJob:
@@ -65,7 +65,9 @@ def job_of(result: Manifest) -> NodeUpgradeJob:
     except msgspec.ValidationError as error:
         text, _, place = str(error).partition(" - at `$")
         raise RejectedError(problems_text(name, [f"spec{place.strip('`')}: {text}"])) from None
-    problems = [_PLAIN_PROBLEMS.get(one) or with_version_hint(one, job.spec) for one in creation_problems(job.spec)]
+    problems = [
+        _PLAIN_PROBLEMS.get(problem) or with_version_hint(problem, job.spec) for problem in creation_problems(job.spec)
+    ]
     if problems:
         raise RejectedError(problems_text(name, problems))
     return job
@@ -77,15 +79,15 @@ def selector(text: str) -> dict[str, Any]:
     expressions: list[dict[str, Any]] = []
     for term in _terms(text):
         negated = term.startswith("!")
-        found = _TERM.fullmatch(term.removeprefix("!"))
-        if not found or (negated and (found["op"] or found["set"])):
+        match = _TERM.fullmatch(term.removeprefix("!"))
+        if not match or (negated and (match["op"] or match["set"])):
             raise ValueError(
                 f'"{term}" is not a valid requirement; write key=value, key!=value, key, !key or key in (a,b)'
             )
-        key = found["key"]
-        if found["op"] in ("=", "==") and labels.setdefault(key, found["value"]) == found["value"]:
+        key = match["key"]
+        if match["op"] in ("=", "==") and labels.setdefault(key, match["value"]) == match["value"]:
             continue
-        expressions.append({"key": key, **_expression(found, negated)})
+        expressions.append({"key": key, **_expression(match, negated)})
     result: dict[str, Any] = {"matchLabels": labels} if labels else {}
     if expressions:
         result["matchExpressions"] = expressions
@@ -101,23 +103,23 @@ def _terms(text: str) -> Iterator[str]:
         yield term.strip()
 
 
-def _expression(found: re.Match[str], negated: bool) -> dict[str, Any]:
-    if found["set"]:
-        values = [value.strip() for value in found["values"].split(",")]
-        return {"operator": "In" if found["set"] == "in" else "NotIn", "values": values}
-    if found["op"]:
-        return {"operator": "NotIn" if found["op"] == "!=" else "In", "values": [found["value"]]}
+def _expression(match: re.Match[str], negated: bool) -> dict[str, Any]:
+    if match["set"]:
+        values = [value.strip() for value in match["values"].split(",")]
+        return {"operator": "In" if match["set"] == "in" else "NotIn", "values": values}
+    if match["op"]:
+        return {"operator": "NotIn" if match["op"] == "!=" else "In", "values": [match["value"]]}
     return {"operator": "DoesNotExist" if negated else "Exists"}
 
 
 def window(text: str) -> dict[str, Any]:
     """Parse `Sat,Sun 22:00-04:00 Europe/Berlin`, whose days and zone are optional. Raise ValueError if invalid."""
-    found = _WINDOW.fullmatch(text.strip())
-    if not found:
+    match = _WINDOW.fullmatch(text.strip())
+    if not match:
         example = "Sat,Sun 22:00-04:00 Europe/Berlin"
         raise ValueError(f'"{text}" is not a window, because it has no start and end; write one like "{example}"')
-    days = re.sub(r" ?[–-] ?", "-", " ".join(found["days"].split())).replace(",", " ").split()
-    result = {"days": days, "start": found["start"], "end": found["end"], "timeZone": found["zone"]}
+    days = re.sub(r" ?[–-] ?", "-", " ".join(match["days"].split())).replace(",", " ").split()
+    result = {"days": days, "start": match["start"], "end": match["end"], "timeZone": match["zone"]}
     return window_spelling.in_window({key: value for key, value in result.items() if value})
 
 
@@ -191,4 +193,4 @@ def field_of(flag: str) -> str:
 
 def split_list(text: str) -> list[str]:
     """Split a comma-separated option into its non-empty items."""
-    return [one.strip() for one in text.split(",") if one.strip()]
+    return [item.strip() for item in text.split(",") if item.strip()]

@@ -67,7 +67,7 @@ class Jobs:
             return await self.all(kind, selector) if await self._kinds[kind.name].is_served() else []
 
         lists = await asyncio.gather(self.all(UPGRADES, selector), *map(optional, OPTIONAL_KINDS))
-        return [one for found in lists for one in found]
+        return [job for of_kind in lists for job in of_kind]
 
     async def watchable(self, only: JobKind | None) -> dict[Kind, Resource[NodeUpgradeJob]]:
         """Return the resource of one kind, or else those of the kinds that `of_all_kinds` lists."""
@@ -84,11 +84,11 @@ class Jobs:
         upgrades = self._kinds[UPGRADES.name]
         if not await upgrades.is_absent(reference):
             return upgrades, reference
-        found = [kind for kind in OPTIONAL_KINDS if not await self._kinds[kind.name].is_absent(name)]
-        if len(found) > 1:
-            choices = " or ".join(f"{kind.short_name}/{printable(name)}" for kind in found)
+        kinds = [kind for kind in OPTIONAL_KINDS if not await self._kinds[kind.name].is_absent(name)]
+        if len(kinds) > 1:
+            choices = " or ".join(f"{kind.short_name}/{printable(name)}" for kind in kinds)
             raise RejectedError(f"Jobs of several kinds have this name; write {choices}.")
-        return self._kinds[found[0].name] if found else upgrades, name
+        return self._kinds[kinds[0].name] if kinds else upgrades, name
 
     async def nodes(self) -> dict[str, Node]:
         """Return all Nodes, keyed by name."""

@@ -5,8 +5,8 @@ from beehive.errors import BeehiveError, RejectedError, UnavailableError
 from modules.clients.kube.responses import Reply, error_message, status_of
 
 
-def error_for(reply: Reply, verb: str, what: str, where: str, kind: JobKind = UPGRADES) -> BeehiveError:
-    """Return the error for a failed request. `what` is the job's name or the kind that was listed."""
+def error_for(reply: Reply, verb: str, subject: str, where: str, kind: JobKind = UPGRADES) -> BeehiveError:
+    """Return the error for a failed request. `subject` is the job's name or the kind that was listed."""
     status = status_of(reply.body)
     if reply.status == 401:
         return RejectedError(f"{where} rejected these credentials. Log in again, or use others with --kubeconfig FILE.")
@@ -21,27 +21,27 @@ def error_for(reply: Reply, verb: str, what: str, where: str, kind: JobKind = UP
             f"To install the CRD, run: {kind.crd_command} | kubectl apply -f -"
         )
     if reply.status == 404:
-        return RejectedError(f"There is no job {what}. To list the jobs, run: beehive job list")
+        return RejectedError(f"There is no job {subject}. To list the jobs, run: beehive job list")
     if reply.status == 409 and verb == "create":
-        return RejectedError(f"Job {what} already exists. To inspect it, run: beehive job describe {what}")
+        return RejectedError(f"Job {subject} already exists. To inspect it, run: beehive job describe {subject}")
     if reply.status in (429, 503, 504):
         return UnavailableError(f"{where} is too busy to respond ({error_message(reply)}). Try again in a moment.")
-    return RejectedError(_invalid(reply, what) or f"{where} refused to {verb} {what}: {error_message(reply)}")
+    return RejectedError(_invalid(reply, subject) or f"{where} refused to {verb} {subject}: {error_message(reply)}")
 
 
-def _invalid(reply: Reply, what: str) -> str | None:
+def _invalid(reply: Reply, name: str) -> str | None:
     """List the causes of a 422 response, one per line. Return None if there are none."""
     details = status_of(reply.body).details
     causes = details.causes if details else None
     if reply.status != 422 or not causes:
         return None
-    lines = (f"* {one.field}: {one.message}" if one.field else f"* {one.message}" for one in causes)
-    return "\n".join((f"Job {what or '(new)'} is invalid:", *lines))
+    lines = (f"* {cause.field}: {cause.message}" if cause.field else f"* {cause.message}" for cause in causes)
+    return "\n".join((f"Job {name or '(new)'} is invalid:", *lines))
 
 
-def problems_text(what: str, problems: list[str]) -> str:
+def problems_text(name: str, problems: list[str]) -> str:
     """Format problems from local validation in the same way as the API server's."""
-    return "\n".join((f"Job {what or '(new)'} is invalid:", *(f"* {problem}" for problem in problems)))
+    return "\n".join((f"Job {name or '(new)'} is invalid:", *(f"* {problem}" for problem in problems)))
 
 
 def _capital(text: str) -> str:

@@ -173,12 +173,12 @@ def _end(job: NodeUpgradeJob) -> Iterator[str]:
     if status.reason == "BudgetExceeded":
         yield f"It exceeded its failure budget. {budget(job)}"
     failed = status.failed + status.unknown
-    found = {entry.reason_code for entry in status.node_status or () if entry.phase != SUCCESSFUL}
+    reason_codes = {entry.reason_code for entry in status.node_status or () if entry.phase != SUCCESSFUL}
     if status.phase == COMPLETED and not status.successful:
         yield f"No node was {'changed' if work_of(job.spec) else outcome_of(job)}."
-    if failed and ReasonCode.CHECK_FAILED not in found:  # that code's remedy says when a retry cannot help
+    if failed and ReasonCode.CHECK_FAILED not in reason_codes:  # that code's remedy says when a retry cannot help
         yield _fix_advice(job)
-    elif not failed and found & codes.RETRIED:
+    elif not failed and reason_codes & codes.RETRIED:
         command = retry_command(job.metadata, reference(job))
         yield f"Skipped: {nodes(status.skipped)}. To retry those that were unavailable, run: {command}"
 
@@ -224,7 +224,7 @@ def _progress(job: NodeUpgradeJob, running: list[NodeEntry], now: float) -> Iter
 
 def slowest(running: Sequence[NodeEntry], spec: NodeUpgradeJobSpec, now: float) -> str:
     """Format `the slowest is edge-8, in Upgrade for 40s (limit 5m)`."""
-    entry = min(running, key=lambda one: parse_time(one.since) or now)
+    entry = min(running, key=lambda candidate: parse_time(candidate.since) or now)
     elapsed = format_duration(now - (parse_time(entry.since) or now))
     step = step_of(entry, kind_of(spec)) if entry.action_flow or entry.reason_code else CHECK
     limit = spec.verification().timeout_seconds if step == VERIFY else spec.timeout_seconds

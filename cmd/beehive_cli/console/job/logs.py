@@ -68,9 +68,9 @@ class Line(NamedTuple):
 
 def lines(job: NodeUpgradeJob, events: Iterable[Event], node: str = "") -> list[Line]:
     """Return the job's history in time order. `events` may include Beehive's Events about other jobs."""
-    found = [*_of_events(job, events), *_of_entries(job)]
-    wanted = [one for one in found if not node or one.who == node]
-    return [*sorted(wanted, key=lambda one: parse_time(one.time) or 0.0), *_of_log(job, node)]
+    history = [*_of_events(job, events), *_of_entries(job)]
+    wanted = [line for line in history if not node or line.who == node]
+    return [*sorted(wanted, key=lambda line: parse_time(line.time) or 0.0), *_of_log(job, node)]
 
 
 def _of_log(job: NodeUpgradeJob, node: str) -> Iterator[Line]:
@@ -88,7 +88,7 @@ def missing_log_note(job: NodeUpgradeJob, node: str) -> str:
     kept = [log.node_name for log in job.status.logs or ()]
     if not node:
         return f"For the log of a failed node, add --node: {some(kept)}" if kept else ""
-    failed = any(one.node_name == node and _level(one) == "WARN" for one in job.status.node_status or ())
+    failed = any(entry.node_name == node and _level(entry) == "WARN" for entry in job.status.node_status or ())
     if node in kept or not failed:
         return ""
     return (
@@ -111,22 +111,22 @@ def _of_events(job: NodeUpgradeJob, events: Iterable[Event]) -> Iterator[Line]:
             reason = "NodesRolledBack" if is_restored else event.reason
             yield Line(event.last_timestamp or "", level, meta.name, f"{reason}: {event.message}{again}")
         elif subject.kind == "Node" and event.reason == started and event.message.startswith(prefix):
-            what = f"started{again}: {event.message[len(prefix) :]}"
+            text = f"started{again}: {event.message[len(prefix) :]}"
             if not is_older(event.last_timestamp, meta.creation_timestamp):
-                yield Line(event.last_timestamp or "", level, subject.name, what)
+                yield Line(event.last_timestamp or "", level, subject.name, text)
 
 
-def is_older(one: str | None, other: str | None) -> bool:
-    """Return whether `one` is earlier than `other`. A missing or invalid timestamp counts as the epoch."""
-    return (parse_time(one) or 0.0) < (parse_time(other) or 0.0)
+def is_older(timestamp: str | None, reference_time: str | None) -> bool:
+    """Return whether `timestamp` is earlier than `reference_time`. A missing or invalid timestamp counts as the epoch."""
+    return (parse_time(timestamp) or 0.0) < (parse_time(reference_time) or 0.0)
 
 
 def _of_entries(job: NodeUpgradeJob) -> Iterator[Line]:
     for entry in job.status.node_status or ():
         for step in entry.action_flow or ():
             good = step.status == "True"
-            what = f"{step.action} done" if good else f"{step.action} failed: {step.reason or 'no reason was given'}"
-            yield Line(step.time, "INFO" if good else "WARN", entry.node_name, what)
+            text = f"{step.action} done" if good else f"{step.action} failed: {step.reason or 'no reason was given'}"
+            yield Line(step.time, "INFO" if good else "WARN", entry.node_name, text)
             if good and step.reason:
                 yield Line(step.time, "INFO", entry.node_name, f"{step.action}: {step.reason}")
         if entry.phase in _CLOSED:
@@ -139,8 +139,12 @@ def _level(entry: NodeEntry) -> str:
 
 def foreign_writer_warning(job: NodeUpgradeJob, events: Iterable[Event], now: float) -> list[str]:
     """Return the lines of a warning if another controller recently wrote this job's status."""
-    seen = [one for one in events if one.reason == ANOTHER_CONTROLLER and one.involved_object.uid == job.metadata.uid]
-    recent = [one for one in seen if now - (parse_time(one.last_timestamp) or 0.0) < RECENT]
+    seen = [
+        event
+        for event in events
+        if event.reason == ANOTHER_CONTROLLER and event.involved_object.uid == job.metadata.uid
+    ]
+    recent = [event for event in seen if now - (parse_time(event.last_timestamp) or 0.0) < RECENT]
     return ["", f"Warning: {recent[-1].message}."] if recent else []
 
 
@@ -155,17 +159,17 @@ async def events_of(jobs: Jobs) -> list[Event]:
 async def print_history(jobs: Jobs, name: str, wanted: Options) -> None:
     """Print the history. With `follow`, continue until the job ends. Raise RejectedError for an unknown node."""
     seen: set[Line] = set()
-    async for found in jobs.follow(name, lambda text: print(text, file=sys.stderr, flush=True)):
-        nodes = [entry.node_name for entry in found.job.status.node_status or ()]
+    async for current in jobs.follow(name, lambda text: print(text, file=sys.stderr, flush=True)):
+        nodes = [entry.node_name for entry in current.job.status.node_status or ()]
         if wanted.node and nodes and wanted.node not in nodes:
             raise RejectedError(
                 f"Job {name} has no node {wanted.node}. To list its nodes, run: beehive job describe {name} --all"
             )
-        for line in lines(found.job, await events_of(jobs), wanted.node):
+        for line in lines(current.job, await events_of(jobs), wanted.node):
             if line not in seen:
                 seen.add(line)
                 print(line.json() if wanted.as_json else line.text(), flush=True)
-        if not wanted.follow or ended(found.job):
-            if note := missing_log_note(found.job, wanted.node):
+        if not wanted.follow or ended(current.job):
+            if note := missing_log_note(current.job, wanted.node):
                 print(note, file=sys.stderr)
             return

@@ -39,16 +39,16 @@ class _Line(NamedTuple):
 
 def read(text: str) -> NodeNames:
     """Return the names in a file's text. Raise DocumentError if they are unclear or invalid."""
-    everything = [_Line(*one) for one in enumerate(re.split(r"\r\n|\r|\n", text.rstrip("\x1a")), 1)]
-    lines = [one for one in everything if not re.fullmatch(r"\s*(#.*)?|sep=.", one.text)]
+    everything = [_Line(*numbered) for numbered in enumerate(re.split(r"\r\n|\r|\n", text.rstrip("\x1a")), 1)]
+    lines = [line for line in everything if not re.fullmatch(r"\s*(#.*)?|sep=.", line.text)]
     for index, line in enumerate(lines):
         if delimiter := _delimiter_of_heading(line.text):
-            above = [one for one in lines[:index] if _words(one.text)]
-            comments = [one for one in everything[line.number :] if one.text.lstrip().startswith("#")]
+            above = [earlier for earlier in lines[:index] if _words(earlier.text)]
+            comments = [later for later in everything[line.number :] if later.text.lstrip().startswith("#")]
             return _table(lines[index:], delimiter, above, comments)
         if (words := _words(line.text)) and all(_is_name(_unqualified(word)) for word in words):
             break  # The names have begun, so a later line is no heading.
-    return _list([one for one in lines if _words(one.text)])
+    return _list([line for line in lines if _words(line.text)])
 
 
 # ---- tables ---------------------------------------------------------------------------------------------------------
@@ -74,9 +74,9 @@ def _aligned_cells(text: str) -> list[str]:
 def _rows(lines: Sequence[_Line], delimiter: str) -> Iterator[tuple[int, list[str]]]:
     """Yield the cells of each row, with the number of the line on which it begins."""
     if delimiter == _SPACES:
-        yield from ((one.number, _aligned_cells(one.text)) for one in lines)
+        yield from ((line.number, _aligned_cells(line.text)) for line in lines)
         return
-    reader = csv.reader((f"{one.text}\n" for one in lines), delimiter=delimiter, skipinitialspace=True, strict=True)
+    reader = csv.reader((f"{line.text}\n" for line in lines), delimiter=delimiter, skipinitialspace=True, strict=True)
     while (index := reader.line_num) < len(lines):
         try:
             yield lines[index].number, [cell.strip() for cell in next(reader)]
@@ -90,17 +90,17 @@ def _table(lines: Sequence[_Line], delimiter: str, above: Sequence[_Line], comme
     columns = [index for index, cell in enumerate(heading) if _HEADING.fullmatch(cell)]
     if delimiter == _SPACES and columns == [0]:  # The other columns may have spaces in their values.
         heading = heading[:1]
-        rows = [(one.number, one.text.split()[:1]) for one in lines[1:]]
-    found = []
+        rows = [(line.number, line.text.split()[:1]) for line in lines[1:]]
+    numbered_names = []
     for number, cells in rows:
         if any(cells) and cells != heading:
-            found.append((number, _name_in_row(cells, number, heading, first, columns)))
-    if not found and len(_words(lines[0].text)) > 1:  # not a table, but one line of names
+            numbered_names.append((number, _name_in_row(cells, number, heading, first, columns)))
+    if not numbered_names and len(_words(lines[0].text)) > 1:  # not a table, but one line of names
         return _list([*above, lines[0]])
-    notes = [f"line {one.number} is above the heading, and was skipped" for one in above]
+    notes = [f"line {line.number} is above the heading, and was skipped" for line in above]
     if columns[0]:  # The # may be the first character of another column's value.
-        notes += [f"line {one.number} begins with #, and was skipped" for one in comments if delimiter in one.text]
-    return NodeNames(tuple(name for _, name in found), tuple(notes), _unlikely_name(found))
+        notes += [f"line {line.number} begins with #, and was skipped" for line in comments if delimiter in line.text]
+    return NodeNames(tuple(name for _, name in numbered_names), tuple(notes), _unlikely_name(numbered_names))
 
 
 def _name_in_row(cells: Sequence[str], number: int, heading: Sequence[str], first: int, columns: list[int]) -> str:
@@ -121,12 +121,12 @@ def _name_in_row(cells: Sequence[str], number: int, heading: Sequence[str], firs
 
 
 def _list(lines: Sequence[_Line]) -> NodeNames:
-    rows = [(one.number, _words(one.text)) for one in lines]
-    if all(len(parts := one.text.split()) > 1 and _NODE_STATUS.fullmatch(parts[1]) for one in lines):
+    rows = [(line.number, _words(line.text)) for line in lines]
+    if all(len(parts := line.text.split()) > 1 and _NODE_STATUS.fullmatch(parts[1]) for line in lines):
         rows = [(number, words[:1]) for number, words in rows]  # kubectl get nodes --no-headers
     advice = f". {_ADD_HEADING}" if any(len(words) > 1 for _, words in rows) else ""
-    found = [(number, _checked(word, number, advice)) for number, words in rows for word in words]
-    return NodeNames(tuple(name for _, name in found), doubt=_unlikely_name(found) or _columns(rows))
+    numbered_names = [(number, _checked(word, number, advice)) for number, words in rows for word in words]
+    return NodeNames(tuple(name for _, name in numbered_names), doubt=_unlikely_name(numbered_names) or _columns(rows))
 
 
 def _words(text: str) -> list[str]:
@@ -140,16 +140,16 @@ def _columns(rows: Sequence[tuple[int, list[str]]]) -> DocumentError | None:
         return None
     for number, words in rows:
         shapes = [re.sub("[0-9]+", "0", _unqualified(word)) for word in words]
-        if other := next((word for word, shape in zip(words, shapes, strict=True) if shape != shapes[0]), ""):
-            return DocumentError(f'"{other}" may be a node or a value of another column. {_ADD_HEADING}', number)
+        if outlier := next((word for word, shape in zip(words, shapes, strict=True) if shape != shapes[0]), ""):
+            return DocumentError(f'"{outlier}" may be a node or a value of another column. {_ADD_HEADING}', number)
     return None
 
 
 # ---- names ----------------------------------------------------------------------------------------------------------
 
 
-def _unlikely_name(found: Sequence[tuple[int, str]]) -> DocumentError | None:
-    for number, name in found:
+def _unlikely_name(numbered_names: Sequence[tuple[int, str]]) -> DocumentError | None:
+    for number, name in numbered_names:
         if _NOT_A_NAME.fullmatch(name):
             advice = "Head the nodes' column with name, and remove other lines that name no node"
             return DocumentError(f'"{name}" may be a node, a heading or a total. {advice}', number)

@@ -84,7 +84,7 @@ def preview(
 
     `api_server` is the API server's version, if known. Raise RejectedError if the planner would reject the job.
     """
-    other_jobs = [one for one in others if reference(one) != reference(job)]
+    other_jobs = [other for other in others if reference(other) != reference(job)]
     if errors := problems(job.spec):
         raise RejectedError(f"The job would be rejected: {'; '.join(errors)}")
     status = _all_at_once(without_rules(job), other_jobs, nodes, now)
@@ -102,7 +102,7 @@ def preview(
     remarks = (
         *rule_remarks(job, status, nodes, window),
         *_remarks(job, exists=len(other_jobs) < len(others)),
-        *(f"Warning: {one}" for one in warnings),
+        *(f"Warning: {warning}" for warning in warnings),
     )
     return Preview(job, status.total, _grouped(status, job, other_jobs, nodes), remarks, window)
 
@@ -118,7 +118,9 @@ def _all_at_once(
     """Return the status that the job would reach without a concurrency limit."""
     meta = msgspec.structs.replace(job.metadata, uid=_UID, creation_timestamp=rfc3339(now))
     spec = msgspec.structs.replace(job.spec, concurrency=MAX_CONCURRENCY, suspend=False, prefetch=None)
-    jobs = {one.metadata.uid: one for one in (*others, NodeUpgradeJob(metadata=meta, spec=spec, kind=job.kind))}
+    jobs = {
+        planned.metadata.uid: planned for planned in (*others, NodeUpgradeJob(metadata=meta, spec=spec, kind=job.kind))
+    }
     fleet = fleet_of(nodes)
     updates = PendingUpdates(facts=[DigestFacts({_UID: Ok({})})])  # lookups succeed
     nodes = {name: _without_order(node) for name, node in nodes.items()}
@@ -133,10 +135,10 @@ def _all_at_once(
 def _without_order(node: Node) -> Node:
     """Hide that a control-plane node goes alone, which would leave all other nodes waiting."""
     inventory = inventory_of(node)
-    if inventory is None or not any(one.control_plane for one in inventory.targets):
+    if inventory is None or not any(target.control_plane for target in inventory.targets):
         return node
     replace = msgspec.structs.replace
-    targets = tuple(replace(one, control_plane=False) for one in inventory.targets)
+    targets = tuple(replace(target, control_plane=False) for target in inventory.targets)
     annotations = {**(node.metadata.annotations or {}), INVENTORY: encoded(replace(inventory, targets=targets))}
     return replace(node, metadata=replace(node.metadata, annotations=annotations))
 
@@ -164,7 +166,7 @@ def _remarks(job: NodeUpgradeJob, exists: bool) -> Iterator[str]:
 def _grouped(
     status: JobStatus, job: NodeUpgradeJob, others: Sequence[NodeUpgradeJob], nodes: Mapping[str, Node]
 ) -> tuple[Group, ...]:
-    before = _owners([one for one in others if kind_of(one).disrupts], nodes)
+    before = _owners([other for other in others if kind_of(other).disrupts], nodes)
     groups: dict[tuple[str, str], list[str]] = defaultdict(list)
     for entry in status.node_status or ():
         groups[entry.phase, _ABSENT_SINCE.sub("", _why(entry, job, before, nodes))].append(entry.node_name)
@@ -212,8 +214,8 @@ def _outcome(group: Group, expected: Preview) -> str:
 def _headline(expected: Preview) -> str:
     spec = expected.job.spec
     share = f"{expected.upgraded:,} of {count_of_nodes(expected.selected)} selected"
-    what = f"{spec.target} {summary_of(spec)}" if spec.target else summary_of(spec)
-    change = f"{kind_of(spec).verb} {what} on {share}" if work_of(spec) else f"upgrade {share} to {what}"
+    goal = f"{spec.target} {summary_of(spec)}" if spec.target else summary_of(spec)
+    change = f"{kind_of(spec).verb} {goal} on {share}" if work_of(spec) else f"upgrade {share} to {goal}"
     return f"Would {change}, {spec.concurrency:,} at a time."
 
 
@@ -246,7 +248,8 @@ def plain(expected: Preview) -> dict[str, object]:
         "selected": expected.selected,
         "upgraded": expected.upgraded,
         "groups": [
-            {"outcome": _outcome(one, expected), "reason": one.why, "nodes": list(one.nodes)} for one in expected.groups
+            {"outcome": _outcome(group, expected), "reason": group.why, "nodes": list(group.nodes)}
+            for group in expected.groups
         ],
         "remarks": list(expected.remarks),
         "window": msgspec.structs.asdict(expected.window),

@@ -41,7 +41,7 @@ async def budget_warnings(client: Client, drained: Collection[str]) -> list[str]
     """
     try:
         budgets = await list_items(client, _BUDGETS, _Budget) if drained else ()
-        strict = [one for one in budgets if 0 < one.status.expected_pods <= one.status.desired_healthy]
+        strict = [budget for budget in budgets if 0 < budget.status.expected_pods <= budget.status.desired_healthy]
         namespaces = {budget.metadata.namespace for budget in strict}
         pods = {namespace: await _evicted(client, namespace, drained) for namespace in namespaces}
     except (RejectedError, UnavailableError) as error:

@@ -19,16 +19,18 @@ def fleet_of(nodes: Mapping[str, Node]) -> Fleet:
 
 def absence(node: Node) -> str:
     """Describe the absence of the node's agent, or return an empty string unless the Node says that it is absent."""
-    found = connection_of(node)
-    if found is None or found.status != "False":
+    connection = connection_of(node)
+    if connection is None or connection.status != "False":
         return ""
-    return f"not connected since {found.last_transition_time}" if found.last_transition_time else "not connected"
+    return (
+        f"not connected since {connection.last_transition_time}" if connection.last_transition_time else "not connected"
+    )
 
 
 def _last_seen(node: Node) -> float:
-    found = connection_of(node)
+    connection = connection_of(node)
     with contextlib.suppress(ValueError):
-        return datetime.fromisoformat((found and found.last_transition_time) or "").timestamp()
+        return datetime.fromisoformat((connection and connection.last_transition_time) or "").timestamp()
     return 0.0
 
 

@@ -57,7 +57,7 @@ def with_rules(
             servers[name] = job.spec.version_for(name)
             api_server = servers[name] if upgrades_control_plane(job.spec, nodes[name]) else api_server
         decisions = (gate(job, entry, context) for gate in (in_window, within_disruption_budget))
-        if wait := next((one for one in decisions if isinstance(one, Wait)), None):
+        if wait := next((decision for decision in decisions if isinstance(decision, Wait)), None):
             started[name] = replace(entry, phase=PENDING, reason=wait.reason)
     return replace(status, node_status=tuple(started.get(entry.node_name, entry) for entry in entries_of(status)))
 

@@ -53,7 +53,7 @@ def list_rows(jobs: Sequence[NodeUpgradeJob], now: float, *, wide: bool, screen:
     """Return the cells of the list of jobs, beginning with its header."""
     header = ["NAME", "VERSION", "PHASE", "DONE", "FAILED", "UPGRADED", "SKIPPED", "AGE"]
     rows = [header + (["REASON", "WAITING"] if wide else [])]
-    for job in sorted(jobs, key=lambda one: (one.metadata.creation_timestamp or "", one.metadata.name), reverse=True):
+    for job in sorted(jobs, key=lambda job: (job.metadata.creation_timestamp or "", job.metadata.name), reverse=True):
         status = job.status
         line = [
             reference(job),
@@ -133,12 +133,12 @@ def chosen(entries: Sequence[NodeEntry], limit: int) -> list[NodeEntry]:
     groups: dict[str, list[NodeEntry]] = {phase: [] for phase in _ORDER}
     for entry in entries:
         groups.get(entry.phase, groups[PENDING]).append(entry)
-    bad = sorted((*groups[FAILURE], *groups[UNKNOWN]), key=lambda one: one.since, reverse=True)
-    running = sorted(groups[IN_PROGRESS], key=lambda one: one.since)
-    bad = bad[: max(limit - len(running), limit // 2)]
-    waiting = sorted(groups[PENDING], key=lambda one: not one.reason_code)
-    good = sorted(groups[SUCCESSFUL], key=lambda one: one.since, reverse=True)
-    return [*bad, *running, *groups[SKIPPED], *waiting, *good][:limit]
+    failed = sorted((*groups[FAILURE], *groups[UNKNOWN]), key=lambda entry: entry.since, reverse=True)
+    running = sorted(groups[IN_PROGRESS], key=lambda entry: entry.since)
+    failed = failed[: max(limit - len(running), limit // 2)]
+    waiting = sorted(groups[PENDING], key=lambda entry: not entry.reason_code)
+    successful = sorted(groups[SUCCESSFUL], key=lambda entry: entry.since, reverse=True)
+    return [*failed, *running, *groups[SKIPPED], *waiting, *successful][:limit]
 
 
 def others(entries: Sequence[NodeEntry], shown: Sequence[NodeEntry]) -> str:

@@ -114,7 +114,7 @@ def manifest(job: NodeUpgradeJob, selection: Selection, name: str, overrides: Ma
         change = {"updateFields": work.update_fields}
     else:
         change = {"version": Counter(selection.versions.values()).most_common(1)[0][0]}
-        if others := {node: one for node, one in selection.versions.items() if one != change["version"]}:
+        if others := {node: version for node, version in selection.versions.items() if version != change["version"]}:
             rollback["nodeVersions"] = others
     spec = {**change, "nodeNames": list(selection.versions), **inherited, **overrides, "rollback": rollback}
     stem = job.metadata.name[: MAX_JOB_NAME_LENGTH - len(_SUFFIX) - _GENERATED_LENGTH].rstrip(".")

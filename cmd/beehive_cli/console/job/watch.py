@@ -167,7 +167,7 @@ def final_summary(job: NodeUpgradeJob) -> str:
     took = f" after {format_duration(end - start)}" if end is not None and start is not None else ""
     failed = status.failed + status.unknown
     counts = ((status.successful, outcome_of(job)), (failed, "failed"), (status.skipped, "skipped"))
-    parts = ", ".join(f"{count:,} {what}" for count, what in counts if count) or "no node"
+    parts = ", ".join(f"{count:,} {outcome}" for count, outcome in counts if count) or "no node"
     why = f" ({status.reason})" if status.reason else ""
     more = f" {budget(job)}" if status.reason == "BudgetExceeded" else ""
     sentence = f"Job {job.metadata.name} is {status.phase}{why}{took}: {parts}.{more}"

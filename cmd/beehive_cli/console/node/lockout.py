@@ -16,7 +16,9 @@ def lockout_lines(nodes: Sequence[Node], current_ca: str) -> list[str]:
     A host gets a CA together with a certificate from it, so one that lacks the current CA has an earlier certificate.
     """
     inventories = {node.metadata.name: inventory_of(node) for node in nodes if _may_have_agent(node)}
-    reported = {name: one.trusted_cas for name, one in inventories.items() if one and one.trusted_cas}
+    reported = {
+        name: inventory.trusted_cas for name, inventory in inventories.items() if inventory and inventory.trusted_cas
+    }
     locked_out = [name for name, cas in reported.items() if current_ca not in cas]
     unknown = [name for name in inventories if name not in reported]
     lines = [f"{count_of_nodes(len(reported) - len(locked_out))} reported the current CA."]

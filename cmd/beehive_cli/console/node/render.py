@@ -24,30 +24,32 @@ _NONE = "-"
 def list_rows(nodes: Sequence[NodeSummary], now: float, *, wide: bool = False) -> list[list[str]]:
     """Return the cells of the list of nodes, beginning with its header. If any is held, a last column says why."""
     header = ["NAME", "CONNECTED", "READY", "AGENT", "TARGETS", "JOB", "LAST RESULT"]
-    has_holds = any(one.hold is not None for one in nodes)
+    has_holds = any(summary.hold is not None for summary in nodes)
     rows = [header + (["ARCH", "CERTIFICATE ENDS", "OS"] if wide else []) + (["HELD"] if has_holds else [])]
-    for one in nodes:
-        names = (name for name in one.targets if name != AGENT_TARGET)
-        targets = ",".join(f"{name}={one.targets[name] or '?'}{_health_mark(one, name)}" for name in names)
+    for summary in nodes:
+        names = (name for name in summary.targets if name != AGENT_TARGET)
+        targets = ",".join(f"{name}={summary.targets[name] or '?'}{_health_mark(summary, name)}" for name in names)
         row = [
-            one.name,
-            _connection(one, now),
-            _readiness(one),
-            (one.agent_version or _NONE) + _health_mark(one, AGENT_TARGET),
+            summary.name,
+            _connection(summary, now),
+            _readiness(summary),
+            (summary.agent_version or _NONE) + _health_mark(summary, AGENT_TARGET),
             targets or _NONE,
-            _brief(one.current_job),
-            _brief(one.last_result),
+            _brief(summary.current_job),
+            _brief(summary.last_result),
         ]
-        row += [one.architecture or _NONE, _expiry(one, now), one.os or _NONE] if wide else []
-        rows.append(row + ([_hold(one)] if has_holds else []))
+        row += [summary.architecture or _NONE, _expiry(summary, now), summary.os or _NONE] if wide else []
+        rows.append(row + ([_hold(summary)] if has_holds else []))
     return rows
 
 
-def described(node: Node, one: NodeSummary, entries: Sequence[JobEntry], now: float, screen: int | None) -> list[str]:
+def described(
+    node: Node, summary: NodeSummary, entries: Sequence[JobEntry], now: float, screen: int | None
+) -> list[str]:
     """Format everything that is known about one node."""
     inventory = inventory_of(node)
-    lines = table(_fact_rows(one, inventory, now), screen=screen, gap=2)
-    if targets := list(_target_rows(node, one)):
+    lines = table(_fact_rows(summary, inventory, now), screen=screen, gap=2)
+    if targets := list(_target_rows(node, summary)):
         lines += ["", *table([["TARGET", "VERSION", "HISTORY"], *targets], screen=screen)]
     reported_targets = inventory.targets if inventory else ()
     if ways := [row for target in reported_targets if (row := _way_back_row(target))]:
@@ -55,40 +57,43 @@ def described(node: Node, one: NodeSummary, entries: Sequence[JobEntry], now: fl
     if entries:
         rows = [
             [
-                each.job,
-                each.target or one.default_target or _NONE,
-                each.version,
-                each.phase,
-                since(each.since, now),
-                relative(each.message, now) or _NONE,
+                entry.job,
+                entry.target or summary.default_target or _NONE,
+                entry.version,
+                entry.phase,
+                since(entry.since, now),
+                relative(entry.message, now) or _NONE,
             ]
-            for each in reversed(entries)
+            for entry in reversed(entries)
         ]
         lines += ["", *table([["JOB", "TARGET", "VERSION", "PHASE", "AGE", "WHY"], *rows], screen=screen)]
     return lines
 
 
-def _fact_rows(one: NodeSummary, inventory: Inventory | None, now: float) -> list[list[str]]:
-    unknown = "unknown; the agent is too old to report it" if one.connected is not None and not inventory else _NONE
+def _fact_rows(summary: NodeSummary, inventory: Inventory | None, now: float) -> list[list[str]]:
+    unknown = "unknown; the agent is too old to report it" if summary.connected is not None and not inventory else _NONE
     return [
-        ["Name:", one.name],
-        ["Connected:", _connection(one, now)],
-        ["Ready:", _readiness(one)],
-        *([] if one.hold is None else [["Held:", _hold(one)]]),
-        *(["Health:", f"{name} is {_health_text(health)}"] for name, health in one.health.items()),
-        ["Agent:", one.agent_version or unknown],
-        ["Platform:", ", ".join(filter(None, (one.os, one.architecture))) or _NONE],
-        *([["Kernel:", one.kernel]] if one.kernel else []),
-        *(["Warning:", one_line(ownership_warning(each.name, each.package))] for each in _packaged(inventory)),
-        ["Certificate ends:", f"{one.certificate_ends} ({_expiry(one, now)})" if one.certificate_ends else _NONE],
+        ["Name:", summary.name],
+        ["Connected:", _connection(summary, now)],
+        ["Ready:", _readiness(summary)],
+        *([] if summary.hold is None else [["Held:", _hold(summary)]]),
+        *(["Health:", f"{name} is {_health_text(health)}"] for name, health in summary.health.items()),
+        ["Agent:", summary.agent_version or unknown],
+        ["Platform:", ", ".join(filter(None, (summary.os, summary.architecture))) or _NONE],
+        *([["Kernel:", summary.kernel]] if summary.kernel else []),
+        *(["Warning:", one_line(ownership_warning(target.name, target.package))] for target in _packaged(inventory)),
+        [
+            "Certificate ends:",
+            f"{summary.certificate_ends} ({_expiry(summary, now)})" if summary.certificate_ends else _NONE,
+        ],
         *(["Trusted CA:", one_line(digest)] for digest in (inventory.trusted_cas if inventory else ())),
     ]
 
 
-def _health_mark(one: NodeSummary, name: str) -> str:
+def _health_mark(summary: NodeSummary, name: str) -> str:
     """Return what follows a target's version. That an absent agent's targets are unknown needs no mention."""
-    health = one.health.get(name)
-    if health is None or (health.state == UNKNOWN_HEALTH and not one.connected):
+    health = summary.health.get(name)
+    if health is None or (health.state == UNKNOWN_HEALTH and not summary.connected):
         return ""
     return f"({health.state})" if health.state != HEALTHY else "(Recovered)" if health.failure else ""
 
@@ -101,25 +106,25 @@ def _health_text(health: HealthSummary) -> str:
 
 
 def _packaged(inventory: Inventory | None) -> list[TargetInfo]:
-    return [one for one in inventory.targets if one.package] if inventory else []
+    return [target for target in inventory.targets if target.package] if inventory else []
 
 
-def history(node: Node, one: NodeSummary) -> dict[str, list[str]]:
+def history(node: Node, summary: NodeSummary) -> dict[str, list[str]]:
     """Return the upgrades of each target as `old->new`, oldest first. The default target's name may be unknown."""
     annotations = node.metadata.annotations or {}
     texts = {
         key.removeprefix(TARGET_HISTORY): text for key, text in annotations.items() if key.startswith(TARGET_HISTORY)
     }
     if HISTORY in annotations:
-        texts[one.default_target] = annotations[HISTORY]
+        texts[summary.default_target] = annotations[HISTORY]
     return {name: list(map(one_line, filter(None, text.split(";")))) for name, text in texts.items()}
 
 
-def _target_rows(node: Node, one: NodeSummary) -> Iterator[list[str]]:
-    upgrades = history(node, one)
-    for name in {**one.targets, **upgrades}:
-        title = f"{name} (default)".strip() if name == one.default_target else name
-        yield [title, one.targets.get(name) or _NONE, ", ".join(upgrades.get(name, ())) or _NONE]
+def _target_rows(node: Node, summary: NodeSummary) -> Iterator[list[str]]:
+    upgrades = history(node, summary)
+    for name in {**summary.targets, **upgrades}:
+        title = f"{name} (default)".strip() if name == summary.default_target else name
+        yield [title, summary.targets.get(name) or _NONE, ", ".join(upgrades.get(name, ())) or _NONE]
 
 
 def backups(target: TargetInfo) -> list[str]:
@@ -128,7 +133,7 @@ def backups(target: TargetInfo) -> list[str]:
     withdrawn = [target.withdrawn]
     if record and (record.rollback or is_newer(record.from_version, record.runs)):
         withdrawn.append(record.from_version)
-    withdrawn = [one for one in withdrawn if not same(one, target.version)]
+    withdrawn = [version for version in withdrawn if not same(version, target.version)]
     versions = []
     for version in target.backups or ():
         is_withdrawn = any(same(version, withdrawn_version) for withdrawn_version in withdrawn)
@@ -146,23 +151,23 @@ def _way_back_row(target: TargetInfo) -> list[str]:
     return list(map(one_line, cells)) if is_current or target.backups else []
 
 
-def _hold(one: NodeSummary) -> str:
-    return _NONE if one.hold is None else one.hold or "yes"
+def _hold(summary: NodeSummary) -> str:
+    return _NONE if summary.hold is None else summary.hold or "yes"
 
 
-def _connection(one: NodeSummary, now: float) -> str:
-    if one.connected is None:
+def _connection(summary: NodeSummary, now: float) -> str:
+    if summary.connected is None:
         return "never"
-    return "yes" if one.connected else f"not for {since(one.connected_changed, now)}"
+    return "yes" if summary.connected else f"not for {since(summary.connected_changed, now)}"
 
 
-def _readiness(one: NodeSummary) -> str:
-    reboot = ", reboot pending" * one.reboot_pending + ", reboot unknown" * one.reboot_unknown
-    return ("yes" if one.ready else "no") + ", cordoned" * one.cordoned + reboot
+def _readiness(summary: NodeSummary) -> str:
+    reboot = ", reboot pending" * summary.reboot_pending + ", reboot unknown" * summary.reboot_unknown
+    return ("yes" if summary.ready else "no") + ", cordoned" * summary.cordoned + reboot
 
 
-def _expiry(one: NodeSummary, now: float) -> str:
-    at = parse_time(one.certificate_ends)
+def _expiry(summary: NodeSummary, now: float) -> str:
+    at = parse_time(summary.certificate_ends)
     return _NONE if at is None else until(at, now)
 
 

@@ -70,12 +70,12 @@ class NodeSummary(Struct, frozen=True, kw_only=True, rename="camel", gc=False):
 
 def entries_by_node(jobs: Iterable[NodeUpgradeJob], names: Container[str] | None = None) -> dict[str, list[JobEntry]]:
     """Return the entries of these nodes or of all, oldest job first, without those that an ended job left open."""
-    found = defaultdict(list)
-    for job in sorted(jobs, key=lambda one: one.metadata.creation_timestamp or ""):
+    by_node = defaultdict(list)
+    for job in sorted(jobs, key=lambda job: job.metadata.creation_timestamp or ""):
         ended = job.status.phase in (COMPLETED, FAILURE)
         for entry in job.status.node_status or ():
             if (names is None or entry.node_name in names) and not (ended and entry.phase in (PENDING, IN_PROGRESS)):
-                found[entry.node_name].append(
+                by_node[entry.node_name].append(
                     JobEntry(
                         job=reference(job),
                         target=job.spec.target or "",
@@ -87,7 +87,7 @@ def entries_by_node(jobs: Iterable[NodeUpgradeJob], names: Container[str] | None
                         since=entry.since,
                     )
                 )
-    return found
+    return by_node
 
 
 def summary(node: Node, entries: Mapping[str, list[JobEntry]]) -> NodeSummary:
@@ -95,8 +95,8 @@ def summary(node: Node, entries: Mapping[str, list[JobEntry]]) -> NodeSummary:
     inventory = inventory_of(node) or _NO_INVENTORY
     connection = connection_of(node)
     own = entries.get(node.metadata.name, ())
-    current = (one for phase in (IN_PROGRESS, PENDING) for one in own if one.phase == phase)
-    finished = (one for one in reversed(own) if one.phase not in (IN_PROGRESS, PENDING))
+    current = (entry for phase in (IN_PROGRESS, PENDING) for entry in own if entry.phase == phase)
+    finished = (entry for entry in reversed(own) if entry.phase not in (IN_PROGRESS, PENDING))
     return NodeSummary(
         name=node.metadata.name,
         connected=connection.status == "True" if connection else None,
@@ -106,11 +106,13 @@ def summary(node: Node, entries: Mapping[str, list[JobEntry]]) -> NodeSummary:
         agent_version=clean_version(inventory.agent_version),
         architecture=one_line(inventory.architecture or node.status.node_info.architecture),
         os=one_line(inventory.os),
-        targets={one_line(one.name): clean_version(running_version(node, one.name)) for one in inventory.targets},
+        targets={
+            one_line(target.name): clean_version(running_version(node, target.name)) for target in inventory.targets
+        },
         default_target=one_line(inventory.default_target),
         certificate_ends=one_line(inventory.certificate_ends) or None,
         current_job=next(current, None),
-        last_result=max(finished, key=lambda one: one.since, default=None),
+        last_result=max(finished, key=lambda entry: entry.since, default=None),
         kernel=one_line(inventory.kernel),
         reboot_pending=inventory.reboot_pending,
         reboot_unknown=inventory.reboot_unknown,
@@ -122,8 +124,8 @@ def summary(node: Node, entries: Mapping[str, list[JobEntry]]) -> NodeSummary:
 def _health_by_target(node: Node, inventory: Inventory) -> dict[str, HealthSummary]:
     return {
         one_line(target.name): HealthSummary(
-            state=one.state, reason=one_line(one.reason), failure=one_line(one.failure)
+            state=health.state, reason=one_line(health.reason), failure=one_line(health.failure)
         )
         for target in inventory.targets
-        if target.health and (one := health_of(node, target.name))
+        if target.health and (health := health_of(node, target.name))
     }

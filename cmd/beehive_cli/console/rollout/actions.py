@@ -64,7 +64,7 @@ def approve(rollout: NodeRollout, stage: str, revision: int | None = None) -> Pa
     _must_be_current(rollout, revision)
     name = rollout.metadata.name
     status = rollout.status
-    manual = [one.name for one in rollout.spec.all_stages() if one.approval == api.MANUAL]
+    manual = [listed.name for listed in rollout.spec.all_stages() if listed.approval == api.MANUAL]
     if stage not in manual:
         choice = f"These do: {', '.join(manual)}." if manual else "None of its stages has approval: Manual."
         raise RejectedError(f"Rollout {name} has no stage {printable(stage)} that needs an approval. {choice}")
@@ -115,9 +115,9 @@ def would_promote(rollout: NodeRollout, *, full: bool) -> list[str]:
     """Describe the effect of a promotion. Raise RejectedError as `promote` does."""
     promote(rollout, full=full)
     status = rollout.status
-    what = "skip its remaining soaks and approvals" if full else f"end the soak of stage {status.stage}"
+    effect = "skip its remaining soaks and approvals" if full else f"end the soak of stage {status.stage}"
     return [
-        f"Rollout {rollout.metadata.name} to {rollout.spec.template.version} will {what}. "
+        f"Rollout {rollout.metadata.name} to {rollout.spec.template.version} will {effect}. "
         f"{nodes(status.pending)} have yet to get the version.",
         "Checks, the hosts' health, windows and budgets still apply, and a failure cancels the promotion.",
     ]

@@ -46,7 +46,7 @@ def stage(text: str) -> dict[str, Any]:
     for word in words:
         key, _, value = word.partition("=")
         if key not in _STAGE_KEYS or not value:
-            keys = ", ".join(f"{one}=" for one in _STAGE_KEYS)
+            keys = ", ".join(f"{known}=" for known in _STAGE_KEYS)
             raise ValueError(f'"{printable(word)}" is not one of {keys} with a value; write one like {_STAGE_EXAMPLE}')
         field, parse = _STAGE_KEYS[key]
         result[field] = parse(value)
@@ -60,12 +60,12 @@ def from_text(text: str, source: str) -> Manifest:
     except ValueError as error:
         line = f" at line {error.line}" if isinstance(error, documents.DocumentError) and error.line else ""
         raise RejectedError(f"{source} cannot be read{line}: {error}.") from None
-    found = [one for one in values if isinstance(one, dict) and one.get("kind") == KIND]
-    if len(found) != 1:
-        raise RejectedError(f"{source} has {len(found)} objects of kind {KIND}; give a file with exactly one.")
-    if isinstance(spec := found[0].get("spec"), dict) and isinstance(spec.get("template"), dict):
+    rollouts = [value for value in values if isinstance(value, dict) and value.get("kind") == KIND]
+    if len(rollouts) != 1:
+        raise RejectedError(f"{source} has {len(rollouts)} objects of kind {KIND}; give a file with exactly one.")
+    if isinstance(spec := rollouts[0].get("spec"), dict) and isinstance(spec.get("template"), dict):
         spec["template"] = window_spelling.in_spec(spec["template"])
-    return found[0]
+    return rollouts[0]
 
 
 def _without_duplicates(node: yaml.Node) -> yaml.Node:

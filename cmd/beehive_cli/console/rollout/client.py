@@ -86,10 +86,12 @@ class Rollouts:
 
 def invalid(name: str, problems: list[str]) -> RejectedError:
     """Return the error that lists a rollout's problems."""
-    return RejectedError("\n".join((f"Rollout {name or '(new)'} is invalid:", *(f"* {one}" for one in problems))))
+    return RejectedError(
+        "\n".join((f"Rollout {name or '(new)'} is invalid:", *(f"* {problem}" for problem in problems)))
+    )
 
 
-def _error_for(reply: Reply, verb: str, what: str, where: str) -> BeehiveError:
+def _error_for(reply: Reply, verb: str, subject: str, where: str) -> BeehiveError:
     status = status_of(reply.body)
     if reply.status == 404 and not (status.details and status.details.name):
         return RejectedError(
@@ -97,12 +99,12 @@ def _error_for(reply: Reply, verb: str, what: str, where: str) -> BeehiveError:
             "beehive crd noderollouts | kubectl apply -f -"
         )
     if reply.status == 404:
-        return RejectedError(f"There is no rollout {what}. To list the rollouts, run: beehive rollout list")
+        return RejectedError(f"There is no rollout {subject}. To list the rollouts, run: beehive rollout list")
     if reply.status == 409:
         return RejectedError(
-            f"Rollout {what} already exists. To change its version, run: beehive rollout set {what} --version VERSION"
+            f"Rollout {subject} already exists. To change its version, run: beehive rollout set {subject} --version VERSION"
         )
     if reply.status == 422:
         causes = (status.details.causes if status.details else None) or ()
-        return invalid(what, [f"{one.field}: {one.message}" for one in causes] or [error_message(reply)])
-    return job_errors.error_for(reply, verb, what, where)
+        return invalid(subject, [f"{cause.field}: {cause.message}" for cause in causes] or [error_message(reply)])
+    return job_errors.error_for(reply, verb, subject, where)

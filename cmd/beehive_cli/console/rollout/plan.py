@@ -46,7 +46,7 @@ class Preview(Struct, frozen=True):
 
 def snapshot_of(rollout: NodeRollout, cluster: Cluster, now: float) -> Snapshot:
     """Classify the rollout's nodes. An agent counts as connected unless its Node says otherwise."""
-    others = (one for one in cluster.rollouts if one.metadata.uid != rollout.metadata.uid)
+    others = (other for other in cluster.rollouts if other.metadata.uid != rollout.metadata.uid)
     claim = claims((*others, rollout), cluster.nodes)[rollout.metadata.uid]
     online = {name for name, node in cluster.nodes.items() if not absence(node)}
     return take_snapshot(rollout, cluster.jobs, claim, Observed(now=now, nodes=cluster.nodes, online=online))
@@ -54,7 +54,7 @@ def snapshot_of(rollout: NodeRollout, cluster: Cluster, now: float) -> Snapshot:
 
 def preview(rollout: NodeRollout, cluster: Cluster, now: float) -> Preview:
     """Preview a new rollout, or an edit if one of this name exists."""
-    stored = next((one for one in cluster.rollouts if one.metadata.name == rollout.metadata.name), None)
+    stored = next((existing for existing in cluster.rollouts if existing.metadata.name == rollout.metadata.name), None)
     new = msgspec.structs.replace(rollout.metadata, uid="new", creation_timestamp=rfc3339(now + 1))
     whole = (
         msgspec.structs.replace(stored, spec=rollout.spec) if stored else NodeRollout(metadata=new, spec=rollout.spec)
@@ -98,7 +98,7 @@ def lines(expected: Preview, *, everything: bool = False, screen: int | None = N
         *wrapped(headlines(expected), screen),
         "",
         *body,
-        *wrapped((f"Warning: {one}" for one in warnings(expected)), screen),
+        *wrapped((f"Warning: {warning}" for warning in warnings(expected)), screen),
     ]
 
 
@@ -126,14 +126,14 @@ def headlines(expected: Preview) -> list[str]:
 
 def released_by_approval(expected: Preview) -> list[str]:
     """Say which nodes an approval of the current stage lets start: those of the stages up to the next approval."""
-    found = []
+    sentences = []
     for share, names in expected.stages[1:]:
-        found.append(
+        sentences.append(
             f"Stage {share.stage.name} will upgrade {count_of(len(names))}: {some(names, limit=20) or 'none'}."
         )
         if share.stage.approval == api.MANUAL:
-            return [*found, "The rollout then waits for another approval."]
-    return found or ["No stage follows, so the rollout is then complete."]
+            return [*sentences, "The rollout then waits for another approval."]
+    return sentences or ["No stage follows, so the rollout is then complete."]
 
 
 def _find_reverting(snapshot: Snapshot) -> list[str]:
@@ -154,35 +154,35 @@ def gates(stage: Stage) -> str:
 def warnings(expected: Preview) -> list[str]:
     """Return what may surprise the author, including the stages that would wait."""
     snapshot = expected.snapshot
-    found = rollout_warnings(snapshot.rollout.spec)
+    texts = rollout_warnings(snapshot.rollout.spec)
     if snapshot.claim.lost:
-        found.append(explain_conflict(snapshot.claim))
+        texts.append(explain_conflict(snapshot.claim))
     if snapshot.status.held:
-        found.append("it is a restored copy, so it is held until it is resumed")
+        texts.append("it is a restored copy, so it is held until it is resumed")
     if snapshot.status.failure is not None:
-        found.append("this revision has stopped; it continues only after a retry")
+        texts.append("this revision has stopped; it continues only after a retry")
     if not snapshot.selected:
-        return [*found, "no node is selected, so the first stage will wait"]
+        return [*texts, "no node is selected, so the first stage will wait"]
     if newer := snapshot.find(NEWER):
-        found.append(explain_newer(snapshot, newer))
+        texts.append(explain_newer(snapshot, newer))
     due = tuple(name for _, names in expected.stages for name in names)
-    found += host_warnings(msgspec.structs.replace(snapshot.template, node_names=due), snapshot.observed.nodes)
-    return [*found, *_stage_warnings(expected)]
+    texts += host_warnings(msgspec.structs.replace(snapshot.template, node_names=due), snapshot.observed.nodes)
+    return [*texts, *_stage_warnings(expected)]
 
 
 def _stage_warnings(expected: Preview) -> list[str]:
     """Return a warning for each stage that would wait for a node."""
     snapshot = expected.snapshot
-    found = []
+    texts = []
     has_due = len(snapshot.find(DUE)) > len(_find_reverting(snapshot))
     for index, (share, names) in enumerate(expected.stages):
         name = share.stage.name
         if share.members or share.queued:
             continue
-        if names and not any(is_ready(snapshot.selected[one]) for one in names):
-            found.append(f"stage {name} has no Ready node, and will wait for one")
+        if names and not any(is_ready(snapshot.selected[node]) for node in names):
+            texts.append(f"stage {name} has no Ready node, and will wait for one")
         elif not names and has_due and share.stage.selector is not None:
-            found.append(f"stage {name} has no node to upgrade, and will wait unless one runs the version already")
+            texts.append(f"stage {name} has no node to upgrade, and will wait unless one runs the version already")
         elif not names and has_due and any(later for _, later in expected.stages[index + 1 :]):
-            found.append(f"stage {name} will wait, because the selectors of later stages take all nodes")
-    return found
+            texts.append(f"stage {name} will wait, because the selectors of later stages take all nodes")
+    return texts

@@ -59,7 +59,7 @@ def headline(rollout: NodeRollout) -> str:
         (status.held_nodes, "held"),
         (status.skipped - status.changed_by_hand - status.held_nodes, "skipped"),
     )
-    more = "".join(f", {count:,} {what}" for count, what in counts if count)
+    more = "".join(f", {count:,} {state}" for count, state in counts if count)
     attempt = f", attempt {status.attempt}" if status.attempt > 1 else ""
     updated = f"{status.updated:,} of {status.total:,} updated"
     return f"{start} (revision {status.revision}{attempt}) is {status.phase}: {updated}{more}."

@@ -79,16 +79,16 @@ def _config(options: argparse.Namespace) -> Config:
 def _crds(path: Path) -> list[Mapping[str, Any]]:
     """Load the CRDs in a JSON or YAML file. Raise ValueError, naming the file, if its content is invalid."""
     try:
-        found = [one for one in yaml.safe_load_all(path.read_text(encoding="utf-8")) if one is not None]
+        crds = [document for document in yaml.safe_load_all(path.read_text(encoding="utf-8")) if document is not None]
     except yaml.MarkedYAMLError as error:
         line = error.problem_mark.line + 1 if error.problem_mark else 1
         raise ValueError(f"{path}: not YAML or JSON: line {line}: {error.problem or error.context}") from None
     except (yaml.YAMLError, UnicodeDecodeError) as error:
         raise ValueError(f"{path}: not YAML or JSON: {str(error).splitlines()[0]}") from None
-    problem = [problem for one in found or [None] if (problem := _crd_problem(one))]
+    problem = [problem for crd in crds or [None] if (problem := _crd_problem(crd))]
     if problem:
         raise ValueError(f"{path}: not a CustomResourceDefinition: {problem[0]}")
-    return found
+    return crds
 
 
 def _crd_problem(crd: Any) -> str | None:

@@ -113,13 +113,13 @@ def _typed(kind: Kind, body: Any) -> Object:
     return {**body, "apiVersion": kind.api_version, "kind": kind.kind}
 
 
-def _another_kind(kind: Kind, found: Any, body: Object) -> status.StatusError:
+def _another_kind(kind: Kind, given: Any, body: Object) -> status.StatusError:
     if not kind.custom:
-        return status.bad_request(f"the kind in the data ({found}) does not match the expected kind ({kind.kind})")
+        return status.bad_request(f"the kind in the data ({given}) does not match the expected kind ({kind.kind})")
     metadata = body.get("metadata")
     name = metadata.get("name", "") if isinstance(metadata, dict) else ""
     return status.invalid(
-        kind, name, [Cause("FieldValueInvalid", f'Invalid value: "{found}": must be {kind.kind}', "kind")]
+        kind, name, [Cause("FieldValueInvalid", f'Invalid value: "{given}": must be {kind.kind}', "kind")]
     )
 
 
@@ -186,18 +186,18 @@ def _with_generation(kind: Kind, value: Object, old: Object) -> Object:
 
 def _causes(kind: Kind, value: Object, old: Any, rules: Rules) -> Iterator[Cause]:
     yield from metadata.causes(value["metadata"])
-    found = list(schema.causes(value, kind.whole, old))
-    yield from found
+    schema_causes = list(schema.causes(value, kind.whole, old))
+    yield from schema_causes
     yield from builtin.causes(kind, value)
     if not rules.any(kind.whole):
         return
-    if schema.blocks_rules(found):
+    if schema.blocks_rules(schema_causes):
         yield schema.UNCHECKED
     else:
         yield from rules.causes(value, kind.whole, old)
 
 
 def _reject(kind: Kind, value: Object, causes: Iterator[Cause]) -> None:
-    found = list(causes)
-    if found:
-        raise status.invalid(kind, value["metadata"].get("name", ""), found)
+    listed = list(causes)
+    if listed:
+        raise status.invalid(kind, value["metadata"].get("name", ""), listed)

@@ -123,10 +123,10 @@ class Application:
         return _json(discovery.groups(self._kinds))
 
     def _openapi(self, request: Request) -> Response:
-        found = openapi.document(request.path_params["prefix"], self._kinds)
-        if found is None:
+        document = openapi.document(request.path_params["prefix"], self._kinds)
+        if document is None:
             raise status.no_such_path()
-        return _json(found)
+        return _json(document)
 
     async def _resource(self, request: Request) -> Response:
         path = request.url.path.strip("/")

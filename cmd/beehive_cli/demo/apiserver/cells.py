@@ -20,24 +20,24 @@ def cell(column: Column, obj: Mapping[str, Any], now: datetime) -> Any:
     computed = COMPUTED.get(column.path)
     if computed:
         return computed(obj)
-    found = list(select(_steps(column.path), obj))
-    if not found or found[0] is None:
+    values = list(select(_steps(column.path), obj))
+    if not values or values[0] is None:
         return None
     if column.type == "date":
-        return age(found[0], now)
-    return str(found[0]) if column.type == "string" and not isinstance(found[0], dict | list) else found[0]
+        return age(values[0], now)
+    return str(values[0]) if column.type == "string" and not isinstance(values[0], dict | list) else values[0]
 
 
 def steps(path: str) -> tuple[re.Match[str], ...]:
     """Parse a JSONPath of fields, indices, ``[*]`` and ``[?(@.key=="value")]``. Raise ``ValueError`` for others."""
-    found: list[re.Match[str]] = []
+    parsed: list[re.Match[str]] = []
     while path:
         step = _STEP.match(path)
         if step is None:
             raise ValueError(f"the embedded API server does not support this JSONPath of a column: {path!r}")
-        found.append(step)
+        parsed.append(step)
         path = path[step.end() :]
-    return tuple(found)
+    return tuple(parsed)
 
 
 def select(path: Sequence[re.Match[str]], value: Any) -> Iterator[Any]:
@@ -45,8 +45,8 @@ def select(path: Sequence[re.Match[str]], value: Any) -> Iterator[Any]:
     if not path:
         yield value
         return
-    for found in _step(path[0], value):
-        yield from select(path[1:], found)
+    for child in _step(path[0], value):
+        yield from select(path[1:], child)
 
 
 def _step(step: re.Match[str], value: Any) -> Iterator[Any]:
@@ -112,7 +112,7 @@ def _two(much: int, unit: str, rest: int, smaller: str) -> str:
 
 def _node_status(node: Mapping[str, Any]) -> str:
     conditions = (node.get("status") or {}).get("conditions") or ()
-    ready = next((one.get("status") for one in conditions if one.get("type") == "Ready"), None)
+    ready = next((condition.get("status") for condition in conditions if condition.get("type") == "Ready"), None)
     rendered = {"True": "Ready", None: "Unknown"}.get(ready, "NotReady")
     return f"{rendered},SchedulingDisabled" if (node.get("spec") or {}).get("unschedulable") else rendered
 

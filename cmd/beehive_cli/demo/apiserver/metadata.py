@@ -102,7 +102,7 @@ def change_causes(given: Mapping[str, Any], old: Mapping[str, Any]) -> Iterator[
         if name in given and name not in old:
             yield Cause("FieldValueInvalid", f'Invalid value: "{given[name]}": field is immutable', f"metadata.{name}")
     before = set(old.get("finalizers") or ())
-    added = [one for one in given.get("finalizers") or () if one not in before]
+    added = [finalizer for finalizer in given.get("finalizers") or () if finalizer not in before]
     if added and "deletionTimestamp" in old:
         explanation = f"no new finalizers can be added if the object is being deleted, found new finalizers {added}"
         yield Cause("FieldValueForbidden", f"Forbidden: {explanation}", "metadata.finalizers")

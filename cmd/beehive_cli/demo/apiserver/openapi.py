@@ -54,10 +54,10 @@ def _plain(value: Any) -> Any:
 def _paths(kind: Kind) -> Object:
     place = "namespaces/{namespace}/" if kind.namespaced else ""
     collection = f"/{kind.prefix}/{place}{kind.plural}"
-    one = f"{collection}/{{name}}"
+    object_path = f"{collection}/{{name}}"
     paths = {
         collection: {"get": _operation(kind, "list", read=True), "post": _operation(kind, "post")},
-        one: {
+        object_path: {
             "get": _operation(kind, "get", read=True),
             "put": _operation(kind, "put"),
             "patch": _operation(kind, "patch"),
@@ -65,7 +65,7 @@ def _paths(kind: Kind) -> Object:
         },
     }
     if kind.has_status:
-        paths[f"{one}/status"] = {"put": _operation(kind, "put"), "patch": _operation(kind, "patch")}
+        paths[f"{object_path}/status"] = {"put": _operation(kind, "put"), "patch": _operation(kind, "patch")}
     return paths
 
 
@@ -77,5 +77,8 @@ def _operation(kind: Kind, action: str, read: bool = False) -> Object:
         rendered["parameters"] = _PARAMETERS
     if action == "patch":
         media = ("application/json-patch+json", "application/merge-patch+json", "application/apply-patch+yaml")
-        rendered["requestBody"] = {"content": {one: {"schema": {"type": "object"}} for one in media}, "required": True}
+        rendered["requestBody"] = {
+            "content": {media_type: {"schema": {"type": "object"}} for media_type in media},
+            "required": True,
+        }
     return rendered

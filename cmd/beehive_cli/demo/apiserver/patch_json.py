@@ -55,8 +55,8 @@ def _apply_one(document: Any, operation: dict[str, Any]) -> Any:
             source = _path(operation.get("from"))
             moved = _found(document, source)
             return _edit(_edit(document, source, _removed), path, _adder(moved))
-        case other:
-            raise PatchError(f"unexpected kind: {other}")
+        case unknown:
+            raise PatchError(f"unexpected kind: {unknown}")
 
 
 def _path(pointer: Any) -> Path:
@@ -81,10 +81,10 @@ def _found(document: Any, path: Path) -> Any:
 def _child(container: Any, token: str) -> Any:
     if isinstance(container, list):
         return container[_index(token, len(container))]
-    found = container.get(token) if isinstance(container, dict) else None
-    if found is None:
+    child = container.get(token) if isinstance(container, dict) else None
+    if child is None:
         raise PatchError(f"missing value: {token}")
-    return found
+    return child
 
 
 def _edit(document: Any, path: Path, leaf: Leaf) -> Any:

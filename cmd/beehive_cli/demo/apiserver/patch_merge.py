@@ -35,8 +35,8 @@ def strategic(document: Any, patch: Any, keys: MergeKeys, path: str = "") -> Any
             return {}
         case None | "merge":
             pass
-        case other:
-            raise MergeError(f"Unknown patch type {other!r} at {path or 'the root'}")
+        case unknown:
+            raise MergeError(f"Unknown patch type {unknown!r} at {path or 'the root'}")
     merged = dict(document) if isinstance(document, dict) else {}
     _retain(merged, patch)
     for key, value in patch.items():

@@ -35,10 +35,10 @@ class Resources:
 
     def get(self, target: Target) -> Stored:
         """Return one object. Raise 404 if it does not exist."""
-        found = target.table.objects.get(target.key)
-        if found is None:
+        stored = target.table.objects.get(target.key)
+        if stored is None:
             raise status.not_found(target.table.kind, target.name)
-        return found
+        return stored
 
     def create(self, target: Target, body: Any, options: Options) -> Stored:
         """Create an object in the collection ``target``. Raise 409 for a duplicate, and 404 for a missing namespace."""
@@ -56,8 +56,8 @@ class Resources:
 
     def _check_namespace(self, kind: Kind, namespace: str) -> None:
         spaces = self._store.tables[builtin.NAMESPACES.prefix, builtin.NAMESPACES.plural]
-        found = self.get(Target(spaces, "", namespace))
-        if "deletionTimestamp" in found.value["metadata"]:
+        stored = self.get(Target(spaces, "", namespace))
+        if "deletionTimestamp" in stored.value["metadata"]:
             explanation = f"unable to create new content in namespace {namespace} because it is being terminated"
             raise status.forbidden(kind, "", explanation)
 
@@ -107,10 +107,10 @@ class Resources:
 
     def delete_all(self, target: Target, selection: Selection, options: Options) -> list[Stored]:
         """Delete each selected object in a collection, as `delete` does."""
-        chosen = [one for one in target.table.under(target.namespace) if selection.matches(one.value)]
-        metadata = [one.value["metadata"] for one in chosen]
-        targets = [Target(target.table, one.get("namespace", ""), one["name"]) for one in metadata]
-        return [self.delete(one, {}, options)[0] for one in targets]
+        chosen = [stored for stored in target.table.under(target.namespace) if selection.matches(stored.value)]
+        metadata = [stored.value["metadata"] for stored in chosen]
+        targets = [Target(target.table, meta.get("namespace", ""), meta["name"]) for meta in metadata]
+        return [self.delete(selected, {}, options)[0] for selected in targets]
 
 
 def _named(body: Any, name: str) -> Any:

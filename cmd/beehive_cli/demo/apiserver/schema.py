@@ -67,16 +67,16 @@ def _type_cause(value: Any, schema: Schema, path: str) -> Cause | None:
         fits = fits or (wanted == "integer" and isinstance(value, float) and value.is_integer())
     if fits:
         return None
-    found = type_name(value)
+    actual = type_name(value)
     return Cause(
-        "FieldValueTypeInvalid", f'Invalid value: "{found}": {path} in body must be of type {wanted}: "{found}"', path
+        "FieldValueTypeInvalid", f'Invalid value: "{actual}": {path} in body must be of type {wanted}: "{actual}"', path
     )
 
 
 def _of_any(value: Any, schema: Schema, path: str) -> Iterator[Cause]:
     allowed = schema.get("enum")
-    if allowed is not None and not any(same(value, one) for one in allowed):
-        rendered = ", ".join(quoted(one) for one in allowed)
+    if allowed is not None and not any(same(value, choice) for choice in allowed):
+        rendered = ", ".join(quoted(choice) for choice in allowed)
         yield Cause("FieldValueNotSupported", f"Unsupported value: {quoted(value)}: supported values: {rendered}", path)
     for part in schema.get("allOf", ()):
         yield from causes(value, part, path=path)
@@ -180,9 +180,9 @@ UNCHECKED: Final = Cause(
 """The cause that is reported when schema errors prevent the CEL rules from being evaluated."""
 
 
-def blocks_rules(found: Sequence[Cause]) -> bool:
+def blocks_rules(errors: Sequence[Cause]) -> bool:
     """Return whether these schema errors prevent the CEL rules from being evaluated."""
-    return any(cause.reason in _BLOCKING for cause in found)
+    return any(cause.reason in _BLOCKING for cause in errors)
 
 
 def quoted(value: Any) -> str:
@@ -194,8 +194,8 @@ def quoted(value: Any) -> str:
     return f'"{type_name(value)}"' if isinstance(value, dict | list) else str(value)
 
 
-def _invalid(value: Any, path: str, what: str) -> Cause:
-    return Cause("FieldValueInvalid", f"Invalid value: {quoted(value)}: {what}", path)
+def _invalid(value: Any, path: str, explanation: str) -> Cause:
+    return Cause("FieldValueInvalid", f"Invalid value: {quoted(value)}: {explanation}", path)
 
 
 def _is_time(text: str) -> bool:

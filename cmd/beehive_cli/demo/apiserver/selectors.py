@@ -51,23 +51,23 @@ def _split(selector: str) -> list[str]:
 
 
 def _requirement(text: str) -> Callable[[Labels], bool]:
-    if found := _SET.fullmatch(text):
-        key, operator = found.group(1, 2)
-        values = {value.strip() for value in found[3].split(",")}
+    if match := _SET.fullmatch(text):
+        key, operator = match.group(1, 2)
+        values = {value.strip() for value in match[3].split(",")}
         return lambda labels: (
             (key in labels and labels[key] in values) if operator == "in" else labels.get(key) not in values
         )
-    if found := _EQUALITY.fullmatch(text):
-        key, operator, value = found.group(1, 2, 3)
+    if match := _EQUALITY.fullmatch(text):
+        key, operator, value = match.group(1, 2, 3)
         return lambda labels: (labels.get(key) != value) if operator == "!=" else labels.get(key) == value
-    if found := _COMPARISON.fullmatch(text):
-        key = found[1]
-        greater = found[2] == ">"
-        bound = int(found[3])
+    if match := _COMPARISON.fullmatch(text):
+        key = match[1]
+        greater = match[2] == ">"
+        bound = int(match[3])
         return lambda labels: _compare(labels.get(key), greater, bound)
-    if found := _EXISTENCE.fullmatch(text):
-        absent = bool(found[1])
-        key = found[2]
+    if match := _EXISTENCE.fullmatch(text):
+        absent = bool(match[1])
+        key = match[2]
         return lambda labels: (key in labels) is not absent
     raise bad_request(f"unable to parse requirement: found '{text}'")
 
@@ -79,12 +79,12 @@ def _compare(value: str | None, greater: bool, bound: int) -> bool:
 
 
 def _field_term(text: str, known: frozenset[str]) -> tuple[str, str, bool]:
-    found = re.fullmatch(r"\s*([^=!\s]+)\s*(==|=|!=)(.*)", text)
-    if not found:
+    match = re.fullmatch(r"\s*([^=!\s]+)\s*(==|=|!=)(.*)", text)
+    if not match:
         raise bad_request(f"invalid selector: '{text}'; can't understand '{text}'")
-    if found[1] not in known:
-        raise bad_request(f"field label not supported: {found[1]}")
-    return found[1], found[3].strip(), found[2] != "!="
+    if match[1] not in known:
+        raise bad_request(f"field label not supported: {match[1]}")
+    return match[1], match[3].strip(), match[2] != "!="
 
 
 def _field(obj: Any, name: str) -> str:

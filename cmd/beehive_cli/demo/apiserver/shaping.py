@@ -86,10 +86,10 @@ def _with_defaults(value: dict[str, Any], schema: Schema, old: Any) -> dict[str,
 
 def field_schema(schema: Schema, key: str) -> Schema | None:
     """Return the schema of the field ``key``, or None if the field is unknown."""
-    found = schema.get("properties", {}).get(key)
-    if found is None and isinstance(schema.get("additionalProperties"), dict):
-        found = schema["additionalProperties"]
-    return found  # type: ignore[no-any-return]
+    field = schema.get("properties", {}).get(key)
+    if field is None and isinstance(schema.get("additionalProperties"), dict):
+        field = schema["additionalProperties"]
+    return field  # type: ignore[no-any-return]
 
 
 def at(old: Any, key: Any) -> Any:

@@ -78,7 +78,7 @@ class Rules:
     def _compile(self, schema: Schema) -> bool:
         """Compile the rules in ``schema`` recursively, and return whether there are any."""
         try:
-            own = tuple(_rule(one) for one in schema.get("x-kubernetes-validations", ()))
+            own = tuple(_rule(validation) for validation in schema.get("x-kubernetes-validations", ()))
         except ValueError as error:
             raise ValueError(f"The embedded API server cannot evaluate a rule of the CRD: {error}") from error
         below = [self._compile(part) for part in _parts(schema)]
@@ -120,8 +120,8 @@ def _counterpart(old: Any, index: int, item: Any, schema: Schema) -> Any:
     """Return a list item's ``oldSelf``. Map lists match by key. In other lists, only an identical item matches."""
     keys = schema.get("x-kubernetes-list-map-keys")
     if not keys:
-        found = at(old, index)
-        return found if found is item else NOTHING
+        same_position = at(old, index)
+        return same_position if same_position is item else NOTHING
     wanted = [item.get(key) for key in keys]
     if not isinstance(old, list):
         return NOTHING

@@ -35,10 +35,10 @@ class Program(Enum):
 def program_of(layout: Layout) -> Program:
     """Find out what the installed program can do, by running it."""
     try:
-        found = _check(layout, Source(drop_ins=(("probe.yaml", "probe: 1"),)))
-        if found.returncode == EXIT_CONFIG:
+        checked = _check(layout, Source(drop_ins=(("probe.yaml", "probe: 1"),)))
+        if checked.returncode == EXIT_CONFIG:
             return Program.CURRENT
-        if found.returncode:
+        if checked.returncode:
             return Program.MISSING
         return Program.TOO_OLD if _run(layout, "keadm", "targets", "--help").returncode else Program.WITHOUT_DROP_INS
     except (FileNotFoundError, NotADirectoryError, PermissionError):
@@ -47,9 +47,9 @@ def program_of(layout: Layout) -> Program:
 
 def require_accepted(layout: Layout, source: Source) -> None:
     """Raise RejectedError unless the installed program accepts these settings."""
-    found = _check(layout, source)
-    if found.returncode:
-        raise RejectedError(f"the installed agent does not accept the settings. {found.stderr.strip()}")
+    checked = _check(layout, source)
+    if checked.returncode:
+        raise RejectedError(f"the installed agent does not accept the settings. {checked.stderr.strip()}")
 
 
 def _check(layout: Layout, source: Source) -> subprocess.CompletedProcess[str]:

@@ -73,10 +73,10 @@ class Trial:
     def refusal_of(self, key: str) -> str:
         """Return why the change with this key was undone, or an empty string if it was not."""
         try:
-            found = msgspec.json.decode(self._refusal.read_bytes(), type=_Refusal)
+            refusal = msgspec.json.decode(self._refusal.read_bytes(), type=_Refusal)
         except (FileNotFoundError, msgspec.MsgspecError):
             return ""
-        return found.reason if found.key == key else ""
+        return refusal.reason if refusal.key == key else ""
 
 
 def _saved(path: Path) -> _Saved:

@@ -45,11 +45,11 @@ _DEFAULTS = re.compile(r"^(  images:|    allow: .*|    requireDigest: false|  so
 
 def units(layout: Layout, package: Package) -> Wanted:
     """Return Beehive's units. Raises RejectedError if the host's administrator has masked one."""
-    found = unit_files(layout, package)
-    for path in found:
+    files = unit_files(layout, package)
+    for path in files:
         if path.resolve() == Path("/dev/null"):
             raise RejectedError(f"{path.name} is masked on this host. To allow it, run: systemctl unmask {path.name}")
-    return found
+    return files
 
 
 def settings(layout: Layout, package: Package, request: Request) -> Wanted:
@@ -92,11 +92,11 @@ def _text_of(path: Path) -> str | None:
 
 def source(layout: Layout, wanted: Wanted) -> Source:
     """Return what the agent would read once these files are in place. Raises ConfigError."""
-    found = read_source(layout.settings) if layout.settings.exists() else Source(str(layout.settings))
-    drop_ins = dict(found.drop_ins)
+    current = read_source(layout.settings) if layout.settings.exists() else Source(str(layout.settings))
+    drop_ins = dict(current.drop_ins)
     if text := wanted.get(layout.drop_in):
         drop_ins[str(layout.drop_in.relative_to(layout.etc))] = text
-    whole = replace(found, text=wanted.get(layout.settings) or found.text, drop_ins=tuple(sorted(drop_ins.items())))
+    whole = replace(current, text=wanted.get(layout.settings) or current.text, drop_ins=tuple(sorted(drop_ins.items())))
     return without_invalid(sections(MODULES), whole)
 
 

@@ -44,26 +44,36 @@ class Failures:
             name: known if (known := former.get(name)) and known.job is job else _read(job)
             for name, job in snapshot.all_jobs().items()
         }
-        found = {}
-        for name, one in sorted(self._results.items(), key=lambda item: item[1].job.metadata.creation_timestamp or ""):
-            alike = [other.settled for other in self._results.values() if one.failed and _is_alike(one.job, other.job)]
-            for node, at in one.failed.items():
+        job_by_node = {}
+        for name, results in sorted(
+            self._results.items(), key=lambda item: item[1].job.metadata.creation_timestamp or ""
+        ):
+            alike = [
+                other.settled
+                for other in self._results.values()
+                if results.failed and _is_alike(results.job, other.job)
+            ]
+            for node, at in results.failed.items():
                 if node in snapshot.nodes and not any(settled.get(node, "") >= (at or "0") for settled in alike):
-                    found[node] = name
-        return found
+                    job_by_node[node] = name
+        return job_by_node
 
 
 def _read(job: NodeUpgradeJob) -> _Results:
     entries = job.status.node_status or ()
     return _Results(
         job,
-        {one.node_name: one.since for one in entries if one.phase in (FAILURE, UNKNOWN)},
-        {one.node_name: one.since for one in entries if one.phase == SUCCESSFUL or one.reason_code in codes.SATISFIED},
+        {entry.node_name: entry.since for entry in entries if entry.phase in (FAILURE, UNKNOWN)},
+        {
+            entry.node_name: entry.since
+            for entry in entries
+            if entry.phase == SUCCESSFUL or entry.reason_code in codes.SATISFIED
+        },
     )
 
 
-def _is_alike(one: NodeUpgradeJob, other: NodeUpgradeJob) -> bool:
-    return (one.kind, one.spec.target) == (other.kind, other.spec.target)
+def _is_alike(job: NodeUpgradeJob, other: NodeUpgradeJob) -> bool:
+    return (job.kind, job.spec.target) == (other.kind, other.spec.target)
 
 
 def waiting_objects(snapshot: Snapshot, failures: dict[str, str], now: float) -> Iterator[dict[str, str]]:

@@ -45,11 +45,11 @@ class Fleet:
             selected = []
             problem = f"Labels: {error}."
         failures = self._failures(snapshot)
-        states = _states([one for _, one in selected], failures, now)
+        states = _states([node_summary for _, node_summary in selected], failures, now)
         counts = {
             "all": len(snapshot.nodes),
             "selected": len(selected),
-            **{key: len(one) for key, one in states.items()},
+            **{key: len(in_state) for key, in_state in states.items()},
         }
         if (wanted := states.get(parameters.get("state", ""))) is not None:
             selected = [pair for pair in selected if pair[1].name in wanted]
@@ -67,47 +67,53 @@ class Fleet:
 
     def _selected(self, parameters: Mapping[str, str]) -> list[tuple[Node, NodeSummary]]:
         """Return the Nodes that have the labels and contain the search text. Raise ValueError for a bad selector."""
-        found = list(self._summaries.values())
+        selected = list(self._summaries.values())
         if labels := parameters.get("labels", "").strip():
             selector = msgspec.convert(build.selector(labels), LabelSelector)
-            found = [(node, one) for node, one in found if matches(selector, node.metadata.labels or {})]
+            selected = [(node, facts) for node, facts in selected if matches(selector, node.metadata.labels or {})]
         if text := parameters.get("q", "").strip().lower():
-            found = [(node, one) for node, one in found if text in " ".join((one.name, *one.targets.values())).lower()]
-        return found
+            selected = [
+                (node, facts)
+                for node, facts in selected
+                if text in " ".join((facts.name, *facts.targets.values())).lower()
+            ]
+        return selected
 
 
 def _states(nodes: list[NodeSummary], failures: Mapping[str, str], now: float) -> dict[str, set[str]]:
     """Return the nodes in each state that the view counts and can be filtered by."""
     soon = rfc3339(now + _EXPIRY_WARNING_SECONDS)
     return {
-        "failed": {one.name for one in nodes if one.name in failures},
-        "offline": {one.name for one in nodes if one.connected is False},
-        "notReady": {one.name for one in nodes if not one.ready},
-        "unhealthy": {one.name for one in nodes if any(each.state in _UNHEALTHY for each in one.health.values())},
-        "expiring": {one.name for one in nodes if one.certificate_ends and one.certificate_ends < soon},
-        "held": {one.name for one in nodes if one.hold is not None},
+        "failed": {node.name for node in nodes if node.name in failures},
+        "offline": {node.name for node in nodes if node.connected is False},
+        "notReady": {node.name for node in nodes if not node.ready},
+        "unhealthy": {
+            node.name for node in nodes if any(health.state in _UNHEALTHY for health in node.health.values())
+        },
+        "expiring": {node.name for node in nodes if node.certificate_ends and node.certificate_ends < soon},
+        "held": {node.name for node in nodes if node.hold is not None},
     }
 
 
 _SORT_KEYS: Mapping[str, Callable[[NodeSummary], Any]] = {
-    "Agent": lambda one: (one.connected is not False, one.connected is not None, one.connected_changed or ""),
-    "Node status": lambda one: (one.ready, not one.cordoned),
-    "Targets": lambda one: (
-        all_numbers(one.targets.get(one.default_target) or min(one.targets.values(), default="")) or ()
+    "Agent": lambda node: (node.connected is not False, node.connected is not None, node.connected_changed or ""),
+    "Node status": lambda node: (node.ready, not node.cordoned),
+    "Targets": lambda node: (
+        all_numbers(node.targets.get(node.default_target) or min(node.targets.values(), default="")) or ()
     ),
-    "Current job": lambda one: (one.current_job is None, one.current_job.phase if one.current_job else ""),
-    "Last result": lambda one: (one.last_result is None, one.last_result.phase if one.last_result else ""),
+    "Current job": lambda node: (node.current_job is None, node.current_job.phase if node.current_job else ""),
+    "Last result": lambda node: (node.last_result is None, node.last_result.phase if node.last_result else ""),
 }
 
 
 def _sorted(selected: list[tuple[Node, NodeSummary]], sort: str, snapshot: Snapshot) -> list[str]:
     """Return the names in the order of a column, reversed if `-` precedes its heading, and otherwise by name."""
     column = sort.removeprefix("-")
-    nodes = [one for _, one in selected]
+    nodes = [node_summary for _, node_summary in selected]
     if column in ("Current job", "Last result"):
         entries = entries_by_node(snapshot.all_jobs().values())
         nodes = [summary(node, entries) for node, _ in selected]
-    nodes.sort(key=lambda one: one.name)
+    nodes.sort(key=lambda node: node.name)
     if key := _SORT_KEYS.get(column):
         nodes.sort(key=key)
     if sort.startswith("-"):
@@ -118,13 +124,15 @@ def _sorted(selected: list[tuple[Node, NodeSummary]], sort: str, snapshot: Snaps
 def _versions(selected: list[tuple[Node, NodeSummary]]) -> list[dict[str, object]]:
     """Count the nodes by target and version, newest first. Rare versions are combined."""
     counts: defaultdict[str, Counter[str]] = defaultdict(Counter)
-    for node, one in selected:
-        for target, version in one.targets.items() or ((_NO_INVENTORY, version_of(node)),):
+    for node, node_summary in selected:
+        for target, version in node_summary.targets.items() or ((_NO_INVENTORY, version_of(node)),):
             counts[target][version or "unknown"] += 1
     result: list[dict[str, object]] = []
     for target, counter in sorted(counts.items(), key=lambda item: (-item[1].total(), item[0]))[: 2 * _MAX_VERSIONS]:
         common = sorted(
-            counter.most_common(_MAX_VERSIONS), key=lambda one: (all_numbers(one[0]) or (), one[0]), reverse=True
+            counter.most_common(_MAX_VERSIONS),
+            key=lambda counted: (all_numbers(counted[0]) or (), counted[0]),
+            reverse=True,
         )
         rest = counter.total() - sum(count for _, count in common)
         result.append({"target": target, "versions": [*common, *([("others", rest)] if rest else [])]})

@@ -51,11 +51,11 @@ def _title(job: NodeUpgradeJob) -> str:
     spec = job.spec
     kind = kind_of(job)
     verb = "Rollback" if spec.is_rollback else kind.change
-    what = summary_of(spec)
+    goal = summary_of(spec)
     if kind.work:
-        return f"{verb} of {what}{f' for {spec.target}' if spec.target else ''}"
-    what = "previous versions" if spec.rollback and spec.rollback.node_versions else what
-    return f"{verb}{f' of {spec.target}' if spec.target else ''} to {what}"
+        return f"{verb} of {goal}{f' for {spec.target}' if spec.target else ''}"
+    goal = "previous versions" if spec.rollback and spec.rollback.node_versions else goal
+    return f"{verb}{f' of {spec.target}' if spec.target else ''} to {goal}"
 
 
 def job_list(snapshot: Snapshot, _parameters: Mapping[str, str], _now: float) -> Parts:
@@ -91,7 +91,9 @@ def _progress(job: NodeUpgradeJob) -> list[tuple[float, int, int]]:
     """Return points of the time, and the nodes that had been upgraded and that had failed by then."""
     start = parse_time(job.status.start_time)
     counts = Counter(
-        (one.since, one.phase) for one in job.status.node_status or () if one.phase not in (PENDING, IN_PROGRESS)
+        (entry.since, entry.phase)
+        for entry in job.status.node_status or ()
+        if entry.phase not in (PENDING, IN_PROGRESS)
     )
     if start is None:
         return []
@@ -129,7 +131,7 @@ def entry_view(snapshot: Snapshot, parameters: Mapping[str, str], _now: float) -
     """Return the steps, the message and the log of the node `node` in one job."""
     job = snapshot.job(parameters.get("name", ""))
     node = parameters.get("node", "")
-    entry = next((one for one in job.status.node_status or () if one.node_name == node), None) if job else None
+    entry = next((listed for listed in job.status.node_status or () if listed.node_name == node), None) if job else None
     if job is None or entry is None:
         return {}
     return {

@@ -19,9 +19,9 @@ def node_view(snapshot: Snapshot, parameters: Mapping[str, str], _now: float) ->
         return {}
     jobs = sorted(snapshot.all_jobs().values(), key=lambda job: job.metadata.creation_timestamp or "", reverse=True)
     entries = entries_by_node(jobs, {name})
-    one = summary(node, entries)
+    node_summary = summary(node, entries)
     inventory = inventory_of(node) or Inventory()
-    history = render.history(node, one)
+    history = render.history(node, node_summary)
     logs = (
         {"job": reference(job), "lines": log.lines}
         for job in jobs
@@ -29,13 +29,13 @@ def node_view(snapshot: Snapshot, parameters: Mapping[str, str], _now: float) ->
         if log.node_name == name
     )
     return {
-        "node": one,
+        "node": node_summary,
         "labels": sorted((node.metadata.labels or {}).items()),
         "targets": [
             {
                 "name": target.name,
-                "version": one.targets.get(target.name, ""),
-                "health": one.health.get(target.name),
+                "version": node_summary.targets.get(target.name, ""),
+                "health": node_summary.health.get(target.name),
                 "isDefault": target.name == inventory.default_target,
                 "backups": None if target.backups is None else render.backups(target),
                 "history": history.get(target.name, ()),

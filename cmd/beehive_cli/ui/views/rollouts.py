@@ -78,7 +78,10 @@ def rollout_view(snapshot: Snapshot, parameters: Mapping[str, str], now: float) 
         "spec": serialized(msgspec.to_builtins(rollout.spec), "yaml"),
         "window": _window(rollout, snapshot, now),
         "stages": [_stage(rollout, stage, row) for stage, row in stages],
-        **{f"job:{one.job.metadata.name}": job_row(one.job) for one in owned_jobs(rollout, snapshot.jobs.values())},
+        **{
+            f"job:{owned.job.metadata.name}": job_row(owned.job)
+            for owned in owned_jobs(rollout, snapshot.jobs.values())
+        },
     }
 
 
@@ -115,8 +118,8 @@ def _stage(rollout: NodeRollout, stage: Stage, row: StageStatus) -> dict[str, ob
         "soakSeconds": stage.soak_seconds,
         "soakEnds": rfc3339(soak_end) if soak_end else None,
         "checks": [
-            {"name": one.name, "query": one.query, "state": _check_state(rollout, row, one)}
-            for one in stage.checks or ()
+            {"name": check.name, "query": check.query, "state": _check_state(rollout, row, check)}
+            for check in stage.checks or ()
         ],
         "needsApproval": stage.approval == api.MANUAL,
         "isApproved": api.is_approved(rollout, rollout.status, stage.name),
