@@ -66,7 +66,8 @@ def lines(findings: Sequence[Finding], screen: int | None) -> Iterator[str]:
     """Yield the findings as text. A fix is never wrapped, so that it can be copied."""
     width = max((len(finding.check) for finding in findings), default=0) + 2
     for finding in findings:
-        start = f"{finding.level.upper() if finding.level in ('warning', 'error') else finding.level:<9}{finding.check:<{width}}"
+        level = finding.level.upper() if finding.level in ("warning", "error") else finding.level
+        start = f"{level:<9}{finding.check:<{width}}"
         yield from hanging_indent(start, finding.message, screen) if screen else [start + finding.message]
         if finding.fix:
             yield f"{'':<{len(start)}}-> {finding.fix}"

@@ -41,7 +41,8 @@ class Release(Struct, frozen=True, kw_only=True):
         """Raise RejectedError if the file is a binary for another architecture."""
         if (built_for := architecture_in(header_of(file))) not in (None, self.architecture.partition("/")[0]):
             raise RejectedError(
-                f"{self.shown(file)} is built for {built_for}, not for {self.architecture}. Correct --arch, or the file."
+                f"{self.shown(file)} is built for {built_for}, not for {self.architecture}. "
+                "Correct --arch, or the file."
             )
 
     def check_reported(self, file: Path, reported: str) -> None:
@@ -89,7 +90,7 @@ def runs_here(file: Path) -> bool:
 
 def place_files(files: Sequence[Path], release: Release) -> dict[str, Path]:
     """Place single files. One file is the program, whatever its name. Several keep their names."""
-    programs = [file for file in files if is_executable(file) or file.suffix in _INTERPRETED]
+    programs = _programs_among(files)
     if not programs:
         raise RejectedError(
             f"{files[0]} is neither a Linux program nor a script. If it is an archive, unpack it first."
@@ -109,8 +110,7 @@ def place_files(files: Sequence[Path], release: Release) -> dict[str, Path]:
 def place_directory(top: Path, release: Release) -> dict[str, Path]:
     """Place a whole directory. Hosts take from it what their targets name."""
     files = list(files_in(top))
-    near = [file for file in files if file.parent == top or file.parent.name in ("bin", "sbin")]
-    programs = [file for file in near if is_executable(file) or file.suffix in _INTERPRETED]
+    programs = _programs_among([file for file in files if file.parent == top or file.parent.name in ("bin", "sbin")])
     if not programs and not any(file.suffix in _INTERPRETED for file in files):
         raise RejectedError("The release has no Linux program or script, either at its top or in a directory bin.")
     has_environment = bool(links_of_environments(top))
@@ -131,6 +131,11 @@ def place_directory(top: Path, release: Release) -> dict[str, Path]:
         )
     # The program can then have another name on the hosts, as when the makers put the architecture into it.
     return {RELEASE_IN_IMAGE: top} | ({f"{PROGRAMS_IN_IMAGE}/{release.target}": main} if main else {})
+
+
+def _programs_among(files: Sequence[Path]) -> list[Path]:
+    """Return the files that are executables or scripts."""
+    return [file for file in files if is_executable(file) or file.suffix in _INTERPRETED]
 
 
 def _own_files(top: Path, files: Sequence[Path]) -> list[Path]:

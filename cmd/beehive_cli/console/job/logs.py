@@ -117,7 +117,7 @@ def _of_events(job: NodeUpgradeJob, events: Iterable[Event]) -> Iterator[Line]:
 
 
 def is_older(timestamp: str | None, reference_time: str | None) -> bool:
-    """Return whether `timestamp` is earlier than `reference_time`. A missing or invalid timestamp counts as the epoch."""
+    """Return whether `timestamp` is earlier than `reference_time`. A missing or invalid time counts as the epoch."""
     return (parse_time(timestamp) or 0.0) < (parse_time(reference_time) or 0.0)
 
 

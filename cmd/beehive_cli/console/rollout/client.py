@@ -102,7 +102,8 @@ def _error_for(reply: Reply, verb: str, subject: str, where: str) -> BeehiveErro
         return RejectedError(f"There is no rollout {subject}. To list the rollouts, run: beehive rollout list")
     if reply.status == 409:
         return RejectedError(
-            f"Rollout {subject} already exists. To change its version, run: beehive rollout set {subject} --version VERSION"
+            f"Rollout {subject} already exists. "
+            f"To change its version, run: beehive rollout set {subject} --version VERSION"
         )
     if reply.status == 422:
         causes = (status.details.causes if status.details else None) or ()
