@@ -199,7 +199,10 @@ class Inbox:
             pass
 
     def is_stale(self, envelope: Envelope) -> bool:
-        """Count an envelope whose future is done as a stale request, unless it is the marker for missed events."""
+        """Return whether to skip an envelope whose future is done, and count it as stale if so.
+
+        Its requester has stopped waiting. Only the marker for missed events is never stale.
+        """
         if envelope is MISSING:
             return False
         self.stale += 1

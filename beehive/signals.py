@@ -53,7 +53,7 @@ class ForcedExit:
     """Exits with code 70 if a task or thread is still running some time after the modules have stopped."""
 
     def __init__(self, timeout: float = 5.0, patience: float | None = None) -> None:
-        """`patience` is the released name of `timeout`."""
+        """Prepare a timer of `timeout` seconds. `patience` is the released name of `timeout`."""
         self._timeout = timeout if patience is None else patience
         self._timer: threading.Timer | None = None
 

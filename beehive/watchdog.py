@@ -44,7 +44,7 @@ class Ages:
             self._samples[name] = samples
 
     def oldest(self, now: float) -> dict[str, float]:
-        """Return the age in seconds for each inbox, or 0 for an empty one."""
+        """Return the age in seconds of the oldest message in each inbox, or 0 for an empty inbox."""
         ages = {}
         for name, samples in self._samples.items():
             dequeued = self._inboxes[name].dequeued

@@ -49,7 +49,11 @@ def to_v1alpha1(status: Json, job: Job) -> Json:
 
 
 def to_v1alpha2(status: Json, job: Job, scout: Json | None = None) -> Json:
-    """Convert a v1alpha1 status to v1alpha2. If `scout` is given, return {} early if the result cannot equal it."""
+    """Convert a v1alpha1 status to v1alpha2.
+
+    A caller that only compares the result with a known status passes that status as `scout`. If the first node entries
+    already differ, the conversion is skipped and {} is returned.
+    """
     own, kept = _split(status, IN_V1ALPHA1)
     if kept is not None and _view(kept, job) == own:
         return kept

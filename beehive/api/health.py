@@ -29,7 +29,7 @@ def latest_inventory(node: Node, reported: str) -> Inventory | None:
 def health_of(node: Node, target: str | None, reported: str = "") -> Health | None:
     """Return the target's health, or None if the node lacks the target or its agent is too old to report that.
 
-    What an absent agent has last found wrong still stands, but what it has found working is unknown.
+    While the agent is disconnected, a target that it last reported as broken stays broken, and any other is unknown.
     """
     inventory = latest_inventory(node, reported)
     info = inventory.target(target) if inventory else None
@@ -54,7 +54,10 @@ def _is_absent(node: Node) -> bool:
 
 
 def without_answers(reported: str) -> str:
-    """Return the inventory as it is stored on the Node, so that an answer with no news causes no write."""
+    """Return the inventory without the two timestamps that change with each answer to a health request.
+
+    The Node stores this form, so that an answer that reports no change causes no write.
+    """
     inventory = parsed(reported) if '"askedAt"' in reported else None
     if inventory is None:
         return reported

@@ -186,8 +186,8 @@ def target_of(node: Node, name: str | None) -> TargetInfo | None:
 def running_version(node: Node, name: str | None) -> str:
     """Return the version of the target that a job with this `spec.target` upgrades, or "" if it is unknown.
 
-    For a target whose version the Node shows, that is the Node's. So it is for the default target of an agent that
-    reports no inventory.
+    The version comes from the Node's status if the target is shown there, or if the job is for the default target and
+    the agent reports no inventory. Otherwise it comes from the inventory.
     """
     target = target_of(node, name)
     if target is None:

@@ -104,7 +104,10 @@ class JobKind(Struct, frozen=True, kw_only=True):
         return (CHECK, WAITING_CONFIRMATION, self.change) if self.disrupts else (CHECK, self.change)
 
     def located(self, message: str) -> str:
-        """Correct the path with which a message about a spec field begins, if this kind nests that field."""
+        """Return the message with its leading field path as this kind's manifest has it.
+
+        If the kind nests its fields in a template, `spec.FIELD` becomes `spec.TEMPLATE.FIELD`.
+        """
         field_match = re.match(r"spec\.(\w+)", message)
         is_nested = self.template and field_match and field_match[1] not in CONTROL
         return message.replace("spec.", f"spec.{self.template}.", 1) if is_nested else message
@@ -186,7 +189,7 @@ def can_understand(spec: NodeUpgradeJobSpec, features: tuple[str, ...]) -> bool:
 
 
 def reference(job: NodeUpgradeJob) -> str:
-    """Return how a command names the job: by its name, with the short name of any other kind before it."""
+    """Return the job's name for commands: `NAME` for an upgrade, and `SHORTNAME/NAME` for any other kind."""
     kind = kind_of(job)
     return f"{kind.short_name}/{job.metadata.name}" if kind.work else job.metadata.name
 

@@ -45,7 +45,7 @@ class ReasonCode(StrEnum):
         return member
 
     def __repr__(self) -> str:
-        """Appear in a message as the same code does when it has been decoded."""
+        """Return the repr of the plain string, so that a code prints the same before and after it is serialized."""
         return repr(self.value)
 
     ALREADY_AT_VERSION = (

@@ -65,7 +65,10 @@ def _decoded_release(text: str) -> JobRelease:
 
 
 def origin_of(job: NodeUpgradeJob, node: str) -> Installation | None:
-    """Return what is known of the node's attempt before it begins, or None if no rollout created the job."""
+    """Return the fields of the node's installation record that the job's labels, annotation and spec determine.
+
+    Return None if no rollout created the job.
+    """
     labels = job.metadata.labels or {}
     numbers = [labels.get(key, "") for key in (api.REVISION_LABEL, api.ATTEMPT_LABEL, api.SEQUENCE_LABEL)]
     if job.kind != KIND or api.UID_LABEL not in labels or not all(map(str.isdecimal, numbers)):
@@ -131,7 +134,7 @@ def installation_on(node: Node, key: str) -> Installation | None:
 
 
 def is_plausible(record: Installation) -> bool:
-    """Return whether an untrusted record is small enough to be stored and counted with, and safe to print."""
+    """Return whether an untrusted record's numbers and lengths are in range, and its names and versions printable."""
     names = (record.rollout, record.uid, record.created, record.stage, record.release, record.result, record.ended)
     versions = (record.version, record.from_version, record.to_version, record.previous, record.runs)
     return (

@@ -54,10 +54,10 @@ def explain_gap(step: MinorStep) -> str | None:
 
 
 def explain_lead(new: Minor, versions: Mapping[str, str], *, may_lead: bool = False) -> str | None:
-    """Say which API server the new version would be ahead of, or return None.
+    """Return an error message if the new minor version is ahead of the oldest API server's, and otherwise None.
 
-    `versions` are those of the API servers, by their descriptions. A node that upgrades its own API server `may_lead`
-    by one minor version.
+    `versions` maps each API server's description to its version. `may_lead` allows a lead of one minor version, which
+    a node needs if it upgrades its own API server.
     """
     oldest, name = min(((minor_of(version) or new, name) for name, version in versions.items()), default=(new, ""))
     if new <= (oldest[0], oldest[1] + may_lead):

@@ -6,7 +6,10 @@ from beehive.api.limits import MAX_LABEL_LENGTH
 
 
 def valid_name(text: str) -> str:
-    """Return `node-exporter` for `node_exporter`, or an empty string if the text has neither a letter nor a digit."""
+    """Convert a text to a valid target name, such as `node_exporter` to `node-exporter`.
+
+    The result is empty if the text has neither a letter nor a digit.
+    """
     return re.sub(r"[^a-z0-9]+", "-", text.lower())[:MAX_LABEL_LENGTH].strip("-")
 
 

@@ -26,17 +26,17 @@ def _zones_in_lower_case() -> dict[str, str]:
 
 
 def zone(text: str) -> str:
-    """Return `Europe/Berlin` for `europe/berlin`."""
+    """Correct the case of a time zone's name, such as `europe/berlin` to `Europe/Berlin`. Keep an unknown name."""
     return text and _zones_in_lower_case().get(text.lower(), text)
 
 
 def clock(text: str) -> str:
-    """Return `09:00` for `9:00`."""
+    """Pad a time's hour to two digits, such as `9:00` to `09:00`."""
     return f"0{text}" if re.fullmatch(limits.SHORT_CLOCK, text) else text
 
 
 def days(written: Sequence[str]) -> tuple[str, ...]:
-    """Return `Fri, Sat, Sun, Mon` for `friday, sat-mon`."""
+    """Expand names and ranges of weekdays to single days, such as `friday, sat-mon` to `Fri, Sat, Sun, Mon`."""
     if all(day in limits.DAYS for day in written):
         return tuple(written)  # even with a day twice, because a rollout's revision hash depends on it
     return tuple(dict.fromkeys(day for day_range in written for day in _days_of(day_range)))

@@ -39,7 +39,10 @@ def _pull(pull: Pull) -> Iterator[str]:
 
 
 def _update(update: ConfigUpdate, spec: TaskJobSpec) -> Iterator[str]:
-    """Check what holds for every target. Only the host knows a target's fields. No error quotes a value."""
+    """Yield the errors of a configuration update that do not depend on its target.
+
+    Only the host knows which fields a target has. No error quotes a value, because it may be secret.
+    """
     if not 1 <= len(update.update_fields) <= limits.MAX_UPDATE_FIELDS:
         yield f"spec.updateFields: give 1 to {limits.MAX_UPDATE_FIELDS} fields, such as modules.edgeHub.heartbeat"
     for path, value in update.update_fields.items():

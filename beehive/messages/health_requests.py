@@ -23,7 +23,7 @@ class HealthRequests:
         self._swept_at = -math.inf
 
     def due(self, wanted: Iterable[tuple[str, WatchHealth]]) -> Iterator[SendToNode]:
-        """Yield the commands for those nodes that have not had their request recently."""
+        """Yield a command for each health request that was not sent to its node recently, and record it as sent."""
         for node, request in wanted:
             self._sweep(request.sent_at)
             last = self._sent.setdefault(node, {}).get(request.uid)

@@ -148,7 +148,7 @@ def _hub(url: str, given: str) -> str:
 
 @contextlib.contextmanager
 def _exit_codes() -> Iterator[None]:
-    """Exit as the scripts always have: with 3 during an upgrade, and with 1 after any other failure."""
+    """Print an error of the block, and exit with 3 if an upgrade is running or with 1 after any other failure."""
     try:
         yield
     except (BeehiveError, OSError) as error:

@@ -20,7 +20,7 @@ class Roster:
         """The hubs that this leader has heard of. Another hub's older list does not bring them back."""
 
     def linked(self, hub: str, others: Iterable[str]) -> None:
-        """Record that a hub has listed its sessions, and the hubs that an earlier leader told it about."""
+        """Record that a hub has listed its sessions. Start waiting for `others`, the hubs of an earlier leader."""
         self._seen.add(hub)
         self.forget(hub)
         self.missing |= {other_hub: 0.0 for other_hub in others if other_hub not in self._seen}
@@ -46,7 +46,7 @@ class Roster:
                 self.forget(hub)
 
     def wait(self, seconds: float) -> list[str]:
-        """Let time pass during which another hub could be reached. Forget and return the hubs whose time is up."""
+        """Add `seconds` to the time waited for each missing hub. Forget and return those that are overdue."""
         self.missing = {hub: waited + seconds for hub, waited in self.missing.items()}
         overdue = [hub for hub, waited in self.missing.items() if waited >= FORGET_AFTER]
         for hub in overdue:

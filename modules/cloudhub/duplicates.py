@@ -56,7 +56,10 @@ class DuplicateDetector:
         replaced.retire()
 
     def holds(self, command: SendToNode) -> bool:
-        """Return whether a command that changes the host must not be sent now. Keep it if a ping is pending."""
+        """Return whether the command must be withheld, because two hosts may be using the node's identity.
+
+        While a ping to the replaced connection is pending, the command is queued until the ping is decided.
+        """
         if probe := self._probes.get(command.node):
             probe.held.append(command)
         return probe is not None or command.node in self._until

@@ -47,7 +47,10 @@ class Revocations:
         return tuple(self._by_node[node] for node in sorted(self._by_node))
 
     def including(self, earlier: "Revocations") -> "Revocations":
-        """Return this list with what it has lost of an earlier one. No command removes an entry or dates one back."""
+        """Return this list together with the entries of `earlier` that it lacks or has with an older date.
+
+        No command removes an entry or moves its date back, so such a difference always means that data was lost.
+        """
         return Revocations(
             (*self.all(), *(entry for entry in earlier.all() if entry.before > self.not_before(entry.node)))
         )

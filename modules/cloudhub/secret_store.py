@@ -90,7 +90,7 @@ class SecretStore:
         return revocations.read(await self.read(self.names.revoked))
 
     async def copy_revocations(self, listed: Revocations, known: Revocations) -> Revocations:
-        """Add the current list and an earlier one to the copy, and return that."""
+        """Merge `listed` and `known` into the copy of the revocations in the server's Secret, and return that copy."""
 
         def change(data: Mapping[str, bytes]) -> dict[str, bytes] | None:
             copy = revocations.read(data)

@@ -138,7 +138,10 @@ class _SeparateRunning(Running):
             self._report_closed()  # Without this sign of life, a start without a leader would count as hung.
 
     def _announce_presence(self) -> None:
-        """List the sessions for a new link once the hub is open. Until then, no node's absence says anything."""
+        """Send the list of sessions over a new link to the controller.
+
+        This waits until the hub is open, because a closed hub's empty list would not mean that nodes are offline.
+        """
         if self._link and self._open_since:
             self._endpoint.publish(SessionsListed(link=self._link, sessions=self._registry.sessions.all()))
             self._link = 0
@@ -155,7 +158,7 @@ class _SeparateRunning(Running):
         self._close(why)
 
     async def _monitor_trust(self) -> None:
-        """Leave that to the controller, which knows the Nodes."""
+        """Do nothing. With separate hubs, the controller monitors the hosts' trust, because it knows the Nodes."""
 
     def _grants(self) -> GrantSource:
         return ControllerGrants(self._endpoint.ask)

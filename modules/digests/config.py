@@ -51,7 +51,7 @@ class Config(Struct, frozen=True, kw_only=True, rename="camel"):
 
 
 def with_mirror_layout(source: Source) -> Source:
-    """Return the source with the mirror's layout as this module's, unless that is set itself."""
+    """Return the source in which `digests.layout` defaults to `cloudhub.mirror.layout`."""
     shared = text_of(source, "cloudhub.mirror.layout")
     if not shared or text_of(source, "digests.layout"):
         return source

@@ -64,7 +64,7 @@ class DigestsModule:
             return NoDigests(str(error), may_pass=isinstance(error, UnavailableError))
 
     def _in_layout(self, request: LookUpDigests) -> DigestsResult:
-        """Look where the hub's mirror looks first, so that the pin is the digest of the image that nodes get."""
+        """Look up the digests in the OCI layout. The hub's mirror prefers it too, so nodes get the pinned image."""
         image = parse_repository(request.image)
         tag = image_tag(request.version)
         body = Layout(Path(self._config.layout)).manifest(image, tag)

@@ -39,7 +39,7 @@ async def explanation(error: BaseException, url: str, proxy_setting: str) -> str
 
 
 async def other_server(url: str, proxy_setting: str) -> str:
-    """Return what to append to an unexpected response over an unverified connection. It is empty if a hub gave it."""
+    """Return a hint for an error message if the server at `url` is not a hub, and otherwise an empty string."""
     text = _describe(await _certificate_at(url, proxy_setting))
     return text if text.endswith(PASSTHROUGH) else ""
 

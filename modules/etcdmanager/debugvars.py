@@ -116,7 +116,7 @@ async def metrics(url: str, config: Config, seconds: float) -> Metrics:
     body = await _get(url, "/metrics", config, seconds)
 
     def value(series: bytes) -> int:
-        """A counter is missing until it has counted something."""
+        """Return the value of a series, or 0 if it is absent. A counter is absent until it has counted something."""
         return int(float(body.partition(b"\n" + series + b" ")[2].partition(b"\n")[0] or 0))
 
     try:

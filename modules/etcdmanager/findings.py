@@ -58,7 +58,10 @@ class Standing(Struct, frozen=True, rename="camel"):
 def findings(
     observed: ClusterSnapshot, known: Facts, now: float, earlier: Iterable[Standing] = ()
 ) -> tuple[dict[int, Finding], tuple[Standing, ...]]:
-    """Return the most serious finding of each voter that has one, by member ID, and all that must be kept."""
+    """Return the most serious finding of each voter by member ID, and the findings to keep for the next cycle.
+
+    A finding in `earlier` still counts if its check could not be repeated in this cycle.
+    """
     differing = _different_data(observed.inspections)
     most_serious = {}
     kept: dict[tuple[int, str], Standing] = {}
@@ -81,6 +84,7 @@ def findings(
 
 
 def _checks_made(member: Member, observed: ClusterSnapshot, known: Facts) -> dict[str, bool]:
+    """Return whether each check of this member has produced a result, by the name of the check."""
     own = observed.inspections.get(member.id, Inspection())
     compared = sum(inspection.hash is not None for inspection in observed.inspections.values())
     return {
@@ -93,7 +97,10 @@ def _checks_made(member: Member, observed: ClusterSnapshot, known: Facts) -> dic
 
 
 def unchecked(observed: ClusterSnapshot, known: Facts) -> str:
-    """Return which check has no result, so that the absence of its findings proves nothing."""
+    """Return why the comparison of the data or a check of the links has no result, or an empty string if all have.
+
+    A check without a result has no findings either, which must not be taken for health.
+    """
     if observed.why_not_compared:
         return f"the members' data could not be compared ({observed.why_not_compared})"
     why = ""
@@ -136,7 +143,7 @@ def _of_member(member: Member, observed: ClusterSnapshot, known: Facts, now: flo
 
 
 def _knows_peer_ca(observed: ClusterSnapshot) -> bool:
-    """If no peer certificate is from the clients' CA, the peers have one of their own."""
+    """Return whether the peers' CA is known: it is configured, or the clients' CA has issued a peer certificate."""
     peers = [
         inspection.peer for inspection in observed.inspections.values() if inspection.peer and inspection.peer.validity
     ]
@@ -165,9 +172,10 @@ def _expiry(validity: Validity, now: float) -> str:
 
 
 def _missing_links(member: Member, observed: ClusterSnapshot, known: Facts) -> Iterator[Finding]:
-    """Followers that reach only the leader could not elect another.
+    """Yield a finding for each missing connection between this member and another voter.
 
-    The heartbeats decide. The gauge reacts sooner and names the peer, so it counts until then if both ends agree.
+    Followers that reach only the leader could not elect a new one. Counting heartbeats is reliable but slow. etcd's
+    gauge of active peers reacts sooner and names the peer, so it counts too if both ends report the link as down.
     """
     views = {
         member_id: inspection.connected | _heard(inspection)
@@ -184,7 +192,10 @@ def _missing_links(member: Member, observed: ClusterSnapshot, known: Facts) -> I
 
 
 def _heard(inspection: Inspection) -> frozenset[int]:
-    """Return the peers whose heartbeats arrive. Those of a further, lagging peer could be taken for theirs."""
+    """Return the peers whose heartbeats are known to arrive.
+
+    Return none if a further peer is connected, because its heartbeats could be mistaken for theirs.
+    """
     links = inspection.links
     connected = inspection.connected or frozenset()
     return links.peers if links and links.complete and connected <= links.peers else frozenset()

@@ -57,7 +57,11 @@ class Hasher:
         self._problem = ""
 
     async def compare(self, databases: Databases, seconds: float, *, is_suspect: bool) -> Comparison:
-        """Compare the databases. A suspected difference may be newer than the last compaction, so it needs a scan."""
+        """Compare the hashes of the members' databases.
+
+        The hashes that etcd stored at its last compaction are used if possible. With `is_suspect`, the members scan
+        their data instead, because the suspected difference may be newer than that compaction.
+        """
         urls = databases.urls
         size = databases.size
         if len(urls) < 2:

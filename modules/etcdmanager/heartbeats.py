@@ -59,7 +59,11 @@ class HeartbeatCounter:
         self._result_until = -math.inf
 
     def count(self, sample: Sample, peers: Mapping[int, Link], active: frozenset[int]) -> Links:
-        """Add a reading, and judge by the shortest window that is conclusive. `active` is what the gauge shows."""
+        """Add a sample of the received bytes, and return whether the heartbeats of all `peers` arrive.
+
+        The shortest window of samples that is conclusive decides. `active` holds the peers that etcd's gauge shows as
+        connected. Counting starts again when it or `peers` changes.
+        """
         if self._conditions != (peers, active) or sample.received < self._samples[-1].received:
             self._samples = []
             self._conditions = (peers, active)
@@ -76,6 +80,7 @@ class HeartbeatCounter:
 
 
 def _all_arrived(first: Sample, last: Sample, links: Collection[Link]) -> bool | None:
+    """Return whether the bytes received between two samples show heartbeats on all links, or None if undecided."""
     arrived = last.received - first.received
     shortest = last.asked - first.answered - _LATE
     longest = last.answered - first.asked + _EARLY

@@ -78,7 +78,10 @@ class LinkWatcher:
             return self._failure(url, error)
 
     def _failure(self, url: str, error: UnavailableError) -> Reading:
-        """Tell a failure from a cluster that has never had its metrics in the usual place."""
+        """Return the reading for a failed request of the metrics.
+
+        If the default URL has never served metrics, the reading says that they are not served, instead of an error.
+        """
         if isinstance(error, NotServedError) and url not in self._served and not self._config.metrics_url:
             return Reading(problem="the metrics are not at the usual URL; set etcdmanager.metricsUrl", is_served=False)
         return Reading(problem=error.reason)

@@ -133,7 +133,10 @@ class EtcdManager:
             await self._etcd.close()
 
     def _is_leader(self) -> bool:
-        """A scan can outlast a renewal of the Lease, so the renewals that have arrived during a cycle count too."""
+        """Return whether this process has led throughout the cycle and still does.
+
+        A scan can outlast a renewal of the Lease, so the renewals that have arrived during the cycle count too.
+        """
         renewals = (envelope.body.until for envelope in self._arrived if isinstance(envelope.body, LeadershipChanged))
         ends = (self._leadership.until, *renewals)
         return all(ends) and anyio.current_time() < ends[-1]

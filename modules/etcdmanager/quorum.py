@@ -83,6 +83,7 @@ def quorum(
 def _critical(
     observed: ClusterSnapshot, known: Facts, findings: Mapping[int, Finding], healthy: set[int], *, holds_all: bool
 ) -> list[Member]:
+    """Return the members that must not go down now. `holds_all` says that an obstacle applies to every member."""
     held = findings.keys() & known.alive  # After a restart, a member serves no client until it has caught up.
     if holds_all or not known.has_quorum:
         held = {member.id for member in observed.members}
@@ -92,7 +93,7 @@ def _critical(
 
 
 def _obstacle(observed: ClusterSnapshot, known: Facts, findings: Mapping[int, Finding]) -> tuple[str, str]:
-    """Return why no member may go down, however many respond, or else why that is not known."""
+    """Return two reasons, of which at most one is set: why no member may go down, and why that is not known."""
     serious = {member_id: finding for member_id, finding in findings.items() if finding.prevents_restarts}
     if raised := alarms(observed):
         return f"etcd takes no writes while the alarm {raised[0].kind} is raised", ""

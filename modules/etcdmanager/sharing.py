@@ -49,7 +49,10 @@ def own_links(observed: ClusterSnapshot, data: Mapping[str, str], now: float, pe
 
 
 def with_shared_links(observed: ClusterSnapshot, data: Mapping[str, str], now: float) -> ClusterSnapshot:
-    """Add what the other servers' observers have counted. One may be absent, because a link has two ends."""
+    """Return the snapshot with the link states that the other servers' observers have stored in the ConfigMap.
+
+    One observer may be absent, because each of its member's links is also seen from the other end.
+    """
     inspections = dict(observed.inspections)
     if not any(inspection.is_local or _key(member_id) in data for member_id, inspection in inspections.items()):
         return observed

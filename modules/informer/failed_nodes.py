@@ -15,7 +15,7 @@ _Result = tuple[NodeUpgradeJob, NodeEntry]
 
 
 def count_failed_nodes(jobs: Iterable[NodeUpgradeJob], nodes: Mapping[str, Node]) -> dict[Labels, float]:
-    """Return the number of such nodes by reason code. A node counts once for each target."""
+    """Count the nodes whose last job failed and that are not repaired, by reason code and once for each target."""
     counts: Counter[Labels] = Counter({(ReasonCode.ROLLBACK_FAILED.value,): 0})
     for job, entry in _find_last_results(list(jobs), nodes):
         node = nodes.get(entry.node_name)
@@ -25,7 +25,10 @@ def count_failed_nodes(jobs: Iterable[NodeUpgradeJob], nodes: Mapping[str, Node]
 
 
 def _find_last_results(jobs: list[NodeUpgradeJob], nodes: Mapping[str, Node]) -> Iterable[_Result]:
-    """Return the result that says most about each target of the nodes which have failed in any job."""
+    """Return the last result for each target of the nodes that have failed in any job.
+
+    A failed rollback remains the result until a later job succeeds or the node is repaired.
+    """
     failed = {
         entry.node_name
         for job in jobs
@@ -55,7 +58,7 @@ def _find_last_results(jobs: list[NodeUpgradeJob], nodes: Mapping[str, Node]) ->
 
 
 def _is_repaired(job: NodeUpgradeJob, entry: NodeEntry, node: Node) -> bool:
-    """Return whether the node shows that it has got over the failure, also if the job that did that is gone."""
+    """Return whether the Node's version and health show a recovery, even if the job that repaired it is deleted."""
     health = health_of(node, job.spec.target)
     version = running_version(node, job.spec.target)
     wanted = job.spec.version_for(entry.node_name)

@@ -17,7 +17,7 @@ class VersionCount:
     """Follows the changes of the Nodes, so that a scrape need not decode every inventory."""
 
     def __init__(self, labels_of: Callable[[Node], list[Labels]] | None = None) -> None:
-        """`labels_of` returns other pairs to count than those of target and version."""
+        """Count the label pairs that `labels_of` returns for each Node, by default its targets and their versions."""
         self._labels_of = labels_of or _versions
         self._by_node: dict[str, tuple[Labels, ...]] = {}
         self._counts: Counter[Labels] = Counter()

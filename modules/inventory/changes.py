@@ -13,9 +13,10 @@ _LABEL_PATH = "/metadata/labels/" + OFFLINE_LABEL.replace("/", "~1")
 
 
 def inventory_patch(node: Node, session: Session | None) -> PatchNode | None:
-    """Return the patch that stores the session's inventory, or removes that of an agent that an older one replaced.
+    """Return the patch that stores the session's inventory on the Node, or None if nothing is to be written.
 
-    The last inventory stays while the agent is away, until it reports, and while two hosts claim the node.
+    If the agent is too old to report an inventory, the patch removes the stored one. The last inventory stays while
+    the agent is away, until it reports, and while two hosts claim the node.
     """
     meta = node.metadata
     stored = (meta.annotations or {}).get(INVENTORY)

@@ -24,7 +24,7 @@ class Config(Struct, frozen=True, kw_only=True, rename="camel"):
 
 
 def with_offline_after(source: Source) -> Source:
-    """Return the source with the task manager's `offlineAfter` as this module's, unless that is set itself."""
+    """Return the source in which `inventory.offlineAfter` defaults to `taskmanager.cloud.offlineAfter`."""
     shared = text_of(source, "taskmanager.cloud.offlineAfter")
     if text_of(source, "inventory.offlineAfter"):
         return source

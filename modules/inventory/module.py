@@ -264,7 +264,10 @@ class _Term:
         return request is not None
 
     def _request(self, name: str) -> PatchNode | PatchNodeCondition | None:
-        """Return the next write that the Node needs. The inventory is first, so that a connected Node's is current."""
+        """Return the next write that the Node needs, if any.
+
+        The inventory is written before the condition, so that a Node that shows as connected has a current inventory.
+        """
         node = self._nodes.get(name)
         session = self._sessions.get(name)
         if session and session.legacy:  # KubeEdge's EdgeCore is not Beehive's agent.

@@ -80,7 +80,11 @@ class Spec(Struct, frozen=True, gc=False, rename="camel"):
 
 
 def spec_of(spec: TaskSpec) -> Spec:
-    """Convert a spec to KubeEdge's form. A pin only for other architectures makes EdgeCore refuse, as it should."""
+    """Convert a spec to KubeEdge's form.
+
+    KubeEdge has digests only for amd64 and arm64. If only other architectures are pinned, both are empty, and EdgeCore
+    then refuses the task as intended.
+    """
     pins = None
     if spec.digests is not None:
         pins = Pins(spec.digests.get("arm64", ""), spec.digests.get("amd64", ""))

@@ -91,7 +91,7 @@ async def locate(client: Client, settings: dict[str, Any], *, search: bool) -> d
 
 
 async def _find(client: Client, group: str, plural: str, name: str, namespace: str, search: bool) -> list[_Object]:
-    """Return the objects of this name in all namespaces, or in the one if the user may not list them all."""
+    """Return the objects of this name: in all namespaces if `search` is set and allowed, or else in `namespace`."""
     name = quote(name, safe="")
     try:
         if search and succeeded(reply := await _get(client, f"{group}/{plural}?fieldSelector=metadata.name%3D{name}")):

@@ -14,7 +14,10 @@ _PACKAGE = "kubernetes_asyncio"
 
 @functools.cache
 def import_loader() -> ModuleType:
-    """Import the library's `kube_config` below an empty package. A later import of the library still gets all of it."""
+    """Import only `kube_config` from the Kubernetes client library, without the rest of the library.
+
+    Its parent package is replaced by an empty one for the duration, so a later import still gets the whole library.
+    """
     spec = None if _PACKAGE in sys.modules else importlib.util.find_spec(_PACKAGE)
     if spec:
         client = ModuleType(f"{_PACKAGE}.client")

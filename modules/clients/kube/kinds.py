@@ -102,7 +102,10 @@ def same_node(old: Node, new: Node) -> bool:
 
 
 def _after_heartbeat(old: Node, new: Node) -> Node:
-    """Share the memory of the old state, which the controllers keep because they are not told of a heartbeat."""
+    """Return the old Node with the new resource version and heartbeat times.
+
+    The controllers are not told of a heartbeat and keep the old object, so reusing its parts saves memory.
+    """
     pairs = zip(old.status.conditions or (), new.status.conditions or (), strict=True)
     conditions = tuple(replace(before, last_heartbeat_time=now.last_heartbeat_time) for before, now in pairs)
     return replace(

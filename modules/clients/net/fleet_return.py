@@ -22,7 +22,7 @@ class FleetReturn:
         self._most = connected
 
     def observe(self, connected: int, now: float) -> bool:
-        """Take the current number of sessions into account, and return whether `since` has advanced."""
+        """Record the number of sessions. If many were lost or nodes are returning, set `since` and return True."""
         is_returning = connected > self._most and now - self.since <= _QUIET
         has_lost_many = self._most - connected > max(_MANY, _MANY_SHARE * self._most)
         if is_returning or has_lost_many:

@@ -104,7 +104,7 @@ class Image:
         yield from self._each(self._attached)
 
     def _each(self, digests: dict[str, None]) -> Iterator[_Step]:
-        """Yield a step for each digest, including those that the earlier steps add."""
+        """Yield a function that fetches the manifest of each digest, including digests that those fetches add."""
         done = 0
         while more := list(digests)[done:]:
             yield from (partial(self.manifest, digest) for digest in more)

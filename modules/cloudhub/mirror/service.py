@@ -76,7 +76,7 @@ class Mirror:
             image.close()
 
     async def _find(self, wanted: Wanted, has: Callable[[Image], bool]) -> Image:
-        """Return the node's image that has what it asks for.
+        """Return the image for which `has` is true, among those that the node may download. Raise DeniedError if none.
 
         A node can be told to start before the informer has seen that change, so a refusal needs a fresh list of jobs.
         """

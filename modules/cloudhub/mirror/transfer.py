@@ -54,7 +54,10 @@ class Pacer:
         return data
 
     def _piece(self) -> int:
-        """Return a size with which each transfer has a turn every second, so that no node's read times out."""
+        """Return how many bytes a transfer may send at a time.
+
+        The size lets every waiting transfer send once a second, so that no node's read times out.
+        """
         return max(_MIN_PIECE, min(_MAX_PIECE, self._rate // self._waiting)) if self._rate else _MAX_PIECE
 
     async def _pace(self, size: int) -> None:

@@ -52,9 +52,10 @@ def _remedy(cluster: Cluster, plural: str, name: str, why: str) -> str:
 
 
 async def try_limits(cluster: Cluster, user: str) -> dict[str, bool]:
-    """Return whether each policy's forbidden change is refused to the user. One without an object to try is left out.
+    """Try the change that each admission policy forbids as `user`, and return by policy whether it was refused.
 
-    Raise RejectedError if that cannot be tried, for example because the caller may not impersonate the user.
+    A policy is left out if there is no object to try it on. Raise RejectedError if the changes cannot be tried, for
+    example because the caller may not impersonate the user.
     """
     refused = {}
     async for policy, reply in _forbidden_changes(cluster, user):

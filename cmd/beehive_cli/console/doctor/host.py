@@ -129,7 +129,10 @@ class HostDoctor:
                 yield check.ok(f"the proxy {proxy} accepts connections")
 
     def _hub(self, check: Check) -> Iterator[Finding]:
-        """Try the HTTPS port. The other is the agent's to report, as a second session would displace the agent's."""
+        """Check that the hub's HTTPS port responds with a trusted certificate.
+
+        The websocket port is not tried, because a second session would displace the agent's.
+        """
         if not self._about.node:
             yield check.unknown("the hub cannot be verified before this host has joined")
             return

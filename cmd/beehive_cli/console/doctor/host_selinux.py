@@ -17,7 +17,7 @@ _JOURNAL = ("journalctl", "--no-pager", "--output=cat", "--since=-1h", "_TRANSPO
 
 
 def labels_and_denials(root: Path, now: float, output: Callable[..., str], check: Check) -> Iterator[Finding]:
-    """Check nothing on a host without SELinux. `output` runs a command."""
+    """Check the programs' SELinux labels and the recent denials, if the host has SELinux. `output` runs a command."""
     if not selinux.is_enabled():
         return
     programs = {(root / "usr/local/lib/beehive" / link / "beehive").resolve() for link in ("current", "tool")}

@@ -94,7 +94,7 @@ async def permissions(cluster: Cluster, check: Check) -> list[Finding]:
 
 
 async def limits(cluster: Cluster, check: Check) -> list[Finding]:
-    """Name what the cloud side and the operators can do beyond their tasks."""
+    """Check that admission policies and roles give the cloud side and the operators no more rights than they need."""
     served = at(await cluster.get(_ADMISSION), "resources") or ()
     fix = f"{cluster.helm()}  # without Helm: kubectl apply --server-side -f configs/policies.yaml"
     if not any(resource["name"] == "validatingadmissionpolicies" for resource in served):

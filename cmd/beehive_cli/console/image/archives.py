@@ -106,8 +106,8 @@ def _mode_for(mode: int, *, is_program: bool) -> int:
 def modes_in(top: Path) -> dict[Path, int]:
     """Return the files below `top` in a stable order, each with its mode in an image. Raises RejectedError.
 
-    A file stays private if it is so, or if a directory above it is. If all files are private, that shows only the umask
-    of whoever made the release, and none stays so.
+    A file that others cannot read, or that is in such a directory, stays private. If all files are private, that only
+    reflects the umask of whoever made the release, so all become readable.
     """
     modes = {}
     for file in files_in(top):

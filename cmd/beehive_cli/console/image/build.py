@@ -95,7 +95,11 @@ def _accepted_layers(placed: Mapping[str, Path]) -> list[tuple[bytes, str]]:
 
 
 def _mode_of(file: Path, *, beside_tree: bool) -> int:
-    """A single file that was downloaded is not executable yet. One from a release's directory keeps what it is."""
+    """Return a single file's mode in the image.
+
+    A file from a release's directory keeps its executable bit. Any other is made executable unless it is a package,
+    because a downloaded program lacks that bit.
+    """
     is_plain = not file.stat().st_mode & 0o111 if beside_tree else file.suffix in (".deb", ".rpm")
     return 0o644 if is_plain else 0o755
 

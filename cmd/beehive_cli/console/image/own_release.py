@@ -170,7 +170,7 @@ def _check_main(main: Path | None, files: Sequence[Path], release: Release) -> N
 
 
 def _ask(file: Path, release: Release) -> tuple[tuple[str, ...], str, str]:
-    """Return the arguments for which the program prints a version, and that, or else why it prints none."""
+    """Ask the program for its version. Return the arguments that worked, the version, and the error if none did."""
     if not (is_executable(file) and runs_here(file)):
         return (), "", f"this machine cannot run {file.name} as its hosts do"
     if file.stat().st_mode & 0o005 != 0o005:  # A download is not executable.

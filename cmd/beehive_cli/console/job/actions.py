@@ -221,7 +221,7 @@ def _has_just_ended(job: NodeUpgradeJob) -> bool:
 
 
 def _awaits_agent_reports(job: NodeUpgradeJob) -> bool:
-    """Return whether a node has ended on keadm's short report. The agent's follows it, and has the host's remarks."""
+    """Return whether a node's result comes only from keadm so far. The agent's report follows with the remarks."""
     return any(
         entry.revision == 0 and bool(entry.action_flow) and codes.is_reported_by_node(entry.phase, entry.reason_code)
         for entry in job.status.node_status or ()

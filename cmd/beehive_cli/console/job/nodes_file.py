@@ -135,7 +135,10 @@ def _words(text: str) -> list[str]:
 
 
 def _columns(rows: Sequence[tuple[int, list[str]]]) -> DocumentError | None:
-    """Return a doubt if one of several lines has words that differ in more than their numbers, as columns would."""
+    """Return an error if the lines look like a table without a heading, and otherwise None.
+
+    The names on one line usually differ only in their numbers. A word of another form may belong to another column.
+    """
     if len(rows) < 2:
         return None
     for number, words in rows:

@@ -133,7 +133,10 @@ def _all_at_once(
 
 
 def _without_order(node: Node) -> Node:
-    """Hide that a control-plane node goes alone, which would leave all other nodes waiting."""
+    """Return the Node without its control-plane flag.
+
+    A control-plane node is upgraded alone, so the preview would otherwise show all other nodes as waiting.
+    """
     inventory = inventory_of(node)
     if inventory is None or not any(target.control_plane for target in inventory.targets):
         return node

@@ -91,7 +91,10 @@ def _fact_rows(summary: NodeSummary, inventory: Inventory | None, now: float) ->
 
 
 def _health_mark(summary: NodeSummary, name: str) -> str:
-    """Return what follows a target's version. That an absent agent's targets are unknown needs no mention."""
+    """Return the suffix of a target's version, such as `(Degraded)`, or an empty string.
+
+    An unknown health is not marked while the agent is disconnected.
+    """
     health = summary.health.get(name)
     if health is None or (health.state == UNKNOWN_HEALTH and not summary.connected):
         return ""

@@ -60,7 +60,7 @@ def undo_interrupted(layout: Layout) -> None:
 
 
 def _undo(layout: Layout) -> str:
-    """Go back to the state before the trial. Return why the agent does not connect then, if it does not."""
+    """Restore the files from before the trial, and restart the agent. Return why it does not connect, or ""."""
     files = Files()
     trial = Trial(files, layout)
     trial.restore()
@@ -109,7 +109,7 @@ class Reconciler:
         return [*self._wanted, layout.settings, layout.drop_in, layout.lib / "current"]
 
     def run(self) -> None:
-        """Return once the host is as it should be. A hub that is out of reach is an error only for a change."""
+        """Bring the host to the state that the Pod asks for. An unreachable hub is an error only during a change."""
         joining.require_this_cloud(self._pod, self._uplink)
         is_change = bool(self._installs or self._changes or self._allow)
         if is_change:
@@ -128,7 +128,10 @@ class Reconciler:
         self._report()
 
     def _key(self) -> str:
-        """Identify a change. It is tried again in a new Pod, or once the host's own settings have changed."""
+        """Return a digest that identifies the change.
+
+        It covers the Pod's UID and the host's own settings, so a refused change is tried again once either differs.
+        """
         parts = (self._pod.uid, self._wanted, self._allow, wanted.source(self._layout, self._wanted))
         return hashlib.sha256(repr((*parts, link_text(self._layout.lib / "current"))).encode()).hexdigest()
 
@@ -174,7 +177,10 @@ class Reconciler:
         self._trial.end()
 
     def _undone(self, problem: str) -> RejectedError:
-        """Undo the change, and return the error that says so. It is to blame only if the agent connects without it."""
+        """Undo the change, and return the error to raise.
+
+        The change is recorded as refused only if the agent connects without it.
+        """
         say(f"the agent does not connect, so the change is undone: {problem}")
         if still := _undo(self._layout):
             return RejectedError(f"the agent connects neither with the change nor without it: {still}")

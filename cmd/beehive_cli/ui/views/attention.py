@@ -77,7 +77,7 @@ def _is_alike(job: NodeUpgradeJob, other: NodeUpgradeJob) -> bool:
 
 
 def waiting_objects(snapshot: Snapshot, failures: dict[str, str], now: float) -> Iterator[dict[str, str]]:
-    """Yield the rollouts and jobs that do not go on by themselves. A failed job counts while its nodes still do."""
+    """Yield the rollouts and jobs that need an operator. A failed job counts while one of its nodes is unrepaired."""
     for name, rollout in sorted(snapshot.rollouts.items()):
         if rollout.status.held or rollout.status.phase in _ROLLOUT_PHASES or rollout.status.reason in _ROLLOUT_REASONS:
             state = "Held" if rollout.status.held else rollout.status.phase

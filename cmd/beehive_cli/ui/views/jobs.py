@@ -88,7 +88,7 @@ def job_view(snapshot: Snapshot, parameters: Mapping[str, str], now: float) -> P
 
 
 def _progress(job: NodeUpgradeJob) -> list[tuple[float, int, int]]:
-    """Return points of the time, and the nodes that had been upgraded and that had failed by then."""
+    """Return the points of the progress chart: a time, and how many nodes had succeeded and failed by then."""
     start = parse_time(job.status.start_time)
     counts = Counter(
         (entry.since, entry.phase)
