@@ -26,6 +26,7 @@ _CLOUD_MODULES = tuple(
 """A host needs only what their settings import, because one file may configure both modes."""
 _OPERATORS = ("ca", "demo", "doctor", "etcd", "image", "job", "node", "revocation", "rollout", "token", "ui")
 _CLOUD_CODE = (
+    "modules.clients.expressions",
     "modules.taskmanager.cloud",
     *(f"{name}.module" for name in _CLOUD_MODULES),
     *(f"beehive_cli.console.{name}" for name in ("etcd", "image", "job", "kube_client", "node", "rollout", "tokens")),

@@ -25,6 +25,7 @@ from beehive.api.nodeupgradejob import (
     Rollback,
     RollbackKeepingData,
     Verification,
+    WaitCondition,
     Window,
 )
 from beehive.errors import RejectedError
@@ -69,6 +70,8 @@ class _OnlyV1alpha2(Struct, rename="camel", forbid_unknown_fields=True):
     drain: Drain | UnsetType | None = UNSET
     prefetch: Prefetch | UnsetType | None = UNSET
     rollback_keeping_data: RollbackKeepingData | UnsetType | None = UNSET
+    wait_for: tuple[WaitCondition, ...] | UnsetType | None = UNSET
+    pause_seconds: int | UnsetType | None = UNSET
 
 
 _DEFAULTS: Json = {"onOffline": "Skip", "allowDowngrade": False, "suspend": False, "abort": False, "retry": 0}

@@ -35,7 +35,15 @@ SELECTION = ("nodeNames", "labelSelector", "timeoutSeconds", "concurrency", "fai
 """The spec fields that all of KubeEdge's kinds have."""
 CONTROL = ("onOffline", "allowNotReady", "windows", "suspend", "abort", "retry", "ttlSecondsAfterFinished")
 """The spec fields that Beehive adds to every kind."""
-DISRUPTION = ("requireConfirmation", "verify", "allowQuorumLoss", "disruptionBudget", "drain")
+DISRUPTION = (
+    "requireConfirmation",
+    "verify",
+    "allowQuorumLoss",
+    "disruptionBudget",
+    "drain",
+    "waitFor",
+    "pauseSeconds",
+)
 """The spec fields of every kind that disrupts a node."""
 
 

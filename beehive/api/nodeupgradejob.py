@@ -174,6 +174,40 @@ class Drain(Struct, frozen=True, kw_only=True, rename="camel", omit_defaults=Tru
     """Whether Pods with emptyDir volumes are evicted, which deletes that data. Default false."""
     force: bool = False
     """Whether Pods without a controller are evicted. Nothing creates them again. Default false."""
+    skip_wait_for_delete_seconds: int | None = None
+    """Seconds after which the drain no longer waits for a Pod whose deletion is overdue, as with kubectl drain
+    --skip-wait-for-delete-timeout. By default it waits for every Pod."""
+
+
+class ObjectSelection(Struct, frozen=True, kw_only=True, rename="camel", omit_defaults=True):
+    """Selects Kubernetes objects of one kind. The chart value waitForResources must list its resource."""
+
+    api_version: str
+    """The API version of the objects, such as v1 or ceph.rook.io/v1."""
+    kind: str
+    """Their kind, such as Pod or CephCluster. It cannot be Secret."""
+    namespace: str = ""
+    """Their namespace. By default the objects of all namespaces are selected."""
+    name: str = ""
+    """Selects only the objects with this name."""
+    label_selector: LabelSelector | None = None
+    """Selects only the objects with these labels."""
+
+
+class WaitCondition(Struct, frozen=True, kw_only=True, rename="camel", omit_defaults=True):
+    """Something that must hold before each node starts. Set either query, or objects and expr."""
+
+    name: str
+    """The name of the entry in status.waiting, such as ceph."""
+    query: str = ""
+    """A PromQL instant query that must return no series."""
+    objects: ObjectSelection | None = None
+    """The objects for each of which expr must be true."""
+    expr: str = ""
+    """A CEL expression with the variables object and node. The latter has the name and the labels of the node whose
+    turn it is."""
+    allow_empty: bool = False
+    """Whether the entry passes if it selects no object. Default false."""
 
 
 class Prefetch(Struct, frozen=True, kw_only=True, rename="camel", omit_defaults=True):
@@ -282,6 +316,11 @@ class NodeUpgradeJobSpec(Struct, frozen=True, kw_only=True, rename="camel", omit
     """Like rollback, but each host leaves its target's database and files as they are. Releases up to 0.5.0 ignore this
     field, so with allowDowngrade they download spec.version, which keeps the data too. `beehive job rollback
     --keep-data` creates such a job."""
+    wait_for: tuple[WaitCondition, ...] | None = None
+    """What must hold before each node is cordoned and started. Waiting uses no timeout and no failure budget. A
+    rollback does not wait, and neither does a node whose target is Down or Unhealthy. By default nothing is checked."""
+    pause_seconds: int | None = None
+    """Seconds for which no node starts after one has finished. The same nodes are exempt as from waitFor. Default 0."""
 
     @property
     def is_rollback(self) -> bool:

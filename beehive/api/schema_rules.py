@@ -22,12 +22,14 @@ from beehive.api.nodeupgradejob import (
     NodeEntry,
     NodeLog,
     NodeUpgradeJobSpec,
+    ObjectSelection,
     Prefetch,
     RegistryAPI,
     Rollback,
     RollbackKeepingData,
     SelectorRequirement,
     Verification,
+    WaitCondition,
     Window,
 )
 
@@ -61,7 +63,7 @@ _INT64 = {"format": "int64", "minimum": 0}
 _SAME_LIST = "(has(self.{0}) ? self.{0} : []) == (has(oldSelf.{0}) ? oldSelf.{0} : [])"
 _SAME_FLAG = "(has(self.{0}) && self.{0}) == (has(oldSelf.{0}) && oldSelf.{0})"
 _SAME_WHEN = {
-    **dict.fromkeys(("nodeNames", "checkItems", "windows"), _SAME_LIST),
+    **dict.fromkeys(("nodeNames", "checkItems", "windows", "waitFor"), _SAME_LIST),
     **dict.fromkeys(("allowNotReady", "allowVersionSkew", "allowQuorumLoss", "skipDrain"), _SAME_FLAG),
 }
 _SAME = "has(self.{0}) == has(oldSelf.{0}) && (!has(self.{0}) || self.{0} == oldSelf.{0})"
@@ -69,7 +71,7 @@ _FIELDS = (
     "version", "nodeNames", "labelSelector", "image", "imageDigestGatter", "upgradeTool", "timeoutSeconds",
     "concurrency", "failureTolerate", "checkItems", "requireConfirmation", "onOffline", "allowDowngrade",
     "verify", "allowNotReady", "rollback", "target", "allowVersionSkew", "allowQuorumLoss", "windows",
-    "disruptionBudget", "drain", "prefetch", "skipDrain", "rollbackKeepingData",
+    "disruptionBudget", "drain", "prefetch", "skipDrain", "rollbackKeepingData", "waitFor", "pauseSeconds",
 )  # fmt: skip
 
 
@@ -134,6 +136,15 @@ OF_OBJECTS: Mapping[type[Struct], Schema] = {
             _rule("self.start != self.end", 'start and end must differ; for a whole day write "00:00" and "24:00"')
         ]
     },
+    WaitCondition: {
+        "x-kubernetes-validations": [
+            _rule(
+                "has(self.objects) == (has(self.expr) && self.expr != '')"
+                " && has(self.objects) != (has(self.query) && self.query != '')",
+                "give either query, or objects and expr",
+            )
+        ]
+    },
     SelectorRequirement: {
         "x-kubernetes-validations": [
             _rule(
@@ -187,6 +198,19 @@ OF_FIELDS: Mapping[type[Struct], Mapping[str, Schema]] = {
             limits.MAX_LABEL_LENGTH,
         ),
         "windows": {"maxItems": limits.MAX_WINDOWS, "x-kubernetes-list-type": "atomic"},
+        "waitFor": {"maxItems": limits.MAX_WAIT_CONDITIONS, "x-kubernetes-list-type": "atomic"},
+        "pauseSeconds": _INT32 | {"maximum": limits.MAX_SECONDS},
+    },
+    WaitCondition: {
+        "name": {"minLength": 1, "maxLength": limits.MAX_LABEL_LENGTH},
+        "query": {"maxLength": limits.MAX_WAIT_QUERY_LENGTH},
+        "expr": {"maxLength": limits.MAX_EXPRESSION_LENGTH},
+    },
+    ObjectSelection: {
+        "apiVersion": {"maxLength": limits.MAX_NAME_LENGTH},
+        "kind": {"maxLength": limits.MAX_LABEL_LENGTH},
+        "namespace": {"maxLength": limits.MAX_LABEL_LENGTH},
+        "name": {"maxLength": limits.MAX_NAME_LENGTH},
     },
     Window: {
         "days": {
@@ -212,7 +236,10 @@ OF_FIELDS: Mapping[type[Struct], Mapping[str, Schema]] = {
         },
         "maxUnavailable": _INT32 | {"minimum": 1, "maximum": limits.MAX_CONCURRENCY},
     },
-    Drain: {"timeoutSeconds": _INT32 | {"minimum": 1, "maximum": limits.MAX_SECONDS}},
+    Drain: {
+        "timeoutSeconds": _INT32 | {"minimum": 1, "maximum": limits.MAX_SECONDS},
+        "skipWaitForDeleteSeconds": _INT32 | {"maximum": limits.MAX_SECONDS},
+    },
     Prefetch: {"concurrency": _INT32 | {"minimum": 1, "maximum": limits.MAX_CONCURRENCY}},
     Verification: {
         "node": {"enum": list(limits.VERIFY_MODES)},

@@ -16,8 +16,10 @@ from beehive.api.nodeupgradejob import (
     ImageDigests,
     LabelSelector,
     NodeUpgradeJobSpec,
+    ObjectSelection,
     Rollback,
     Verification,
+    WaitCondition,
     Window,
 )
 from beehive.api.size import base_size, fits
@@ -116,6 +118,46 @@ def _disruption(spec: NodeUpgradeJobSpec) -> Iterator[str]:
         yield "spec.skipDrain: it contradicts drain; remove one of them"
     if spec.drain is not None and not 1 <= spec.drain.timeout_seconds <= limits.MAX_SECONDS:
         yield range_problem("drain.timeoutSeconds", spec.drain.timeout_seconds, 1, limits.MAX_SECONDS)
+    skip_wait = spec.drain.skip_wait_for_delete_seconds if spec.drain else None
+    for field, seconds in (("drain.skipWaitForDeleteSeconds", skip_wait), ("pauseSeconds", spec.pause_seconds)):
+        if seconds is not None and not 0 <= seconds <= limits.MAX_SECONDS:
+            yield range_problem(field, seconds, 0, limits.MAX_SECONDS)
+    yield from _wait_for(spec.wait_for or ())
+
+
+def _wait_for(conditions: tuple[WaitCondition, ...]) -> Iterator[str]:
+    if len(conditions) > limits.MAX_WAIT_CONDITIONS:
+        yield f"spec.waitFor: a job has at most {limits.MAX_WAIT_CONDITIONS} entries; combine some of them"
+        return
+    names = [condition.name for condition in conditions]
+    for index, condition in enumerate(conditions):
+        path = f"spec.waitFor[{index}]"
+        if not is_text(condition.name, limits.TARGET, limits.MAX_LABEL_LENGTH) or condition.name in names[:index]:
+            yield f"{path}.name: {quoted(condition.name)} is not a name of its own; write one like ceph-health"
+        has_objects = condition.objects is not None
+        if has_objects != bool(condition.expr) or has_objects == bool(condition.query):
+            yield f"{path}: give either query, or objects and expr"
+        if len(condition.query) > limits.MAX_WAIT_QUERY_LENGTH:
+            yield f"{path}.query: it has at most {limits.MAX_WAIT_QUERY_LENGTH} characters; use a recording rule"
+        if len(condition.expr) > limits.MAX_EXPRESSION_LENGTH:
+            yield f"{path}.expr: it has at most {limits.MAX_EXPRESSION_LENGTH} characters; use several entries"
+        if condition.objects:
+            yield from _object_selection(condition.objects, f"{path}.objects")
+
+
+def _object_selection(selection: ObjectSelection, path: str) -> Iterator[str]:
+    if not is_text(selection.api_version, limits.API_VERSION, limits.MAX_NAME_LENGTH):
+        yield f"{path}.apiVersion: {quoted(selection.api_version)} is not an API version; write one like apps/v1"
+    if not is_text(selection.kind, limits.KIND, limits.MAX_LABEL_LENGTH):
+        yield f"{path}.kind: {quoted(selection.kind)} is not a kind; write one like Pod"
+    if (selection.api_version, selection.kind) == ("v1", "Secret"):
+        yield f"{path}.kind: Beehive never reads Secrets for a job"
+    for field, name in (("namespace", selection.namespace), ("name", selection.name)):
+        if name and not is_text(name, limits.SUBDOMAIN, limits.MAX_NAME_LENGTH):
+            yield f"{path}.{field}: {quoted(name)} is not a valid name"
+    if selection.label_selector is not None:
+        problems_of_selector = _selector(selection.label_selector)
+        yield from (problem.replace("spec.labelSelector", f"{path}.labelSelector") for problem in problems_of_selector)
 
 
 def _times(window: Window) -> Iterator[str]:

@@ -23,6 +23,8 @@ class NodePod(Struct, frozen=True, kw_only=True, gc=False):
     has_empty_dir: bool = False
     tolerates_cordon: bool = False
     finalizers: tuple[str, ...] = ()
+    deleted_at: str | None = None
+    """Its `deletionTimestamp`, which is the end of its grace period."""
 
 
 class NodePods(Struct, frozen=True, gc=False):

@@ -7,6 +7,7 @@ from pathlib import PurePath
 
 _OWN = (
     "beehive_cli",
+    "modules.clients.expressions.evaluation",
     "modules.upgrader.tool",
     "modules.upgrader.host.patch_child",
     "modules.upgrader.host.program.in_place",

@@ -189,8 +189,11 @@ def plan(output: str | None, at: float | None, where: Cluster, **flags: Any) -> 
 def _previews(where: Cluster, manifests: list[build.Manifest], at: float | None = None) -> list[job_plan.Preview]:
     async def preview(client: Client) -> list[job_plan.Preview]:
         jobs = Jobs(client)
-        quorum = await jobs.quorum((await where.installation(client))["etcdmanager"], now())
-        return [await actions.preview(jobs, manifest, now() if at is None else at, quorum) for manifest in manifests]
+        settings = await where.installation(client)
+        quorum = await jobs.quorum(settings["etcdmanager"], now())
+        prometheus = where.settings()["rollout"].prometheus
+        planned_at = now() if at is None else at
+        return [await actions.preview(jobs, manifest, planned_at, quorum, prometheus) for manifest in manifests]
 
     return where.connect(preview)
 

@@ -504,6 +504,15 @@ spec:
                           Nothing creates them again. Default false.
                         type: boolean
                         default: false
+                      skipWaitForDeleteSeconds:
+                        description: Seconds after which the drain no longer waits
+                          for a Pod whose deletion is overdue, as with kubectl drain
+                          --skip-wait-for-delete-timeout. By default it waits for
+                          every Pod.
+                        type: integer
+                        format: int32
+                        minimum: 0
+                        maximum: 2147483647
                   prefetch:
                     description: 'If set, each node downloads and checks the image
                       before it starts: without a cordon or a slot, also outside the
@@ -524,6 +533,131 @@ spec:
                       when a node's minor version changes. By default it drains the
                       node then, even without drain. Default false.
                     type: boolean
+                  waitFor:
+                    description: What must hold before each node is cordoned and started.
+                      Waiting uses no timeout and no failure budget. A rollback does
+                      not wait, and neither does a node whose target is Down or Unhealthy.
+                      By default nothing is checked.
+                    type: array
+                    items:
+                      type: object
+                      properties:
+                        name:
+                          description: The name of the entry in status.waiting, such
+                            as ceph.
+                          type: string
+                          minLength: 1
+                          maxLength: 63
+                        query:
+                          description: A PromQL instant query that must return no
+                            series.
+                          type: string
+                          maxLength: 2048
+                        objects:
+                          description: The objects for each of which expr must be
+                            true.
+                          type: object
+                          properties:
+                            apiVersion:
+                              description: The API version of the objects, such as
+                                v1 or ceph.rook.io/v1.
+                              type: string
+                              maxLength: 253
+                            kind:
+                              description: Their kind, such as Pod or CephCluster.
+                                It cannot be Secret.
+                              type: string
+                              maxLength: 63
+                            namespace:
+                              description: Their namespace. By default the objects
+                                of all namespaces are selected.
+                              type: string
+                              maxLength: 63
+                            name:
+                              description: Selects only the objects with this name.
+                              type: string
+                              maxLength: 253
+                            labelSelector:
+                              description: Selects only the objects with these labels.
+                              type: object
+                              properties:
+                                matchLabels:
+                                  description: Labels that a node must have, with
+                                    these values.
+                                  type: object
+                                  additionalProperties:
+                                    type: string
+                                    maxLength: 63
+                                    default: ''
+                                  maxProperties: 64
+                                matchExpressions:
+                                  description: Requirements that must all be met,
+                                    in addition to matchLabels.
+                                  type: array
+                                  items:
+                                    type: object
+                                    properties:
+                                      key:
+                                        description: The label key.
+                                        type: string
+                                        maxLength: 317
+                                      operator:
+                                        description: In, NotIn, Exists or DoesNotExist.
+                                        type: string
+                                        enum:
+                                        - In
+                                        - NotIn
+                                        - Exists
+                                        - DoesNotExist
+                                      values:
+                                        description: The values for In and NotIn.
+                                          Exists and DoesNotExist take none.
+                                        type: array
+                                        items:
+                                          type: string
+                                          maxLength: 63
+                                        maxItems: 256
+                                        x-kubernetes-list-type: atomic
+                                    required:
+                                    - key
+                                    - operator
+                                    x-kubernetes-validations:
+                                    - rule: (self.operator in ['In', 'NotIn']) ==
+                                        (has(self.values) && size(self.values) > 0)
+                                      message: In and NotIn need values, Exists and
+                                        DoesNotExist take none
+                                  maxItems: 64
+                                  x-kubernetes-list-type: atomic
+                          required:
+                          - apiVersion
+                          - kind
+                        expr:
+                          description: A CEL expression with the variables object
+                            and node. The latter has the name and the labels of the
+                            node whose turn it is.
+                          type: string
+                          maxLength: 1024
+                        allowEmpty:
+                          description: Whether the entry passes if it selects no object.
+                            Default false.
+                          type: boolean
+                          default: false
+                      required:
+                      - name
+                      x-kubernetes-validations:
+                      - rule: has(self.objects) == (has(self.expr) && self.expr !=
+                          '') && has(self.objects) != (has(self.query) && self.query
+                          != '')
+                        message: give either query, or objects and expr
+                    maxItems: 16
+                    x-kubernetes-list-type: atomic
+                  pauseSeconds:
+                    description: Seconds for which no node starts after one has finished.
+                      The same nodes are exempt as from waitFor. Default 0.
+                    type: integer
+                    format: int32
+                    minimum: 0
+                    maximum: 2147483647
                 required:
                 - version
                 x-kubernetes-validations:

@@ -24,6 +24,7 @@ from modules.admission import rollout_review
 from modules.admission.cluster_view import EMPTY_VIEW, ClusterView, Permission
 from modules.admission.review_types import Request, Response, Status
 from modules.admission.warnings import warnings_for
+from modules.clients.expressions.syntax import expression_problems
 
 _LAST_APPLIED = "kubectl.kubernetes.io/last-applied-configuration"
 
@@ -103,7 +104,7 @@ def _created(request: Request, view: ClusterView) -> Response:
         return _denied(request, ["validation failed with error: the request has no object"])
     spec = _spec(request, new)
     problems = [*creation_problems(spec), *_name_problems(request, new), *_dropped_labels(new, spec)]
-    problems = problems or size_problems(spec, new.metadata or ObjectMeta())
+    problems = problems or [*size_problems(spec, new.metadata or ObjectMeta()), *expression_problems(spec)]
     if problems:
         return _denied(request, problems)
     return Response(request.uid, True, warnings=warnings_for(spec, view, _client_version(request)))

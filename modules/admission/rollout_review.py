@@ -10,6 +10,7 @@ from beehive.api.noderollout_validate import rollout_warnings, stored_problems, 
 from beehive.api.nodeupgradejob import LabelSelector, NodeUpgradeJobSpec
 from beehive.api.validate import printable
 from modules.admission.review_types import Request, Response, Status
+from modules.clients.expressions.syntax import expression_problems
 
 _LAST_APPLIED = "kubectl.kubernetes.io/last-applied-configuration"
 
@@ -38,6 +39,7 @@ def evaluate(request: Request) -> Response:
     of_stages = _dropped_stage_labels(rollout) or unlimited_stages(rollout.spec)
     if _at(new, "spec", "stages") != _at(old, "spec", "stages"):  # Those that an earlier release accepted may stay.
         problems += of_stages
+    problems = problems or list(expression_problems(rollout.spec.template, "spec.template"))
     if problems:
         return _denied(request, problems)
     return Response(request.uid, True, warnings=(*rollout_warnings(rollout.spec), *of_stages))

@@ -46,8 +46,10 @@ from beehive.messages.kubernetes import (
 from beehive.messages.logins import ReadLogins
 from beehive.messages.rollouts import AnnotateRollout, CreateJob, ListRollouts, PutRolloutStatus, RolloutsChanged
 from beehive.messages.runtime import Draining
+from beehive.messages.workloads import ListObjects
 from beehive.module import Endpoint
 from beehive.module_metrics import ModuleMetrics
+from modules.clients.kube.any_objects import list_objects
 from modules.clients.kube.cache import Change, Gone
 from modules.clients.kube.client import Client
 from modules.clients.kube.connection import Connection
@@ -95,6 +97,7 @@ class Informer:
         GetNodeLease,
         GetLeaseRenewal,
         ListPods,
+        ListObjects,
         GetServerVersion,
         ReviewPodToken,
         ReadLogins,
@@ -234,6 +237,7 @@ class _Run:
             GetNodeLease: lambda request, _: get_node_lease(client, request),
             GetLeaseRenewal: lambda request, _: get_lease_renewal(client, request.node),
             ListPods: lambda request, _: list_pods(client, request),
+            ListObjects: lambda request, _: list_objects(client, request.selection, config.wait_for_resources),
             GetServerVersion: lambda request, _: get_server_version(client),
             ReviewPodToken: lambda request, _: review_pod_token(client, request),
             ReadLogins: lambda request, _: read_logins(client, config.pull_secret_namespaces, request),

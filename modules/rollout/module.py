@@ -16,7 +16,9 @@ from beehive.api.noderollout import UID_LABEL
 from beehive.api.nodeupgradejob import COMPLETED, FAILURE, IN_PROGRESS, NodeUpgradeJob
 from beehive.backoff import doubling
 from beehive.environment import Environment
-from beehive.message import Lagged, Message
+from beehive.errors import UnavailableError
+from beehive.inbox import fail
+from beehive.message import Envelope, Lagged, Message
 from beehive.messages.fleet import InventoryReported, ListOnline, NodeOffline, NodeOnline, PresenceChanged, SendToNode
 from beehive.messages.kubernetes import (
     DeleteJob,
@@ -30,9 +32,11 @@ from beehive.messages.kubernetes import (
     PatchJob,
     RecordEvent,
     StoreRestored,
+    Unreachable,
 )
 from beehive.messages.leadership import Leadership, Transition
 from beehive.messages.rollouts import AnnotateRollout, CreateJob, ListRollouts, PutRolloutStatus, RolloutsChanged
+from beehive.messages.workloads import QueryResult, RunQuery
 from beehive.module import Endpoint
 from beehive.module_metrics import ModuleMetrics
 from beehive.router import Kinds
@@ -76,6 +80,7 @@ class RolloutModule:
         LeadershipChanged,
         StoreRestored,
         Lagged,
+        RunQuery,
     )
     sends: Kinds = (RecordEvent, SendToNode)
     asks: Kinds = (
@@ -126,10 +131,22 @@ class RolloutModule:
             group.create_task(self._work(reconciler))
             group.create_task(self._notice_edits(reconciler))
             async for envelope in endpoint.messages():  # It never waits, so no pass sees newer jobs than Nodes.
+                if isinstance(envelope.body, RunQuery):
+                    group.start_soon(self._answer_query, endpoint, envelope, envelope.body.query)
+                    continue
                 reconciler.fleet.handle(envelope.body)
                 self._handle(envelope.body, reconciler)
             group.cancel_scope.cancel()
             reconciler.stand_by()
+
+    async def _answer_query(self, endpoint: Endpoint, envelope: Envelope, query: str) -> None:
+        """Run a query of a job's `waitFor` for the task manager."""
+        try:
+            endpoint.reply(envelope, QueryResult(await self._query(query) or None))
+        except UnavailableError as error:
+            endpoint.reply(envelope, Unreachable(error.reason))
+        finally:
+            fail(envelope, f"{endpoint.name} stopped before it completed the request")
 
     async def _notice_edits(self, reconciler: Reconciler) -> None:
         """Schedule a pass after each change of a rollout. It is urgent unless the change is this module's own."""

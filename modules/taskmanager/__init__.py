@@ -22,6 +22,7 @@ OFFERED_PARTS = (
     "cloud.rules.*",
     "cloud.features.*.rules",
     "cloud.features.etcd.version",
+    "cloud.features.wait_for.check",
     "codes",
 )
 """The further files of this package that the console, the page and the installer may import."""

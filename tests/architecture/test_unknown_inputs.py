@@ -28,6 +28,7 @@ from beehive.api.nodeupgradejob import (
     Prefetch,
     Rollback,
     Verification,
+    WaitCondition,
 )
 from beehive.api.work import Reboot, TaskJobSpec
 from beehive.config import Duration
@@ -38,6 +39,7 @@ from modules import upgrader
 from modules.rollout.plan.model import CheckResult
 from modules.taskmanager.cloud.features.drain.rules import check_access
 from modules.taskmanager.cloud.features.verification.rules import Observation
+from modules.taskmanager.cloud.features.wait_for.rules import WorkloadAnswer
 from modules.taskmanager.cloud.plan import gates
 from modules.taskmanager.cloud.rules.model import PlanContext
 from modules.taskmanager.cloud.rules.result import OK, Failed, Pending
@@ -317,6 +319,15 @@ ROWS = [
     row(
         "prefetched", "the host's result", start, {"spec": {"prefetch": Prefetch()}, "entry": {"prefetch": "Done"}},
         "the host's check downloads what it lacks", missing={"entry": {}}, empty={"entry": {"prefetch": ""}},
+    ),
+    row(
+        "workloads_ready", "the answer for waitFor", lambda answer: start(
+            spec={"wait_for": (WaitCondition(name="a", query="a"),)},
+            workload_answers={"uid-north": answer} if answer else {},
+        ),
+        {"answer": WorkloadAnswer(START, START)}, missing={"answer": None},
+        empty={"answer": WorkloadAnswer(START, START, by_node={})}, stale={"answer": WorkloadAnswer(1, START - 60)},
+        refused={"answer": WorkloadAnswer(START, START, "unknown")}, late={"answer": WorkloadAnswer(0, START)},
     ),
     row(
         "within_disruption_budget", "a neighbour's health", start,

@@ -12,6 +12,7 @@ from beehive.api.meta import ObjectMeta
 from beehive.api.validate import is_text, printable
 from beehive.backoff import doubling
 from beehive.errors import BeehiveError, RejectedError, UnavailableError
+from beehive_cli.console.older_cloud import refuse_for_older_cloud
 from modules.clients.kube.client import MERGE_PATCH, Client
 from modules.clients.kube.kinds import WatchLine
 from modules.clients.kube.responses import Reply, succeeded
@@ -94,6 +95,7 @@ class Resource(Generic[Object]):
 
     async def create(self, body: dict[str, Any], *, dry: bool) -> Stored[Object]:
         """Create an object. With `dry`, the API server validates it but does not store it."""
+        await refuse_for_older_cloud(self._client, body)
         reply = await self._client.create(self._kind.path + _options(dry), msgspec.json.encode(body))
         self._checked(reply, "create", str(body["metadata"].get("name", "")))
         return self.decode(reply.body)._replace(warnings=reply.warnings)
@@ -113,6 +115,7 @@ class Resource(Generic[Object]):
             meta = stored.object.metadata
             if not wanted:
                 return stored
+            await refuse_for_older_cloud(self._client, wanted)
             guard = {"resourceVersion": meta.resource_version, "uid": meta.uid}
             body = msgspec.json.encode(wanted | {"metadata": wanted.get("metadata", {}) | guard})
             reply = await self._client.patch(self._path(name) + _options(dry), body, MERGE_PATCH)

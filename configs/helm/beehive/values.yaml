@@ -199,6 +199,8 @@ allowEdgeNodes: false
 allowPodVerification: false
 # Lets Beehive list and evict the Pods of all namespaces, which jobs with spec.drain need.
 allowDrain: false
+# The resources that spec.waitFor of jobs may read in all namespaces, such as [pods, cephclusters.ceph.rook.io].
+waitForResources: []
 # Affinity of the Pods. The rule against edge nodes is added to each required node selector term.
 affinity: {}
 # More environment variables of the container, such as HTTPS_PROXY: [{ name: …, value: … }], or with valueFrom.

@@ -61,6 +61,7 @@ def summary(pod: Pod) -> NodePod:
         is_mirror=_MIRROR in (meta.annotations or {}),
         is_finished=pod.status.phase in ("Succeeded", "Failed"),
         is_terminating=bool(meta.deletion_timestamp),
+        deleted_at=meta.deletion_timestamp,
         finalizers=tuple(meta.finalizers or ()),
         is_beehive=any(own.items() <= (meta.labels or {}).items() for own in _OWN_LABELS),
         has_empty_dir=any(volume.empty_dir is not None for volume in pod.spec.volumes or ()),

@@ -175,6 +175,9 @@ CLAIMS = {
         *get("/api/v1/pods"),
         *create(f"{SHOP}/pods/one/eviction", "one", apiVersion="policy/v1", kind="Eviction"),
     ],
+    "With `waitForResources`, list those resources, on which anyone who may create a job can test expressions": get(
+        "/apis/apps/v1/statefulsets"
+    ),
     "With `agent.enabled`, review tokens and publish its CA's digest": [
         *create("/apis/authentication.k8s.io/v1/tokenreviews", "", spec={"token": "none"}),
         *annotate(f"{HERE}/configmaps/beehive-agent"),
@@ -223,6 +226,7 @@ OPTIONAL = {
     "allowPodVerification=true": "* list pods",
     "allowDrain=true": "* list pods\n* create pods/eviction",
     "agent.enabled=true": "* create tokenreviews\nkubeedge get pods\nkubeedge patch configmaps beehive-agent",
+    "waitForResources={statefulsets.apps}": "* list statefulsets",
     "pullSecrets.namespaces={shop}": "shop get secrets",
 }
 PERMISSIONS = {

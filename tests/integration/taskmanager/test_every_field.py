@@ -31,6 +31,7 @@ from tests.support.fleet import NEW, OLD, REPOSITORY, TOP
 from tests.support.servers.apiserver import ApiServer, remove_directory
 from tests.support.servers.build import HELM
 from tests.support.servers.images import installation_package
+from tests.support.servers.prometheus import scraping
 from tests.support.servers.registry import Registry
 from tests.support.servers.standins import Variant, standin
 
@@ -79,6 +80,8 @@ class Fleet:
         self.server, self.registry, self.directory = server, registry, directory
         self.used, self.hosts, self.cloud = set(), {}, None
         self.ports = SimpleNamespace(**{name: reserved_port(self) for name in ("websocket", "https", "admission")})
+        self.prometheus = None
+        self.backup_running = 1
         self.digests = {
             version: self.push(version, Variant.CRASHING if version == BROKEN else Variant.GOOD)
             for version in (OLDER, NEW, "v1.23.1", BROKEN, K3S)
@@ -100,7 +103,8 @@ class Fleet:
             "admission.port": self.ports.admission,
             "admission.register.url": f"https://127.0.0.1:{self.ports.admission}",
             "digests.hosts": [self.registry.address], "digests.caFile": str(self.registry.ca_file),
-            "taskmanager.cloud.offlineAfter": "5s",
+            "taskmanager.cloud.offlineAfter": "5s", "informer.waitForResources": ["stores.example.org"],
+            "rollout.prometheus.url": self.prometheus.url,
         })  # fmt: skip
         wait_until(lambda: "beehive-hub" in self.server.kubectl("get", "secrets", "-A"), 60, "The CA", self.cloud)
         labels = {"edge-1": {"region": "north"}, "edge-2": {"region": "north", "tier": "critical"}, "away": {}}
@@ -258,8 +262,9 @@ def shared(_programs, tmp_path_factory):
         settings.write_text(settings.read_text().partition("auth:")[0])
         registry.start()
         made = Fleet(server, registry, directory)
-        made.start()
-        yield made
+        with scraping(directory / "prometheus", lambda: f"backup_running {made.backup_running}\n") as made.prometheus:
+            made.start()
+            yield made
     finally:
         for one in (*made.hosts.values(), made.cloud) if made else ():
             if one:
@@ -538,6 +543,81 @@ def test_node_waits_while_its_neighbour_is_not_ready(fleet):
     finally:
         fleet.set_ready("edge-2", True)
     fleet.wait_for(SUCCESSFUL)
+
+
+_SELECTED = ("apiVersion", "kind", "namespace", "name", "labelSelector.matchLabels")
+_REQUIRED = (f"labelSelector.matchExpressions.{field}" for field in ("key", "operator", "values"))
+
+
+@covers(
+    "pauseSeconds",
+    *(f"waitFor.{field}" for field in ("name", "query", "expr", "allowEmpty")),
+    *(f"waitFor.objects.{field}" for field in (*_SELECTED, *_REQUIRED)),
+)
+def test_node_waits_for_an_alert_and_for_a_custom_resource(fleet):
+    def wait_until_held_by(text):
+        wait_until(lambda: text in fleet.status().get("waiting", ""), 90, f"Waiting for {text}", fleet.cloud)
+
+    def set_health(health):
+        metadata = {"name": "main", "namespace": "default", "labels": {"app": "shop"}}
+        server.apply(
+            {"apiVersion": "example.org/v1", "kind": "Store", "metadata": metadata, "status": {"health": health}}
+        )
+
+    server = fleet.server
+    schema = {"openAPIV3Schema": {"type": "object", "x-kubernetes-preserve-unknown-fields": True}}
+    definition = {
+        "group": "example.org", "scope": "Namespaced", "names": {"kind": "Store", "plural": "stores"},
+        "versions": [{"name": "v1", "served": True, "storage": True, "schema": schema}],
+    }  # fmt: skip
+    head = {"apiVersion": "apiextensions.k8s.io/v1", "kind": "CustomResourceDefinition"}
+    server.apply({**head, "metadata": {"name": "stores.example.org"}, "spec": definition})
+    server.kubectl("wait", "--for=condition=Established", "crd/stores.example.org")
+    set_health("secret-rebuilding")
+    in_shop = [{"key": "app", "operator": "In", "values": ["shop"]}]
+    objects = {"apiVersion": "example.org/v1", "kind": "Store", "namespace": "default", "name": "main"}
+    objects["labelSelector"] = {"matchLabels": {"app": "shop"}, "matchExpressions": in_shop}
+    expression = "object.status.health == 'ok' && node.labels.region == 'north'"
+    store = {"name": "store", "objects": objects, "expr": expression, "allowEmpty": False}
+    fleet.prometheus.start()
+    wait_until(lambda: fleet.prometheus.query("backup_running > 0"), 60, "The first scrape")
+    fleet.create("careful", pauseSeconds=1, waitFor=[{"name": "backup", "query": "backup_running > 0"}, store])
+    wait_until_held_by("waitFor backup: the query returns backup_running{")
+    fleet.backup_running = 0
+    wait_until_held_by("add it to the chart value waitForResources")
+    options = ("--set", "waitForResources={stores.example.org}", "--show-only", "templates/wait-for.yaml")
+    server.kubectl("apply", "-f", "-", stdin=render(HELM.path(), *options))
+    wait_until_held_by("waitFor store: Store default/main does not pass")
+    assert "secret" not in json.dumps(fleet.status())
+    assert not server.get("/api/v1/nodes/edge-1")["spec"].get("unschedulable")
+    manifest = {"apiVersion": f"{GROUP}/v1alpha2", "kind": "NodeUpgradeJob", "metadata": {"name": "planned"}}
+    misspelt = store | {"expr": "object.status.heath == 'ok'"}
+    file = fleet.directory / "planned.json"
+    file.write_text(json.dumps(manifest | {"spec": {"version": NEW, "nodeNames": ["edge-2"], "waitFor": [misspelt]}}))
+    assert "it has no field 'heath'" in " ".join(fleet.beehive("job", "plan", "-f", str(file)).split())
+    set_health("ok")
+    fleet.wait_for(SUCCESSFUL)
+
+
+@covers("drain.skipWaitForDeleteSeconds")
+def test_drain_stops_waiting_for_a_pod_that_never_terminates(fleet):
+    server = fleet.server
+    options = ("--set", "allowDrain=true", "--show-only", "templates/drain.yaml")
+    permission = render(HELM.path(), *options)
+    server.kubectl("apply", "-f", "-", stdin=permission)
+    server.kubectl("delete", "pods", "--all", "--force")
+    server.apply({"apiVersion": "v1", "kind": "ServiceAccount", "metadata": {"name": "default"}})
+    spec = {"nodeName": "edge-1", "terminationGracePeriodSeconds": 1, "containers": [{"name": "c", "image": "no"}]}
+    server.apply({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "stuck"}, "spec": spec})
+    fleet.set_ready("stuck", True, kind="pod")
+    server.kubectl("patch", "pod", "stuck", "--subresource=status", "-p", '{"status": {"phase": "Running"}}')
+    try:
+        fleet.create("impatient", drain={"force": True, "skipWaitForDeleteSeconds": 1})
+        fleet.wait_for(SUCCESSFUL)
+        assert server.get("/api/v1/namespaces/default/pods/stuck")["metadata"]["deletionTimestamp"]
+    finally:
+        server.kubectl("delete", "pod", "stuck", "--force")
+        server.kubectl("delete", "-f", "-", stdin=permission)
 
 
 @covers("drain.timeoutSeconds", "drain.deleteEmptyDirData", "drain.force")

@@ -209,6 +209,13 @@ ROWS = [
         stale={"files": {"srv/app/data": Path()}},
     ),
     row(
+        "restorable.check_directory", "the application's directory", check_paths,
+        {"target": replace(FILE, service="app", executable="/srv/app/data/program", directory="/srv/app/data"),
+         "files": {"srv/app/data/program": ""}}, LOCAL,
+        empty={"files": {"srv/app/data": ""}}, refused={"files": {"srv/app/data": Path("data")}},
+        stale={"files": {"srv/app/data/program": Path("../other"), "srv/app/other": ""}},
+    ),
+    row(
         "restorable.check_link_in_database", "a symlink", check_database, {"leads_to": "rows"},
         "a symlink that leads nowhere has no data to lose", refused={"leads_to": "../../../../srv/other"},
     ),

@@ -46,9 +46,14 @@ from beehive.messages.kubernetes import (
 from beehive.module import Endpoint
 
 try:
+    from beehive.messages.workloads import ListObjects
     from beehive_cli.demo.apiserver import patch_json
+
+    _NEWER_REQUESTS = (ListObjects,)
 except ImportError:  # The simulated year also runs on release 0.5.0.
     from modules.demo.apiserver import patch_json
+
+    _NEWER_REQUESTS = ()
 
 Object = NodeUpgradeJob | Node
 Patch = PatchJobStatus | PatchJob | PatchNode
@@ -169,6 +174,7 @@ class MemoryInformer:
         CheckDrainAccess,
         ListNodePods,
         EvictPod,
+        *_NEWER_REQUESTS,
     )
     sends = (JobChanged, JobGone, NodeChanged, NodeGone, LeadershipChanged, ApiReachabilityChanged)
     asks = ()
@@ -196,7 +202,7 @@ class MemoryInformer:
             endpoint.reply(envelope, body.node in self.store.leases)
         elif isinstance(body, ListPods):
             endpoint.reply(envelope, self.store.list_pods(body))
-        elif isinstance(body, GetServerVersion | CheckDrainAccess | ListNodePods | EvictPod):
+        elif isinstance(body, (GetServerVersion, CheckDrainAccess, ListNodePods, EvictPod, *_NEWER_REQUESTS)):
             raise NotImplementedError("no scenario drains a node or changes a Kubernetes version")
         elif isinstance(body, DeleteJob):
             endpoint.reply(envelope, self.store.deleted(body))

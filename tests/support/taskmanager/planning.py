@@ -12,6 +12,7 @@ from modules.taskmanager.cloud.features.etcd.rules import EtcdFacts
 from modules.taskmanager.cloud.features.images.rules import DigestFacts, LoginFacts
 from modules.taskmanager.cloud.features.skew.rules import SkewFacts
 from modules.taskmanager.cloud.features.verification.rules import Observation, VerificationFacts
+from modules.taskmanager.cloud.features.wait_for.rules import WorkloadFacts
 from modules.taskmanager.cloud.plan import Fleet, PendingUpdates, Plan, plan
 from tests.support.fakes.jobs import START, fleet, with_status
 
@@ -20,7 +21,7 @@ Said = Mapping[str, TaskReport | Sequence[TaskReport]]
 
 def updates_of(**news: Any) -> PendingUpdates:
     """Build the planner's input. An argument that names a field of a feature's facts goes there."""
-    kinds = (DigestFacts, EtcdFacts, LoginFacts, SkewFacts, VerificationFacts)
+    kinds = (DigestFacts, EtcdFacts, LoginFacts, SkewFacts, VerificationFacts, WorkloadFacts)
     facts = [kind(**{name: news.pop(name) for name in kind.__struct_fields__ if name in news}) for kind in kinds]
     return PendingUpdates(facts=facts, **news)
 

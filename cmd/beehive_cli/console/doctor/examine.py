@@ -11,7 +11,7 @@ from beehive.api.node import Node
 from beehive.config import Source, load
 from beehive.errors import BeehiveError, ConfigError, UnavailableError
 from beehive.runtime import sections
-from beehive_cli.console.doctor import dry_runs, fleet, hub, installation, kubeedge, permissions
+from beehive_cli.console.doctor import conflicts, dry_runs, fleet, hub, installation, kubeedge, permissions
 from beehive_cli.console.doctor.cluster import Cluster, Object, at
 from beehive_cli.console.doctor.findings import Check, Finding
 from beehive_cli.console.installation import variables_of
@@ -33,6 +33,8 @@ _CHECKS: tuple[tuple[str, Examination, bool], ...] = (
     ("certificates", hub.certificates, True),
     ("trust", hub.hosts_trust, True),
     ("kubeedge", kubeedge.kubeedge, False),
+    ("fields", conflicts.ignored_fields, True),
+    ("other tools", conflicts.other_tools, False),
     ("installer", fleet.installer, False),
     ("agents", fleet.agents, False),
     ("work", fleet.work, True),

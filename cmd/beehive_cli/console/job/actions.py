@@ -35,10 +35,13 @@ from beehive_cli.console.job.explain import ended
 from beehive_cli.console.job.plan_etcd import with_verdict
 from beehive_cli.console.job.plan_image import check_image
 from beehive_cli.console.output import parse_time
+from modules.clients.expressions.syntax import expression_problems
+from modules.rollout.config import Prometheus
 from modules.taskmanager import codes
 from modules.taskmanager.codes import nodes
 
 Change = dict[str, Any]
+_NO_PROMETHEUS = Prometheus()
 _AGENT_REPORT_SECONDS = 5.0
 """How long `job watch` waits after the end of a job for the last reports of its agents."""
 
@@ -151,18 +154,23 @@ def _must_not_be_aborted(job: NodeUpgradeJob) -> None:
         )
 
 
-async def preview(jobs: Jobs, manifest: Manifest, now: float, quorum: QuorumEvaluated) -> plan.Preview:
+async def preview(
+    jobs: Jobs, manifest: Manifest, now: float, quorum: QuorumEvaluated, prometheus: Prometheus = _NO_PROMETHEUS
+) -> plan.Preview:
     """Preview what the job would do. Raise RejectedError, listing all problems, if it is invalid."""
     job = job_of(manifest)
+    if problem := next(expression_problems(job.spec), None):
+        raise RejectedError(problem)
     others, known, api_server = await asyncio.gather(jobs.of_all_kinds(), jobs.nodes(), jobs.server_version())
     expected = with_verdict(
         plan.preview(job, [existing.job for existing in others], known, now, api_server), known, quorum, now
     )
-    names = (name for group in expected.groups if group.phase in (IN_PROGRESS, PENDING) for name in group.nodes)
+    names = [name for group in expected.groups if group.phase in (IN_PROGRESS, PENDING) for name in group.nodes]
     drained = {
         name for name in names if (node := known.get(name)) and disrupts(job.spec, node) and drain_of(job.spec, node)
     }
-    remarks = (*expected.remarks, *await jobs.budget_warnings(drained))
+    waits = await jobs.try_wait_for(prometheus, job.spec, [name for name in names if name in known], known)
+    remarks = (*expected.remarks, *await jobs.budget_warnings(drained), *waits)
     return replace(expected, remarks=remarks, image=await check_image(job.spec))
 
 

@@ -2,7 +2,7 @@
 
 import asyncio
 import contextlib
-from collections.abc import AsyncGenerator, Callable, Collection
+from collections.abc import AsyncGenerator, Callable, Collection, Mapping, Sequence
 from functools import partial
 from typing import Any
 from urllib.parse import quote
@@ -12,7 +12,7 @@ from msgspec import Struct
 
 from beehive.api.kinds import KINDS, OPTIONAL_KINDS, UPGRADES, JobKind, decode_job, find_kind
 from beehive.api.node import Node
-from beehive.api.nodeupgradejob import API_VERSION, PLURAL, NodeUpgradeJob
+from beehive.api.nodeupgradejob import API_VERSION, PLURAL, NodeUpgradeJob, NodeUpgradeJobSpec
 from beehive.api.validate import printable
 from beehive.errors import RejectedError
 from beehive.messages.etcd import QuorumEvaluated
@@ -24,6 +24,7 @@ from modules.clients.kube.client import Client
 from modules.clients.kube.responses import is_missing
 from modules.clients.kube.server_version import get_server_version
 from modules.etcdmanager.config import Config as EtcdConfig
+from modules.rollout.config import Prometheus
 
 JOBS = f"/apis/{API_VERSION}/{PLURAL}"
 NODES = "/api/v1/nodes"
@@ -101,6 +102,16 @@ class Jobs:
     async def budget_warnings(self, drained: Collection[str]) -> list[str]:
         """Name the PodDisruptionBudgets that would make the drain of these nodes fail."""
         return await budget_warnings(self._client, drained)
+
+    async def try_wait_for(
+        self, config: Prometheus, spec: NodeUpgradeJobSpec, names: Sequence[str], nodes: Mapping[str, Node]
+    ) -> list[str]:
+        """Say for each entry of `waitFor` whether it passes now for the nodes with these names."""
+        if not spec.wait_for or spec.is_rollback:
+            return []
+        from beehive_cli.console.job.plan_wait_for import try_wait_for  # noqa: PLC0415 - it loads httpx
+
+        return await try_wait_for(self._client, config, spec, names, nodes)
 
     async def server_version(self) -> str | None:
         """Return the API server's version, or None if it cannot be read."""

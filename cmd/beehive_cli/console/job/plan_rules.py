@@ -38,7 +38,12 @@ class WindowPreview(Struct, frozen=True):
 
 def without_rules(job: NodeUpgradeJob) -> NodeUpgradeJob:
     """Return the job without the rules that `with_rules` applies."""
-    return replace(job, spec=replace(job.spec, windows=None, disruption_budget=None, allow_version_skew=True))
+    return replace(
+        job,
+        spec=replace(
+            job.spec, windows=None, disruption_budget=None, wait_for=None, pause_seconds=None, allow_version_skew=True
+        ),
+    )
 
 
 def with_rules(
@@ -83,6 +88,8 @@ def rule_remarks(job: NodeUpgradeJob, status: JobStatus, nodes: Mapping[str, Nod
     if budget := spec.disruption_budget:
         group = f"per {' and '.join(budget.group_by)}" if budget.group_by else "in the cluster"
         result.append(f"At most {budget.max_unavailable:,} {group} may be unavailable, counting NotReady Nodes.")
+    if spec.pause_seconds:
+        result.append(f"After each node, the job pauses for {spec.pause_seconds:,} s.")
     if spec.drain and spec.target != AGENT_TARGET:
         result.append("Each node is drained first.")
     if work_of(spec) == Reboot(if_required=True):

@@ -5,20 +5,14 @@ values, so a rule that needs them is rejected at startup. Its `size()` of a stri
 """
 
 import re
-import sys
 from collections.abc import Iterator
-from types import ModuleType
 from typing import Any, Final, NamedTuple
 
 from beehive_cli.demo.apiserver.kinds import Schema
 from beehive_cli.demo.apiserver.schema import type_name
 from beehive_cli.demo.apiserver.shaping import NOTHING, at, field_schema, join
 from beehive_cli.demo.apiserver.status import Cause
-
-# The package imports its own command line, which would add typer and prompt-toolkit to each start and to the tarball.
-sys.modules.setdefault("cel.cli", ModuleType("cel.cli"))
-
-import cel  # noqa: E402
+from modules.clients.expressions.syntax import compiled
 
 _TEMPLATES: Final = {
     "FieldValueForbidden": "Forbidden: {message}",
@@ -35,7 +29,7 @@ class _Expression:
     """A compiled CEL expression. Raises ValueError if it is invalid or calls an unsupported function."""
 
     def __init__(self, source: str) -> None:
-        self._program = cel.compile(source)
+        self._program = compiled(source)
         if unknown := {name for name in self._program.functions() if name[0].isalpha()} - _FUNCTIONS:
             raise ValueError(f"{source!r} calls the unsupported function {min(unknown)}")
         self.reads_old = "oldSelf" in self._program.variables()

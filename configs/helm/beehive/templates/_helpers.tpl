@@ -60,6 +60,9 @@ helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version | replace "+" "_" }}
 {{- with (.Values.pullSecrets).namespaces -}}
 {{- $_ := set $known.informer "pullSecretNamespaces" . -}}
 {{- end -}}
+{{- with .Values.waitForResources -}}
+{{- $_ := set $known.informer "waitForResources" . -}}
+{{- end -}}
 {{- if include "beehive.separate" . -}}
 {{- $_ := set $known "bridge" (include "beehive.bridge" . | fromYaml) -}}
 {{- $_ = set $known.cloudhub "maxNodes" (int64 .Values.hub.maxNodes) -}}

@@ -11,6 +11,7 @@ from modules.taskmanager.cloud.features.reboot.queries import RebootQueries
 from modules.taskmanager.cloud.features.skew.server_version import ServerVersion
 from modules.taskmanager.cloud.features.verification.pod_baseline import PodBaseline
 from modules.taskmanager.cloud.features.verification.verifier import Verifier
+from modules.taskmanager.cloud.features.wait_for.checker import WorkloadChecker
 from modules.taskmanager.cloud.term import Term
 
 FEATURES: list[type[Feature]] = [
@@ -24,6 +25,7 @@ FEATURES: list[type[Feature]] = [
     PullLogins,
     ServerVersion,
     QuorumTracker,
+    WorkloadChecker,
     Verifier,
     Prefetcher,  # It stops any prefetch that no earlier feature knows.
 ]

@@ -27,6 +27,7 @@ from modules.taskmanager.cloud.features.images.rules import has_logins
 from modules.taskmanager.cloud.features.prefetch.rules import prefetched
 from modules.taskmanager.cloud.features.reboot.rules import may_reboot
 from modules.taskmanager.cloud.features.skew.rules import keeps_version_skew
+from modules.taskmanager.cloud.features.wait_for.rules import workloads_ready
 from modules.taskmanager.cloud.plan.control_plane import control_plane_in_order
 from modules.taskmanager.cloud.plan.disruption import within_disruption_budget
 from modules.taskmanager.cloud.rules.eligibility import eligible, not_withdrawn, one_host, still_selected
@@ -119,6 +120,7 @@ GATES: tuple[Gate, ...] = (
     within_disruption_budget,
     one_etcd_node_at_a_time,
     keeps_etcd_quorum,
+    workloads_ready,
 )
 """The gates in the order in which they run. Those after `eligible` may assume that the Node exists."""
 _FOR_RESTARTS = (one_etcd_node_at_a_time, keeps_etcd_quorum)

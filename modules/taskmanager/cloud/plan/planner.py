@@ -8,6 +8,7 @@ from beehive.api.kinds import kind_of
 from beehive.api.node import Node
 from beehive.api.nodeupgradejob import COMPLETED, FAILURE, IN_PROGRESS, PENDING, JobStatus, NodeUpgradeJob
 from beehive.api.selection import selected
+from modules.taskmanager.cloud.features.wait_for.rules import held_up_nodes
 from modules.taskmanager.cloud.plan.phases import is_settled, next_status
 from modules.taskmanager.cloud.plan.reports import merged_entries
 from modules.taskmanager.cloud.rules.entries import entries_of
@@ -66,6 +67,7 @@ class Planner:
             outside_window=tuple(self._outside_window),
             needs_api_server_version=self._context.needs_api_server_version,
             health_requests=tuple(self._context.health_requests),
+            workload_questions=self._context.workload_questions,
         )
 
     def _merge_reports(self, job: NodeUpgradeJob) -> None:
@@ -94,14 +96,17 @@ class Planner:
     def _claim_pending(self, job: NodeUpgradeJob) -> None:
         """Register the job's interest in its Pending nodes or, before Init, in the nodes that it would select.
 
-        A job that waits for a window claims nothing, so that an urgent job need not wait for that window too. Nor does
-        a job that does not disrupt its nodes.
+        A job that waits for a window or for its workloads claims nothing, so that an urgent job need not wait too. Nor
+        does a job that does not disrupt its nodes.
         """
         if job.spec.suspend or job.spec.abort or job.metadata.deletion_timestamp or not kind_of(job).disrupts:
             return
         names = selected(job.spec, self._context.nodes) if begins(job) else self._nodes_in(PENDING, job)
         if job.spec.windows and not begins(job):
             names = [name for name in names if self._is_in_window(job, name)]
+        if job.spec.wait_for:
+            held_up = held_up_nodes(job, names, self._context)
+            names = [name for name in names if name not in held_up]
         _claim(self._context.wanted, names, job)
 
     def _is_in_window(self, job: NodeUpgradeJob, node: str) -> bool:

@@ -140,6 +140,15 @@ class PendingUpdates(Struct, frozen=True):
     """Whether a new job is stored as InProgress at once, because CloudCore queues each job that it sees in Init."""
 
 
+class WorkloadQuestion(Struct, frozen=True):
+    """A job's need for a check of its `waitFor`."""
+
+    is_urgent: bool
+    """Whether the job has no answer that still counts."""
+    nodes: list[str]
+    """The nodes that wait for nothing else."""
+
+
 class Plan(Struct, frozen=True):
     """The result of planning all jobs."""
 
@@ -152,6 +161,8 @@ class Plan(Struct, frozen=True):
     """The stored assignments whose window has closed. They are cancelled instead of started."""
     needs_api_server_version: bool = False
     health_requests: tuple[tuple[str, WatchHealth], ...] = ()
+    workload_questions: Mapping[str, WorkloadQuestion] = {}
+    """By UID of each job whose `waitFor` must be checked, what to check."""
 
 
 class Holder(Struct, frozen=True):
@@ -185,6 +196,9 @@ class PlanContext:
         """Whether a gate has used the API server's version, or is waiting for it."""
         self.health_requests: list[tuple[str, WatchHealth]] = []
         """The nodes whose health a verification needs, each with its request."""
+        self.last_node_ended: dict[str, float] = {}
+        """By UID of a job that waits between nodes, when one of its or its rollout's nodes last finished."""
+        self.workload_questions: dict[str, WorkloadQuestion] = {}
         self._computed: dict[Hashable, Any] = {type(facts): facts for facts in updates.facts}
 
     @cached_property

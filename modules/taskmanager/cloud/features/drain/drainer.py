@@ -17,7 +17,14 @@ from beehive.messages.drain import CheckDrainAccess, Evicted, EvictPod, ListNode
 from beehive.messages.kubernetes import Unreachable
 from modules.taskmanager import codes
 from modules.taskmanager.cloud.features.base import Obstacle, PreparationStep
-from modules.taskmanager.cloud.features.drain.rules import check_access, describe, objection, times_out_at, to_evict
+from modules.taskmanager.cloud.features.drain.rules import (
+    check_access,
+    describe,
+    is_given_up,
+    objection,
+    times_out_at,
+    to_evict,
+)
 from modules.taskmanager.cloud.lookup import Lookup
 from modules.taskmanager.cloud.rules.model import End, Wait
 from modules.taskmanager.cloud.rules.ownership import Owner
@@ -112,6 +119,7 @@ class Drainer(PreparationStep):
         Like kubectl, it evicts nothing while the job's settings forbid evicting any of the Pods.
         """
         pods = [pod for pod in to_evict(listed, entry.since) if drain.pods is None or pod.uid in drain.pods]
+        pods = [pod for pod in pods if not is_given_up(pod, settings, self._term.environment.now())]
         if forbidden := [(pod, why) for pod in pods if (why := objection(pod, settings))]:
             return forbidden
         drain.pods = {pod.uid for pod in pods}

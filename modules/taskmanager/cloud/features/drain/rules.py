@@ -7,7 +7,7 @@ from beehive.api.node import Node
 from beehive.api.nodeupgradejob import Drain, NodeEntry, NodeUpgradeJob
 from beehive.api.selection import selected
 from beehive.messages.drain import NodePod
-from modules.taskmanager.cloud.rules.entries import since
+from modules.taskmanager.cloud.rules.entries import parse_time, since
 from modules.taskmanager.cloud.rules.result import OK, Failed, Result
 
 _GRACE_SECONDS = 60
@@ -49,6 +49,13 @@ def to_evict(pods: Iterable[NodePod], assigned_at: str) -> list[NodePod]:
     """
     leaving = (pod for pod in pods if leaves(pod) and not (pod.tolerates_cordon and pod.created_at >= assigned_at))
     return sorted(leaving, key=lambda pod: (pod.is_beehive, pod.namespace, pod.name))
+
+
+def is_given_up(pod: NodePod, drain: Drain, now: float) -> bool:
+    """Return whether the drain no longer waits for a Pod. As for kubectl, the time counts from `deletionTimestamp`."""
+    seconds = drain.skip_wait_for_delete_seconds
+    deletion = parse_time(pod.deleted_at) if pod.deleted_at else 0.0
+    return bool(seconds and deletion and now - deletion > seconds)
 
 
 def objection(pod: NodePod, drain: Drain) -> str | None:

@@ -1,0 +1,49 @@
+"""`beehive job plan`: try each entry of a job's `waitFor` with this user's permissions."""
+
+from collections.abc import Mapping, Sequence
+
+from beehive.api.node import Node
+from beehive.api.nodeupgradejob import NodeUpgradeJobSpec
+from beehive.errors import UnavailableError
+from beehive.messages.kubernetes import Unreachable
+from beehive.messages.workloads import QueryResult
+from beehive.text import some
+from modules.clients.expressions.evaluation import NodeVariable
+from modules.clients.kube.any_objects import list_objects
+from modules.clients.kube.client import Client
+from modules.rollout import prometheus
+from modules.rollout.config import Prometheus
+from modules.taskmanager.cloud.features.wait_for.check import Sources, check, refers_to_node
+
+_MAX_NODES = 20
+
+
+async def try_wait_for(
+    client: Client, config: Prometheus, spec: NodeUpgradeJobSpec, names: Sequence[str], nodes: Mapping[str, Node]
+) -> list[str]:
+    """Return a sentence for each entry. `names` are the nodes that would start, of which the first few are tried."""
+
+    async def run_query(query: str) -> QueryResult | Unreachable:
+        if not config.url:
+            return Unreachable(
+                "this command does not know the cloud's Prometheus; give --config FILE with rollout.prometheus"
+            )
+        try:
+            return QueryResult(await prometheus.query(config, query) or None)
+        except UnavailableError as error:
+            return Unreachable(error.reason)
+
+    sources = Sources(lambda selection: list_objects(client, selection, None), run_query, shows_errors=True)
+    tried = [NodeVariable(name, dict(nodes[name].metadata.labels or {})) for name in names[:_MAX_NODES]]
+    sentences = []
+    for condition in spec.wait_for or ():
+        obstacles = await check(condition, tried, sources)
+        obstacle = next(filter(None, obstacles), None)
+        if obstacle is None:
+            sentences.append(f"waitFor {condition.name} passes now.")
+        elif refers_to_node(condition):
+            waiting = [node.name for node, reason in zip(tried, obstacles, strict=True) if reason]
+            sentences.append(f"{some(waiting)} would wait now for {obstacle}.")
+        else:
+            sentences.append(f"The nodes would wait now for {obstacle}.")
+    return sentences

@@ -1,0 +1,1 @@
+"""Wait for the workloads before each node: `spec.waitFor` and `spec.pauseSeconds`."""

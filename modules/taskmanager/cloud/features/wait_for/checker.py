@@ -1,0 +1,79 @@
+"""Check a job's `waitFor` in the background while one of its nodes waits for nothing else.
+
+Each job asks each of its sources at most once in a period, however many nodes wait. An entry that refers to the node is
+evaluated for a limited number of them, and if none of those may start, the next period takes the next ones.
+"""
+
+from functools import partial
+
+from beehive.api.nodeupgradejob import NodeUpgradeJobSpec
+from beehive.messages.workloads import ListObjects, RunQuery
+from modules.clients.expressions.evaluation import NodeVariable
+from modules.taskmanager.cloud.features.base import Feature
+from modules.taskmanager.cloud.features.wait_for.check import Sources, check, refers_to_node
+from modules.taskmanager.cloud.features.wait_for.rules import WorkloadAnswer, WorkloadFacts
+from modules.taskmanager.cloud.lookup import Lookup
+from modules.taskmanager.cloud.rules.model import Plan
+from modules.taskmanager.cloud.rules.result import Ok, Result
+
+PERIOD_SECONDS = 10.0
+_MIN_NODES, _MAX_NODES = 20, 200
+_MAX_CONCURRENT_CHECKS = 2
+"""Each may run a child process."""
+
+
+class WorkloadChecker(Feature):
+    """The latest answers for the jobs that have `waitFor`."""
+
+    asks = (ListObjects, RunQuery)
+
+    def set_up(self) -> None:
+        self._answers = Lookup[str, WorkloadAnswer](
+            self._term,
+            lambda uid: uid in self._cache.unsettled,
+            PERIOD_SECONDS,
+            ok_for=PERIOD_SECONDS,
+            max_concurrent=_MAX_CONCURRENT_CHECKS,
+        )
+        response = self._term.requests.response
+        self._sources = Sources(
+            lambda selection: response(ListObjects(selection=selection)), lambda query: response(RunQuery(query=query))
+        )
+
+    def observe(self) -> WorkloadFacts:
+        return WorkloadFacts({uid: result.value for uid, result in self._answers.results() if isinstance(result, Ok)})
+
+    async def act(self, plan: Plan) -> None:
+        """Begin the checks that are due. A node that has finished makes the next one due at once."""
+        for uid, question in plan.workload_questions.items():
+            state = self._cache.states.get(uid)
+            if state is None:
+                continue
+            if question.is_urgent:
+                self._answers.expire(uid)
+            self._answers.get(uid, partial(self._check, uid, state.job.spec, question.nodes))
+
+    async def _check(self, uid: str, spec: NodeUpgradeJobSpec, waiting: list[str]) -> Result[WorkloadAnswer]:
+        asked_at = self._term.environment.now()
+        conditions = spec.wait_for or ()
+        nodes = self._next_nodes(uid, spec, waiting)
+        by_node: dict[str, str | None] | None = None
+        for condition in sorted(conditions, key=refers_to_node):
+            obstacles = await check(condition, nodes, self._sources)
+            if refers_to_node(condition):
+                earlier = by_node or {}
+                by_node = {node.name: earlier.get(node.name) or why for node, why in zip(nodes, obstacles, strict=True)}
+            elif obstacles[0]:
+                return Ok(WorkloadAnswer(asked_at, self._term.environment.now(), obstacles[0]))
+        return Ok(WorkloadAnswer(asked_at, self._term.environment.now(), None, by_node))
+
+    def _next_nodes(self, uid: str, spec: NodeUpgradeJobSpec, waiting: list[str]) -> list[NodeVariable]:
+        """Return the nodes to check now, beginning after those that the last check has found held up."""
+        previous = self._answers.peek(uid)
+        checked = (previous.value.by_node if isinstance(previous, Ok) else None) or {}
+        held_up = [name for name, obstacle in checked.items() if obstacle]
+        first = waiting.index(held_up[-1]) + 1 if held_up and held_up[-1] in waiting else 0
+        count = min(_MAX_NODES, max(_MIN_NODES, spec.concurrency))
+        names = (*waiting[first:], *waiting[:first])[:count]
+        nodes = self._cache.nodes
+        return [NodeVariable(name, dict(nodes[name].metadata.labels or {})) for name in names if name in nodes]

@@ -1,0 +1,104 @@
+"""Let a node start only after the pause, and only if a recent check has found that every entry of `waitFor` passes."""
+
+from collections.abc import Iterable, Mapping
+
+from msgspec import Struct
+
+from beehive.api.health import health_of
+from beehive.api.kinds import kind_of
+from beehive.api.nodeupgradejob import FAILURE, SUCCESSFUL, UNKNOWN, NodeEntry, NodeUpgradeJob
+from beehive.environment import rfc3339
+from modules.taskmanager.cloud.rules.entries import entries_of, parse_time, since
+from modules.taskmanager.cloud.rules.jobs import rollout_of
+from modules.taskmanager.cloud.rules.model import ALLOW, Decision, PlanContext, Wait, WorkloadQuestion
+
+MAX_AGE_SECONDS = 30.0
+_CHECKING = Wait("waitFor is being checked")
+
+
+class WorkloadAnswer(Struct, frozen=True):
+    """The result of checking all entries of one job's `waitFor` once."""
+
+    asked_at: float
+    """When the check began, in seconds since the epoch."""
+    answered_at: float
+    obstacle: str | None = None
+    """Why no node may start."""
+    by_node: Mapping[str, str | None] | None = None
+    """For each node that was checked, why it may not start. It is None if no entry refers to the node."""
+
+
+class WorkloadFacts(Struct, frozen=True):
+    """The latest answer for each job, by its UID."""
+
+    workload_answers: Mapping[str, WorkloadAnswer] = {}
+
+
+def workloads_ready(job: NodeUpgradeJob, entry: NodeEntry, context: PlanContext) -> Decision:
+    """Wait for `pauseSeconds` and `waitFor`. The alerts of a bad release must not hold up its cure."""
+    spec = job.spec
+    if not (spec.wait_for or spec.pause_seconds) or spec.is_rollback or _is_broken(job, entry.node_name, context):
+        return ALLOW
+    last_end = context.last_node_ended.get(job.metadata.uid, 0.0)
+    # A status has whole seconds, so the node may have ended up to a second later.
+    earliest = last_end + 1 + (spec.pause_seconds or 0)
+    if context.now < earliest:
+        return Wait(
+            f"pausing between nodes until {rfc3339(earliest)}" if spec.pause_seconds else _CHECKING.reason, earliest
+        )
+    if not spec.wait_for:
+        return ALLOW
+    answer = context.facts(WorkloadFacts).workload_answers.get(job.metadata.uid)
+    if answer and (answer.asked_at < earliest or abs(context.now - answer.answered_at) > MAX_AGE_SECONDS):
+        answer = None
+    decision = _decide(answer, entry.node_name)
+    if isinstance(decision, Wait):
+        question = context.workload_questions.setdefault(job.metadata.uid, WorkloadQuestion(answer is None, []))
+        question.nodes.append(entry.node_name)
+    return decision
+
+
+def _decide(answer: WorkloadAnswer | None, node: str) -> Decision:
+    if answer is None:
+        return _CHECKING
+    if answer.obstacle:
+        return Wait(answer.obstacle)
+    if answer.by_node is None:
+        return ALLOW
+    if node not in answer.by_node:
+        return _CHECKING
+    obstacle = answer.by_node[node]
+    return Wait(obstacle) if obstacle else ALLOW
+
+
+def _is_broken(job: NodeUpgradeJob, node: str, context: PlanContext) -> bool:
+    """Return whether the target that the job changes on this node is `Down` or `Unhealthy`."""
+    if not kind_of(job).needs_target:
+        return False
+    health = health_of(context.nodes[node], job.spec.target, context.fleet.reported(node))
+    return health is not None and health.is_broken
+
+
+def note_last_end(job: NodeUpgradeJob, entries: Iterable[NodeEntry], context: PlanContext) -> None:
+    """Note when a node of this job, or of another job of its rollout, has last finished. `entries` are the newest."""
+    if not (job.spec.wait_for or job.spec.pause_seconds):
+        return
+    ends = [_last_end(entries)]
+    for other in context.by_rollout.get(rollout_of(job), ()):
+        if other is job or not (other.status.successful or other.status.failed or other.status.unknown):
+            continue
+        completed = other.status.completion_time
+        ends.append(parse_time(completed) if completed else _last_end(entries_of(other.status)))
+    context.last_node_ended[job.metadata.uid] = max(ends)
+
+
+def _last_end(entries: Iterable[NodeEntry]) -> float:
+    return max((since(entry) for entry in entries if entry.phase in (SUCCESSFUL, FAILURE, UNKNOWN)), default=0.0)
+
+
+def held_up_nodes(job: NodeUpgradeJob, names: Iterable[str], context: PlanContext) -> set[str]:
+    """Return those of the nodes for which the job's latest check has found an obstacle."""
+    answer = context.facts(WorkloadFacts).workload_answers.get(job.metadata.uid)
+    if answer is None:
+        return set()
+    return {name for name in names if answer.obstacle or (answer.by_node or {}).get(name)}

@@ -1,0 +1,53 @@
+"""The expressions of `waitFor`, with the real library in its child process."""
+
+import json
+
+import pytest
+from msgspec import Raw
+
+from beehive.api.nodeupgradejob import NodeUpgradeJobSpec, WaitCondition
+from beehive.errors import UnavailableError
+from modules.clients.expressions.evaluation import NodeVariable, Objection, evaluate
+from modules.clients.expressions.syntax import expression_problems, uses_node
+
+
+def objects(*items):
+    return [Raw(json.dumps(item).encode()) for item in items]
+
+
+async def test_first_object_that_does_not_pass_is_found_for_each_node():
+    pods = objects({"node": "a"}, {"node": "b"}, {})
+    nodes = [NodeVariable(name, {}) for name in "bc"]
+    on_b, on_c = await evaluate("object.node != node.name", pods, nodes)
+    assert (on_b, on_c.index, "no field 'node'" in on_c.error) == (Objection(1), 2, True)
+
+
+async def test_only_true_passes():
+    results = await evaluate(
+        "node.name == 'a' ? true : node.name", objects({}), [NodeVariable(name, {}) for name in "ab"]
+    )
+    assert results == [None, Objection(0, "the result is neither true nor false")]
+
+
+async def test_endless_expression_is_killed():
+    expression = "object.n.all(a, object.n.all(b, object.n.all(c, object.n.all(d, true))))"
+    with pytest.raises(UnavailableError, match=r"took more than 0\.5 s"):
+        await evaluate(expression, objects({"n": list(range(1000))}), [None], limit=0.5)
+
+
+@pytest.mark.parametrize(
+    ("expression", "problem"),
+    [
+        ("object.status.conditions.exists(c, c.type == 'Ready') && type(node.name) == string", None),
+        ("object.a ==", "not valid CEL at line 1"),
+        ("status.phase == 'Ready'", "there is no variable status"),
+    ],
+)
+def test_expression_is_compiled(expression, problem):
+    spec = NodeUpgradeJobSpec(version="v1.0.0", wait_for=(WaitCondition(name="a", expr=expression),))
+    problems = list(expression_problems(spec))
+    assert problems == [] if problem is None else problems[0].startswith(f"spec.waitFor[0].expr: {problem}")
+
+
+def test_field_named_node_is_not_the_variable():
+    assert (uses_node("object.node == 'a'"), uses_node("object.a == node['name']")) == (False, True)

@@ -1,0 +1,153 @@
+"""No node starts before its workloads are ready, and nothing that cures them has to wait."""
+
+import asyncio
+import json
+
+import pytest
+from msgspec import Raw
+
+from beehive.api import validate
+from beehive.api.inventory import INVENTORY
+from beehive.api.nodeupgradejob import NodeUpgradeJobSpec, ObjectSelection, Rollback, WaitCondition
+from beehive.messages.kubernetes import Rejected, Unreachable
+from beehive.messages.workloads import ListObjects, Objects, QueryResult, RunQuery
+from modules.clients.expressions.evaluation import Objection
+from modules.taskmanager.cloud.features.wait_for import check
+from modules.taskmanager.cloud.features.wait_for.rules import WorkloadAnswer
+from tests.support.fakes.jobs import START, a_job, a_node, phases, success
+from tests.support.health import CRASHED, inventory
+from tests.support.taskmanager.controller import Cluster
+from tests.support.taskmanager.planning import settled
+
+ALERTS = WaitCondition(name="alerts", query="ALERTS")
+PODS = ObjectSelection(api_version="v1", kind="Pod")
+ELSEWHERE = WaitCondition(name="batch", objects=PODS, expr="object.on != node.name")
+NODES = {name: a_node(name) for name in "ab"}
+FIRING = {"uid-north": WorkloadAnswer(START, START, "waitFor alerts: it fires")}
+
+
+def running(job):
+    return [name for name, phase in phases(job.status).items() if phase == "InProgress"]
+
+
+# ---- The rules ------------------------------------------------------------------------------------------------------
+
+
+def test_answer_from_before_the_last_node_finished_does_not_count():
+    before = {"uid-north": WorkloadAnswer(START, START)}
+    job = settled(a_job("a", "b", wait_for=(ALERTS,)), nodes=NODES, workload_answers=before)
+    assert running(job) == ["a"]
+    job = settled(job, nodes=NODES, said={"a": success()}, at=5, workload_answers=before)
+    assert running(settled(job, nodes=NODES, at=8, workload_answers=before)) == []
+    after = {"uid-north": WorkloadAnswer(START + 7, START + 7)}
+    assert running(settled(job, nodes=NODES, at=8, workload_answers=after)) == ["b"]
+
+
+def test_pause_follows_each_node_but_does_not_precede_the_first():
+    job = settled(a_job("a", "b", pause_seconds=60), nodes=NODES)
+    job = settled(job, nodes=NODES, said={"a": success()})
+    assert "b: pausing between nodes until" in settled(job, nodes=NODES, at=59).status.waiting
+    assert running(settled(job, nodes=NODES, at=61)) == ["b"]
+
+
+def test_rollback_and_broken_node_do_not_wait():
+    nodes = NODES | {"b": a_node("b", annotations={INVENTORY: inventory(CRASHED)})}
+    assert running(settled(a_job("a", "b", wait_for=(ALERTS,)), nodes=nodes, workload_answers=FIRING)) == ["b"]
+    rollback = a_job("a", wait_for=(ALERTS,), rollback=Rollback())
+    assert "waitFor" not in settled(rollback, nodes=NODES, workload_answers=FIRING).status.waiting
+
+
+def test_job_that_is_held_up_does_not_hold_up_a_newer_one():
+    older = settled(a_job("a", wait_for=(ALERTS,), created=START - 60), nodes=NODES, workload_answers=FIRING)
+    assert running(settled(a_job("a", name="cure"), older, nodes=NODES, workload_answers=FIRING)) == ["a"]
+
+
+@pytest.mark.parametrize(
+    ("conditions", "problem"),
+    [
+        ((WaitCondition(name="a"),), "[0]: give either query, or objects and expr"),
+        ((WaitCondition(name="a", objects=PODS),), "[0]: give either"),
+        ((ALERTS, ALERTS), "[1].name"),
+        ((WaitCondition(name="a", objects=ObjectSelection(api_version="v1", kind="Secret"), expr="true"),), "never"),
+        ((WaitCondition(name="a", objects=ObjectSelection(api_version="../v1", kind="A"), expr="true"),), "apiVersion"),
+    ],
+)
+def test_invalid_entries(conditions, problem):
+    (message,) = validate.problems(NodeUpgradeJobSpec(version="v1.0.0", node_names=("a",), wait_for=conditions))
+    assert message.startswith("spec.waitFor")
+    assert problem in message
+
+
+# ---- The controller -------------------------------------------------------------------------------------------------
+
+
+def pod(name, on):
+    return Raw(json.dumps({"metadata": {"name": name, "namespace": "shop"}, "on": on}).encode())
+
+
+@pytest.fixture
+def evaluated_here(monkeypatch):
+    """Virtual time cannot wait for a child process. `test_expressions.py` has the same case with the real one."""
+
+    async def evaluate(_expression, objects, nodes):
+        places = [json.loads(bytes(item))["on"] for item in objects]
+        return [Objection(places.index(node.name)) if node.name in places else None for node in nodes]
+
+    monkeypatch.setattr(check, "evaluate", evaluate)
+
+
+@pytest.mark.virtual_time
+async def test_nodes_wait_uncordoned_and_share_one_query(environment):
+    names = [f"edge-{number}" for number in range(30)]
+    cluster = Cluster(environment, *names)
+    answers = [QueryResult('ALERTS{alertname="Backup"}')]
+    queries = []
+    async with cluster.planner():
+        cluster.peers.answer(RunQuery, lambda request: queries.append(request) or answers[-1])
+        cluster.connect(*names)
+        cluster.apply(*names, concurrency=3, timeout_seconds=5, wait_for=(ALERTS,))
+        await asyncio.sleep(95)
+        assert 'waitFor alerts: the query returns ALERTS{alertname="Backup"}' in cluster.status().waiting
+        assert (cluster.status().pending, len(queries)) == (30, 10)
+        answers.append(Unreachable("Prometheus is away"))
+        await asyncio.sleep(11)
+        assert "waitFor alerts: unknown, because Prometheus is away" in cluster.status().waiting
+        assert not [write for write in cluster.store.writes if write.startswith("PatchNode")]
+        answers.append(QueryResult(None))
+        await asyncio.sleep(6)
+        assert len(set(cluster.started())) == 3
+
+
+@pytest.mark.virtual_time
+@pytest.mark.usefixtures("evaluated_here")
+async def test_nodes_that_are_held_up_do_not_hide_one_that_may_start(environment):
+    names = [f"edge-{number:02}" for number in range(45)]
+    cluster = Cluster(environment, *names)
+    async with cluster.planner():
+        cluster.peers.answer(ListObjects, lambda _: Objects(tuple(pod(name, name) for name in names[:-1])))
+        cluster.connect(*names)
+        cluster.apply(*names, wait_for=(ELSEWHERE,))
+        await asyncio.sleep(5)
+        assert "edge-00: waitFor batch: Pod shop/edge-00 does not pass" in cluster.status().waiting
+        await asyncio.sleep(20)
+        assert set(cluster.started()) == {"edge-44#1"}
+
+
+@pytest.mark.virtual_time
+@pytest.mark.parametrize(
+    ("listed", "allow_empty", "waiting"),
+    [
+        (Objects(()), False, "it selects no Pod, and allowEmpty is false"),
+        (Objects(()), True, None),
+        (Rejected("Beehive may not list pods"), True, "unknown, because Beehive may not list pods"),
+    ],
+)
+async def test_entry_without_objects(environment, listed, allow_empty, waiting):
+    cluster = Cluster(environment, "a")
+    async with cluster.planner():
+        cluster.peers.answer(ListObjects, lambda _: listed)
+        cluster.connect("a")
+        cluster.apply("a", wait_for=(WaitCondition(name="b", objects=PODS, expr="true", allow_empty=allow_empty),))
+        await asyncio.sleep(3)
+        assert bool(cluster.started()) == (waiting is None)
+        assert waiting is None or waiting in cluster.status().waiting
