@@ -10,7 +10,8 @@ from msgspec import Struct
 
 from beehive.api.meta import Condition, ObjectMeta
 from beehive.api.nodeupgradejob import Build, ImageDigests, LabelSelector, NodeUpgradeJobSpec
-from beehive.api.version import canonical
+from beehive.api.version import canonical, same
+from beehive.api.version_range import is_later
 
 GROUP = "beehive.kubeedge.io"
 VERSION = "v1alpha1"
@@ -40,6 +41,7 @@ PHASES = (PROGRESSING, AWAITING_APPROVAL, SUSPENDED, COMPLETED, CATCHING_UP, FAI
 PENDING, UPGRADING, SOAKING, PASSED = "Pending", "Upgrading", "Soaking", "Passed"
 # The types of the conditions.
 READY, RECONCILING, STALLED, CONFLICT = "Ready", "Reconciling", "Stalled", "Conflict"
+SOURCE_AVAILABLE = "SourceAvailable"
 
 HALT, ROLL_BACK = "Halt", "RollBack"
 ROLL_BACK_KEEPING_DATA = "RollBackKeepingData"
@@ -118,6 +120,17 @@ class Stage(Struct, frozen=True, kw_only=True, rename="camel", omit_defaults=Tru
 _ONE_STAGE = (Stage(name="all"),)
 
 
+class Follow(Struct, frozen=True, kw_only=True, rename="camel", omit_defaults=True):
+    """Where a rollout learns of later releases. It has either a channel or tags."""
+
+    channel: str = ""
+    """The name of a channel in the cloud's setting rollout.channels, such as k3s/v1.33."""
+    tags: str = ""
+    """A range of versions such as ">=2.1.0 <3.0.0". The highest one among the image's tags is offered."""
+    min_age_seconds: int = 0
+    """Seconds for which a release must have been offered before it begins. Default 0."""
+
+
 class NodeRolloutSpec(Struct, frozen=True, kw_only=True, rename="camel", omit_defaults=True):
     """The nodes, their desired version and the stages that lead to it. Every field can change."""
 
@@ -137,6 +150,10 @@ class NodeRolloutSpec(Struct, frozen=True, kw_only=True, rename="camel", omit_de
     """While true, no further node is started, and nodes in progress finish. Default false."""
     history_limit: int = 10
     """How many finished jobs are kept in addition to those that the current revision still needs. Default 10."""
+    follow: Follow | None = None
+    """Starts a new revision for each later release. template.version is then the first and lowest version."""
+    via: tuple[str, ...] | None = None
+    """Versions that no node may skip. Each is a revision of its own, and late nodes catch up through them."""
 
     def all_stages(self) -> tuple[Stage, ...]:
         """Return `stages`, or the default stage if there are none."""
@@ -258,6 +275,36 @@ class Revision(Struct, frozen=True, kw_only=True, rename="camel", omit_defaults=
     """Whether it passed all stages. It is then listed only while the template has the same version."""
 
 
+class Offer(Struct, frozen=True, kw_only=True, rename="camel"):
+    """A release that the rollout has not taken yet."""
+
+    version: str
+    """Its version."""
+    since: str
+    """When the rollout first saw it offered, in RFC 3339, UTC."""
+
+
+class Releases(Struct, frozen=True, kw_only=True, rename="camel", omit_defaults=True):
+    """The version that follow and via have chosen, and what comes next."""
+
+    start: str
+    """The template's version when this was written."""
+    goal: str
+    """The latest release that the rollout has taken."""
+    target: str = ""
+    """The template's target when this was written."""
+    version: str = ""
+    """The version that nodes get now: the goal, or an entry of via before it."""
+    source: str = ""
+    """The channel or the range of tags from which the offers are."""
+    offered: tuple[Offer, ...] | None = None
+    """Up to 10 releases after the goal, oldest first."""
+    next: str = ""
+    """A message that says what each of those waits for."""
+    proved: tuple[str, ...] | None = None
+    """The entries of via and the last 50 versions that have passed all stages, oldest first."""
+
+
 class RolloutStatus(Struct, frozen=True, kw_only=True, rename="camel", omit_defaults=True):
     """The progress of a rollout. What it has done to each node is recorded with that node."""
 
@@ -306,7 +353,7 @@ class RolloutStatus(Struct, frozen=True, kw_only=True, rename="camel", omit_defa
     stages: tuple[StageStatus, ...] | None = None
     """A row for each stage."""
     conditions: tuple[Condition, ...] | None = None
-    """Ready, Reconciling, Stalled and Conflict, for kubectl wait and Flux."""
+    """Ready, Reconciling, Stalled and Conflict, for kubectl wait and Flux. With follow, also SourceAvailable."""
     uid: str = ""
     """The UID of the object for which this status was written. It differs in a status that a backup tool restored."""
     release: str = ""
@@ -332,6 +379,8 @@ class RolloutStatus(Struct, frozen=True, kw_only=True, rename="camel", omit_defa
     """The digests that the revision's first job looked up, by architecture. They apply to all of its jobs."""
     builds: tuple[Build, ...] | None = None
     """The builds that the revision's first nodes resolved. Its other nodes install the same."""
+    releases: Releases | None = None
+    """What follow and via have chosen. It stays after follow is removed, until template.version is edited."""
 
 
 class NodeRollout(Struct, frozen=True, kw_only=True, rename="camel"):
@@ -371,12 +420,32 @@ def retry_command(job: ObjectMeta, reference: str = "") -> str:
     return f"beehive job retry {reference or job.name}"
 
 
+def wanted_version(rollout: NodeRollout) -> str:
+    """Return the version that the rollout installs now: the template's, unless `follow` or `via` chose another."""
+    template, releases = rollout.spec.template, rollout.status.releases
+    if releases is None or not releases.version or releases.target != (template.target or ""):
+        return template.version
+    if same(releases.start, template.version):
+        return releases.version
+    is_ahead = rollout.spec.follow is not None and is_later(releases.version, template.version)
+    return releases.version if is_ahead else template.version
+
+
+def as_followed(rollout: NodeRollout) -> NodeRollout:
+    """Return the rollout with `wanted_version` in its template. The result must not be stored."""
+    version = wanted_version(rollout)
+    if same(version, rollout.spec.template.version):
+        return rollout
+    template = msgspec.structs.replace(rollout.spec.template, version=version)
+    return msgspec.structs.replace(rollout, spec=msgspec.structs.replace(rollout.spec, template=template))
+
+
 def revision_hash(rollout: NodeRollout, revision: int) -> str:
     """Return the hash of the current template as this revision of this object.
 
     Defaults are left out, so neither writing one out nor a field that a later release adds changes the hash.
     """
-    parts = (rollout.metadata.uid, revision, rollout.spec.template)
+    parts = (rollout.metadata.uid, revision, as_followed(rollout).spec.template)
     return hashlib.sha256(msgspec.json.encode(parts, order="sorted")).hexdigest()[:10]
 
 

@@ -14,8 +14,9 @@ from beehive.api import limits, schema_rules
 from beehive.api import noderollout as api
 from beehive.api import noderollout_validate as rules
 from beehive.api.crd import as_yaml, object_schema, served_version
-from beehive.api.noderollout import Check, NodeRollout, NodeRolloutSpec, RolloutStatus, Stage
+from beehive.api.noderollout import Check, Follow, NodeRollout, NodeRolloutSpec, RolloutStatus, Stage
 from beehive.api.openapi import Converter, Schema
+from beehive.api.version_range import MAX_RANGE_LENGTH
 
 NAME = f"{api.PLURAL}.{api.GROUP}"
 _RULES = "x-kubernetes-validations"
@@ -27,6 +28,7 @@ _COLUMNS = (
     ("Failed", ".status.failed", "integer", 0),
     ("Age", ".metadata.creationTimestamp", "date", 0),
     ("Revision", ".status.revision", "integer", 1),
+    ("Release", ".status.version", "string", 1),
     ("Waiting", ".status.waiting", "string", 1),
 )
 
@@ -76,6 +78,12 @@ _OF_FIELDS: Mapping[type[Struct], Mapping[str, Schema]] = {
         "stages": _named_list(rules.MAX_STAGES),
         "onFailure": {"enum": list(rules.ON_FAILURE)},
         "historyLimit": {"format": "int32", "minimum": 0, "maximum": rules.MAX_HISTORY},
+        "via": {"maxItems": rules.MAX_VIA, "x-kubernetes-list-type": "atomic"},
+    },
+    Follow: {
+        "channel": {"maxLength": rules.MAX_CHANNEL_LENGTH},
+        "tags": {"maxLength": MAX_RANGE_LENGTH},
+        "minAgeSeconds": {"format": "int32", "minimum": 0, "maximum": limits.MAX_SECONDS},
     },
     Stage: {
         "name": _name("canary", _RESERVED),

@@ -11,9 +11,11 @@ import msgspec
 
 from beehive.api import limits
 from beehive.api import noderollout as api
-from beehive.api.noderollout import NodeRolloutSpec, Stage
+from beehive.api.noderollout import Follow, NodeRolloutSpec, Stage
 from beehive.api.nodeupgradejob import LabelSelector, NodeUpgradeJobSpec
 from beehive.api.validate import is_text, kubeedge_problems, printable, problems, range_problem
+from beehive.api.version import is_version_for
+from beehive.api.version_range import parse_range
 from beehive.api.warnings import spec_warnings
 
 MAX_NAME_LENGTH = limits.MAX_LABEL_LENGTH
@@ -21,6 +23,9 @@ MAX_NAME_LENGTH = limits.MAX_LABEL_LENGTH
 MAX_STAGES, MAX_STAGE_NAME_LENGTH = 20, 40
 MAX_CHECKS, MAX_QUERY_LENGTH = 10, 4096
 MAX_HISTORY = 1000
+MAX_VIA = 50
+MAX_CHANNEL_LENGTH = 100
+CHANNEL_NAME = r"[A-Za-z0-9][-A-Za-z0-9._]*(/[A-Za-z0-9][-A-Za-z0-9._]*)?"
 STAGE_NAME = r"[a-z0-9]([-a-z0-9]*[a-z0-9])?"
 RESERVED_STAGES = (api.CATCH_UP_STAGE, api.ROLLBACK_STAGE)
 ON_FAILURE = (api.HALT, api.ROLL_BACK, api.ROLL_BACK_KEEPING_DATA)
@@ -53,6 +58,7 @@ def unlimited_stages(spec: NodeRolloutSpec) -> list[str]:
 def stored_problems(name: str, spec: NodeRolloutSpec) -> list[str]:
     """Return the errors with which a stored rollout cannot even be undone."""
     found = [*_selector("spec.selector", spec.selector), *_template(spec.template), *_stages(spec.stages or ())]
+    found += _releases(spec)
     if len(name) > MAX_NAME_LENGTH:
         found.append(
             f"metadata.name: {len(name)} characters; a rollout's name may have at most {MAX_NAME_LENGTH}, "
@@ -90,6 +96,36 @@ def _template(template: NodeUpgradeJobSpec) -> Iterator[str]:
     cleared = {field.name: field.default for field in managed} | {"label_selector": LabelSelector()}
     for problem in problems(msgspec.structs.replace(template, **cleared)):
         yield _in_template(problem, template)
+
+
+def _releases(spec: NodeRolloutSpec) -> Iterator[str]:
+    template = spec.template
+    if spec.follow:
+        yield from _follow(spec.follow)
+    if len(spec.via or ()) > MAX_VIA:
+        yield f"spec.via: {len(spec.via or ())} versions; a rollout has at most {MAX_VIA}"
+        return
+    for index, version in enumerate(spec.via or ()):
+        if not is_version_for(version, template.target):
+            yield f'spec.via[{index}]: "{printable(version)}" {_ADVICE["version"]}'
+    if not spec.follow and not spec.via:
+        return
+    field = "spec.follow" if spec.follow else "spec.via"
+    if template.image_digest_gatter and template.image_digest_gatter.by_architecture():
+        yield f"{field}: the template pins the digests of one release; remove them, or look them up with registryAPI"
+    if template.allow_downgrade:
+        yield f"{field}: it only moves forward; remove it, or remove spec.template.allowDowngrade"
+
+
+def _follow(follow: Follow) -> Iterator[str]:
+    if bool(follow.channel) == bool(follow.tags):
+        yield 'spec.follow: give either a channel such as k3s/v1.33, or tags such as ">=2.1.0 <3.0.0"'
+    elif follow.channel and not is_text(follow.channel, CHANNEL_NAME, MAX_CHANNEL_LENGTH):
+        yield "spec.follow.channel: this is not a name; write one like k3s/v1.33. Only rollout.channels has URLs"
+    elif follow.tags and parse_range(follow.tags) is None:
+        yield f'spec.follow.tags: "{printable(follow.tags)}" is not a range; write one like ">=2.1.0 <3.0.0"'
+    if not 0 <= follow.min_age_seconds <= limits.MAX_SECONDS:
+        yield range_problem("follow.minAgeSeconds", follow.min_age_seconds, 0, limits.MAX_SECONDS)
 
 
 def _in_template(problem: str, template: NodeUpgradeJobSpec) -> str:

@@ -70,11 +70,11 @@ def is_newer(one: str, other: str) -> bool:
     own, others = all_numbers(one), all_numbers(other)
     if own is None or others is None or own != others:
         return own is not None and others is not None and own > others
-    own_rank, other_rank = _rank(one), _rank(other)
+    own_rank, other_rank = pre_release_rank(one), pre_release_rank(other)
     return own_rank is not None and other_rank is not None and own_rank > other_rank
 
 
-def _rank(version: str) -> tuple[bool, list[tuple[bool, int, str]]] | None:
+def pre_release_rank(version: str) -> tuple[bool, list[tuple[bool, int, str]]] | None:
     """Return the key that orders the pre-releases and the release of one patch version, or None for a vendor's."""
     found = _STANDARD_SUFFIX.fullmatch(_ALL_NUMBERS.sub("", canonical(version), count=1))
     if not found:

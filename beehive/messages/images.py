@@ -1,4 +1,4 @@
-"""Topic `images`, owned by digests: looking up an image's digests in its registry."""
+"""Topic `images`, owned by digests: looking up an image's digests and tags in its registry."""
 
 from typing import TypeAlias
 
@@ -36,3 +36,27 @@ class LookUpDigests(Request[DigestsResult], frozen=True, kw_only=True, gc=False,
     image: str
     """The job's image. Any registry host in it is ignored."""
     version: str
+
+
+class Tags(Struct, frozen=True, gc=False):
+    """All tags of an image."""
+
+    names: tuple[str, ...]
+
+
+class NoTags(Struct, frozen=True, gc=False):
+    """The result of a lookup that produced no complete list."""
+
+    reason: str
+    """The error message. It never contains the token."""
+
+
+class ListTags(Request[Tags | NoTags], frozen=True, kw_only=True, gc=False, tag="images.list-tags"):
+    """A request from rollout for a rollout that follows the tags of its image."""
+
+    host: str
+    """The registry, as `host[:port]`."""
+    token: str
+    """The bearer token, which must be sent only to this registry."""
+    image: str
+    """The template's image. Any registry host in it is ignored."""

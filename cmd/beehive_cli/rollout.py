@@ -6,7 +6,7 @@ from typing import Any
 
 import click
 
-from beehive.api.noderollout import PASSED, RESUMED, NodeRollout
+from beehive.api.noderollout import PASSED, RESUMED, NodeRollout, wanted_version
 from beehive.api.noderollout_validate import rollout_warnings
 from beehive.errors import EXIT_FAILED, EXIT_OK, EXIT_USAGE
 from beehive_cli import rollout_checks
@@ -254,7 +254,7 @@ def approve(name: str, stage: str, revision: int | None, dry: bool, output: str 
         where, lambda all_: all_.change(name, lambda current: actions.approve(current, stage, revision), dry=dry)
     )
     status = changed.rollout.status
-    version = changed.rollout.spec.template.version
+    version = wanted_version(changed.rollout)
     passed = any(row.name == stage and row.phase == PASSED for row in status.stages or ())
     more = "It has passed already." if passed else _follow(changed)
     print_result(changed, output, dry, f"Stage {stage} is approved for revision {status.revision} ({version}). {more}")

@@ -43,6 +43,10 @@ spec:
       type: integer
       jsonPath: .status.revision
       priority: 1
+    - name: Release
+      type: string
+      jsonPath: .status.version
+      priority: 1
     - name: Waiting
       type: string
       jsonPath: .status.waiting
@@ -827,6 +831,37 @@ spec:
                 format: int32
                 minimum: 0
                 maximum: 1000
+              follow:
+                description: Starts a new revision for each later release. template.version
+                  is then the first and lowest version.
+                type: object
+                properties:
+                  channel:
+                    description: The name of a channel in the cloud's setting rollout.channels,
+                      such as k3s/v1.33.
+                    type: string
+                    maxLength: 100
+                  tags:
+                    description: A range of versions such as ">=2.1.0 <3.0.0". The
+                      highest one among the image's tags is offered.
+                    type: string
+                    maxLength: 200
+                  minAgeSeconds:
+                    description: Seconds for which a release must have been offered
+                      before it begins. Default 0.
+                    type: integer
+                    default: 0
+                    format: int32
+                    minimum: 0
+                    maximum: 2147483647
+              via:
+                description: Versions that no node may skip. Each is a revision of
+                  its own, and late nodes catch up through them.
+                type: array
+                items:
+                  type: string
+                maxItems: 50
+                x-kubernetes-list-type: atomic
             required:
             - selector
             - template
@@ -1109,7 +1144,7 @@ spec:
                 x-kubernetes-list-type: atomic
               conditions:
                 description: Ready, Reconciling, Stalled and Conflict, for kubectl
-                  wait and Flux.
+                  wait and Flux. With follow, also SourceAvailable.
                 type: array
                 items:
                   type: object
@@ -1251,6 +1286,56 @@ spec:
                   required:
                   - architecture
                   - program
+              releases:
+                description: What follow and via have chosen. It stays after follow
+                  is removed, until template.version is edited.
+                type: object
+                properties:
+                  start:
+                    description: The template's version when this was written.
+                    type: string
+                  goal:
+                    description: The latest release that the rollout has taken.
+                    type: string
+                  target:
+                    description: The template's target when this was written.
+                    type: string
+                  version:
+                    description: 'The version that nodes get now: the goal, or an
+                      entry of via before it.'
+                    type: string
+                  source:
+                    description: The channel or the range of tags from which the offers
+                      are.
+                    type: string
+                  offered:
+                    description: Up to 10 releases after the goal, oldest first.
+                    type: array
+                    items:
+                      type: object
+                      properties:
+                        version:
+                          description: Its version.
+                          type: string
+                        since:
+                          description: When the rollout first saw it offered, in RFC
+                            3339, UTC.
+                          type: string
+                      required:
+                      - version
+                      - since
+                  next:
+                    description: A message that says what each of those waits for.
+                    type: string
+                  proved:
+                    description: The entries of via and the last 50 versions that
+                      have passed all stages, oldest first.
+                    type: array
+                    items:
+                      type: string
+                required:
+                - start
+                - goal
             default:
               observedGeneration: -1
         x-kubernetes-validations:

@@ -9,7 +9,7 @@ from beehive.api.version import image_tag
 from beehive.errors import RejectedError, UnavailableError
 from beehive.inbox import fail
 from beehive.message import Envelope
-from beehive.messages.images import DigestsResult, LookUpDigests, NoDigests
+from beehive.messages.images import DigestsResult, ListTags, LookUpDigests, NoDigests, NoTags, Tags
 from beehive.module import Endpoint
 from beehive.router import Kinds
 from modules.clients.oci.layout import Layout
@@ -17,15 +17,15 @@ from modules.clients.oci.reference import parse_repository
 from modules.clients.oci.registry import ImageNotFoundError
 from modules.digests.config import Config, checked
 from modules.digests.manifest import RegistryResponse, address, parse_response, repository
-from modules.digests.registry import fetch_manifest
+from modules.digests.registry import fetch_manifest, fetch_tags
 
 _MAX_CONCURRENT_LOOKUPS = 8
 
 
 class DigestsModule:
-    """The module that answers `LookUpDigests` requests (see `beehive.messages.images`)."""
+    """The module that answers `LookUpDigests` and `ListTags` requests (see `beehive.messages.images`)."""
 
-    accepts: Kinds = (LookUpDigests,)
+    accepts: Kinds = (LookUpDigests, ListTags)
     sends: Kinds = ()
     asks: Kinds = ()
 
@@ -44,9 +44,28 @@ class DigestsModule:
     async def _serve(self, endpoint: Endpoint, envelope: Envelope) -> None:
         try:
             async with self._slots:
-                endpoint.reply(envelope, await self._look_up(envelope.body))
+                if isinstance(envelope.body, ListTags):
+                    endpoint.reply(envelope, await self._list_tags(envelope.body))
+                else:
+                    endpoint.reply(envelope, await self._look_up(envelope.body))
         finally:
             fail(envelope, f"{endpoint.name} stopped before it completed the request")
+
+    async def _list_tags(self, request: ListTags) -> Tags | NoTags:
+        """Return the tags in the layout, and those in the registry if it is on the allowlist."""
+        host, config = address(request.host), self._config
+        tags: list[str] = []
+        try:
+            image = parse_repository(request.image)
+            if config.layout:
+                tags += await anyio.to_thread.run_sync(Layout(Path(config.layout)).tags, image, abandon_on_cancel=True)
+            if config.allows(host):
+                tags += await fetch_tags(host, repository(image.name), request.token, config)
+            elif not tags:
+                return NoTags(_explain_not_allowed(host))
+        except (RejectedError, UnavailableError) as error:
+            return NoTags(str(error))
+        return Tags(tuple(sorted(set(tags))))
 
     async def _look_up(self, request: LookUpDigests) -> DigestsResult:
         if not self._config.layout:
@@ -74,7 +93,7 @@ class DigestsModule:
         host = address(request.host)
         config = self._config
         if not config.allows(host):
-            return NoDigests(f"registry {host} is not on the allowlist; an administrator must add it to digests.hosts")
+            return NoDigests(_explain_not_allowed(host))
         name = repository(request.image)
         tag = image_tag(request.version)
         try:
@@ -82,3 +101,7 @@ class DigestsModule:
         except (RejectedError, UnavailableError) as error:
             return NoDigests(str(error), may_pass=isinstance(error, UnavailableError))
         return parse_response(response, f"registry {host}", f"{name}:{tag}")
+
+
+def _explain_not_allowed(host: str) -> str:
+    return f"registry {host} is not on the allowlist; an administrator must add it to digests.hosts"

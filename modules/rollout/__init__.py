@@ -1,7 +1,8 @@
 """The NodeRollout controller, which creates and watches NodeUpgradeJobs and never touches a node itself.
 
 `plan/` holds the rules as pure functions. `module.py` decides when to apply them, `reconciler.py` reads and writes
-through the informer, and `checks.py` and `prometheus.py` run the stages' queries.
+through the informer, and `checks.py` and `prometheus.py` run the stages' queries. `lookups.py` and `channels.py` ask
+for the releases that rollouts follow.
 """
 
 from beehive.environment import Environment

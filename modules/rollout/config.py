@@ -1,12 +1,17 @@
-"""The `rollout` settings: the Prometheus that answers the stages' checks."""
+"""The `rollout` settings: the Prometheus that answers the stages' checks, and the channels that rollouts follow."""
 
 from collections.abc import Iterator
 from urllib.parse import urlsplit
 
-from msgspec import Struct
+from msgspec import Struct, field
 
 from beehive.config import Duration
 from beehive.config import checked as validated
+
+_KNOWN_CHANNELS = {
+    "k3s": "https://update.k3s.io/v1-release/channels",
+    "rke2": "https://update.rke2.io/v1-release/channels",
+}
 
 
 class Prometheus(Struct, frozen=True, kw_only=True, rename="camel"):
@@ -60,6 +65,29 @@ class Config(Struct, frozen=True, kw_only=True, rename="camel"):
     """The NodeRollout controller. It does nothing while that CRD is not installed."""
 
     prometheus: Prometheus = Prometheus()
+    channels: dict[str, str] = field(default_factory=dict)
+    """The URLs of the channels that rollouts may follow, by name. A rollout that follows `NAME/stable` appends
+    `/stable` to the URL. `k3s` and `rke2` are known, unless they are set here.
+    """
+    follow_interval: Duration = Duration(900)
+    """Interval at which a channel or an image's tags are read while a rollout follows them."""
+
+    def channel_url(self, name: str) -> str | None:
+        """Return the URL of a channel, or None if it is not known."""
+        urls = _KNOWN_CHANNELS | self.channels
+        server, _, channel = name.partition("/")
+        if name in urls:
+            return urls[name]
+        return f"{urls[server].rstrip('/')}/{channel}" if server in urls else None
+
+    def problems(self) -> Iterator[tuple[str, str]]:
+        """Yield the key and error message of each invalid setting."""
+        for name, url in self.channels.items():
+            if not _is_base_url(url):
+                example = "https://releases.example.org/channels"
+                yield "channels", f"{name[:60]!r} needs a URL without a login or a query; write one like {example}"
+        if self.follow_interval < 0.1:
+            yield "followInterval", "must be at least 100ms"
 
 
 def _is_base_url(text: str) -> bool:

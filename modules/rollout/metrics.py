@@ -3,16 +3,18 @@
 from collections import Counter
 from collections.abc import Sequence
 
-from beehive.api.noderollout import PHASES, NodeRollout
+from beehive.api.meta import condition
+from beehive.api.noderollout import PHASES, SOURCE_AVAILABLE, NodeRollout
 from beehive.module_metrics import COUNTER, GAUGE, Labels, Metric
 from modules.rollout.plan.claims import age
-from modules.rollout.plan.model import HELD, NODES_AWAY
+from modules.rollout.plan.model import HELD, NODES_AWAY, SOURCE_UNAVAILABLE
 
 ROLLOUTS = Metric("beehive_rollouts", GAUGE, "Rollouts by phase. Only the leader counts them", ("phase",))
 ROLLOUTS_HELD = Metric(
     "beehive_rollouts_held",
     GAUGE,
-    "Rollouts that have not failed but may need an operator, by reason, and those with a `Conflict`",
+    "Rollouts that have not failed but may need an operator, by reason. Also those with a `Conflict`, and those "
+    "that cannot follow their releases as `SourceUnavailable`",
     ("reason",),
 )
 NODES = Metric(
@@ -52,7 +54,10 @@ def held(rollouts: Sequence[NodeRollout]) -> dict[Labels, float]:
     """Count the rollouts that may need an operator, by reason."""
     counted = Counter(one.status.reason for one in rollouts)
     conflicts = sum(one.status.conflicts > 0 for one in rollouts)
-    return {**{(reason,): counted[reason] for reason in sorted((*HELD, NODES_AWAY))}, ("Conflict",): conflicts}
+    sources = (condition(rollout.status.conditions or (), SOURCE_AVAILABLE) for rollout in rollouts)
+    counted[SOURCE_UNAVAILABLE] = sum(source is not None and source.status == "False" for source in sources)
+    reasons = sorted((*HELD, NODES_AWAY, SOURCE_UNAVAILABLE))
+    return {**{(reason,): counted[reason] for reason in reasons}, ("Conflict",): conflicts}
 
 
 def behind(rollouts: Sequence[NodeRollout]) -> dict[Labels, float]:

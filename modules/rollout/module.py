@@ -20,6 +20,7 @@ from beehive.errors import UnavailableError
 from beehive.inbox import fail
 from beehive.message import Envelope, Lagged, Message
 from beehive.messages.fleet import InventoryReported, ListOnline, NodeOffline, NodeOnline, PresenceChanged, SendToNode
+from beehive.messages.images import ListTags, LookUpDigests
 from beehive.messages.kubernetes import (
     DeleteJob,
     JobChanged,
@@ -40,10 +41,11 @@ from beehive.messages.workloads import QueryResult, RunQuery
 from beehive.module import Endpoint
 from beehive.module_metrics import ModuleMetrics
 from beehive.router import Kinds
+from modules.rollout import channels, prometheus
 from modules.rollout import metrics as declared
-from modules.rollout import prometheus
 from modules.rollout.checks import Checks, Query
 from modules.rollout.config import Config, checked
+from modules.rollout.lookups import Lookups, ReadChannel
 from modules.rollout.reconciler import Reconciler
 
 _URGENT_DELAY = 0.05
@@ -93,11 +95,20 @@ class RolloutModule:
         CreateJob,
         PatchJob,
         DeleteJob,
+        ListTags,
+        LookUpDigests,
     )
 
-    def __init__(self, config: Config, environment: Environment, query: Query | None = None) -> None:
+    def __init__(
+        self,
+        config: Config,
+        environment: Environment,
+        query: Query | None = None,
+        read_channel: ReadChannel | None = None,
+    ) -> None:
         self._config, self._environment = checked(config), environment
         self._query = query or functools.partial(prometheus.query, self._config.prometheus)
+        self._read_channel = read_channel or functools.partial(channels.read, self._config)
         self._reconciler: Reconciler | None = None
         self._leadership = Leadership()
         self._due = math.inf
@@ -122,7 +133,8 @@ class RolloutModule:
         async with anyio.create_task_group() as group:
             interval, on_result = self._config.prometheus.interval, functools.partial(self._schedule, _URGENT_DELAY)
             checks = Checks(self._query, interval, self._environment, self.metrics, group, on_result)
-            reconciler = self._reconciler = Reconciler(endpoint, self._environment, checks)
+            lookups = Lookups(endpoint, self._read_channel, self._config.follow_interval, group, on_result)
+            reconciler = self._reconciler = Reconciler(endpoint, self._environment, checks, lookups)
             self.metrics.derived(declared.ROLLOUTS, lambda: declared.by_phase(reconciler.rollouts))
             self.metrics.derived(declared.ROLLOUTS_HELD, lambda: declared.held(reconciler.rollouts))
             self.metrics.derived(declared.NODES, lambda: declared.nodes(reconciler.rollouts))

@@ -8,7 +8,7 @@ planned in a thread, and the Lease is renewed meanwhile.
 import asyncio
 import functools
 import logging
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from itertools import islice
 
 from msgspec.structs import replace
@@ -35,11 +35,12 @@ from beehive.messages.rollouts import AnnotateRollout, CreateJob, ListRollouts, 
 from beehive.module import Endpoint
 from modules.rollout.checks import Checks
 from modules.rollout.fleet import FleetView
+from modules.rollout.lookups import Lookups
 from modules.rollout.plan import jobs as job_rules
 from modules.rollout.plan.claims import Claims
 from modules.rollout.plan.classify import Indexes
 from modules.rollout.plan.events import event, events
-from modules.rollout.plan.model import Claim, Decision, JobChange, Observed
+from modules.rollout.plan.model import Claim, Decision, JobChange, Lookup, Observed
 from modules.rollout.plan.planner import decide
 
 _TIMEOUT = 70.0
@@ -59,8 +60,11 @@ _log = logging.getLogger("beehive.rollout")
 class Reconciler:
     """The reader and writer. It keeps no state that a new leader would need."""
 
-    def __init__(self, endpoint: Endpoint, environment: Environment, checks: Checks) -> None:
+    def __init__(self, endpoint: Endpoint, environment: Environment, checks: Checks, lookups: Lookups) -> None:
         self._endpoint, self._environment, self._checks = endpoint, environment, checks
+        self._lookups = lookups
+        self._wanted_lookups: dict[str, tuple[Lookup, ...]] = {}
+        """By UID of a rollout, the lookups of its last decision."""
         self._boundary = ErrorBoundary("a rollout", environment, _log)
         self._rejections: dict[str, str] = {}
         """By UID of a rollout, why the API server rejected its last new job."""
@@ -87,6 +91,12 @@ class Reconciler:
         self._expected, self._waits_left = {}, _WAITS_FOR_HUBS
         self._forget_fleet()
         self._checks.keep(())
+        self._poll_lookups(())
+
+    def _poll_lookups(self, uids: Collection[str]) -> None:
+        """Poll the lookups that these rollouts need, and no others."""
+        self._wanted_lookups = {uid: lookups for uid, lookups in self._wanted_lookups.items() if uid in uids}
+        self._lookups.want([lookup for lookups in self._wanted_lookups.values() for lookup in lookups])
 
     def _forget_fleet(self) -> None:
         self.fleet, self._claims, self._indexes = FleetView(), Claims(), {}
@@ -118,6 +128,7 @@ class Reconciler:
         rollouts = self.rollouts = [one for one in listed.items if not one.metadata.deletion_timestamp]
         uids, self.problem = {one.metadata.uid for one in rollouts}, listed.problem
         self._checks.keep(uids)
+        self._poll_lookups(uids)
         self._expected = _by_uid(listed.items)
         self._rejections = {uid: why for uid, why in self._rejections.items() if uid in uids}
         if not rollouts or listed.problem:  # a cached rollout may have been suspended or deleted since
@@ -138,9 +149,11 @@ class Reconciler:
                 reported=self.fleet.reported,
                 checks=self._checks.results(uid),
                 rejection=self._rejections.get(uid, ""),
+                lookups=self._lookups.results(),
             )
             if error := await self._reconcile_one(rollout, jobs, claimed[uid], observed):
                 errors.append(f"rollout {rollout.metadata.name}: {error}")
+        self._poll_lookups(uids)
         return errors
 
     def _waits_for_hubs(self) -> bool:
@@ -176,6 +189,7 @@ class Reconciler:
         if decision is None:
             del self._indexes[rollout.metadata.uid]
             return f"internal error {guard.incident}"
+        self._wanted_lookups[rollout.metadata.uid] = decision.lookups
         if decision.wake_at is not None:
             self.wake_at = min(decision.wake_at, self.wake_at or decision.wake_at)
         errors = [await self._change(change) for change in decision.changes]

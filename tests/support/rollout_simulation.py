@@ -106,6 +106,9 @@ class Simulation:
         self.rollouts: dict[str, NodeRollout] = {}
         self.jobs: dict[str, NodeUpgradeJob] = {}
         self.prometheus: Callable[[str], CheckResult] = lambda _: CheckResult(self.now)
+        self.look_up: Callable[[Any], Any] | None = None
+        """Answers the lookups of the rollouts that follow releases."""
+        self._lookups: dict[str, tuple[Any, ...]] = {}
         self.digest = ""
         """What the registry says about the version's tag."""
         self.started: list[Started] = []
@@ -305,6 +308,8 @@ class Simulation:
             checks = self._checks.pop(name, {})
             observed = Observed(now=self.now, nodes=self.nodes, online=self.online, checks=checks)
             observed = replace(observed, reported=self.reported) if Health else observed
+            if self.look_up:
+                observed = replace(observed, lookups={key: self.look_up(key) for key in self._lookups.get(name, ())})
             indexes = [self._indexes[rollout.metadata.uid]] if record_patch else []
             known = list(self.jobs.values()) if jobs is None else jobs
             decision = decide(rollout, known, claimed[rollout.metadata.uid], observed, *indexes)
@@ -312,12 +317,17 @@ class Simulation:
                 empty = Indexes()
                 assert decision == decide(rollout, known, claimed[rollout.metadata.uid], observed, empty)
                 assert decision.status.phase == api.INVALID or indexes[0].states.nodes == empty.states.nodes
+            self._lookups[name] = getattr(decision, "lookups", ())
             effects = list(self._effects(rollout, decision))
             for effect in effects[:writes]:
                 effect()
             if writes >= len(effects):
                 self._checks[name] = {query: self.prometheus(query) for query in decision.queries}
                 self._ask_hosts(decision)
+
+    def change_leader(self) -> None:
+        """Forget the answers of the sources, as a new leader has none."""
+        self._lookups.clear()
 
     def _ask_hosts(self, result: Any) -> None:
         for name, request in getattr(result, "health_requests", ()):

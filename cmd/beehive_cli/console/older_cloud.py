@@ -13,7 +13,7 @@ from modules.clients.kube.responses import succeeded
 
 FIRST_RELEASE = "0.6.0"
 """The first release that knows all of `_FIELDS`."""
-_FIELDS = ("waitFor", "pauseSeconds", "skipWaitForDeleteSeconds")
+_FIELDS = ("waitFor", "pauseSeconds", "skipWaitForDeleteSeconds", "follow", "via")
 _NESTED_IN = ("template", "drain")
 _REPLICAS = {"labelSelector": "app.kubernetes.io/name=beehive,app.kubernetes.io/component=cloud"}
 

@@ -189,7 +189,7 @@ def _rollback(job: NodeUpgradeJob, selection: rollback.Selection) -> Action:
 def _of_rollout(rollout: NodeRollout, snapshot: Snapshot, now: float) -> Iterator[Action]:
     name = rollout.metadata.name
     status = rollout.status
-    version = rollout.spec.template.version
+    version = noderollout.wanted_version(rollout)
     may_patch = Permission("patch", noderollout.GROUP, noderollout.PLURAL, name)
 
     def would_undo() -> list[str]:

@@ -50,6 +50,15 @@ class Layout:
             raise RejectedError(f"{self.path(digest)} does not have its digest; delete it and copy the image again.")
         return body
 
+    def tags(self, repository: Repository) -> list[str]:
+        """Return the tags under which `manifest` finds an image of this repository."""
+        tags: set[str] = set()
+        for entry in self._entries():
+            names = [(entry.annotations or {}).get(key, "") for key in NAMES]
+            candidates = {name.rpartition(":")[2] for name in names if name}
+            tags.update(tag for tag in candidates if fit(entry.annotations, repository, tag))
+        return sorted(tags)
+
     def _tagged(self, repository: Repository, tag: str) -> str:
         fits = [(fit(entry.annotations, repository, tag), entry.digest) for entry in self._entries()]
         named = {digest for how, digest in fits if how == "name"}

@@ -5,14 +5,16 @@ from collections.abc import Iterable, Sequence
 from collections.abc import Set as AbstractSet
 from functools import cache
 
-from beehive.api import installation
+from msgspec.structs import replace
+
+from beehive.api import installation, skew
 from beehive.api import noderollout as api
 from beehive.api import nodeupgradejob as job_api
 from beehive.api.installation import Installation
 from beehive.api.inventory import inventory_of, running_version
 from beehive.api.node import Node, hold_of, is_ready, ready_changed_at
 from beehive.api.noderollout import NodeRollout, RolloutStatus
-from beehive.api.nodeupgradejob import NodeUpgradeJob
+from beehive.api.nodeupgradejob import NodeUpgradeJob, NodeUpgradeJobSpec
 from beehive.api.reasons import ReasonCode
 from beehive.api.rollout_records import reason_of
 from beehive.api.selection import matches
@@ -27,6 +29,7 @@ from modules.rollout.plan.presence import Presence
 from modules.rollout.plan.revision import as_revision, is_part_of, was_changed_by_hand
 from modules.rollout.plan.spread import place_of
 from modules.rollout.plan.state_index import Classified, Pool, StateIndex
+from modules.rollout.plan.via import Via
 
 UPDATED, IN_PROGRESS, FAILED = "Updated", "InProgress", "Failed"
 DUE = "Due"
@@ -48,7 +51,7 @@ RETRYING = "Retrying"
 AFTER_SERVERS = "AfterServers"
 """The node may not get this version of Kubernetes before the servers have it."""
 OUT_OF_REACH = "OutOfReach"
-"""The node would have to skip a minor version of Kubernetes."""
+"""The node would have to skip a minor version of Kubernetes, or an entry of `via` that is not proved."""
 SUPERSEDED = "Superseded"
 """The node had the version until somebody took it to a newer one."""
 UNSELECTED = "Unselected"
@@ -102,7 +105,16 @@ class Snapshot:
         budget = self.template.disruption_budget
         self._group_by = (budget.group_by if budget else None) or ()
         self.control_plane = servers.observe_control_plane(rollout, claim)
+        self.via = Via(rollout)
+        releases = rollout.status.releases
+        self.is_on_the_way = releases is not None and releases.version != releases.goal
+        """Whether the revision's version is an entry of `via`, and a later revision will follow."""
+        self.only_moves_forward = rollout.spec.follow is not None or self.is_on_the_way
+        """Whether the controller has chosen the version, so that a lower one is no request to go back."""
         inputs = (
+            self.via.entries,
+            self.via.proved if self.via.entries else (),
+            self.only_moves_forward,
             self.control_plane,
             self.template,
             self._stages,
@@ -196,10 +208,14 @@ class Snapshot:
 
     def is_reverting(self, name: str) -> bool:
         """Return whether the template's version is the one from which an abandoned release has taken the node."""
+        if self.only_moves_forward:
+            return False
         return self.status.abandoned is not None and same(self.find_way_back(name), self.status.version)
 
     def may_return(self, name: str) -> bool:
         """Return whether the node had the template's version before this rollout gave it the one that it runs."""
+        if self.only_moves_forward:
+            return False
         seen, wanted = self.nodes[name], self.status.version
         for record in filter(None, (seen.record, seen.last_success)):
             if same(seen.version, record.runs or record.version) and same(wanted, record.from_version):
@@ -213,18 +229,32 @@ class Snapshot:
     def explain(self, name: str) -> str:
         """Say why a node has failed or was skipped."""
         record, unstarted = self.nodes[name].record, self.find_unstarted(name)
-        if skew := self.explain_skew(name):
-            return skew
+        if cause := self.explain_skew(name):
+            return cause
         if unstarted and unstarted.entry.phase != job_api.PENDING:
             return reason_of(unstarted.entry)
         return record.reason if record else ""
 
     def explain_skew(self, name: str) -> str | None:
         """Say what in the Nodes' present versions keeps a node from the version, if that is why it waits."""
-        state, node = self.state_of(name), self.nodes[name].node
-        if state not in (OUT_OF_REACH, AFTER_SERVERS, DECLINED):
+        if self.state_of(name) not in (OUT_OF_REACH, AFTER_SERVERS, DECLINED):
             return None
-        return servers.explain_gap(self.template, node) or servers.explain_lead(self.template, node, self.control_plane)
+        seen = self.nodes[name]
+        return self._explain_reach(seen) or servers.explain_lead(self.template_for(seen), seen.node, self.control_plane)
+
+    def template_for(self, seen: ObservedNode) -> NodeUpgradeJobSpec:
+        """Return the template with the version that the node gets next, which may be an entry of `via`."""
+        entry = self.via.next_entry(seen.version)
+        return replace(self.template, version=entry) if entry else self.template
+
+    def _explain_reach(self, seen: ObservedNode) -> str | None:
+        """Say why the node cannot get its next version from the one that it runs, or return None."""
+        template = self.template_for(seen)
+        gap = servers.explain_gap(template, seen.node)
+        if gap is None:
+            return self.via.explain_unproved(seen.version)
+        step = skew.step_of(template, seen.node)
+        return f"{gap}: {self.via.suggest_entry(seen.version)}" if step and step.new > step.old else gap
 
     def find_reason_code(self, name: str) -> str:
         """Return the code with which a node has failed or was skipped."""
@@ -285,8 +315,8 @@ class Snapshot:
 
     def _classify_skew(self, seen: ObservedNode) -> str | None:
         """Return the state of a node that Kubernetes' version skew keeps from the version, or None."""
-        template, control_plane = self.template, self.control_plane
-        if servers.explain_gap(template, seen.node):
+        template, control_plane = self.template_for(seen), self.control_plane
+        if self._explain_reach(seen):
             return OUT_OF_REACH
         if control_plane.is_selected:
             return None

@@ -19,7 +19,7 @@ def event(rollout: NodeRollout, reason: str, note: str, *, warning: bool = False
 
 def events(rollout: NodeRollout, new: RolloutStatus) -> Iterator[RecordEvent]:
     """Yield the Events for the change from the rollout's stored status to `new`."""
-    old, version = rollout.status, rollout.spec.template.version
+    old, version = rollout.status, _version_of(rollout, new)
     if new.revision != old.revision:
         yield event(rollout, "RevisionStarted", f"revision {new.revision} brings {new.total:,} nodes to {version}")
         old = RolloutStatus(conditions=old.conditions)
@@ -36,9 +36,13 @@ def events(rollout: NodeRollout, new: RolloutStatus) -> Iterator[RecordEvent]:
     yield from _interference_events(rollout, old, new)
 
 
+def _version_of(rollout: NodeRollout, status: RolloutStatus) -> str:
+    return status.releases.version if status.releases else rollout.spec.template.version
+
+
 def _interference_events(rollout: NodeRollout, old: RolloutStatus, new: RolloutStatus) -> Iterator[RecordEvent]:
     """Yield a warning for each new obstacle: a stage that cannot continue, changes by hand, or another rollout."""
-    version = rollout.spec.template.version
+    version = _version_of(rollout, new)
     if new.reason != old.reason and new.reason in model.HELD:
         yield event(rollout, new.reason, new.waiting, warning=True)
     if new.changed_by_hand > old.changed_by_hand:

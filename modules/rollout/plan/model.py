@@ -21,6 +21,7 @@ NODES_RECOVERING = "NodesRecovering"
 RETRYING = "Retrying"
 WAITING_FOR_SERVERS = "WaitingForServers"
 VERSION_SKEW = "VersionSkew"
+SOURCE_UNAVAILABLE = "SourceUnavailable"
 HELD = frozenset(
     {
         HEALTH_UNKNOWN,
@@ -53,6 +54,40 @@ class CheckResult(Struct, frozen=True):
     """Why there is no result."""
 
 
+class ChannelLookup(Struct, frozen=True):
+    """The question which release a channel offers."""
+
+    name: str
+
+
+class TagsLookup(Struct, frozen=True):
+    """The question which versions an image has."""
+
+    image: str
+    host: str | None
+    """The registry, unless it is the one that the image names."""
+    token: str
+
+
+class ImageLookup(Struct, frozen=True):
+    """The question whether the image of one version exists."""
+
+    image: str
+    host: str | None
+    token: str
+    version: str
+
+
+Lookup = ChannelLookup | TagsLookup | ImageLookup
+
+
+class LookupResult(Struct, frozen=True):
+    """The versions that a lookup has found, or why they are not known."""
+
+    versions: tuple[str, ...] = ()
+    error: str | None = None
+
+
 class Observed(Struct, frozen=True, kw_only=True):
     """What the planner knows apart from the rollout and its jobs."""
 
@@ -66,6 +101,8 @@ class Observed(Struct, frozen=True, kw_only=True):
     """The latest result of each query in the rollout's previous `Decision.queries`."""
     rejection: str = ""
     """Why the API server rejected the rollout's last new job."""
+    lookups: Mapping[Lookup, LookupResult] = {}
+    """The latest result of each lookup in the rollouts' previous `Decision.lookups`."""
 
 
 class Claim(Struct, frozen=True):
@@ -126,3 +163,5 @@ class Decision(Struct, frozen=True, kw_only=True):
     """The time at which those queries must be sent once more, in seconds since the epoch."""
     wake_at: float | None = None
     """When the decision changes through time alone."""
+    lookups: tuple[Lookup, ...] = ()
+    """The lookups whose results the rollout needs regularly."""

@@ -51,16 +51,19 @@ def build_upgrade_spec(snapshot: Snapshot, names: Sequence[str]) -> NodeUpgradeJ
     """Return the template for as many of these nodes as one job takes.
 
     Digests that an earlier job looked up apply to the whole revision, so that later nodes get the canary's image. Nodes
-    that return to their former version get jobs of their own, so that no other node may be downgraded.
+    that return to their former version get jobs of their own, so that no other node may be downgraded. So do the nodes
+    that need the same entry of `via`.
     """
-    template, status = snapshot.template, snapshot.status
-    pins = ImageDigests(digests=status.digests) if status.digests else template.image_digest_gatter
+    template, status = snapshot.template_for(snapshot.nodes[names[0]]), snapshot.status
+    is_pinned = status.digests is not None and template.version == snapshot.template.version
+    pins = ImageDigests(digests=status.digests) if is_pinned else template.image_digest_gatter
 
     def is_downgrade(name: str) -> bool:
         return template.allow_downgrade or is_newer(snapshot.nodes[name].version, status.version)
 
     downgrades = is_downgrade(names[0])
-    alike = tuple(name for name in names[:JOB_SIZE] if is_downgrade(name) == downgrades)
+    same_step = (name for name in names[:JOB_SIZE] if snapshot.template_for(snapshot.nodes[name]) == template)
+    alike = tuple(name for name in same_step if is_downgrade(name) == downgrades)
     return replace(template, node_names=alike, image_digest_gatter=pins, allow_downgrade=downgrades)
 
 
@@ -76,13 +79,14 @@ def annotate_job(snapshot: Snapshot, names: Sequence[str]) -> dict[str, str]:
         for name, record in records.items()
         if record and snapshot.is_of_attempt(record) and retries.is_temporary(record)
     }
+    is_on_the_way = any(snapshot.via.next_entry(snapshot.nodes[name].version) for name in names)
     release = JobRelease(
         id=status.release,
         version=status.version,
         template=status.revision_hash,
         previous={version: tuple(nodes) for version, nodes in previous.items()},
         reinstall=tuple(sorted(set(names).intersection(status.reinstall or ()))),
-        builds=status.builds or (),
+        builds=() if is_on_the_way else status.builds or (),
         retries=retried,
     )
     return {api.RELEASE_ANNOTATION: msgspec.json.encode(release).decode()}

@@ -12,7 +12,7 @@ from beehive.api.nodeupgradejob import NodeUpgradeJob
 from beehive.api.tolerance import tolerance
 from beehive.api.warnings import listed
 from beehive.environment import rfc3339
-from modules.rollout.plan import catch_up, health, model, passed_stages, retries, rollback, stage, summary
+from modules.rollout.plan import catch_up, health, model, passed_stages, releases, retries, rollback, stage, summary
 from modules.rollout.plan.allocation import Share, allocate
 from modules.rollout.plan.classify import FAILED, RETURNED, Indexes, Snapshot
 from modules.rollout.plan.jobs import change_of, is_outdated, owned_jobs
@@ -41,7 +41,18 @@ def decide(
         changes = (change_of(one, close=False, suspend=True) for one in owned_jobs(rollout, jobs) if one.is_open)
         status = summary.summarise_invalid(rollout, problems, claim, observed.now)
         return Decision(status=status, changes=tuple(filter(None, changes)))
-    snapshot = take_snapshot(rollout, jobs, claim, observed, indexes)
+    choice = releases.choose(rollout, claim, observed)
+    decision = _decide_revision(take_snapshot(releases.apply(rollout, choice), jobs, claim, observed, indexes))
+    return replace(
+        decision,
+        status=releases.record(rollout, decision.status, choice, observed.now),
+        lookups=choice.lookups,
+        wake_at=min(filter(None, (decision.wake_at, choice.wake_at)), default=None),
+    )
+
+
+def _decide_revision(snapshot: Snapshot) -> Decision:
+    """Plan the revision whose version the snapshot's template has."""
     shares = allocate(snapshot)
     status, step = snapshot.status, Step(reason="")
     if status.failure is None:

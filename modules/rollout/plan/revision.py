@@ -237,7 +237,9 @@ def _has_version(seen: ObservedNode | None, status: RolloutStatus) -> bool:
 def _learn_from_jobs(status: RolloutStatus, owned: Sequence[OwnedJob]) -> RolloutStatus:
     """Keep what only the revision's jobs know, because they may be deleted."""
     jobs = [one for one in owned if one.revision == status.revision]
-    results = [one.job.status for one in jobs if one.attempt == status.attempt]
+    of_attempt = [owned_job.job for owned_job in jobs if owned_job.attempt == status.attempt]
+    # A job for an entry of `via` has another image than the revision.
+    results = [job.status for job in of_attempt if job.spec.is_rollback or same(job.spec.version, status.version)]
     builds = {one.architecture: one for one in status.builds or ()}
     for build in (build for one in results for build in one.builds or ()):
         builds.setdefault(build.architecture, build)

@@ -12,6 +12,7 @@ from beehive.api.node import Node
 from beehive.api.noderollout import NodeRollout
 from beehive.api.nodeupgradejob import NodeUpgradeJobSpec
 from beehive.api.version import is_distribution, is_newer, same
+from beehive.api.version_range import is_later
 from modules.rollout.plan.model import Claim
 from modules.rollout.plan.observe import ObservedNode
 
@@ -35,9 +36,19 @@ def observe_control_plane(rollout: NodeRollout, claim: Claim) -> ControlPlane:
     return ControlPlane(skew.server_versions(claim.control_plane), is_selected, awaited)
 
 
+def have_taken(version: str, rollout: NodeRollout, claim: Claim) -> bool:
+    """Return whether the servers have completed this version or a later one, or are this rollout's own nodes."""
+    if rollout.metadata.name in claim.server_rollouts:
+        return True
+    if any(_has_yet_to_prove(other, version) for other in claim.server_rollouts.values()):
+        return False
+    running = skew.server_versions(claim.control_plane).values()
+    return not any(is_later(version, server) for server in running)
+
+
 def _has_yet_to_prove(rollout: NodeRollout, version: str) -> bool:
     """Return whether the rollout wants this version or has given it up, and has not completed it or a later one."""
-    status, template = rollout.status, rollout.spec.template
+    status, template = rollout.status, api.as_followed(rollout).spec.template
     is_current = status.release == api.release_id(template)
     is_complete = is_current and not status.stage and status.failure is None
     if same(template.version, version):

@@ -257,11 +257,15 @@ def _end_without_soak(snapshot: Snapshot, row: StageStatus, share: Share, watche
 
 def find_unreturned(snapshot: Snapshot) -> list[str]:
     """Return the nodes that run a newer version from this rollout, and may not return to the template's."""
+    if snapshot.only_moves_forward:
+        return []
     return [name for name in snapshot.find(NEWER) if snapshot.runs_own_release(name)]
 
 
 def explain_newer(snapshot: Snapshot, names: list[str]) -> str:
     """Say why these nodes are not downgraded, and what to set."""
+    if snapshot.only_moves_forward:
+        return f"these run a version after {snapshot.status.version}, and are left alone: {listed(names)}"
     return (
         f"allowDowngrade is false, and these run a newer version: {listed(names)}; "
         f"to downgrade them to {snapshot.status.version}, set spec.template.allowDowngrade: true"

@@ -52,6 +52,7 @@ def summarise(snapshot: Snapshot, status: RolloutStatus, step: Step) -> RolloutS
         done=f"{counts[classify.UPDATED]}/{len(snapshot.selected)}",
     )
     is_ready = not stage and step.reason != model.NODES_NOT_RETURNED and not step.is_reverting
+    is_ready = is_ready and not snapshot.is_on_the_way
     return _set_conditions(snapshot.rollout, status, claim, snapshot.observed.now, is_ready=is_ready)
 
 

@@ -166,14 +166,21 @@ class Cloud:
         self.rollouts = {}
         self.hosts = {}
         self.on_rollout = lambda old, new: None
+        self.channel = None
         self.hub = self._informer = self._process = None
+
+    def _rollout_modules(self):
+        if self.channel is None:
+            return {"rollout": RolloutModule(RolloutConfig(), self.environment)}
+        rollout = RolloutModule(RolloutConfig(), self.environment, read_channel=self.channel.read)
+        return {"rollout": rollout, "digests": self.channel}
 
     async def start_leader(self):
         informer, hub = _Informer(self), _Hub(self)
         modules = {
             "informer": informer,
             "taskmanager": CloudTaskManager(CloudConfig(), self.environment),
-            "rollout": RolloutModule(RolloutConfig(), self.environment),
+            **self._rollout_modules(),
             "inventory": InventoryKeeper(InventoryConfig(), self.environment),
             "cloudhub": hub,
         }

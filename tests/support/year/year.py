@@ -15,6 +15,7 @@ from tests.support.fakes.virtual_time import VirtualLoop, virtual_environment
 from tests.support.noderollouts import REST, decoded, manifest
 from tests.support.year import life
 from tests.support.year.agent import TARGET
+from tests.support.year.channel import Channel
 from tests.support.year.cloud import Cloud
 from tests.support.year.host import CRASHES_LATE, CUTS_NETWORK, DAY, HOUR, KEEPS_EXITING, Host
 
@@ -50,18 +51,32 @@ class Score:
     """The series that would keep an alert firing at the end."""
 
 
-def set_version(year, version):
-    """Publish a release as a commit in Git does."""
-    if NAME in year.cloud.rollouts:
-        year.cloud.edit_template(NAME, version=version)
-        return
+def _create_rollout(year, version, **spec):
     template = {"version": version, "target": TARGET, "concurrency": 10, "failureTolerate": "10%"}
     stages = [
         {"name": "canary", "size": 3, "soakSeconds": year.soak},
         {"name": "early", "size": "20%", "soakSeconds": year.soak},
         REST,
     ]
-    year.cloud.create_rollout(decoded(manifest(NAME, template=template, stages=stages, onFailure="RollBack")))
+    year.cloud.create_rollout(decoded(manifest(NAME, template=template, stages=stages, onFailure="RollBack", **spec)))
+
+
+def set_version(year, version):
+    """Publish a release as a commit in Git does. Release 0.5.0 knows no other way."""
+    if NAME in year.cloud.rollouts:
+        year.cloud.edit_template(NAME, version=version)
+    else:
+        _create_rollout(year, version)
+
+
+def move_channel(year, version):
+    """Publish a release in the channel that the rollout follows."""
+    year.cloud.channel.version = version
+    if NAME not in year.cloud.rollouts:
+        _create_rollout(year, year.first_version, follow={"channel": "stable"})
+
+
+_DEFAULT_PUBLISH = move_channel if hasattr(api, "Follow") else set_version
 
 
 class Year:
@@ -69,7 +84,7 @@ class Year:
 
     first_version = "v1.0.0"
 
-    def __init__(self, seed, directory, *, hosts=200, days=365, habits=life.HABITS, publish=set_version):
+    def __init__(self, seed, directory, *, hosts=200, days=365, habits=life.HABITS, publish=_DEFAULT_PUBLISH):
         self.seed, self.directory, self._size = seed, directory, hosts
         self._habits, self._publish = habits, publish
         self.length = days * DAY
@@ -112,6 +127,7 @@ class Year:
     async def _live(self):
         self.cloud = Cloud(virtual_environment())
         self.cloud.on_rollout = self._note_status
+        self.cloud.channel = Channel(self) if self._publish is move_channel else None
         for number in range(self._size):
             name, random = f"edge-{number:03}", Random(f"{self.seed} {number}")
             self.cloud.register_node(name)
@@ -143,7 +159,7 @@ class Year:
             await asyncio.sleep(_OPERATOR_DELAY)
             if self.cloud.hub:
                 self.cloud.check_modules()
-            if NAME not in self.cloud.rollouts or self.rollout.spec.template.version in self.faults:
+            if NAME not in self.cloud.rollouts or self.rollout.status.version in self.faults:
                 continue
             status = self.rollout.status
             if status.failure or status.failed or "beehive rollout retry" in status.waiting:

@@ -14,6 +14,7 @@ from beehive.api.noderollout_validate import stored_problems, unlimited_stages
 from beehive.api.nodeupgradejob import NodeUpgradeJobSpec
 from beehive.api.validate import printable
 from beehive.api.version import normalised, same
+from beehive.api.version_range import is_later
 from beehive.errors import RejectedError
 from beehive.text import some
 from beehive_cli.console.job.rollback import DATA_WARNING, KEPT_DATA_NOTE
@@ -39,6 +40,11 @@ def set_release(rollout: NodeRollout, version: str, image: str | None, *, allow_
     """Return the patch that sets the template's version. Raise RejectedError if its digests are another release's."""
     template = rollout.spec.template
     name = rollout.metadata.name
+    if rollout.spec.follow and is_later(api.wanted_version(rollout), version):
+        raise RejectedError(
+            f"Rollout {name} follows releases, and has reached {api.wanted_version(rollout)}. "
+            f"To go back, run `beehive rollout undo {name}`, or remove spec.follow first."
+        )
     changes: Patch = {} if same(version, template.version) else {"version": normalised(version)}
     changes |= {"image": image} if image and image != template.image else {}
     if changes and template.image_digest_gatter and template.image_digest_gatter.by_architecture():
@@ -117,7 +123,7 @@ def would_promote(rollout: NodeRollout, *, full: bool) -> list[str]:
     status = rollout.status
     effect = "skip its remaining soaks and approvals" if full else f"end the soak of stage {status.stage}"
     return [
-        f"Rollout {rollout.metadata.name} to {rollout.spec.template.version} will {effect}. "
+        f"Rollout {rollout.metadata.name} to {api.wanted_version(rollout)} will {effect}. "
         f"{nodes(status.pending)} have yet to get the version.",
         "Checks, the hosts' health, windows and budgets still apply, and a failure cancels the promotion.",
     ]
@@ -159,7 +165,7 @@ def would_retry(rollout: NodeRollout) -> list[str]:
     """Describe the effect of a retry. Raise RejectedError as `retry` does."""
     retry(rollout)
     status = rollout.status
-    start = f"Rollout {rollout.metadata.name} to {rollout.spec.template.version}"
+    start = f"Rollout {rollout.metadata.name} to {api.wanted_version(rollout)}"
     changed = (
         f"It will also install the version again on {nodes(status.changed_by_hand)} that somebody changed by hand."
     )
@@ -198,7 +204,7 @@ def would_delete(rollout: NodeRollout) -> list[str]:
     status = rollout.status
     name = rollout.metadata.name
     return [
-        f"Rollout {name} to {rollout.spec.template.version} will be deleted with its jobs.",
+        f"Rollout {name} to {api.wanted_version(rollout)} will be deleted with its jobs.",
         "Each node keeps its version.",
         f"{nodes(status.pending)} will not be started, and {nodes(status.in_progress)} in progress will stop, "
         "unless they have begun to replace their program.",

@@ -19,6 +19,8 @@ from beehive.text import some
 from beehive_cli.console.job.plan_fleet import absence
 from beehive_cli.console.job.plan_rules import kubeadm_order
 from beehive_cli.console.output import format_duration, table, wrapped
+from beehive_cli.console.rollout.releases import describe_releases
+from modules.rollout.plan import releases
 from modules.rollout.plan.allocation import Share, allocate, choose
 from modules.rollout.plan.claims import claims, explain_conflict
 from modules.rollout.plan.classify import DUE, IN_PROGRESS, NEWER, SKIPPED_STATES, UPDATED, Snapshot
@@ -49,7 +51,9 @@ def snapshot_of(rollout: NodeRollout, cluster: Cluster, now: float) -> Snapshot:
     others = (other for other in cluster.rollouts if other.metadata.uid != rollout.metadata.uid)
     claim = claims((*others, rollout), cluster.nodes)[rollout.metadata.uid]
     online = {name for name, node in cluster.nodes.items() if not absence(node)}
-    return take_snapshot(rollout, cluster.jobs, claim, Observed(now=now, nodes=cluster.nodes, online=online))
+    observed = Observed(now=now, nodes=cluster.nodes, online=online)
+    followed = releases.apply(rollout, releases.choose(rollout, claim, observed))
+    return take_snapshot(followed, cluster.jobs, claim, observed)
 
 
 def preview(rollout: NodeRollout, cluster: Cluster, now: float) -> Preview:
@@ -113,6 +117,7 @@ def headlines(expected: Preview) -> list[str]:
         f"{count_of(len(snapshot.selected))} selected, {len(snapshot.find(UPDATED)):,} at the version, "
         f"{len(snapshot.find(*SKIPPED_STATES)):,} left alone.",
         f"It upgrades {template.concurrency:,} at a time, and {failure} if a stage fails.",
+        *describe_releases(snapshot.rollout, snapshot.observed.now),
     ]
     if taken := snapshot.find(IN_PROGRESS) + [name for share, _ in expected.stages for name in share.queued]:
         head.append(f"Its open jobs have {count_of(len(taken))}, which the stages below leave out: {some(taken)}.")

@@ -10,6 +10,7 @@ from beehive_cli.console.job import render as job_render
 from beehive_cli.console.output import format_duration, parse_time, relative, since, table, wrapped
 from beehive_cli.console.rollout.actions import advice
 from beehive_cli.console.rollout.plan import gates
+from beehive_cli.console.rollout.releases import describe_releases
 from modules.taskmanager.codes import one_line
 
 EMPTY = "No rollouts. Create one: beehive rollout create north --version v1.23.0 --selector region=north"
@@ -33,7 +34,7 @@ def list_rows(rollouts: Sequence[NodeRollout], now: float, *, wide: bool) -> lis
         status = rollout.status
         row = [
             rollout.metadata.name,
-            rollout.spec.template.version,
+            api.wanted_version(rollout),
             status.phase or "new",
             status.stage or "-",
             status.done or "-",
@@ -47,7 +48,7 @@ def list_rows(rollouts: Sequence[NodeRollout], now: float, *, wide: bool) -> lis
 def headline(rollout: NodeRollout) -> str:
     """Return one sentence with the phase and the counts."""
     status = rollout.status
-    start = f"Rollout {rollout.metadata.name} to {rollout.spec.template.version}"
+    start = f"Rollout {rollout.metadata.name} to {api.wanted_version(rollout)}"
     if api.is_revised(rollout) and status.phase != api.INVALID:
         return f"{start} has not started this template. If that lasts, check that Beehive's cloud side is running."
     counts = (
@@ -99,7 +100,8 @@ def overview(rollout: NodeRollout, now: float, screen: int | None) -> list[str]:
     """Format the headline, what the rollout waits for, and a row per stage. On a terminal, the rows have bars."""
     conflict = condition(rollout.status.conditions or (), api.CONFLICT)
     lost = conflict.message if conflict and conflict.message not in rollout.status.waiting else ""
-    notes = (waiting(rollout, now), one_line(lost, _MAX_LINE_LENGTH), *gaps(rollout), advice(rollout))
+    following = describe_releases(rollout, now)
+    notes = (waiting(rollout, now), one_line(lost, _MAX_LINE_LENGTH), *gaps(rollout), *following, advice(rollout))
     head = wrapped([headline(rollout), *(f"  {note}" for note in notes if note)], screen)
     return [*head, "", *_stage_table(rollout, now, screen)]
 

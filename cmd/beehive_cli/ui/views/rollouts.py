@@ -15,6 +15,7 @@ from beehive_cli.console.job.plan_rules import WindowPreview, window_preview
 from beehive_cli.console.output import serialized
 from beehive_cli.console.rollout import render
 from beehive_cli.console.rollout.actions import advice
+from beehive_cli.console.rollout.releases import describe_releases
 from beehive_cli.ui.cluster import Snapshot
 from beehive_cli.ui.views import Parts
 from beehive_cli.ui.views.jobs import job_row
@@ -27,7 +28,7 @@ def _row(rollout: NodeRollout, now: float) -> dict[str, object]:
     returned = render.count_returned(rollout)
     return {
         "name": rollout.metadata.name,
-        "version": rollout.spec.template.version,
+        "version": api.wanted_version(rollout),
         "target": rollout.spec.template.target,
         "phase": status.phase or "New",
         "stage": status.stage,
@@ -72,9 +73,11 @@ def rollout_view(snapshot: Snapshot, parameters: Mapping[str, str], now: float) 
     rows = {row.name: row for row in rollout.status.stages or ()}
     conflict = condition(rollout.status.conditions or (), api.CONFLICT)
     stages = ((stage, rows.get(stage.name) or StageStatus(name=stage.name)) for stage in rollout.spec.all_stages())
+    following = describe_releases(rollout, now)
+    notes = (conflict.message if conflict else "", *render.gaps(rollout), *following, advice(rollout))
     return {
         "rollout": _row(rollout, now),
-        "notes": list(filter(None, (conflict.message if conflict else "", *render.gaps(rollout), advice(rollout)))),
+        "notes": list(filter(None, notes)),
         "spec": serialized(msgspec.to_builtins(rollout.spec), "yaml"),
         "window": _window(rollout, snapshot, now),
         "stages": [_stage(rollout, stage, row) for stage, row in stages],

@@ -15,7 +15,7 @@ _DPKG_FORMAT = "${db:Status-Status}\t${Package}\t${Version}\t${source:Package}\t
 _RPM_FORMAT = (
     "installed\t%{NAME}\t%{VERSION}-%{RELEASE}\t%{SOURCERPM}\t[%{REQUIRENAME} (%{REQUIREFLAGS:depflags} ), ]\n"
 )
-_EXACT_DEPENDENCY = re.compile(r"([A-Za-z0-9][\w.+-]*)(?::\w+|\([\w-]+\))? \(= ")
+_EXACT_DEPENDENCY = re.compile(r"(?<![\w.+-])([A-Za-z0-9][\w.+-]*+)(?::\w+|\([\w-]+\))? \(= ")
 
 
 class InstalledPackage:

@@ -1,7 +1,6 @@
 """Recognises the files that a service uses but does not own. A rollback of that service must not rewind them."""
 
 import contextlib
-import re
 from collections.abc import Collection, Iterator
 from pathlib import Path
 
@@ -21,7 +20,7 @@ _OF_THE_HOST = (
     *("/etc/kubernetes", "/etc/rancher", "/etc/kubeedge", "/etc/cni", "/etc/containerd", "/etc/docker", "/etc/beehive"),
     *("/var/lib/kubelet", "/var/lib/rancher", "/var/lib/kubeedge", "/var/lib/containerd", "/var/lib/docker"),
 )
-_KUBECONFIG = re.compile(rb'^\s*"?clusters"?:.*^\s*"?contexts"?:', re.MULTILINE | re.DOTALL)
+_KUBECONFIG_KEYS = {b"clusters", b"contexts"}
 _MAX_READ = 64 * 1024
 
 
@@ -67,7 +66,9 @@ def _is_kubeconfig(path: Path) -> bool:
     with contextlib.suppress(OSError):
         if path.is_file():
             with path.open("rb") as file:
-                return _KUBECONFIG.search(file.read(_MAX_READ)) is not None
+                lines = file.read(_MAX_READ).splitlines()
+            keys = {line.partition(b":")[0].strip(b' \t"') for line in lines if b":" in line}
+            return keys >= _KUBECONFIG_KEYS
     return False
 
 

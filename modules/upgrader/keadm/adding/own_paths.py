@@ -24,7 +24,7 @@ _TRANSIENT_DIRECTORIES = ("log", "logs", "cache", "tmp")
 _SQLITE_SUFFIXES = ("-wal", "-shm", "-journal")
 _SETTINGS_NAME = re.compile(r"\.env|.*\.env|(?:local_)?(?:conf|config|settings|etc)(?:\..*)?")
 _STORE_SETTING = re.compile(
-    r"""^[^#\n]{0,200}?(?:data|stor|persist|state|db|\bdir)[\w.-]{0,30}["']?[ \t]*[:= \t][ \t]*["']?(/[^\s"',;}]+)""",
+    r"""^[^#\n]{0,200}?(?:data|stor|persist|state|db|\bdir)[\w.-]{0,30}["']?[:= \t]{1,40}+["']?(/[^\s"',;}]+)""",
     re.IGNORECASE | re.MULTILINE,
 )
 _MAX_CONFIG_SIZE = 1024 * 1024

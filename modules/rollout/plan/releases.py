@@ -1,0 +1,258 @@
+"""Choose the version of a rollout that follows releases, or that has versions which no node may skip.
+
+The choice is stored in `status.releases`. The rest of the planner sees a rollout whose template has that version.
+"""
+
+from collections.abc import Iterator
+from itertools import pairwise
+from typing import NamedTuple
+
+from msgspec.structs import replace
+
+from beehive.api import noderollout as api
+from beehive.api import skew
+from beehive.api.installation import Installation
+from beehive.api.inventory import running_version
+from beehive.api.meta import Condition, set_condition
+from beehive.api.node import hold_of, is_ready
+from beehive.api.noderollout import NodeRollout, Offer, Releases, RolloutStatus
+from beehive.api.rollout_records import installation_key, installation_on
+from beehive.api.version import canonical, is_newer, same
+from beehive.api.version_range import is_later, release_order
+from beehive.environment import rfc3339
+from modules.rollout.plan import model, offers, servers
+from modules.rollout.plan.jobs import seconds
+from modules.rollout.plan.model import Claim, Lookup, Observed
+from modules.rollout.plan.summary import one_line
+
+_MAX_PROVED = 50
+_IDLE_PHASES = (api.COMPLETED, api.CATCHING_UP, api.FAILED, api.ROLLED_BACK)
+
+
+class Choice(NamedTuple):
+    """What one pass has decided about a rollout's releases."""
+
+    releases: Releases | None
+    lookups: tuple[Lookup, ...] = ()
+    source: offers.SourceState | None = None
+    """What is known about the source, or None if a lookup has yet to answer."""
+    wake_at: float | None = None
+
+
+def choose(rollout: NodeRollout, claim: Claim, observed: Observed) -> Choice:
+    """Return the releases of a valid rollout, with the version that its nodes should get now."""
+    releases = _carry_over(rollout, claim)
+    if releases is None:
+        return Choice(None)
+    choice = Choice(replace(releases, offered=None, next=""))
+    if rollout.spec.follow:
+        choice = _follow(rollout, releases, claim, observed)
+    assert choice.releases
+    version = _next_version(rollout, choice.releases, claim, observed)
+    return choice._replace(releases=replace(choice.releases, version=version))
+
+
+def apply(rollout: NodeRollout, choice: Choice) -> NodeRollout:
+    """Return the rollout as the planner sees it: its template has the chosen version."""
+    if choice.releases is None and rollout.status.releases is None:
+        return rollout
+    return api.as_followed(replace(rollout, status=replace(rollout.status, releases=choice.releases)))
+
+
+def record(rollout: NodeRollout, status: RolloutStatus, choice: Choice, now: float) -> RolloutStatus:
+    """Return the status with the choice, and with the condition of the source while the rollout follows one."""
+    conditions = status.conditions or ()
+    if rollout.spec.follow is None:
+        conditions = tuple(condition for condition in conditions if condition.type != api.SOURCE_AVAILABLE)
+    elif choice.source:
+        problem = choice.source.problem
+        source = Condition(
+            type=api.SOURCE_AVAILABLE,
+            status=str(problem is None),
+            reason=model.SOURCE_UNAVAILABLE if problem else "Answered",
+            message=one_line(problem or ""),
+            last_transition_time=rfc3339(now),
+            observed_generation=rollout.metadata.generation,
+        )
+        conditions = set_condition(conditions, source)
+    return replace(status, releases=choice.releases, conditions=conditions or None)
+
+
+# ---- what the earlier passes have chosen ----------------------------------------------------------------------------
+
+
+def _carry_over(rollout: NodeRollout, claim: Claim) -> Releases | None:
+    """Return the stored releases, as far as they apply to the current spec. A plain rollout has none."""
+    spec, status = rollout.spec, rollout.status
+    start, target = canonical(spec.template.version), spec.template.target or ""
+    stored = status.releases if status.releases and status.releases.target == target else None
+    is_unedited = stored is not None and same(stored.start, start)
+    if not spec.follow and not spec.via and not (stored and is_unedited and is_later(stored.goal, start)):
+        return None
+    goals = [start]
+    if stored and (spec.follow or is_unedited):
+        goals.append(stored.goal)
+    elif spec.follow and _is_release(rollout, status.version, status.release):
+        goals.append(status.version)
+    if spec.follow and status.uid != rollout.metadata.uid and (installed := _find_last_installed(rollout, claim)):
+        goals.append(installed)
+    releases = stored or Releases(start=start, target=target, goal=start)
+    is_own = stored is not None or _is_release(rollout, status.version, status.release)
+    proved = _list_proved(rollout, releases) if is_own else None
+    return replace(releases, start=start, goal=max(goals, key=release_order), proved=proved)
+
+
+def _is_release(rollout: NodeRollout, version: str, release: str) -> bool:
+    """Return whether the ID is that of the template's target and image with this version."""
+    return release == api.release_id(replace(rollout.spec.template, version=version))
+
+
+def _list_records(rollout: NodeRollout, claim: Claim) -> Iterator[Installation]:
+    """Yield what the Nodes have recorded about rollouts of this name."""
+    for node in claim.nodes.values():
+        installation = installation_on(node, installation_key(node, rollout.spec.template.target))
+        if installation and installation.rollout == rollout.metadata.name:
+            yield installation
+
+
+def _find_last_installed(rollout: NodeRollout, claim: Claim) -> str | None:
+    """Return the version of the last revision that the Nodes know, for a rollout whose status is lost or restored."""
+    records = [entry for entry in _list_records(rollout, claim) if _is_release(rollout, entry.version, entry.release)]
+    return max(records, key=lambda entry: entry.order).version if records else None
+
+
+def _list_proved(rollout: NodeRollout, releases: Releases) -> tuple[str, ...] | None:
+    """Return the versions that have passed all stages and were not undone, oldest first."""
+    status = rollout.status
+    proved = set(releases.proved or ())
+    if status.failure and status.failure.returns_nodes:
+        proved.discard(status.version)
+    elif status.stages and not status.stage and status.updated:
+        proved.add(status.version)
+    ordered = sorted(proved, key=release_order)
+    required = set(map(canonical, rollout.spec.via or ()))
+    return tuple(version for version in ordered if version in required or version in ordered[-_MAX_PROVED:]) or None
+
+
+def _explain_busy(rollout: NodeRollout) -> str | None:
+    """Say what the rollout must do before another revision may begin, or return None if one may begin now."""
+    status = rollout.status
+    if rollout.spec.suspend or status.held:
+        return "the rollout is resumed"
+    is_undoing = status.failure is not None and status.failure.returns_nodes
+    if status.phase == api.ROLLING_BACK or api.requested_undo(rollout, status, api.AGAIN if is_undoing else ""):
+        return "the rollback has ended"
+    is_current = status.uid == rollout.metadata.uid and not api.is_revised(rollout)
+    is_idle = status.phase in _IDLE_PHASES or status.reason == model.NO_NODE_UPGRADED
+    if not is_current or not is_idle or api.is_requested(rollout, status, api.RETRY):
+        return "the current stages have ended"
+    return None
+
+
+# ---- following a source ---------------------------------------------------------------------------------------------
+
+
+def _follow(rollout: NodeRollout, releases: Releases, claim: Claim, observed: Observed) -> Choice:
+    """Update the offers, and make the latest one that nothing keeps back the goal."""
+    assert rollout.spec.follow
+    min_age = rollout.spec.follow.min_age_seconds
+    releases, source = offers.update(rollout, releases, observed)
+    lookups = [offers.source_of(rollout)]
+    if source is None or source.problem:
+        return Choice(releases, tuple(lookups), source)
+    explanations, wake_times = [], []
+    for offer in reversed(releases.offered or ()):
+        obstacle = _explain_refusal(rollout, offer, releases, claim)
+        due_at = seconds(offer.since) + min_age
+        if obstacle is None and observed.now < due_at:
+            obstacle = f"begins at {rfc3339(due_at)} at the earliest"
+            wake_times.append(due_at)
+        if obstacle is None:
+            image = offers.image_of(rollout, offer.version)
+            lookups.append(image)
+            answer = observed.lookups.get(image)
+            if answer is None:
+                return Choice(releases, tuple(lookups))
+            if answer.error:
+                source = offers.SourceState(answer.error)
+                obstacle = "begins once its image is available"
+        obstacle = obstacle or _explain_turn(rollout, offer, claim)
+        if obstacle is None:
+            later = tuple(other for other in releases.offered or () if is_later(other.version, offer.version))
+            return Choice(replace(releases, goal=offer.version, offered=later or None, next=""), tuple(lookups), source)
+        explanations.append(f"{offer.version} {obstacle}")
+    releases = replace(releases, next=one_line("; ".join(explanations)))
+    return Choice(releases, tuple(lookups), source, min(wake_times, default=None))
+
+
+def _explain_refusal(rollout: NodeRollout, offer: Offer, releases: Releases, claim: Claim) -> str | None:
+    """Say why waiting would not help this release, or return None."""
+    given_up = [revision.version for revision in rollout.status.abandoned or () if not revision.completed]
+    if any(same(offer.version, version) for version in given_up):
+        return "is not taken, because it has failed or was undone"
+    if missing := _find_missing_minor(rollout, offer, releases, claim):
+        return f"is out of reach; add a version of Kubernetes {missing} to spec.via"
+    return None
+
+
+def _find_missing_minor(rollout: NodeRollout, offer: Offer, releases: Releases, claim: Claim) -> str | None:
+    """Return the first minor version of Kubernetes that the way to the release would skip."""
+    base = releases.proved[-1] if releases.proved else releases.start
+    between = (entry for entry in rollout.spec.via or () if is_later(entry, base) and is_later(offer.version, entry))
+    minors = sorted(filter(None, map(skew.minor_of, (base, *between, offer.version))))
+    for old, new in pairwise(minors):
+        if skew.explain_gap(skew.MinorStep(old, new)) and _obeys_skew(rollout, offer, claim):
+            return f"{old[0]}.{old[1] + 1}"
+    return None
+
+
+def _obeys_skew(rollout: NodeRollout, offer: Offer, claim: Claim) -> bool:
+    """Return whether the release is a version of Kubernetes, to which its skew policy applies."""
+    template = replace(rollout.spec.template, version=offer.version)
+    if template.allow_version_skew:
+        return False
+    return any(skew.changes_kubernetes(template, node) for node in claim.nodes.values())
+
+
+def _explain_turn(rollout: NodeRollout, offer: Offer, claim: Claim) -> str | None:
+    """Say what must happen before an available release may begin, or return None if it may begin now."""
+    if busy := _explain_busy(rollout):
+        return f"begins once {busy}"
+    if not servers.have_taken(offer.version, rollout, claim) and _obeys_skew(rollout, offer, claim):
+        return "begins once the servers have taken it"
+    # After a restore of etcd, only the nodes remember an undo.
+    if any(entry.rollback and same(entry.version, offer.version) for entry in _list_records(rollout, claim)):
+        return "is not taken, because nodes were rolled back from it"
+    return None
+
+
+# ---- versions that must not be skipped ------------------------------------------------------------------------------
+
+
+def _next_version(rollout: NodeRollout, releases: Releases, claim: Claim, observed: Observed) -> str:
+    """Return the first entry of `via` that the stages have yet to prove, or else the goal."""
+    stored, status = rollout.status.releases, rollout.status
+    newest_proved = releases.proved[-1] if releases.proved else None
+    steps = [
+        entry
+        for entry in map(canonical, rollout.spec.via or ())
+        if is_newer(releases.goal, entry) and (newest_proved is None or is_newer(entry, newest_proved))
+    ]
+    if stored and stored.goal == releases.goal and stored.target == releases.target:
+        is_required = any(same(stored.version, version) for version in (releases.goal, *(rollout.spec.via or ())))
+        if is_required and (status.failure or _explain_busy(rollout)):
+            return stored.version
+    if not steps:
+        return releases.goal
+    present = _list_present_versions(rollout, claim, observed)
+    needed = (step for step in steps if any(is_newer(step, version) for version in present))
+    return min(needed, key=release_order, default=releases.goal)
+
+
+def _list_present_versions(rollout: NodeRollout, claim: Claim, observed: Observed) -> set[str]:
+    """Return the versions of the nodes with which the stages could prove a release now."""
+    versions = set()
+    for name, node in claim.nodes.items():
+        if hold_of(node) is None and (name in observed.online or is_ready(node)):
+            versions.add(running_version(node, rollout.spec.template.target))
+    return versions

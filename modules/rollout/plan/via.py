@@ -1,0 +1,33 @@
+"""Find the version that a node must get before the rollout's own, because `spec.via` lets no node skip it."""
+
+from beehive.api import skew
+from beehive.api.noderollout import NodeRollout
+from beehive.api.version import canonical, is_newer
+from beehive.api.version_range import release_order
+
+
+class Via:
+    """The entries of `spec.via` that come before the template's version."""
+
+    def __init__(self, rollout: NodeRollout) -> None:
+        releases = rollout.status.releases
+        earlier = (entry for entry in rollout.spec.via or () if is_newer(rollout.spec.template.version, entry))
+        self.entries = tuple(sorted(map(canonical, earlier), key=release_order))
+        self.proved = (releases.proved if releases else None) or ()
+
+    def next_entry(self, version: str) -> str | None:
+        """Return the first entry that a node with this version has yet to get, or None if it has passed them all."""
+        return next((entry for entry in self.entries if is_newer(entry, version)), None)
+
+    def explain_unproved(self, version: str) -> str | None:
+        """Say why a node with this version cannot go on, if its next entry has never passed the stages."""
+        entry = self.next_entry(version)
+        if entry is None or entry in self.proved:
+            return None
+        return f"it must get {entry} first, which this rollout has not proved; upgrade it to that with a job"
+
+    def suggest_entry(self, version: str) -> str:
+        """Say what to add to `spec.via`, so that a node with this version of Kubernetes gets the next minor version."""
+        major, minor = skew.minor_of(version) or (0, 0)
+        fitting = [entry for entry in self.proved if skew.minor_of(entry) == (major, minor + 1)]
+        return f"add {fitting[-1] if fitting else 'such a version'} to spec.via"

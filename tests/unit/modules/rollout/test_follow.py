@@ -1,0 +1,392 @@
+"""Rollouts that follow releases, and versions that no node may skip."""
+
+import pytest
+from msgspec.structs import replace
+
+from beehive.api import noderollout as api
+from beehive.api.meta import condition
+from beehive.api.version_range import is_in_range, parse_range, version_of_tag
+from beehive.errors import RejectedError, UnavailableError
+from beehive_cli.console.rollout import actions
+from beehive_cli.console.rollout.releases import describe_releases
+from modules.rollout import channels, metrics
+from modules.rollout.config import Config
+from modules.rollout.plan.model import ImageLookup, LookupResult
+from tests.support.fakes.jobs import NEW, OLD
+from tests.support.noderollouts import REST
+from tests.support.rollout_cases import K3S_NEW, K3S_NEXT, K3S_OLD, K3S_PATCH, SOAK, add_k3s_node, k3s_cluster
+from tests.support.rollout_simulation import Simulation
+
+SECOND, THIRD, FOURTH = "v1.24.0", "v1.25.0", "v1.26.0"
+DAY = 86400
+STAGES = [{"name": "canary", "size": 1, "soakSeconds": SOAK}, REST]
+STABLE = {"channel": "acme/stable"}
+
+
+class Source:
+    """What a channel or a registry answers."""
+
+    def __init__(self, *versions):
+        self.versions = versions
+        self.error = None
+        self.missing_images = set()
+
+    def __call__(self, lookup):
+        if isinstance(lookup, ImageLookup):
+            return LookupResult(error="no such image" if lookup.version in self.missing_images else None)
+        return LookupResult(versions=self.versions, error=self.error)
+
+
+def settle(sim, soaks=3):
+    sim.run()
+    for _ in range(soaks):
+        sim.run(SOAK)
+
+
+def following(follow=STABLE, **spec):
+    """Return three hosts at NEW, under a rollout whose source offers nothing later."""
+    sim = Simulation(3)
+    sim.checks_cache = True
+    sim.look_up = Source(NEW)
+    sim.apply(follow=follow, stages=STAGES, **spec)
+    settle(sim)
+    assert (sim.status.phase, sim.versions()) == ("Completed", {NEW: 3})
+    return sim
+
+
+def offer(sim, *versions, soaks=3):
+    sim.look_up.versions = versions
+    settle(sim, soaks)
+
+
+def source_condition(sim):
+    return condition(sim.status.conditions, api.SOURCE_AVAILABLE)
+
+
+def test_later_release_is_a_revision_through_all_stages_and_the_spec_stays():
+    sim = following()
+    offer(sim, SECOND, soaks=0)
+    assert (sim.status.revision, sim.status.version, sim.versions()) == (2, SECOND, {SECOND: 1, NEW: 2})
+    assert not api.is_revised(sim.rollout)
+    settle(sim)
+    assert (sim.status.phase, sim.versions()) == ("Completed", {SECOND: 3})
+    assert sim.rollout.spec.template.version == NEW
+
+
+def test_idle_rollout_writes_nothing_even_under_a_new_leader():
+    sim = following()
+    before = sim.rollout
+    sim.change_leader()
+    for _ in range(3):
+        sim.turn()
+        assert sim.rollout == before
+        sim.now += DAY
+
+
+def test_release_waits_for_its_minimum_age_across_a_change_of_leader():
+    sim = following({**STABLE, "minAgeSeconds": DAY})
+    offer(sim, SECOND, soaks=0)
+    sim.run(DAY / 2)
+    sim.change_leader()
+    sim.run()
+    assert sim.versions() == {NEW: 3}
+    follows, coming = describe_releases(sim.rollout, sim.now)
+    assert follows.startswith(f"It follows channel acme/stable; offered: {SECOND} for 12h")
+    assert coming.startswith(f"Next: {SECOND} begins ")
+    sim.run(DAY / 2)
+    assert sim.status.version == SECOND
+
+
+def test_frequent_releases_do_not_keep_each_other_too_young():
+    sim = following({**STABLE, "minAgeSeconds": DAY})
+    offer(sim, SECOND, soaks=0)
+    sim.now += DAY / 2
+    offer(sim, THIRD, soaks=0)
+    sim.run(DAY / 2)
+    assert sim.status.version == SECOND
+
+
+@pytest.mark.parametrize(("follow", "later"), [(STABLE, (NEW,)), ({"tags": ">=1.0.0"}, (OLD, NEW))])
+def test_withdrawn_release_is_not_taken(follow, later):
+    sim = following({**follow, "minAgeSeconds": DAY})
+    offer(sim, SECOND, soaks=0)
+    offer(sim, *later, soaks=0)
+    sim.run(2 * DAY)
+    assert (sim.status.revision, sim.status.releases.offered) == (1, None)
+
+
+def test_channel_that_moves_back_downgrades_nothing():
+    sim = following()
+    offer(sim, SECOND)
+    offer(sim, OLD)
+    assert (sim.status.version, sim.versions()) == (SECOND, {SECOND: 3})
+
+
+def test_release_waits_for_its_image():
+    sim = following()
+    sim.look_up.missing_images.add(SECOND)
+    offer(sim, SECOND)
+    assert (sim.status.revision, source_condition(sim).message) == (1, "no such image")
+    sim.look_up.missing_images.clear()
+    settle(sim)
+    assert (sim.versions(), source_condition(sim).status) == ({SECOND: 3}, "True")
+
+
+def test_source_that_is_away_or_offers_another_program_changes_nothing_and_shows():
+    sim = following({**STABLE, "minAgeSeconds": DAY})
+    offer(sim, SECOND, soaks=0)
+    sim.look_up.error = "it cannot be reached"
+    sim.run(2 * DAY)
+    assert (sim.status.revision, sim.conditions()) == (1, {"Ready"})
+    assert metrics.held([sim.rollout])["SourceUnavailable",] == 1
+    sim.look_up.error = None
+    offer(sim, K3S_NEW)
+    assert sim.status.revision == 1
+    assert "not a release of the same program" in source_condition(sim).message
+    offer(sim, SECOND, soaks=0)
+    assert (sim.status.version, metrics.held([sim.rollout])["SourceUnavailable",]) == (SECOND, 0)
+
+
+def test_no_revision_begins_during_the_stages_or_while_suspended():
+    sim = following()
+    offer(sim, SECOND, soaks=0)
+    offer(sim, THIRD, soaks=0)
+    assert sim.status.releases.next == f"{THIRD} begins once the current stages have ended"
+    settle(sim)
+    assert sim.versions() == {THIRD: 3}
+    sim.edit(suspend=True)
+    offer(sim, FOURTH)
+    assert sim.status.version == THIRD
+    sim.edit(suspend=False)
+    settle(sim)
+    assert sim.versions() == {FOURTH: 3}
+
+
+def test_failed_release_is_not_repeated_and_a_later_one_replaces_it():
+    sim = following(onFailure="RollBack")
+    sim.failing.update(sim.hosts)
+    offer(sim, SECOND)
+    sim.failing.clear()
+    settle(sim)
+    assert (sim.status.revision, sim.status.failure.stage, sim.versions()) == (2, "canary", {NEW: 3})
+    offer(sim, THIRD, soaks=0)
+    assert sim.versions() == {THIRD: 1, NEW: 2}
+
+
+def undone():
+    sim = following()
+    offer(sim, SECOND)
+    sim.annotate(actions.undo(sim.rollout))
+    settle(sim)
+    assert (sim.status.phase, sim.versions()) == ("RolledBack", {NEW: 3})
+    return sim
+
+
+def test_undo_is_not_lost_to_a_release_that_is_due_at_that_moment():
+    sim = following({**STABLE, "minAgeSeconds": DAY})
+    offer(sim, SECOND, soaks=0)
+    sim.annotate(actions.undo(sim.rollout))
+    sim.now += DAY
+    for _ in range(3):
+        sim.reconcile()
+    assert (sim.status.version, sim.status.phase) == (NEW, "RollingBack")
+
+
+def test_undone_release_is_not_taken_after_an_edit_back():
+    sim = undone()
+    sim.edit(follow=None)
+    sim.edit_template(version="v1.23.1")
+    settle(sim)
+    sim.edit(follow=api.Follow(**STABLE))
+    settle(sim)
+    assert sim.versions() == {"v1.23.1": 3}
+    assert "has failed or was undone" in sim.status.releases.next
+
+
+def test_undone_release_is_not_taken_after_the_status_is_lost():
+    sim = undone()
+    sim.recreate(annotations=False)
+    settle(sim)
+    assert sim.versions() == {NEW: 3}
+
+
+@pytest.mark.parametrize("has_undo", [False, True])
+def test_restore_of_etcd_neither_downgrades_nor_repeats_an_undone_release(has_undo):
+    sim = following()
+    backup = sim.rollout
+    offer(sim, SECOND)
+    if has_undo:
+        sim.annotate(actions.undo(sim.rollout))
+        settle(sim)
+    sim.delete_finished_jobs()
+    sim.rollouts["north"] = backup
+    starts = len(sim.started)
+    sim.look_up.error = "it cannot be reached"
+    settle(sim)
+    sim.look_up.error = None
+    settle(sim)
+    assert len(sim.started) == starts
+    assert (sim.status.phase, sim.status.version) == ("Completed", NEW if has_undo else SECOND)
+
+
+@pytest.mark.parametrize("loss", ["follow", "status", "object"])
+def test_rollout_keeps_its_release_after_a_loss(loss):
+    sim = following()
+    offer(sim, SECOND)
+    sim.look_up.error = "it cannot be reached"
+    if loss == "follow":
+        sim.edit(follow=None)
+    elif loss == "status":
+        sim.rollouts["north"] = replace(sim.rollout, status=api.RolloutStatus())
+    else:
+        sim.recreate(annotations=False)
+    settle(sim)
+    sim.add_node("late")
+    settle(sim)
+    assert (sim.status.version, sim.versions()) == (SECOND, {SECOND: 4})
+
+
+def test_going_back_needs_an_edited_version_without_follow():
+    sim = following()
+    offer(sim, THIRD)
+    with pytest.raises(RejectedError, match=r"remove spec\.follow first"):
+        actions.set_release(sim.rollout, SECOND, None, allow_downgrade=False)
+    sim.edit_template(version=SECOND)
+    settle(sim)
+    assert sim.versions() == {THIRD: 3}
+    sim.edit(follow=None)
+    sim.edit_template(version=NEW)
+    settle(sim)
+    assert (sim.versions(), sim.status.releases, source_condition(sim)) == ({NEW: 3}, None, None)
+
+
+def k3s_pair():
+    sim = k3s_cluster()
+    sim.look_up = Source(K3S_OLD)
+    for name, role, stages in (("servers", "server", [{**REST, "soakSeconds": SOAK}]), ("north", "agent", [REST])):
+        selector = {"matchLabels": {"role": role}}
+        sim.apply(name, selector=selector, template={"version": K3S_OLD}, stages=stages, follow=STABLE)
+    settle(sim)
+    return sim
+
+
+def test_agents_take_only_what_their_servers_have_completed():
+    sim = k3s_pair()
+    offer(sim, K3S_PATCH, soaks=0)
+    assert (sim.status.version, sim.versions()) == (K3S_OLD, {K3S_PATCH: 1, K3S_OLD: 2})
+    assert sim.status.releases.next == f"{K3S_PATCH} begins once the servers have taken it"
+    settle(sim)
+    assert sim.versions() == {K3S_PATCH: 3}
+    offer(sim, "v1.30.5+k3s2")
+    assert sim.versions() == {"v1.30.5+k3s2": 3}
+
+
+def test_status_names_the_minor_version_that_via_lacks():
+    sim = k3s_pair()
+    offer(sim, K3S_NEXT)
+    assert sim.versions() == {K3S_OLD: 3}
+    assert sim.status.releases.next == f"{K3S_NEXT} is out of reach; add a version of Kubernetes 1.31 to spec.via"
+    for name in sim.rollouts:
+        sim.edit(name, via=(K3S_NEW,))
+    settle(sim, 5)
+    assert sim.versions() == {K3S_NEXT: 3}
+    assert [job.spec.version for job in sim.created] == [K3S_NEW, K3S_NEXT, K3S_NEW, K3S_NEXT]
+
+
+def test_late_host_catches_up_through_a_proved_version_once_via_lists_it():
+    sim = k3s_pair()
+    offer(sim, K3S_NEW)
+    offer(sim, K3S_NEXT)
+    add_k3s_node(sim, "late", "agent")
+    settle(sim)
+    assert f"add {K3S_NEW} to spec.via" in sim.status.waiting
+    sim.edit(via=(K3S_NEW,))
+    settle(sim)
+    assert (sim.status.revision, sim.versions()) == (3, {K3S_NEXT: 4})
+
+
+def with_via(count=3):
+    sim = Simulation(count)
+    sim.checks_cache = True
+    sim.apply(template={"version": THIRD}, via=[SECOND, NEW, FOURTH, "v1.0.0"], stages=STAGES)
+    return sim
+
+
+def test_each_entry_of_via_is_a_revision_and_an_undo_goes_back_one():
+    sim = with_via()
+    sim.run()
+    assert (sim.status.version, sim.versions()) == (NEW, {NEW: 1, OLD: 2})
+    settle(sim)
+    assert (sim.status.revision, sim.status.phase, sim.versions()) == (3, "Completed", {THIRD: 3})
+    sim.annotate(actions.undo(sim.rollout))
+    settle(sim)
+    assert sim.versions() == {SECOND: 3}
+
+
+def test_rollout_is_not_ready_at_an_entry_of_via():
+    sim = with_via()
+    for _ in range(40):
+        sim.turn()
+        sim.now += SOAK / 4
+        assert "Ready" not in sim.conditions() or sim.status.version == THIRD
+    assert sim.status.revision > 1
+
+
+def test_failed_entry_of_via_stops_the_rollout():
+    sim = with_via()
+    sim.failing.update(sim.hosts)
+    settle(sim)
+    assert (sim.status.phase, sim.status.version, sim.versions()) == ("Failed", NEW, {OLD: 3})
+
+
+def test_late_node_gets_a_job_for_each_proved_entry():
+    sim = with_via()
+    settle(sim)
+    earlier = len(sim.created)
+    sim.add_node("late")
+    sim.run()
+    assert [job.spec.version for job in sim.created[earlier:]] == [NEW, SECOND, THIRD]
+    assert (sim.status.revision, sim.status.phase, sim.versions()) == (3, "Completed", {THIRD: 4})
+
+
+def test_late_node_does_not_skip_an_entry_that_was_never_proved():
+    sim = with_via()
+    settle(sim)
+    sim.add_node("ancient", "v0.9.0")
+    settle(sim)
+    assert sim.versions() == {THIRD: 3, "v0.9.0": 1}
+    assert "it must get v1.0.0 first, which this rollout has not proved" in sim.status.waiting
+
+
+@pytest.mark.parametrize(
+    ("text", "selected"),
+    [
+        (">=2.1.0 <3.0.0", ["v2.1.0", "v2.10.0"]),
+        (">=2.2.0-rc1 <3.0.0", ["v2.2.0-rc1", "v2.10.0"]),
+        (">v2.1.0", ["v2.10.0", "v3.0.0"]),
+        ("=2.1.0", ["v2.1.0"]),
+    ],
+)
+def test_range_selects_tags(text, selected):
+    others = ["latest", "2.5.0", "v2.5.0-arm64", f"sha256-{'a' * 64}.sig"]
+    tags = ["v2.0.9", "v2.1.0", "v2.2.0-rc1", "v2.10.0", "v3.0.0-rc1", "v3.0.0", *others]
+    versions = filter(None, map(version_of_tag, tags))
+    assert [version for version in versions if is_in_range(version, parse_range(text))] == selected
+
+
+@pytest.mark.parametrize("location", ["https://example.org/tag/v1.35.7+rke2r1", "/tag/v1.35.7%2Brke2r1?a=b"])
+def test_channel_offers_the_last_segment_of_its_redirect(location):
+    assert channels.interpret("stable", 302, location) == "v1.35.7+rke2r1"
+
+
+@pytest.mark.parametrize(("status", "location"), [(200, "/v1.2.3"), (404, ""), (302, "/login"), (302, "//[/v1.2.3")])
+def test_other_answers_of_a_channel_are_no_release(status, location):
+    with pytest.raises(UnavailableError):
+        channels.interpret("stable", status, location)
+
+
+def test_only_the_settings_give_a_channel_its_url():
+    config = Config(channels={"acme": "https://example.org/channels/"})
+    assert config.channel_url("acme/stable") == "https://example.org/channels/stable"
+    assert config.channel_url("k3s/v1.33") == "https://update.k3s.io/v1-release/channels/v1.33"
+    assert config.channel_url("other/stable") is None
