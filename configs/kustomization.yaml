@@ -5,6 +5,7 @@ resources:
   - crd/configupdatejobs.yaml
   - crd/imageprepulljobs.yaml
   - crd/noderebootjobs.yaml
+  - crd/noderebootpolicies.yaml
   - crd/noderollouts.yaml
   - crd/nodeupgradejobs.yaml
   - kustomize/cloud.yaml

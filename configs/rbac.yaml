@@ -30,10 +30,13 @@ rules:
     resources: [noderollouts]
     verbs: [get, list, watch, patch] # patch adds the annotation that tells a restored copy from its original
   - apiGroups: [beehive.kubeedge.io]
-    resources: [noderebootjobs]
-    verbs: [get, list, watch, patch, delete]
+    resources: [noderebootpolicies]
+    verbs: [get, list, watch]
   - apiGroups: [beehive.kubeedge.io]
-    resources: [noderollouts/status, noderebootjobs/status]
+    resources: [noderebootjobs]
+    verbs: [get, list, watch, create, patch, delete] # create: for reboot policies
+  - apiGroups: [beehive.kubeedge.io]
+    resources: [noderollouts/status, noderebootjobs/status, noderebootpolicies/status]
     verbs: [patch]
   - apiGroups: [""]
     resources: [nodes]
@@ -96,9 +99,9 @@ rules:
   - apiGroups: [coordination.k8s.io] # leader election
     resources: [leases]
     verbs: [get, create, update]
-  - apiGroups: [""] # the report on the etcd members, which `beehive etcd status` reads
+  - apiGroups: [""] # the report on the etcd members, which `beehive etcd status` reads, and the messages that were sent
     resources: [configmaps]
-    resourceNames: [beehive-etcd]
+    resourceNames: [beehive-etcd, beehive-notifier]
     verbs: [get, patch]
 ---
 # etcdmanager writes to this ConfigMap. It is created here, so that the process needs no permission to create any.
@@ -106,6 +109,13 @@ apiVersion: v1
 kind: ConfigMap
 metadata:
   name: beehive-etcd
+  namespace: kubeedge
+---
+# notifier records here which messages it has sent.
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  name: beehive-notifier
   namespace: kubeedge
 ---
 apiVersion: rbac.authorization.k8s.io/v1

@@ -24,12 +24,14 @@ from modules import (
     etcdmanager,
     informer,
     inventory,
+    notifier,
+    rebootpolicy,
     rollout,
     taskmanager,
     upgrader,
 )
 
-MODULES = (
+MODULES: tuple[ModuleSpec, ...] = (
     ModuleSpec("informer", informer.Config, cloud=informer.make, inbox=1024),
     ModuleSpec("etcdmanager", etcdmanager.Config, cloud=etcdmanager.make, inbox=64, optional=True, early=True),
     ModuleSpec("admission", admission.Config, cloud=admission.make, inbox=64, optional=True, early=True),
@@ -40,9 +42,20 @@ MODULES = (
     ModuleSpec("bridge", bridge.Config, hub=bridge.make_hub, inbox=8192),
     ModuleSpec("cloudhub", cloudhub.Config, cloud=cloudhub.make, hub=cloudhub.make_separate, inbox=1024),
     ModuleSpec("rollout", rollout.Config, cloud=rollout.make, inbox=1024, optional=True),
+    ModuleSpec("rebootpolicy", rebootpolicy.Config, cloud=rebootpolicy.make, inbox=1024, optional=True),
+    ModuleSpec("notifier", notifier.Config, cloud=notifier.make, inbox=256, optional=True),
     ModuleSpec("edgehub", edgehub.Config, edge=edgehub.make, inbox=256),
     ModuleSpec("control", control.Config, edge=control.make, inbox=16, optional=True),
 )
+
+
+def add(modules: Sequence[ModuleSpec]) -> None:
+    """Append the modules of a program that extends Beehive. Raise ValueError if a name is taken."""
+    global MODULES  # noqa: PLW0603 - `MODULES` is released as a tuple
+    for spec in modules:
+        if spec.name in ("runtime", *(known.name for known in MODULES)):
+            raise ValueError(f"There is a module or a section named {spec.name} already. Choose another name.")
+        MODULES = (*MODULES, spec)
 
 
 def arranged(settings: dict[str, Any], invalid: tuple[InvalidDropIn, ...] = ()) -> Sequence[ModuleSpec]:
@@ -56,6 +69,7 @@ def arranged(settings: dict[str, Any], invalid: tuple[InvalidDropIn, ...] = ()) 
     secrets = hub.secrets
     makers: dict[str, Make] = {"informer": functools.partial(informer.make, secrets=astuple(secrets))}
     makers["inventory"] = functools.partial(inventory.make, labels_offline=bool(hub.agent_account))
+    makers["notifier"] = functools.partial(notifier.make, namespace=settings["informer"].namespace)
     if settings["bridge"].servers:
         makers["cloudhub"] = cloudhub.make_lookups
         makers["bridge"] = functools.partial(

@@ -5,14 +5,20 @@ import os
 import platform
 from pathlib import Path
 
-from PyInstaller.utils.hooks import collect_data_files, copy_metadata
+from PyInstaller.utils.hooks import collect_data_files, collect_submodules, copy_metadata
 
 order = json.loads(Path(os.environ["ORDER"]).read_text())
+has_notifier = "modules.notifier.module" in order["roots"]
 analysis = Analysis(  # noqa: F821
     [order["entry"]],
-    hiddenimports=order["roots"],
+    hiddenimports=[*order["roots"], *(collect_submodules("apprise.plugins") if has_notifier else ())],
     excludes=order["excluded"],
-    datas=[*copy_metadata("beehive"), *(collect_data_files("beehive_cli.ui") if "beehive_cli.ui" in order["roots"] else ())],
+    datas=[
+        *copy_metadata("beehive"),
+        *(collect_data_files("beehive_cli.ui") if "beehive_cli.ui" in order["roots"] else ()),
+        # Apprise finds its services by listing this directory.
+        *(collect_data_files("apprise", include_py_files=True, includes=["plugins/**/*.py"]) if has_notifier else ()),
+    ],
     # The CRD's descriptions are the docstrings of fields, which only the source has.
     module_collection_mode={"beehive.api": "pyz+py"} if "beehive_cli.ui" in order["roots"] else {},
 )

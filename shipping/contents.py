@@ -16,20 +16,38 @@ _UNUSED = (
 )  # fmt: skip
 
 _CLOUD_LIBRARIES = (
-    "aetcd", "aiohttp", "cel", "google", "grpc", "httptools", "jwt", "kubernetes_asyncio", "nats", "picows", "pygments",
-    "rich", "starlette", "tzdata", "uvicorn", "uvloop",
+    "aetcd", "aiohttp", "apprise", "cel", "google", "grpc", "httptools", "jwt", "kubernetes_asyncio", "nats", "picows",
+    "pygments", "requests", "rich", "starlette", "tzdata", "uvicorn", "uvloop",
 )  # fmt: skip
 _CLOUD_MODULES = tuple(
     f"modules.{name}"
-    for name in ("admission", "bridge", "cloudhub", "digests", "etcdmanager", "informer", "inventory", "rollout")
-)
+    for name in (
+        "admission", "bridge", "cloudhub", "digests", "etcdmanager", "informer", "inventory", "notifier",
+        "rebootpolicy", "rollout",
+    )
+)  # fmt: skip
 """A host needs only what their settings import, because one file may configure both modes."""
-_OPERATORS = ("ca", "demo", "doctor", "etcd", "image", "job", "node", "revocation", "rollout", "token", "ui")
+_OPERATORS = (
+    "ca",
+    "demo",
+    "doctor",
+    "etcd",
+    "image",
+    "job",
+    "node",
+    "notify",
+    "reboot_policy",
+    "revocation",
+    "rollout",
+    "token",
+    "ui",
+)
 _CLOUD_CODE = (
     "modules.clients.expressions",
     "modules.taskmanager.cloud",
     *(f"{name}.module" for name in _CLOUD_MODULES),
     *(f"beehive_cli.console.{name}" for name in ("etcd", "image", "job", "kube_client", "node", "rollout", "tokens")),
+    "modules.notifier.receivers",
     "modules.bridge.access",
     "modules.bridge.controller_side",
     "modules.bridge.hub_side",

@@ -37,11 +37,26 @@ COMPLETED, CATCHING_UP, INVALID = "Completed", "CatchingUp", "Invalid"
 FAILED, ROLLING_BACK, ROLLED_BACK = "Failed", "RollingBack", "RolledBack"
 CHECK_FAILED = "CheckFailed"
 PHASES = (PROGRESSING, AWAITING_APPROVAL, SUSPENDED, COMPLETED, CATCHING_UP, FAILED, ROLLING_BACK, ROLLED_BACK, INVALID)
+HELD_UP_REASONS = frozenset(
+    {
+        "HealthUnknown",
+        "TargetsDown",
+        "NoNodeUpgraded",
+        "CheckUnavailable",
+        "JobRejected",
+        "NodesNotReturned",
+        "Held",
+        "VersionSkew",
+    }
+)
+"""The values of `status.reason` that may need an operator, although nothing has failed."""
 # The phases of a stage, in addition to AWAITING_APPROVAL and FAILED.
 PENDING, UPGRADING, SOAKING, PASSED = "Pending", "Upgrading", "Soaking", "Passed"
 # The types of the conditions.
 READY, RECONCILING, STALLED, CONFLICT = "Ready", "Reconciling", "Stalled", "Conflict"
 SOURCE_AVAILABLE = "SourceAvailable"
+SOURCE_UNAVAILABLE = "SourceUnavailable"
+"""The reason of the condition `SOURCE_AVAILABLE` while it is false."""
 
 HALT, ROLL_BACK = "Halt", "RollBack"
 ROLL_BACK_KEEPING_DATA = "RollBackKeepingData"

@@ -136,7 +136,7 @@ def rollout_schema() -> Schema:
     """Return the structural schema."""
     converter = _Converter(_OF_FIELDS, schema_rules.OF_OBJECTS)
     spec = converter.struct(NodeRolloutSpec) | _validations(_STAYS_LIMITED)
-    spec["properties"]["template"] = _template(spec["properties"]["template"])
+    spec["properties"]["template"] = as_template(spec["properties"]["template"], api.NOT_IN_TEMPLATE)
     # Flux takes an object without a status for healthy, so a new rollout needs one that is out of date.
     status = {**converter.struct(RolloutStatus), "default": {"observedGeneration": -1}}
     too_long = (
@@ -146,12 +146,13 @@ def rollout_schema() -> Schema:
     return object_schema(NodeRollout, spec, status) | checks
 
 
-def _template(job_spec: Schema) -> Schema:
-    fields = {name: one for name, one in job_spec["properties"].items() if name not in api.NOT_IN_TEMPLATE}
+def as_template(job_spec: Schema, managed: tuple[str, ...]) -> Schema:
+    """Return the schema of a job's spec without the `managed` fields, and without the rules that make it immutable."""
+    fields = {name: one for name, one in job_spec["properties"].items() if name not in managed}
     kept = [
         one
         for one in job_spec[_RULES]
-        if "oldSelf" not in one["rule"] and not any(f"self.{name}" in one["rule"] for name in api.NOT_IN_TEMPLATE)
+        if "oldSelf" not in one["rule"] and not any(f"self.{name}" in one["rule"] for name in managed)
     ]
     rest = {key: value for key, value in job_spec.items() if key != _RULES}
     return rest | {"properties": fields} | ({_RULES: kept} if kept else {})

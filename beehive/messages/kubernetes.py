@@ -25,6 +25,15 @@ class OtherJobChanged(Event, frozen=True, kw_only=True, gc=False, tag="objects.o
     job: NodeUpgradeJob
 
 
+class JobEnded(Event, frozen=True, kw_only=True, gc=False, tag="objects.job-ended"):
+    """Published by the informer when a job of any kind that it has seen unfinished has completed or failed.
+
+    Jobs that ended before the process started are not published. If it is lost, request ListJobs.
+    """
+
+    job: NodeUpgradeJob
+
+
 class JobGone(Event, frozen=True, kw_only=True, gc=False, tag="objects.job-gone"):
     """Published by the informer when a job of any kind was deleted. If it is lost, request ListJobs."""
 
@@ -85,7 +94,7 @@ class RecordEvent(Command, frozen=True, kw_only=True, gc=False, tag="objects.rec
     """Sent by any module to record a Kubernetes Event on an object. If it is lost, only that Event is missing."""
 
     kind: str
-    """`Node`, `Secret`, `NodeRollout` or a kind of job."""
+    """`Node`, `Secret`, `NodeRollout`, `NodeRebootPolicy` or a kind of job."""
     name: str
     uid: str
     warning: bool = False

@@ -2,7 +2,7 @@
 
 from msgspec import Struct
 
-from beehive.api.noderollout import NodeRollout, RolloutStatus
+from beehive.api.noderollout import KIND, NodeRollout, RolloutStatus
 from beehive.api.nodeupgradejob import NodeUpgradeJob
 from beehive.message import Event, Request
 from beehive.messages.kubernetes import WriteResult
@@ -48,12 +48,13 @@ class AnnotateRollout(Request[WriteResult], frozen=True, kw_only=True, gc=False,
 
 
 class CreateJob(Request[WriteResult], frozen=True, kw_only=True, gc=False, tag="rollouts.create-job"):
-    """A request from the rollout module to create a job that a rollout owns.
+    """A request to create a job that a rollout or a reboot policy owns.
 
     After Patched, ListJobs returns the job. The response is Conflict if a job of that name exists.
     """
 
     job: NodeUpgradeJob
     owner: str
-    """The name of the rollout."""
+    """The name of the rollout or the policy."""
     owner_uid: str
+    owner_kind: str = KIND

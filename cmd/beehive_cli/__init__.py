@@ -12,8 +12,12 @@ import atexit
 import gc
 import sys
 from pathlib import Path
+from typing import TYPE_CHECKING
 
 from beehive.terminal import escape_output
+
+if TYPE_CHECKING:
+    from beehive.module import ModuleSpec
 
 
 def main() -> None:
@@ -42,6 +46,17 @@ def main() -> None:
     from beehive_cli.root import run  # noqa: PLC0415
 
     sys.exit(run(arguments))
+
+
+def run_with_modules(*modules: "ModuleSpec") -> None:
+    """Run the command line with further modules, which start after Beehive's own, then exit.
+
+    Call it before anything else of `beehive_cli` is imported. Raise ValueError if a module's name is taken.
+    """
+    from modules import registry  # noqa: PLC0415
+
+    registry.add(modules)
+    main()
 
 
 def started_as_python() -> bool:

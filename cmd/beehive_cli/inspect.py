@@ -37,7 +37,9 @@ def routes(diagram: bool, mode: str | None) -> None:
 @click.command()
 @click.argument(
     "resource",
-    type=click.Choice(["nodeupgradejobs", "noderollouts", *(kind.plural for kind in OPTIONAL_KINDS)]),
+    type=click.Choice(
+        ["nodeupgradejobs", "noderollouts", "noderebootpolicies", *(kind.plural for kind in OPTIONAL_KINDS)]
+    ),
     default="nodeupgradejobs",
 )
 def crd(resource: str) -> None:
@@ -46,8 +48,12 @@ def crd(resource: str) -> None:
         raise edition.not_included("the command crd")
     from beehive.api.crd import as_yaml, crd_yaml  # noqa: PLC0415
     from beehive.api.kind_crd import kind_crd  # noqa: PLC0415
+    from beehive.api.noderebootpolicy_crd import policy_crd  # noqa: PLC0415
     from beehive.api.noderollout_crd import rollout_crd_yaml  # noqa: PLC0415
 
+    if resource == "noderebootpolicies":
+        click.echo(as_yaml(policy_crd()), nl=False)
+        return
     kind = find_kind(resource)
     click.echo(rollout_crd_yaml() if kind is None else as_yaml(kind_crd(kind)) if kind.work else crd_yaml(), nl=False)
 

@@ -19,6 +19,8 @@ COMMANDS = {
     "rollout": ("rollout", "Bring nodes to a version in stages, and keep them there."),
     "image": ("image", "Publish a release as an image, and compute deltas."),
     "ui": ("ui.command", "Serve a page that shows the fleet, its rollouts and jobs, and etcd."),
+    "reboot-policy": ("reboot_policy", "Show, suspend or resume the policies that reboot hosts."),
+    "notify": ("notify", "Send a test message to the notifier's URLs."),
     "token": ("token", "Manage the tokens with which edge hosts join."),
     "edge": ("edge", "Install, join, inspect and control this edge host, or revoke a host's certificates."),
     "etcd": ("etcd", "Show the etcd members and whether a node may go down."),
@@ -46,7 +48,7 @@ class Commands(click.Group):
         if not edition.has(COMMANDS[name][0]):
             return edition.placeholder(name)
         module = importlib.import_module(f"beehive_cli.{COMMANDS[name][0]}")
-        command: click.Command = getattr(module, name)
+        command: click.Command = getattr(module, name.replace("-", "_"))
         return command
 
     def resolve_command(self, context: click.Context, args: list[str]) -> Any:

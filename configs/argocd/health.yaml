@@ -1,4 +1,4 @@
-# Teaches Argo CD the health of a NodeRollout:
+# Teaches Argo CD the health of a NodeRollout and of a NodeRebootPolicy:
 #   kubectl -n argocd patch configmap argocd-cm --type=merge --patch-file configs/argocd/health.yaml
 data:
   resource.customizations.health.beehive.kubeedge.io_NodeRollout: |
@@ -18,3 +18,15 @@ data:
       return {status = "Suspended", message = status.waiting}
     end
     return {status = "Progressing", message = status.waiting}
+  resource.customizations.health.beehive.kubeedge.io_NodeRebootPolicy: |
+    local status = obj.status
+    if status == nil or status.observedGeneration ~= obj.metadata.generation then
+      return {status = "Progressing", message = "Beehive has not seen this generation yet"}
+    end
+    if status.phase == "Stopped" or status.phase == "Invalid" then
+      return {status = "Degraded", message = status.waiting}
+    end
+    if status.phase == "Suspended" then
+      return {status = "Suspended", message = status.waiting}
+    end
+    return {status = "Healthy", message = status.waiting}

@@ -93,6 +93,14 @@ metadata:
   name: beehive-etcd
   namespace: kubeedge
 ---
+# Source: beehive/templates/rbac.yaml
+# notifier records here which messages it has sent.
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  name: beehive-notifier
+  namespace: kubeedge
+---
 # Source: beehive/templates/operators.yaml
 # Roles for users. Read access is aggregated into the cluster's `view` role, and so into `edit` and `admin`. None of them
 # may change jobs or rollouts: bind `beehive-operator` to the users or groups that should.
@@ -112,7 +120,7 @@ rules:
     resources: [nodeupgradejobs, imageprepulljobs]
     verbs: [get, list, watch]
   - apiGroups: [beehive.kubeedge.io]
-    resources: [noderollouts, noderebootjobs]
+    resources: [noderollouts, noderebootjobs, noderebootpolicies]
     verbs: [get, list, watch]
 ---
 # Source: beehive/templates/operators.yaml
@@ -130,7 +138,7 @@ rules:
     resources: [nodeupgradejobs, imageprepulljobs]
     verbs: [get, list, watch, create, update, patch, delete]
   - apiGroups: [beehive.kubeedge.io]
-    resources: [noderollouts, noderebootjobs]
+    resources: [noderollouts, noderebootjobs, noderebootpolicies]
     verbs: [get, list, watch, create, patch, update, delete]
   - apiGroups: [""] # beehive job plan and validate read the Nodes
     resources: [nodes]
@@ -190,10 +198,13 @@ rules:
     resources: [noderollouts]
     verbs: [get, list, watch, patch] # patch adds the annotation that tells a restored copy from its original
   - apiGroups: [beehive.kubeedge.io]
-    resources: [noderebootjobs]
-    verbs: [get, list, watch, patch, delete]
+    resources: [noderebootpolicies]
+    verbs: [get, list, watch]
   - apiGroups: [beehive.kubeedge.io]
-    resources: [noderollouts/status, noderebootjobs/status]
+    resources: [noderebootjobs]
+    verbs: [get, list, watch, create, patch, delete] # create: for reboot policies
+  - apiGroups: [beehive.kubeedge.io]
+    resources: [noderollouts/status, noderebootjobs/status, noderebootpolicies/status]
     verbs: [patch]
   - apiGroups: [""]
     resources: [nodes]
@@ -258,9 +269,9 @@ rules:
   - apiGroups: [coordination.k8s.io] # leader election
     resources: [leases]
     verbs: [get, create, update]
-  - apiGroups: [""] # the report on the etcd members, which `beehive etcd status` reads
+  - apiGroups: [""] # the report on the etcd members, which `beehive etcd status` reads, and the messages that were sent
     resources: [configmaps]
-    resourceNames: [beehive-etcd]
+    resourceNames: [beehive-etcd, beehive-notifier]
     verbs: [get, patch]
 ---
 # Source: beehive/templates/rbac.yaml

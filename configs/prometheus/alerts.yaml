@@ -297,6 +297,26 @@ groups:
       description: "beehive rollout describe NAME says what it is waiting for."
       runbook: docs/operations.md#beehiverolloutheld
       runbook_url: docs/operations.md#beehiverolloutheld
+  - alert: BeehiveRebootPolicyStopped
+    expr: sum(beehive_reboot_policies{phase=~"Stopped|Invalid"}) > 0
+    for: 15m
+    labels: {severity: warning}
+    annotations:
+      summary: "A reboot policy has stopped or is invalid. It reboots no further host."
+      action: "beehive reboot-policy list shows the cause."
+      description: "beehive reboot-policy list shows the cause."
+      runbook: docs/operations.md#beehiverebootpolicystopped
+      runbook_url: docs/operations.md#beehiverebootpolicystopped
+  - alert: BeehiveRebootsStuck
+    expr: sum(beehive_reboot_policy_hosts{state="stuck"}) > 0
+    for: 24h
+    labels: {severity: warning}
+    annotations:
+      summary: "Hosts have needed a reboot for a day, which their policy cannot give them."
+      action: "beehive reboot-policy list names the hosts and the cause."
+      description: "beehive reboot-policy list names the hosts and the cause."
+      runbook: docs/operations.md#beehiverebootsstuck
+      runbook_url: docs/operations.md#beehiverebootsstuck
   - alert: BeehiveRolloutWaitsForHosts
     expr: sum(beehive_rollouts_held{reason="NodesAway"}) > 0
     for: 4d

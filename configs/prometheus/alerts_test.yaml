@@ -188,6 +188,20 @@ tests:
     - {labels: '{alertname="BeehiveRolloutStopped"}', value: 1}
     - {labels: '{alertname="BeehiveRolloutHeld"}', value: 1}
     - {labels: '{alertname="BeehiveRolloutErrors"}', value: 1}
+- interval: 5m
+  name: reboot policies
+  input_series:
+  - {series: 'up{job="beehive",instance="a"}', values: '1x400'}
+  - {series: 'beehive_reboot_policies{instance="a",phase="Rebooting"}', values: '1x400'}
+  - {series: 'beehive_reboot_policies{instance="a",phase="Stopped"}', values: '0x12 1x388'}
+  - {series: 'beehive_reboot_policy_hosts{instance="a",state="stuck"}', values: '1x400'}
+  promql_expr_test:
+  - {expr: 'count(ALERTS{alertname=~"BeehiveReboot.*",alertstate="firing"}) or vector(0)', eval_time: 1h, exp_samples: [{labels: '{}', value: 0}]}
+  - expr: 'sum by (alertname) (ALERTS{alertname=~"BeehiveReboot.*",alertstate="firing"})'
+    eval_time: 25h
+    exp_samples:
+    - {labels: '{alertname="BeehiveRebootPolicyStopped"}', value: 1}
+    - {labels: '{alertname="BeehiveRebootsStuck"}', value: 1}
 - interval: 1m
   name: an old job's entry does not keep the alert for a failed rollback firing
   input_series:

@@ -69,7 +69,8 @@ async def fetch_tags(host: str, repository: str, token: str, config: Config) -> 
 
 
 def _endpoint(host: str, repository: str, token: str, config: Config) -> registry.Endpoint:
-    ca_file, timeout = config.ca_file, config.timeout
+    ca_file = config.ca_file
+    timeout = config.timeout
     login = None
     if config.auth_file and not token:
         login = partial(credentials_for, host, Path(config.auth_file), repository, _SETTING)

@@ -61,6 +61,10 @@ class JobStore:
         for optional in self._optional:
             optional.reflector.relist()
 
+    def add(self, job: NodeUpgradeJob) -> list[Change[NodeUpgradeJob]]:
+        """Put a job that this process has created into its cache, and return the change."""
+        return self._reflectors[job.kind].cache.add(job)
+
     def objects(self) -> tuple[NodeUpgradeJob, ...]:
         """Return the cached jobs of all kinds."""
         return tuple(job for reflector in self._reflectors.values() for job in reflector.cache.objects())

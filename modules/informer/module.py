@@ -7,7 +7,7 @@ import anyio
 from anyio.abc import TaskGroup
 
 from beehive.api.node import Node
-from beehive.api.nodeupgradejob import KIND, NodeUpgradeJob
+from beehive.api.nodeupgradejob import COMPLETED, FAILURE, KIND, NodeUpgradeJob
 from beehive.environment import Environment
 from beehive.errors import UnavailableError
 from beehive.inbox import fail
@@ -23,6 +23,7 @@ from beehive.messages.kubernetes import (
     GetNodeLease,
     GetSecret,
     JobChanged,
+    JobEnded,
     JobGone,
     Jobs,
     LeadershipChanged,
@@ -44,7 +45,20 @@ from beehive.messages.kubernetes import (
     StoreRestored,
 )
 from beehive.messages.logins import ReadLogins
-from beehive.messages.rollouts import AnnotateRollout, CreateJob, ListRollouts, PutRolloutStatus, RolloutsChanged
+from beehive.messages.reboot_policies import (
+    ListRebootPolicies,
+    PutRebootPolicyStatus,
+    RebootPolicies,
+    RebootPoliciesChanged,
+)
+from beehive.messages.rollouts import (
+    AnnotateRollout,
+    CreateJob,
+    ListRollouts,
+    PutRolloutStatus,
+    Rollouts,
+    RolloutsChanged,
+)
 from beehive.messages.runtime import Draining
 from beehive.messages.workloads import ListObjects
 from beehive.module import Endpoint
@@ -53,7 +67,7 @@ from modules.clients.kube.any_objects import list_objects
 from modules.clients.kube.cache import Change, Gone
 from modules.clients.kube.client import Client
 from modules.clients.kube.connection import Connection
-from modules.clients.kube.kinds import NODES, SecretDigest, secrets_in
+from modules.clients.kube.kinds import NODES, REBOOT_POLICIES, ROLLOUTS, SecretDigest, secrets_in
 from modules.clients.kube.reflector import Reflector
 from modules.clients.kube.server_version import get_server_version
 from modules.clients.kube.uncached import UncachedObjects
@@ -62,6 +76,7 @@ from modules.informer.cloudcore import CloudCoreDetector
 from modules.informer.config import Config, checked
 from modules.informer.evictions import check_drain_access, evict_pod, list_node_pods
 from modules.informer.foreign_writers import ForeignWriters, warning
+from modules.informer.job_owners import OwnerStore, create_job
 from modules.informer.jobs import JobStore
 from modules.informer.leader_election import LeaderElector
 from modules.informer.leader_label import LeaderLabel
@@ -71,7 +86,6 @@ from modules.informer.node_metrics import VersionCount, health_states
 from modules.informer.patcher import Patcher
 from modules.informer.pull_secrets import read_logins
 from modules.informer.recorder import Recorder
-from modules.informer.rollouts import RolloutStore, create_job
 from modules.informer.token_review import review_pod_token
 
 _WRITE_DRAIN_TIMEOUT = 5.0
@@ -107,6 +121,8 @@ class Informer:
         ListRollouts,
         PutRolloutStatus,
         AnnotateRollout,
+        ListRebootPolicies,
+        PutRebootPolicyStatus,
         CreateJob,
         RecordEvent,
         Draining,
@@ -114,6 +130,7 @@ class Informer:
     sends = (
         JobChanged,
         OtherJobChanged,
+        JobEnded,
         JobGone,
         NodeChanged,
         NodeGone,
@@ -122,6 +139,7 @@ class Informer:
         LeadershipChanged,
         ApiReachabilityChanged,
         RolloutsChanged,
+        RebootPoliciesChanged,
         CloudCoreDetected,
     )
     asks = ()
@@ -209,7 +227,10 @@ class _Run:
         metrics.derived(declared.VERSIONS, self._versions.series)
         self._health = VersionCount(health_states)
         metrics.derived(declared.HEALTH, self._health.series)
-        self._rollouts = RolloutStore(client, config, environment, leader_until, self._publish_rollouts)
+        self._rollouts = OwnerStore(ROLLOUTS, client, config, environment, leader_until, self._publish_rollouts)
+        self._policies = OwnerStore(REBOOT_POLICIES, client, config, environment, leader_until, self._publish_policies)
+        self._unfinished_jobs: set[str] = set()
+        """The UIDs of the jobs whose end has yet to be published."""
         self._handlers = self._request_handlers(config, nodes, UncachedObjects(client, config.namespace))
         self._cloudcore = CloudCoreDetector(
             client, lambda present: endpoint.publish(CloudCoreDetected(present=present))
@@ -244,7 +265,9 @@ class _Run:
             CheckDrainAccess: lambda request, _: check_drain_access(client),
             ListNodePods: lambda request, _: list_node_pods(client, request),
             EvictPod: lambda request, _: evict_pod(client, request, leader_until),
-            ListRollouts: lambda request, _: self._rollouts.rollouts(request),
+            ListRollouts: lambda request, _: self._list_rollouts(request),
+            ListRebootPolicies: lambda request, _: self._list_policies(request),
+            PutRebootPolicyStatus: lambda request, _: self._policies.put_status(request),
             PutRolloutStatus: lambda request, _: self._rollouts.put_status(request),
             AnnotateRollout: lambda request, _: self._rollouts.annotate(request),
             CreateJob: lambda request, _: create_job(request, client, leader_until, self._add_job),
@@ -255,6 +278,7 @@ class _Run:
             for reflector in self._reflectors:
                 background.start_soon(reflector.run, self._report_status)
             background.start_soon(self._rollouts.run)
+            background.start_soon(self._policies.run)
             background.start_soon(self._recorder.run)
             background.start_soon(self._lead, background)
             background.start_soon(self._report_until_synced)
@@ -340,6 +364,12 @@ class _Run:
         await self._all_jobs.refresh_optional(fresh=request.fresh)
         return Jobs(self._all_jobs.objects())
 
+    async def _list_rollouts(self, request: ListRollouts) -> Rollouts:
+        return Rollouts(await self._rollouts.objects(fresh=request.fresh), self._rollouts.problem() or "")
+
+    async def _list_policies(self, request: ListRebootPolicies) -> RebootPolicies:
+        return RebootPolicies(await self._policies.objects(fresh=request.fresh), self._policies.problem())
+
     async def _list_nodes(self) -> Nodes:
         await self._synced()
         return Nodes(self._nodes.cache.objects())
@@ -349,12 +379,23 @@ class _Run:
     def _publish_jobs(self, changes: list[Change[NodeUpgradeJob]]) -> None:
         self._monitor.jobs_changed(self._all_jobs.objects(), changes)
         self._publish(changes, _job_changed, JobGone)
+        for change in changes:
+            if isinstance(change, Gone):
+                self._unfinished_jobs.discard(change.uid)
+            elif change.object.status.phase not in (COMPLETED, FAILURE):
+                self._unfinished_jobs.add(change.object.metadata.uid)
+            elif change.object.metadata.uid in self._unfinished_jobs:
+                self._unfinished_jobs.remove(change.object.metadata.uid)
+                self._endpoint.publish(JobEnded(job=change.object))
 
     def _add_job(self, job: NodeUpgradeJob) -> None:
-        self._publish_jobs(self._jobs.cache.add(job))
+        self._publish_jobs(self._all_jobs.add(job))
 
     def _publish_rollouts(self) -> None:
         self._endpoint.publish(RolloutsChanged())
+
+    def _publish_policies(self) -> None:
+        self._endpoint.publish(RebootPoliciesChanged())
 
     def _publish_nodes(self, changes: list[Change[Node]]) -> None:
         self._versions.update(changes)
@@ -367,6 +408,7 @@ class _Run:
         for reflector in self._reflectors:
             reflector.relist()
         self._rollouts.relist()
+        self._policies.relist()
         self._all_jobs.relist_optional()
 
     def _publish_secrets(self, changes: list[Change[SecretDigest]]) -> None:

@@ -4,10 +4,10 @@ from collections import Counter
 from collections.abc import Sequence
 
 from beehive.api.meta import condition
-from beehive.api.noderollout import PHASES, SOURCE_AVAILABLE, NodeRollout
+from beehive.api.noderollout import PHASES, SOURCE_AVAILABLE, SOURCE_UNAVAILABLE, NodeRollout
 from beehive.module_metrics import COUNTER, GAUGE, Labels, Metric
 from modules.rollout.plan.claims import age
-from modules.rollout.plan.model import HELD, NODES_AWAY, SOURCE_UNAVAILABLE
+from modules.rollout.plan.model import HELD, NODES_AWAY
 
 ROLLOUTS = Metric("beehive_rollouts", GAUGE, "Rollouts by phase. Only the leader counts them", ("phase",))
 ROLLOUTS_HELD = Metric(

@@ -36,5 +36,5 @@ def test_diagram_matches_routing_table(mode: str) -> None:
 def test_module_start_order() -> None:
     assert [spec.name for spec in MODULES] == [
         "informer", "etcdmanager", "admission", "digests", "upgrader", "taskmanager", "inventory", "bridge",
-        "cloudhub", "rollout", "edgehub", "control",
+        "cloudhub", "rollout", "rebootpolicy", "notifier", "edgehub", "control",
     ]  # fmt: skip

@@ -26,6 +26,13 @@ def fenced(name, language):
     return block
 
 
+def titled(name, title):
+    """Return the guide's code block whose first line is a comment with this title."""
+    text = (TOP / "docs/guides" / name).read_text()
+    (block,) = re.findall(rf"```\w+\n# {re.escape(title)}\n(.*?)```", text, re.DOTALL)
+    return block
+
+
 def type_guide(name, directory, kubeconfig, *, rewrite=False, push_to=None):
     """Run each command in `directory`. With `rewrite`, put the output into the guide instead of comparing it.
 

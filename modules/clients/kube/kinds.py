@@ -9,10 +9,11 @@ import msgspec
 from msgspec import Struct
 from msgspec.structs import force_setattr, replace
 
-from beehive.api import noderollout
+from beehive.api import noderebootpolicy, noderollout
 from beehive.api.kinds import UPGRADES, JobKind, decode_job
 from beehive.api.meta import ObjectMeta
 from beehive.api.node import Node, NodeCondition
+from beehive.api.noderebootpolicy import NodeRebootPolicy
 from beehive.api.noderollout import NodeRollout
 from beehive.api.nodeupgradejob import COMPLETED, FAILURE, NodeUpgradeJob
 from modules.clients.kube.cache import HasMetadata
@@ -86,8 +87,11 @@ def header(raw: bytes | msgspec.Raw) -> ObjectMeta:
         return ObjectMeta()
 
 
-def same_job(old: NodeUpgradeJob | NodeRollout, new: NodeUpgradeJob | NodeRollout) -> bool:
-    """Return whether two states of a job or a rollout are equal, ignoring the resource version."""
+_WithStatus = NodeUpgradeJob | NodeRollout | NodeRebootPolicy
+
+
+def same_job(old: _WithStatus, new: _WithStatus) -> bool:
+    """Return whether two states of a job, a rollout or a policy are equal, ignoring the resource version."""
     return _same_meta(old.metadata, new.metadata) and old.spec == new.spec and old.status == new.status
 
 
@@ -140,6 +144,7 @@ def _same_meta(old: ObjectMeta, new: ObjectMeta) -> bool:
 
 
 _node = msgspec.json.Decoder(Node).decode
+_reboot_policy = msgspec.json.Decoder(NodeRebootPolicy).decode
 _rollout = msgspec.json.Decoder(NodeRollout).decode
 _secret = msgspec.json.Decoder(_SecretBody).decode
 
@@ -200,6 +205,14 @@ ROLLOUTS: Kind[NodeRollout] = Kind(
     equivalent=same_job,
     page=100,
     absent="the CRD is not installed; run beehive crd noderollouts | kubectl apply -f -",
+)
+REBOOT_POLICIES: Kind[NodeRebootPolicy] = Kind(
+    title="NodeRebootPolicies",
+    path=noderebootpolicy.PATH,
+    read=lambda raw: _numbered(_reboot_policy(raw)),
+    equivalent=same_job,
+    page=100,
+    absent="the CRD is not installed; run beehive crd noderebootpolicies | kubectl apply -f -",
 )
 
 

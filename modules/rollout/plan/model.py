@@ -6,7 +6,7 @@ from collections.abc import Set as AbstractSet
 from msgspec import Struct
 
 from beehive.api.node import Node
-from beehive.api.noderollout import Failure, NodeRollout, RolloutStatus, StageStatus
+from beehive.api.noderollout import HELD_UP_REASONS, Failure, NodeRollout, RolloutStatus, StageStatus
 from beehive.api.nodeupgradejob import NodeUpgradeJob
 from beehive.messages.tasks import WatchHealth
 
@@ -21,20 +21,7 @@ NODES_RECOVERING = "NodesRecovering"
 RETRYING = "Retrying"
 WAITING_FOR_SERVERS = "WaitingForServers"
 VERSION_SKEW = "VersionSkew"
-SOURCE_UNAVAILABLE = "SourceUnavailable"
-HELD = frozenset(
-    {
-        HEALTH_UNKNOWN,
-        TARGETS_DOWN,
-        NO_NODE_UPGRADED,
-        CHECK_UNAVAILABLE,
-        JOB_REJECTED,
-        NODES_NOT_RETURNED,
-        RESTORED,
-        VERSION_SKEW,
-    }
-)
-"""The reasons that may need an operator, although nothing has failed."""
+HELD = HELD_UP_REASONS
 # The reasons for which a revision stops.
 TOO_MANY_FAILURES, NODES_UNHEALTHY = "TooManyFailures", "NodesUnhealthy"
 JOB_ABORTED, JOB_INVALID, UNDONE = "JobAborted", "JobInvalid", "Undone"

@@ -4,7 +4,7 @@ from typing import NamedTuple
 
 from msgspec.structs import replace
 
-from beehive.api.noderollout import NodeRollout, Offer, Releases
+from beehive.api.noderollout import Follow, NodeRollout, Offer, Releases
 from beehive.api.version_range import distribution_of, is_in_range, is_later, parse_range, release_order
 from beehive.environment import rfc3339
 from modules.rollout.plan.model import ChannelLookup, ImageLookup, Lookup, Observed, TagsLookup
@@ -51,11 +51,7 @@ def update(rollout: NodeRollout, releases: Releases, observed: Observed) -> tupl
     answer = observed.lookups.get(source_of(rollout))
     if answer is None or answer.error:
         return releases, SourceState(answer.error) if answer else None
-    bounds = parse_range(follow.tags) or ()
-    distribution = distribution_of(releases.start)
-    versions = [version for version in answer.versions if distribution_of(version) == distribution]
-    if follow.tags:
-        versions = [version for version in versions if is_in_range(version, bounds)]
+    versions = _select_versions(follow, releases, answer.versions)
     if not versions:
         return releases, SourceState(_explain_nothing(rollout, answer.versions))
     latest = max(versions, key=release_order)
@@ -67,6 +63,15 @@ def update(rollout: NodeRollout, releases: Releases, observed: Observed) -> tupl
         kept = [*kept[: _MAX_OFFERS - 1], Offer(version=latest, since=rfc3339(observed.now))]
     offered = tuple(offer for offer in kept if is_later(offer.version, releases.goal))
     return replace(releases, offered=offered or None), SourceState(None)
+
+
+def _select_versions(follow: Follow, releases: Releases, answered: tuple[str, ...]) -> list[str]:
+    """Return the versions that are of the template's program, and in the range if there is one."""
+    distribution = distribution_of(releases.start)
+    versions = [version for version in answered if distribution_of(version) == distribution]
+    if bounds := parse_range(follow.tags):
+        return [version for version in versions if is_in_range(version, bounds)]
+    return versions
 
 
 def _explain_nothing(rollout: NodeRollout, answered: tuple[str, ...]) -> str:

@@ -69,7 +69,7 @@ def record(rollout: NodeRollout, status: RolloutStatus, choice: Choice, now: flo
         source = Condition(
             type=api.SOURCE_AVAILABLE,
             status=str(problem is None),
-            reason=model.SOURCE_UNAVAILABLE if problem else "Answered",
+            reason=api.SOURCE_UNAVAILABLE if problem else "Answered",
             message=one_line(problem or ""),
             last_transition_time=rfc3339(now),
             observed_generation=rollout.metadata.generation,
@@ -89,17 +89,23 @@ def _carry_over(rollout: NodeRollout, claim: Claim) -> Releases | None:
     is_unedited = stored is not None and same(stored.start, start)
     if not spec.follow and not spec.via and not (stored and is_unedited and is_later(stored.goal, start)):
         return None
-    goals = [start]
-    if stored and (spec.follow or is_unedited):
+    releases = stored or Releases(start=start, target=target, goal=start)
+    goal = max((start, *_list_taken(rollout, stored, claim)), key=release_order)
+    is_own = stored is not None or _is_release(rollout, status.version, status.release)
+    return replace(releases, start=start, goal=goal, proved=_list_proved(rollout, releases) if is_own else None)
+
+
+def _list_taken(rollout: NodeRollout, stored: Releases | None, claim: Claim) -> list[str]:
+    """Return the releases that the rollout has taken, and from which only an edit without `follow` leads back."""
+    spec, status = rollout.spec, rollout.status
+    goals = []
+    if stored and (spec.follow or same(stored.start, spec.template.version)):
         goals.append(stored.goal)
     elif spec.follow and _is_release(rollout, status.version, status.release):
         goals.append(status.version)
     if spec.follow and status.uid != rollout.metadata.uid and (installed := _find_last_installed(rollout, claim)):
         goals.append(installed)
-    releases = stored or Releases(start=start, target=target, goal=start)
-    is_own = stored is not None or _is_release(rollout, status.version, status.release)
-    proved = _list_proved(rollout, releases) if is_own else None
-    return replace(releases, start=start, goal=max(goals, key=release_order), proved=proved)
+    return goals
 
 
 def _is_release(rollout: NodeRollout, version: str, release: str) -> bool:

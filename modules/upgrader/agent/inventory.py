@@ -29,7 +29,7 @@ from modules.upgrader.versions.prune import list_versions
 _RETRY_DELAY = 300.0
 """Seconds after which a program that gave no answer is asked again, although nothing has changed."""
 _NOT_OBSERVED = Health(reason="it could not be observed; see journalctl -u beehive-edge", host=HOST_UP)
-_REBOOT_CAUSES = (reboots.FLAG, *reboots.RPM_DATABASES)
+_REBOOT_CAUSES = (*reboots.FLAGS, *reboots.RPM_DATABASES)
 
 
 class _Known(NamedTuple):

@@ -207,10 +207,11 @@ CLAIMS = {
 # Each line is `where verbs resources [names]`. `*` is the whole cluster.
 CLOUD = """
 * get,list,watch,patch,delete nodeupgradejobs,imageprepulljobs,configupdatejobs,noderebootjobs
-* create nodeupgradejobs
+* create nodeupgradejobs,noderebootjobs
+* get,list,watch noderebootpolicies
 * get,patch nodeupgradejobs/status,imageprepulljobs/status,configupdatejobs/status
 * get,list,watch,patch noderollouts,nodes
-* patch noderollouts/status,noderebootjobs/status,nodes/status
+* patch noderollouts/status,noderebootjobs/status,noderebootpolicies/status,nodes/status
 * get leases
 * create,patch events
 * get,patch validatingwebhookconfigurations,mutatingwebhookconfigurations beehive
@@ -220,7 +221,7 @@ kubeedge get,list,watch,patch secrets beehive-admission,beehive-ca,beehive-hub,b
 kubeedge create secrets
 kubeedge list,patch pods
 kubeedge create,update leases
-kubeedge get,patch configmaps beehive-etcd
+kubeedge get,patch configmaps beehive-etcd,beehive-notifier
 """
 OPTIONAL = {
     "allowPodVerification=true": "* list pods",
@@ -237,9 +238,12 @@ PERMISSIONS = {
         * patch nodes/status
         * create,patch events
         kubeedge get,patch configmaps beehive-etcd""",
-    "beehive-viewer": "* get,list,watch nodeupgradejobs,imageprepulljobs,noderebootjobs,noderollouts",
+    "beehive-viewer": """
+        * get,list,watch nodeupgradejobs,imageprepulljobs,noderebootjobs,noderollouts
+        * get,list,watch noderebootpolicies""",
     "beehive-operator": """
         * get,list,watch,create,update,patch,delete nodeupgradejobs,imageprepulljobs,noderebootjobs,noderollouts
+        * get,list,watch,create,update,patch,delete noderebootpolicies
         * get,list,watch nodes,events
         * patch,hold nodes
         * get configmaps beehive-etcd""",

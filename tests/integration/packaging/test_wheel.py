@@ -9,7 +9,10 @@ import venv
 
 import pytest
 
+from beehive.api.nodeupgradejob import API_VERSION
 from tests import TOP
+from tests.support.guides import titled
+from tests.support.servers.processes import wait_until
 
 
 def run(*command, cwd):
@@ -38,6 +41,39 @@ def test_documented_program_passes_mypy_and_runs(python, tmp_path):
     (tmp_path / "cloud.py").write_text("from modules.registry import MODULES\n\nprint(MODULES[0].name)\n")
     run(sys.executable, "-m", "mypy", "--strict", "--python-executable", python, "counter.py", "cloud.py", cwd=tmp_path)
     assert run(python, "counter.py", cwd=tmp_path) == "total: 42\n"
+
+
+def test_module_of_ones_own_has_settings_and_hears_only_of_new_ends(python, own_apiserver, tmp_path):
+    (tmp_path / "ourbeehive.py").write_text(titled("../bus-api.md", "ourbeehive.py"))
+    run(sys.executable, "-m", "mypy", "--strict", "--python-executable", python, "ourbeehive.py", cwd=tmp_path)
+    (tmp_path / "cloud.yaml").write_text("reporter: {prefix: done}")
+    assert "is valid" in run(python, "ourbeehive.py", "config", "check", "cloud.yaml", cwd=tmp_path)
+    server = own_apiserver
+    server.kubectl("apply", "-f", str(TOP / "configs/crd/nodeupgradejobs.yaml"))
+    server.kubectl("wait", "--for=condition=Established", "crd", "--all")
+    server.kubectl("create", "namespace", "kubeedge")
+    for name in ("old", "new"):
+        spec = {"version": "v1.2.3", "nodeNames": ["edge-1"]}
+        server.apply({"apiVersion": API_VERSION, "kind": "NodeUpgradeJob", "metadata": {"name": name}, "spec": spec})
+
+    def end(name):
+        server.kubectl(
+            "patch", "nuj", name, "--subresource=status", "--type=merge", "-p", '{"status":{"phase":"Completed"}}'
+        )
+
+    end("old")
+    options = ("--mode", "cloud", "--modules", "informer,reporter", "--config", "cloud.yaml")
+    settings = (f"informer.kubeconfig={server.kubeconfig}", f"runtime.data={tmp_path}", "runtime.admin.enable=false")
+    command = [python, "ourbeehive.py", *options, *(f"--set={setting}" for setting in settings)]
+    with subprocess.Popen(command, cwd=tmp_path, stdout=subprocess.PIPE, text=True) as cloud:
+        try:
+            wait_until(
+                lambda: server.get("/apis/coordination.k8s.io/v1/namespaces/kubeedge/leases")["items"], 60, "a leader"
+            )
+            end("new")
+            assert cloud.stdout.readline() == "done new Completed\n"
+        finally:
+            cloud.terminate()
 
 
 def test_demo_imports_nothing_from_the_current_directory(python, tmp_path):

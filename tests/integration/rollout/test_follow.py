@@ -9,10 +9,9 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 import pytest
 
 from beehive.api.meta import condition
-from tests import TOP
 from tests.support.fakes.jobs import NEW, OLD
 from tests.support.fleet import REPOSITORY, Fleet, assert_runs
-from tests.support.guides import fenced, type_guide
+from tests.support.guides import fenced, titled, type_guide
 from tests.support.noderollouts import manifest
 from tests.support.rollout_operator import Operator
 from tests.support.servers.images import installation_package
@@ -108,10 +107,6 @@ def test_releases_arrive_without_a_command(own_apiserver, registry, secure_regis
             fleet.end()
 
 
-def _guide_block(title):
-    return re.search(rf'(?s)```yaml title="{title}"\n(.*?)```', (TOP / "docs/guides" / GUIDE).read_text())[1]
-
-
 @pytest.mark.system
 def test_guide_for_users_of_system_upgrade_controller(own_apiserver, registry, standin, tmp_path, pytestconfig):
     """The channel is on loopback. The release stays too young, so the cloud asks no registry for its image."""
@@ -122,7 +117,7 @@ def test_guide_for_users_of_system_upgrade_controller(own_apiserver, registry, s
         settings["rollout"] = {"channels": {"k3s": url}}
         fleet.cloud.config.write_text(json.dumps(settings))
         install(own_apiserver)
-        (tmp_path / "rollouts.yaml").write_text(_guide_block("rollouts.yaml"))
+        (tmp_path / "rollouts.yaml").write_text(titled(GUIDE, "rollouts.yaml"))
         try:
             fleet.cloud.start()
             fleet.cloud.wait_until_ready(TIMEOUT)
@@ -133,7 +128,9 @@ def test_guide_for_users_of_system_upgrade_controller(own_apiserver, registry, s
 
 def test_pattern_for_renovate_finds_the_pinned_version():
     (manager,) = json.loads(fenced(GUIDE, "json"))["customManagers"]
-    match = re.search(manager["matchStrings"][0].replace("(?<", "(?P<"), _guide_block("pinned"))
+    match = re.search(
+        manager["matchStrings"][0].replace("(?<", "(?P<"), titled(GUIDE, "rollouts.yaml, with a pinned version")
+    )
     assert match.groupdict() == {
         "datasource": "github-releases",
         "depName": "k3s-io/k3s",

@@ -13,7 +13,8 @@ from beehive.metrics import CORE_METRICS
 from beehive.module import ModuleSpec
 from beehive.module_metrics import COUNTER, HISTOGRAM, Metric
 from beehive.runtime import sections
-from tests.support.docgen import crd_reference, platforms, settings, state_machine
+from beehive_cli.console import routes
+from tests.support.docgen import crd_reference, events, platforms, settings, state_machine
 
 _METRICS = """\
 # Metrics
@@ -104,6 +105,7 @@ def pages(registry: Sequence[ModuleSpec]) -> dict[str, str]:
         "nodeupgradejob-v1alpha1.md": crd_reference.v1alpha1_page(),
         "noderollout.md": crd_reference.rollout_page(),
         "design/host-state-machine.md": state_machine.page(),
+        "events.md": events.page({mode: routes.declared(registry, mode) for mode in ("cloud", "hub", "edge")}),
         "metrics.md": metrics(registry),
         "platforms.md": platforms.page(),
         "reasons.md": reasons(),

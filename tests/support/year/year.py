@@ -76,15 +76,12 @@ def move_channel(year, version):
         _create_rollout(year, year.first_version, follow={"channel": "stable"})
 
 
-_DEFAULT_PUBLISH = move_channel if hasattr(api, "Follow") else set_version
-
-
 class Year:
     """One seeded year. A shorter one has as many releases and events, and soaks of an hour."""
 
     first_version = "v1.0.0"
 
-    def __init__(self, seed, directory, *, hosts=200, days=365, habits=life.HABITS, publish=_DEFAULT_PUBLISH):
+    def __init__(self, seed, directory, *, hosts=200, days=365, habits=life.HABITS, publish=set_version):
         self.seed, self.directory, self._size = seed, directory, hosts
         self._habits, self._publish = habits, publish
         self.length = days * DAY

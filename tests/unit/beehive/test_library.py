@@ -16,7 +16,7 @@ PAGE = TOP / "docs/bus-api.md"
 
 
 def test_documented_program_runs(tmp_path):
-    (program,) = re.findall(r"```python\n(.*?)```", PAGE.read_text(), re.DOTALL)
+    program, _own_module = re.findall(r"```python\n(.*?)```", PAGE.read_text(), re.DOTALL)
     done = subprocess.run([sys.executable, "-c", program], cwd=tmp_path, capture_output=True, text=True, check=False)
     assert (done.returncode, done.stdout) == (0, "total: 42\n"), done.stderr
 

@@ -11,7 +11,7 @@ from beehive.api.node import Node
 from beehive.config import Source, load
 from beehive.errors import BeehiveError, ConfigError, UnavailableError
 from beehive.runtime import sections
-from beehive_cli.console.doctor import conflicts, dry_runs, fleet, hub, installation, kubeedge, permissions
+from beehive_cli.console.doctor import conflicts, dry_runs, fleet, hub, installation, kubeedge, permissions, unattended
 from beehive_cli.console.doctor.cluster import Cluster, Object, at
 from beehive_cli.console.doctor.findings import Check, Finding
 from beehive_cli.console.installation import variables_of
@@ -38,6 +38,8 @@ _CHECKS: tuple[tuple[str, Examination, bool], ...] = (
     ("installer", fleet.installer, False),
     ("agents", fleet.agents, False),
     ("work", fleet.work, True),
+    ("reboots", unattended.reboot_policies, True),
+    ("notifier", unattended.notifier, True),
     ("etcd", fleet.etcd, True),
 )
 """Each check's name, its function, and whether it needs an installation."""

@@ -122,15 +122,20 @@ def place_directory(top: Path, release: Release) -> dict[str, Path]:
     main = _main_of(programs, release.target)
     _check_main(main, _own_files(top, files) if is_project else files, release)
     _advise_companions([file for file in programs if file != main], release)
+    _say_what_installs(has_environment, is_project or any(file.parent != top for file in files), release)
+    # The program can then have another name on the hosts, as when the makers put the architecture into it.
+    return {RELEASE_IN_IMAGE: top} | ({f"{PROGRAMS_IN_IMAGE}/{release.target}": main} if main else {})
+
+
+def _say_what_installs(has_environment: bool, is_tree: bool, release: Release) -> None:
+    """Say which targets can install a release that is more than a program and its companions."""
     if has_environment:
         release.say("The release has a virtual environment, so only a target with `directory` can install it.")
-    elif is_project or any(file.parent != top for file in files):
+    elif is_tree:
         release.say(
             "A target with `directory` or `link` installs the whole release. Any other takes only its program and "
             "`companions`."
         )
-    # The program can then have another name on the hosts, as when the makers put the architecture into it.
-    return {RELEASE_IN_IMAGE: top} | ({f"{PROGRAMS_IN_IMAGE}/{release.target}": main} if main else {})
 
 
 def _programs_among(files: Sequence[Path]) -> list[Path]:

@@ -13,7 +13,7 @@ rules:
     resources: [nodeupgradejobs, imageprepulljobs]
     verbs: [get, list, watch]
   - apiGroups: [beehive.kubeedge.io]
-    resources: [noderollouts, noderebootjobs]
+    resources: [noderollouts, noderebootjobs, noderebootpolicies]
     verbs: [get, list, watch]
 ---
 apiVersion: rbac.authorization.k8s.io/v1
@@ -26,7 +26,7 @@ rules:
     resources: [nodeupgradejobs, imageprepulljobs]
     verbs: [get, list, watch, create, update, patch, delete]
   - apiGroups: [beehive.kubeedge.io]
-    resources: [noderollouts, noderebootjobs]
+    resources: [noderollouts, noderebootjobs, noderebootpolicies]
     verbs: [get, list, watch, create, patch, update, delete]
   - apiGroups: [""] # beehive job plan and validate read the Nodes
     resources: [nodes]

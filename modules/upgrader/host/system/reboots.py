@@ -16,7 +16,8 @@ from modules.upgrader.host.services.service import COMMAND_ENVIRONMENT
 from modules.upgrader.host.system.package_locks import busy_manager, excluding_managers
 from modules.upgrader.redaction import sanitised, with_last_log_line
 
-FLAG = "/run/reboot-required"
+FLAGS = ("/run/reboot-required", "/run/reboot-needed")
+"""The files by which Debian's family and SUSE ask for a reboot."""
 RPM_DATABASES = ("/var/lib/rpm/rpmdb.sqlite", "/var/lib/rpm/Packages")
 _TIMEOUT = 60.0
 _POLL = 1.0
@@ -27,11 +28,11 @@ class BlockedError(UnavailableError):
 
 
 def is_pending(host: Host) -> bool:
-    """Return whether the distribution asks for a reboot: Debian's family by a file, Red Hat's by a command.
+    """Return whether the distribution asks for a reboot: by a file, or in Red Hat's family by a command.
 
     Raises UnavailableError if that cannot be found out.
     """
-    if host.layout.below(FLAG).exists():
+    if any(host.layout.below(flag).exists() for flag in FLAGS):
         return True
     if not (argv := _needs_restarting(host.layout)):
         return False

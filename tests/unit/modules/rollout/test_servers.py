@@ -88,7 +88,8 @@ def test_host_that_is_two_minor_versions_behind_is_named_and_upgraded_once_it_is
     sim.run()
     assert (sim.status.phase, sim.status.skipped, sim.status.behind) == ("Completed", 1, 1)
     assert sim.status.waiting == (
-        "out of reach: ship (it runs v1.30, and a minor version cannot be skipped; go to v1.31 first)"
+        "out of reach: ship (it runs v1.30, and a minor version cannot be skipped; "
+        "go to v1.31 first: add such a version to spec.via)"
     )
     sim.create_job(["ship"], K3S_NEW)
     sim.run()

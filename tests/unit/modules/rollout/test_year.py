@@ -5,7 +5,7 @@ import json
 import pytest
 
 from tests.compat.released import RELEASES, Released
-from tests.support.year.year import Year
+from tests.support.year.year import Year, move_channel
 
 SMALL = {"hosts": 10, "days": 12}
 
@@ -30,6 +30,11 @@ def test_small_fleet_needs_no_operator(tmp_path):
 @pytest.mark.parametrize("seed", range(1, 21))
 def test_other_small_fleets_need_no_operator(seed, tmp_path):
     assert_good(Year(seed, tmp_path, hosts=20, days=30).run(), 20)
+
+
+@pytest.mark.parametrize("seed", [3, *(pytest.param(seed, marks=pytest.mark.exhaustive) for seed in (1, 2, 4))])
+def test_small_fleet_that_follows_a_channel_needs_no_command(seed, tmp_path):
+    assert_good(Year(seed, tmp_path, publish=move_channel, **SMALL).run(), SMALL["hosts"])
 
 
 @pytest.mark.exhaustive

@@ -1,0 +1,126 @@
+"""The NodeRebootPolicy v1alpha1 types and their validation.
+
+`noderebootpolicy_crd` generates the CRD from these Structs, and `kubectl explain` prints their field docstrings.
+"""
+
+from typing import Any
+
+import msgspec
+from msgspec import Struct
+
+from beehive.api import limits, validate
+from beehive.api.kinds import REBOOTS, decode_spec
+from beehive.api.meta import Condition, ObjectMeta
+from beehive.api.noderollout import API_VERSION, GROUP, NOT_IN_TEMPLATE
+from beehive.api.nodeupgradejob import LabelSelector, NodeUpgradeJobSpec
+
+KIND = "NodeRebootPolicy"
+PLURAL = "noderebootpolicies"
+PATH = f"/apis/{API_VERSION}/{PLURAL}"
+MAX_NAME_LENGTH = limits.MAX_LABEL_LENGTH
+"""The longest name of a policy, which is a label of its jobs."""
+MANAGED_FIELDS = (*NOT_IN_TEMPLATE, "ifRequired")
+"""The fields of a NodeRebootJob's spec that the policy sets. A template has all the others."""
+DEFAULT_TOLERANCE = "0"
+
+# The phases of a policy.
+IDLE, REBOOTING, SUSPENDED, STOPPED, INVALID = "Idle", "Rebooting", "Suspended", "Stopped", "Invalid"
+PHASES = (IDLE, REBOOTING, SUSPENDED, STOPPED, INVALID)
+# The states of a host that the policy has started.
+IN_PROGRESS, REBOOTED, FAILED, POSTPONED, SETTLED = "InProgress", "Rebooted", "Failed", "Postponed", "Settled"
+
+# The labels of a policy's jobs.
+POLICY_LABEL = f"{GROUP}/reboot-policy"
+UID_LABEL = f"{GROUP}/reboot-policy-uid"
+TEMPLATE_LABEL = f"{GROUP}/reboot-template"
+"""A hash of the template from which the job was made."""
+RESUME = f"{GROUP}/resume"
+"""The annotation with which an operator resumes a policy that has stopped. Each new value is a request."""
+
+
+class RebootPolicySpec(Struct, frozen=True, kw_only=True, rename="camel", omit_defaults=True):
+    """The hosts, and how they are rebooted. Every field can change."""
+
+    selector: LabelSelector
+    """Selects the nodes by their labels, now and in the future. An empty selector selects every node with an agent."""
+    template: dict[str, Any] = {}
+    """The spec of the NodeRebootJobs, without nodes. concurrency and failureTolerate apply to all jobs together."""
+    suspend: bool = False
+    """While true, no further host is rebooted, and hosts in progress finish. Default false."""
+    history_limit: int = 3
+    """How many finished jobs are kept. Default 3."""
+
+
+class HostRecord(Struct, frozen=True, kw_only=True, rename="camel", omit_defaults=True):
+    """What the policy remembers of a host's last turn."""
+
+    name: str
+    """The name of the node."""
+    job: int
+    """The number of the job that had it."""
+    state: str
+    """InProgress, Rebooted, Failed, Postponed, or Settled if the host may be rebooted again."""
+    since: str = ""
+    """When its turn ended, in RFC 3339, UTC."""
+    message: str = ""
+    """Why it failed."""
+    was_down: bool = False
+    """Whether the host was away or unhealthy after its failure, so that its recovery ends the failure."""
+
+
+class RebootPolicyStatus(Struct, frozen=True, kw_only=True, rename="camel", omit_defaults=True):
+    """The state of a policy."""
+
+    observed_generation: int = -1
+    """The generation of the spec that the controller last acted on, or -1 before it has seen the policy."""
+    phase: str = ""
+    """Idle, Rebooting, Suspended, Stopped or Invalid."""
+    waiting: str = ""
+    """A message that says what the policy is waiting for, and which hosts it leaves alone."""
+    pending: int = 0
+    """The number of selected hosts on which a reboot is pending."""
+    failed: int = 0
+    """The number of hosts whose reboot has failed, and that have not recovered."""
+    stuck: int = 0
+    """The number of hosts on which a reboot stays pending, because they do not allow it or it did not help."""
+    last_job: int = 0
+    """The number of the newest job."""
+    resumed: str = ""
+    """The last value of the annotation beehive.kubeedge.io/resume that the controller has acted on."""
+    hosts: tuple[HostRecord, ...] | None = None
+    """The hosts that the newest job has started, and earlier ones that have failed or still ask for a reboot."""
+    conditions: tuple[Condition, ...] | None = None
+    """Ready and Stalled, for kubectl wait and Flux."""
+
+
+class NodeRebootPolicy(Struct, frozen=True, kw_only=True, rename="camel"):
+    """NodeRebootPolicy reboots the selected hosts whenever they report a pending reboot."""
+
+    metadata: ObjectMeta
+    """Standard object metadata."""
+    spec: RebootPolicySpec
+    """The hosts, and how they are rebooted. Every field can change."""
+    status: RebootPolicyStatus = RebootPolicyStatus()
+    """The state of the policy. Only the controller writes it."""
+    api_version: str = API_VERSION
+    """The API version of this object."""
+    kind: str = KIND
+    """Always NodeRebootPolicy."""
+
+
+def job_spec(spec: RebootPolicySpec) -> NodeUpgradeJobSpec:
+    """Return the spec of one job that would select the same nodes. Raise msgspec.ValidationError if there is none."""
+    own_fields = {key: value for key, value in spec.template.items() if key not in MANAGED_FIELDS}
+    template = decode_spec(REBOOTS, {"failureTolerate": DEFAULT_TOLERANCE, **own_fields, "ifRequired": True})
+    tolerance = template.failure_tolerate or DEFAULT_TOLERANCE
+    return msgspec.structs.replace(template, label_selector=spec.selector, failure_tolerate=tolerance)
+
+
+def policy_problems(spec: RebootPolicySpec) -> list[str]:
+    """Return all validation errors, each with its field. The list is empty for a valid policy."""
+    try:
+        problems = validate.problems(job_spec(spec))
+    except msgspec.ValidationError as error:
+        return [f"spec.template: {error}"]
+    located = (problem.replace("spec.", "spec.template.", 1) for problem in problems)
+    return [problem.replace("spec.template.labelSelector", "spec.selector", 1) for problem in located]

@@ -1,0 +1,39 @@
+"""Topic `reboot-policies`, owned by the informer: the watch and the write that NodeRebootPolicies need."""
+
+from msgspec import Struct
+
+from beehive.api.noderebootpolicy import NodeRebootPolicy, RebootPolicyStatus
+from beehive.message import Event, Request
+from beehive.messages.kubernetes import WriteResult
+
+
+class RebootPoliciesChanged(Event, frozen=True, kw_only=True, gc=False, tag="reboot-policies.changed"):
+    """Published by the informer when a policy is new, changed or deleted. If it is lost, request ListRebootPolicies."""
+
+
+class RebootPolicies(Struct, frozen=True, gc=False):
+    """All policies in the informer's cache. There are none until they have been listed, or without their CRD."""
+
+    items: tuple[NodeRebootPolicy, ...]
+    problem: str | None = None
+    """Why the policies cannot be watched. A CRD that is not installed is no problem."""
+
+
+class ListRebootPolicies(Request[RebootPolicies], frozen=True, kw_only=True, gc=False, tag="reboot-policies.list"):
+    """A request for all policies. The first one starts the watch.
+
+    `fresh` makes the informer list them from the API server first, which a new leader needs.
+    """
+
+    fresh: bool = False
+
+
+class PutRebootPolicyStatus(
+    Request[WriteResult], frozen=True, kw_only=True, gc=False, tag="reboot-policies.put-status"
+):
+    """A request to replace a policy's status, if the UID and resourceVersion are still these."""
+
+    name: str
+    uid: str
+    resource_version: str
+    status: RebootPolicyStatus

@@ -1,0 +1,12 @@
+"""The `notifier` settings."""
+
+from msgspec import Struct
+
+
+class Config(Struct, frozen=True, kw_only=True, rename="camel"):
+    """Messages about rollouts, jobs, reboot policies and etcd."""
+
+    urls_file: str = ""
+    """File with one Apprise URL on each line, such as `slack://TokenA/TokenB/TokenC`. It is read for each message. If
+    empty, no message is sent.
+    """

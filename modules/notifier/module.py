@@ -1,0 +1,233 @@
+"""The notifier's I/O: find the messages that are due, queue them for each receiver, and record which were sent.
+
+The record is in a ConfigMap, so that a new leader sends what is due and nothing old. It is written after a message has
+been sent, so a crash may repeat one.
+"""
+
+import asyncio
+import logging
+from collections.abc import Callable, Collection
+from dataclasses import dataclass
+
+import anyio
+import msgspec
+from anyio.abc import TaskGroup
+
+from beehive.environment import Environment
+from beehive.errors import BeehiveError, UnavailableError
+from beehive.message import Lagged, Message
+from beehive.messages.etcd import QuorumEvaluated
+from beehive.messages.kubernetes import (
+    GetConfigMap,
+    JobEnded,
+    LeadershipChanged,
+    ListJobs,
+    Patched,
+    PatchObject,
+    Unreachable,
+)
+from beehive.messages.leader_loop import LeaderLoop
+from beehive.messages.reboot_policies import ListRebootPolicies, RebootPoliciesChanged
+from beehive.messages.rollouts import ListRollouts, RolloutsChanged
+from beehive.module import Endpoint
+from beehive.module_metrics import ModuleMetrics
+from beehive.router import Kinds
+from modules.notifier import notices, receivers
+from modules.notifier.config import Config
+from modules.notifier.metrics import NOTIFICATIONS
+from modules.notifier.notices import Notice
+
+CONFIG_MAP = "beehive-notifier"
+_PERIOD = 60.0
+_QUEUE_SIZE = 100
+_RETRY_DELAYS = (5.0, 30.0, 120.0, 600.0)
+_WARM_UP = 15.0
+"""Seconds that the informer gets to list the rollouts and the policies, before an empty list is believed."""
+_log = logging.getLogger("beehive.notifier")
+
+
+@dataclass
+class _Delivery:
+    """A message in the receivers' queues."""
+
+    notice: Notice
+    receivers_left: int
+
+
+class Notifier:
+    """The module that sends messages. It acts only while this process leads."""
+
+    accepts: Kinds = (RolloutsChanged, RebootPoliciesChanged, JobEnded, QuorumEvaluated, LeadershipChanged, Lagged)
+    sends: Kinds = ()
+    asks: Kinds = (ListRollouts, ListRebootPolicies, ListJobs, GetConfigMap, PatchObject)
+
+    def __init__(
+        self,
+        config: Config,
+        environment: Environment,
+        namespace: str = "kubeedge",
+        send: Callable[[str, str, str], bool] = receivers.send,
+    ) -> None:
+        self._config = config
+        self._environment = environment
+        self._namespace = namespace
+        self._send = send
+        self._loop = LeaderLoop(self._reconcile, _PERIOD)
+        self._quorum: QuorumEvaluated | None = None
+        self._sent: dict[str, str] = {}
+        """By subject, the last occurrence that was sent or given up."""
+        self._stored: dict[str, str] | None = None
+        """What the ConfigMap holds, or None if no notifier has written it yet."""
+        self._first_seen: dict[tuple[str, str], float] = {}
+        self._queued: set[tuple[str, str]] = set()
+        self._queues: dict[str, asyncio.Queue[_Delivery]] = {}
+        self._leads_since = 0.0
+        self.warning = ""
+        """Why no message can be sent, or an empty string."""
+        self.metrics = ModuleMetrics(NOTIFICATIONS)
+        for result in ("sent", "dropped"):
+            self.metrics.begin(NOTIFICATIONS, result)
+
+    async def run(self, endpoint: Endpoint) -> None:
+        """Receive events until the inbox is closed."""
+        self._endpoint = endpoint
+        async with anyio.create_task_group() as group:
+            self._group: TaskGroup = group
+            await self._loop.run(endpoint, self._needs_pass)
+            group.cancel_scope.cancel()
+
+    def _needs_pass(self, event: Message) -> bool:
+        if isinstance(event, QuorumEvaluated):
+            before, self._quorum = self._quorum, event
+            return before is None or before.critical_nodes != event.critical_nodes
+        return True
+
+    async def _reconcile(self, is_stale: bool) -> bool:
+        if not self._config.urls_file:
+            return True
+        try:
+            if is_stale:
+                await self._load()
+            await self._send_due()
+            await self._store()
+        except BeehiveError as error:
+            if str(error) != self.warning:
+                _log.warning("%s", error)
+            self.warning = str(error)
+            return False
+        self.warning = ""
+        return True
+
+    # ---- what is due ------------------------------------------------------------------------------------------------
+
+    async def _send_due(self) -> None:
+        ask, now = self._endpoint.ask, self._environment.now()
+        rollouts = await ask(ListRollouts())
+        policies = await ask(ListRebootPolicies())
+        jobs = (await ask(ListJobs(all_kinds=True))).items
+        current = notices.about_everything(rollouts.items, policies.items, jobs, self._quorum)
+        if self._stored is None:  # What has happened before the first notifier ran is old.
+            self._sent |= {notice.subject: notice.occurrence for notice in current}
+        for notice in notices.about_etcd(self._quorum):  # Only a change of etcd is worth a message.
+            self._sent.setdefault(notice.subject, notice.occurrence)
+        due = {(notice.subject, notice.occurrence): notice for notice in current if not self._was_sent(notice)}
+        self._first_seen = {key: self._first_seen.get(key, now) for key in due}
+        for key, notice in due.items():
+            if key not in self._queued and now - self._first_seen[key] >= notice.delay:
+                await self._enqueue(notice)
+        if self._is_warm() and not rollouts.problem and not policies.problem:
+            self._forget_deleted(
+                {item.metadata.uid for items in (rollouts.items, policies.items, jobs) for item in items}
+            )
+
+    def _was_sent(self, notice: Notice) -> bool:
+        return self._sent.get(notice.subject) == notice.occurrence
+
+    def _is_warm(self) -> bool:
+        return self._environment.now() - self._leads_since >= _WARM_UP
+
+    def _forget_deleted(self, uids: Collection[str]) -> None:
+        for subject in list(self._sent):
+            owner = subject.partition("/")[0]
+            if owner != notices.ETCD and owner not in uids:
+                del self._sent[subject]
+
+    # ---- the record -------------------------------------------------------------------------------------------------
+
+    async def _load(self) -> None:
+        """Read the record. What this process has sent and could not store is kept."""
+        data = await self._endpoint.ask(GetConfigMap(namespace=self._namespace, name=CONFIG_MAP))
+        if isinstance(data, Unreachable):
+            raise UnavailableError(data.reason)
+        unstored = {
+            subject: value for subject, value in self._sent.items() if (self._stored or {}).get(subject) != value
+        }
+        try:
+            self._stored = msgspec.json.decode(data.get("sent", ""), type=dict[str, str])
+        except msgspec.MsgspecError:
+            self._stored = None
+        self._sent = (self._stored or {}) | unstored
+        self._leads_since = self._environment.now()
+
+    async def _store(self) -> None:
+        if self._stored is None and not self._is_warm():
+            self._loop.wake()
+            return
+        if self._sent == self._stored:
+            return
+        sent = dict(self._sent)
+        path = f"/api/v1/namespaces/{self._namespace}/configmaps/{CONFIG_MAP}"
+        patch = {"data": {"sent": msgspec.json.encode(sent, order="sorted").decode()}}
+        if not isinstance(await self._endpoint.ask(PatchObject(path=path, patch=patch)), Patched):
+            raise UnavailableError(
+                f"ConfigMap {self._namespace}/{CONFIG_MAP} cannot be written; apply configs/rbac.yaml"
+            )
+        self._stored = sent
+
+    # ---- sending ----------------------------------------------------------------------------------------------------
+
+    async def _enqueue(self, notice: Notice) -> None:
+        """Give the message to each receiver's own queue, so that a slow one delays no other."""
+        urls = await asyncio.to_thread(receivers.read_urls, self._config.urls_file)
+        if not urls:
+            raise UnavailableError(f"{self._config.urls_file} (notifier.urlsFile) has no URL; write one on each line")
+        delivery = _Delivery(notice, len(urls))
+        self._queued.add((notice.subject, notice.occurrence))
+        for url in urls:
+            if url not in self._queues:
+                self._queues[url] = asyncio.Queue(_QUEUE_SIZE)
+                self._group.start_soon(self._serve_receiver, url)
+            if self._queues[url].full():
+                self._finish(delivery, was_sent=False)
+            else:
+                self._queues[url].put_nowait(delivery)
+
+    async def _serve_receiver(self, url: str) -> None:
+        queue = self._queues[url]
+        while not queue.empty():
+            delivery = queue.get_nowait()
+            self._finish(delivery, was_sent=await self._deliver(url, delivery.notice))
+        del self._queues[url]
+
+    async def _deliver(self, url: str, notice: Notice) -> bool:
+        for delay in (0.0, *_RETRY_DELAYS):
+            await asyncio.sleep(delay)
+            if not self._loop.leadership.is_held():
+                return False
+            if await asyncio.to_thread(self._send, url, notice.title, notice.body()):
+                return True
+        return False
+
+    def _finish(self, delivery: _Delivery, *, was_sent: bool) -> None:
+        """Record a message once one receiver has it, or all have been given up."""
+        notice = delivery.notice
+        key = (notice.subject, notice.occurrence)
+        delivery.receivers_left -= 1
+        self.metrics.add(NOTIFICATIONS, "sent" if was_sent else "dropped")
+        if not was_sent:
+            _log.warning('a receiver did not get "%s"; check the URLs: beehive notify test', notice.title)
+        if key in self._queued and (was_sent or not delivery.receivers_left):
+            self._queued.remove(key)
+            if was_sent or self._loop.leadership.is_held():  # Otherwise the next leader sends it.
+                self._sent[notice.subject] = notice.occurrence
+            self._loop.wake()

@@ -1,0 +1,112 @@
+"""Judge the hosts of a policy: which of them may be rebooted, and what has become of those that it has started."""
+
+from collections.abc import Iterable, Mapping
+
+from msgspec.structs import replace
+
+from beehive.api import noderebootpolicy as api
+from beehive.api import noderollout
+from beehive.api import nodeupgradejob as job_api
+from beehive.api.inventory import Inventory, inventory_of, is_connected
+from beehive.api.node import Node, hold_of, is_ready
+from beehive.api.noderebootpolicy import HostRecord
+from beehive.api.noderollout import NodeRollout
+from beehive.api.nodeupgradejob import NodeEntry
+from beehive.api.reasons import ReasonCode
+from beehive.api.rollout_records import installation_key, installation_on, reason_of
+from beehive.environment import rfc3339
+
+RETRY_DELAY = 3600.0
+"""Seconds after which a host whose turn has ended without a reboot gets another."""
+_SETTLING_SECONDS = 300.0
+"""Seconds after a failure in which a Node may still look healthy although its host is gone."""
+_HARMLESS_FAILURES = (ReasonCode.DRAIN_FAILED, ReasonCode.CORDON_FAILED)
+"""The failures that come before the host is asked to reboot."""
+_NOT_STARTED = (ReasonCode.ABORTED, ReasonCode.BUDGET_EXCEEDED)
+
+# Why a host with a pending reboot gets no job now.
+NOT_ALLOWED = "lack upgrader.allowReboot"
+STILL_PENDING = "ask for a reboot again since their last one"
+HELD = "are held"
+OFFLINE = "are offline"
+SOAKING = "are observed by a rollout's stage"
+POSTPONED = "are tried again within an hour"
+FAILED = "have failed"
+
+
+def is_pending(node: Node) -> bool:
+    """Return whether the host has reported that it needs a reboot."""
+    inventory = inventory_of(node)
+    return inventory is not None and inventory.reboot_pending
+
+
+def find_obstacle(node: Node, record: HostRecord | None, rollouts: Iterable[NodeRollout]) -> str | None:
+    """Return why a host with a pending reboot gets no job now, or None if it may get one."""
+    inventory = inventory_of(node)
+    if inventory is None or not inventory.allows_reboot:
+        return NOT_ALLOWED
+    if hold_of(node) is not None:
+        return HELD
+    by_state = {api.REBOOTED: STILL_PENDING, api.POSTPONED: POSTPONED, api.FAILED: FAILED}
+    if record and record.state in by_state:
+        return by_state[record.state]
+    if not is_connected(node) or not is_ready(node):
+        return OFFLINE
+    return SOAKING if any(_is_observed(node, rollout) for rollout in rollouts) else None
+
+
+def _is_observed(node: Node, rollout: NodeRollout) -> bool:
+    """Return whether the rollout's current stage has upgraded the node, and has yet to finish its soak."""
+    status = rollout.status
+    row = next((row for row in status.stages or () if row.name == status.stage), None)
+    if row is None or status.failure or row.phase not in (noderollout.UPGRADING, noderollout.SOAKING):
+        return False
+    installation = installation_on(node, installation_key(node, rollout.spec.template.target))
+    if installation is None:
+        return False
+    is_of_revision = (installation.uid, installation.revision) == (rollout.metadata.uid, status.revision)
+    return is_of_revision and installation.stage == row.name
+
+
+def record_of(entry: NodeEntry, job_number: int) -> HostRecord | None:
+    """Return what a job's entry says about its host, or None if the job has not started the host."""
+    record = HostRecord(name=entry.node_name, job=job_number, state=api.POSTPONED, since=entry.since)
+    if entry.phase == job_api.IN_PROGRESS:
+        return replace(record, state=api.IN_PROGRESS, since="")
+    if entry.phase == job_api.SUCCESSFUL:
+        return replace(record, state=api.REBOOTED)
+    if entry.phase == job_api.PENDING or (entry.phase == job_api.SKIPPED and entry.reason_code in _NOT_STARTED):
+        return None
+    if entry.phase == job_api.SKIPPED or entry.reason_code in _HARMLESS_FAILURES:
+        return record
+    return replace(record, state=api.FAILED, message=reason_of(entry), was_down=entry.phase == job_api.UNKNOWN)
+
+
+def as_lost(record: HostRecord, now: float) -> HostRecord:
+    """Return the record of a host whose job ended or vanished without its result. It may never have come back."""
+    message = "its job was stopped before the host had returned"
+    return replace(record, state=api.FAILED, since=rfc3339(now), message=message, was_down=True)
+
+
+def refresh(record: HostRecord, nodes: Mapping[str, Node], now: float) -> HostRecord:
+    """Return the record for what the host's Node shows now."""
+    node = nodes.get(record.name)
+    inventory = inventory_of(node) if node else None
+    if record.state == api.FAILED:
+        # Deleting the Node does not end a failure, or each broken host that is cleaned up would cost another.
+        if node is None or inventory is None or not _is_healthy(node, inventory):
+            return replace(record, was_down=True)
+        if not record.was_down or record.since > rfc3339(now - _SETTLING_SECONDS):
+            return record
+        record = replace(record, state=api.REBOOTED, message="", was_down=False)
+    if record.state == api.REBOOTED:
+        has_cleared = inventory is not None and not inventory.reboot_pending and not inventory.reboot_unknown
+        return replace(record, state=api.SETTLED) if has_cleared or node is None else record
+    if record.state == api.POSTPONED and record.since <= rfc3339(now - RETRY_DELAY):
+        return replace(record, state=api.SETTLED)
+    return record
+
+
+def _is_healthy(node: Node, inventory: Inventory) -> bool:
+    is_broken = any(target.health and target.health.is_broken for target in inventory.targets)
+    return is_connected(node) and is_ready(node) and not is_broken

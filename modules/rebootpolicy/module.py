@@ -1,0 +1,179 @@
+"""The reboot policy module's I/O: read the informer's caches, plan each policy, store its status and then act."""
+
+import logging
+from collections.abc import Iterator, Mapping, Sequence
+
+from beehive.api import noderebootpolicy as api
+from beehive.api.node import Node
+from beehive.api.noderebootpolicy import NodeRebootPolicy
+from beehive.api.selection import selected
+from beehive.environment import Environment
+from beehive.errors import InboxFullError, PeerFailedError, RequestTimeoutError, UndeliverableError
+from beehive.message import Lagged, Message
+from beehive.messages.kubernetes import (
+    DeleteJob,
+    JobGone,
+    LeadershipChanged,
+    ListJobs,
+    ListNodes,
+    NodeChanged,
+    NodeGone,
+    OtherJobChanged,
+    Patched,
+    PatchJob,
+    PatchOperation,
+    RecordEvent,
+    Rejected,
+    StoreRestored,
+    Unreachable,
+    WriteResult,
+)
+from beehive.messages.leader_loop import LeaderLoop
+from beehive.messages.reboot_policies import ListRebootPolicies, PutRebootPolicyStatus, RebootPoliciesChanged
+from beehive.messages.rollouts import CreateJob, ListRollouts, RolloutsChanged
+from beehive.module import Endpoint
+from beehive.module_metrics import ModuleMetrics
+from beehive.router import Kinds
+from modules.rebootpolicy import metrics
+from modules.rebootpolicy.plan import Decision, Observed, decide
+
+_PERIOD, _TIMEOUT = 30.0, 70.0
+_PAUSE, _PAUSE_PER_NODE = 0.5, 0.001
+"""A pass visits every Node, so the pause between two grows with the fleet."""
+_PEER_ERRORS = (RequestTimeoutError, PeerFailedError, UndeliverableError, InboxFullError)
+_log = logging.getLogger("beehive.rebootpolicy")
+
+
+class RebootPolicyModule:
+    """The NodeRebootPolicy controller. It acts only while this process leads."""
+
+    accepts: Kinds = (
+        RebootPoliciesChanged,
+        RolloutsChanged,
+        OtherJobChanged,
+        JobGone,
+        NodeChanged,
+        NodeGone,
+        LeadershipChanged,
+        StoreRestored,
+        Lagged,
+    )
+    sends: Kinds = (RecordEvent,)
+    asks: Kinds = (
+        ListRebootPolicies,
+        ListRollouts,
+        ListJobs,
+        ListNodes,
+        PutRebootPolicyStatus,
+        CreateJob,
+        PatchJob,
+        DeleteJob,
+    )
+
+    def __init__(self, environment: Environment) -> None:
+        self._environment = environment
+        self._loop = LeaderLoop(self._reconcile, _PERIOD)
+        self._policies: Sequence[NodeRebootPolicy] = ()
+        self._needs_fresh_jobs = True
+        self.warning = ""
+        """Why the last pass must be repeated, or an empty string."""
+        self.metrics = ModuleMetrics(*metrics.ALL)
+        self.metrics.begin(metrics.ERRORS)
+        self.metrics.derived(metrics.POLICIES, lambda: metrics.by_phase(self._led_policies()))
+        self.metrics.derived(metrics.HOSTS, lambda: metrics.hosts(self._led_policies()))
+
+    async def run(self, endpoint: Endpoint) -> None:
+        """Receive events until the inbox is closed."""
+        self._endpoint = endpoint
+        await self._loop.run(endpoint, self._needs_pass)
+
+    def _needs_pass(self, event: Message) -> bool:
+        return bool(self._policies) or isinstance(event, RebootPoliciesChanged)
+
+    def _led_policies(self) -> Sequence[NodeRebootPolicy]:
+        return self._policies if self._loop.leadership.is_held() else ()
+
+    async def _reconcile(self, is_stale: bool) -> bool:
+        try:
+            errors = await self._reconcile_all(is_stale)
+        except _PEER_ERRORS as error:
+            errors = [str(error)]
+        if errors:
+            self.metrics.add(metrics.ERRORS)
+            if errors[0] != self.warning:
+                _log.warning("%s", errors[0])
+        self.warning = errors[0] if errors else ""
+        return not errors
+
+    async def _reconcile_all(self, is_stale: bool) -> list[str]:
+        ask = self._endpoint.ask
+        self._needs_fresh_jobs = self._needs_fresh_jobs or is_stale
+        listed = await ask(ListRebootPolicies(fresh=is_stale), _TIMEOUT)
+        self._policies = [policy for policy in listed.items if not policy.metadata.deletion_timestamp]
+        if not self._policies or listed.problem:
+            return [listed.problem] if self._policies and listed.problem else []
+        jobs = (await ask(ListJobs(fresh=self._needs_fresh_jobs, all_kinds=True), _TIMEOUT)).items
+        self._needs_fresh_jobs = False
+        rollouts = (await ask(ListRollouts(), _TIMEOUT)).items
+        nodes = {node.metadata.name: node for node in (await ask(ListNodes(), _TIMEOUT)).items}
+        self._loop.pause = _PAUSE + _PAUSE_PER_NODE * len(nodes)
+        errors: list[str] = []
+        for policy, names in _share_nodes(self._policies, nodes):
+            observed = Observed(now=self._environment.now(), nodes=nodes, selected=names, jobs=jobs, rollouts=rollouts)
+            results = await self._carry_out(policy, decide(policy, observed))
+            failures = (result for result in results if isinstance(result, Rejected | Unreachable))
+            errors += (f"reboot policy {policy.metadata.name}: {failure.reason}" for failure in failures)
+        return errors
+
+    async def _carry_out(self, policy: NodeRebootPolicy, decision: Decision) -> list[WriteResult]:
+        """Make the decision's writes, and return their results."""
+        ask, meta = self._endpoint.ask, policy.metadata
+        results = []
+        if job := decision.suspend:
+            suspend = (PatchOperation("add", "/spec/suspend", True),)
+            name, uid = job.metadata.name, job.metadata.uid
+            request = PatchJob(name=name, uid=uid, resource_version="", operations=suspend, kind=job.kind)
+            results.append(await ask(request, _TIMEOUT))
+        results.append(await self._store(policy, decision))
+        if not isinstance(results[-1], Patched):
+            return results
+        if decision.create:
+            creation = CreateJob(job=decision.create, owner=meta.name, owner_uid=meta.uid, owner_kind=api.KIND)
+            result = await ask(creation, _TIMEOUT)
+            if isinstance(result, Rejected):
+                await self._record_event(policy, "JobRejected", result.reason, is_warning=True)
+            results.append(result)
+        for job in decision.delete:
+            name, uid, version = job.metadata.name, job.metadata.uid, job.metadata.resource_version
+            results.append(await ask(DeleteJob(name=name, uid=uid, resource_version=version, kind=job.kind), _TIMEOUT))
+        return results
+
+    async def _store(self, policy: NodeRebootPolicy, decision: Decision) -> WriteResult:
+        meta, status = policy.metadata, decision.status
+        if status == policy.status:
+            return Patched()
+        request = PutRebootPolicyStatus(
+            name=meta.name, uid=meta.uid, resource_version=meta.resource_version, status=status
+        )
+        result = await self._endpoint.ask(request, _TIMEOUT)
+        if isinstance(result, Patched) and status.phase != policy.status.phase:
+            is_warning = status.phase in (api.STOPPED, api.INVALID)
+            await self._record_event(policy, status.phase, status.waiting or "no reboot is due", is_warning=is_warning)
+        return result
+
+    async def _record_event(self, policy: NodeRebootPolicy, reason: str, note: str, *, is_warning: bool) -> None:
+        meta = policy.metadata
+        event = RecordEvent(kind=api.KIND, name=meta.name, uid=meta.uid, warning=is_warning, reason=reason, note=note)
+        await self._endpoint.send(event)
+
+
+def _share_nodes(
+    policies: Sequence[NodeRebootPolicy], nodes: Mapping[str, Node]
+) -> Iterator[tuple[NodeRebootPolicy, list[str]]]:
+    """Yield each policy with its nodes. A node that several policies select belongs to the oldest."""
+    taken: set[str] = set()
+    for policy in sorted(policies, key=lambda policy: (policy.metadata.creation_timestamp or "", policy.metadata.name)):
+        is_valid = not api.policy_problems(policy.spec)
+        names = [name for name in selected(api.job_spec(policy.spec), nodes) if name not in taken] if is_valid else []
+        taken.update(names)
+        yield policy, names

@@ -1,0 +1,269 @@
+"""Plan one policy in one pass: learn from its newest job, judge its hosts, and decide what to write.
+
+A policy has one open job at a time, so that job's concurrency is the policy's. A job whose hosts all wait is replaced
+when further hosts are due, so that those need not wait too.
+"""
+
+import hashlib
+from collections import defaultdict
+from collections.abc import Mapping, Sequence
+
+import msgspec
+from msgspec import Struct
+from msgspec.structs import replace
+
+from beehive.api import noderebootpolicy as api
+from beehive.api import nodeupgradejob as job_api
+from beehive.api.kinds import REBOOTS
+from beehive.api.meta import Condition, ObjectMeta, set_condition
+from beehive.api.node import Node
+from beehive.api.noderebootpolicy import HostRecord, NodeRebootPolicy, RebootPolicyStatus
+from beehive.api.noderollout import READY, STALLED, NodeRollout
+from beehive.api.nodeupgradejob import NodeEntry, NodeUpgradeJob, NodeUpgradeJobSpec
+from beehive.api.tolerance import tolerance
+from beehive.api.warnings import listed
+from beehive.environment import rfc3339
+from beehive.text import shortened
+from modules.rebootpolicy import hosts
+
+_JOB_SIZE = 500
+_MAX_REMEMBERED = 1000
+"""The most hosts that a status remembers from earlier jobs. With more, the policy stops."""
+_REPLACE_AFTER = 300.0
+"""Seconds for which a job stays although further hosts are due."""
+_MAX_MESSAGE_LENGTH = 1024
+
+
+class Observed(Struct, frozen=True, kw_only=True):
+    """What the planner knows apart from the policy."""
+
+    now: float
+    nodes: Mapping[str, Node]
+    selected: Sequence[str]
+    """The nodes that the policy selects, without those of an older policy."""
+    jobs: Sequence[NodeUpgradeJob]
+    rollouts: Sequence[NodeRollout] = ()
+
+
+class Decision(Struct, frozen=True, kw_only=True):
+    """The result of planning one policy. Jobs may be created or deleted only once `status` is stored."""
+
+    status: RebootPolicyStatus
+    create: NodeUpgradeJob | None = None
+    suspend: NodeUpgradeJob | None = None
+    delete: tuple[NodeUpgradeJob, ...] = ()
+
+
+def decide(policy: NodeRebootPolicy, observed: Observed) -> Decision:
+    """Return the policy's next status and the changes to its jobs."""
+    jobs = _owned_jobs(policy, observed.jobs)
+    status = _update_records(policy, jobs, observed)
+    open_job = next((job for job in jobs.values() if not _has_ended(job)), None)
+    if problems := api.policy_problems(policy.spec):
+        status = _with_phase(policy, status, api.INVALID, "; ".join(problems), observed.now)
+        return _close(Decision(status=status), open_job)
+    template = api.job_spec(policy.spec)
+    by_obstacle = _sort_pending_hosts(status, observed)
+    due = by_obstacle.pop(None, [])
+    failed = [record for record in status.hosts or () if record.state == api.FAILED]
+    spare_failures = tolerance(template.failure_tolerate).max_failures(len(observed.selected)) - len(failed)
+    status = replace(
+        status,
+        pending=len(due) + sum(map(len, by_obstacle.values())),
+        failed=len(failed),
+        stuck=len(by_obstacle.get(hosts.NOT_ALLOWED, ())) + len(by_obstacle.get(hosts.STILL_PENDING, ())),
+    )
+    phase, message = _find_phase(policy, status, open_job, due, is_tolerated=spare_failures >= 0)
+    notes = [f"these {obstacle}: {listed(names)}" for obstacle, names in sorted(by_obstacle.items(), key=str)]
+    status = _with_phase(policy, status, phase, "; ".join(filter(None, (message, *notes))), observed.now)
+    decision = Decision(status=status, delete=_find_prunable(policy, jobs))
+    if open_job:
+        is_outdated = phase != api.REBOOTING or _is_outdated(policy, open_job, due, observed.now)
+        return _close(decision, open_job) if is_outdated else decision
+    if phase != api.REBOOTING or _is_pausing(status, template, observed.now):
+        return decision
+    return replace(decision, create=_build_job(policy, status.last_job + 1, template, due, spare_failures))
+
+
+# ---- the hosts ------------------------------------------------------------------------------------------------------
+
+
+def _update_records(
+    policy: NodeRebootPolicy, jobs: Mapping[int, NodeUpgradeJob], observed: Observed
+) -> RebootPolicyStatus:
+    """Return the status with the results of the newest job, the hosts' present state, and any request to resume."""
+    last_job = max((policy.status.last_job, *jobs))
+    entries = jobs[last_job].status.node_status or () if last_job in jobs else ()
+    records = _learn_from_job(policy.status.hosts or (), entries, last_job, observed.now)
+    request = (policy.metadata.annotations or {}).get(api.RESUME, policy.status.resumed)
+    kept = []
+    for name, record in sorted(records.items()):
+        current = hosts.refresh(record, observed.nodes, observed.now)
+        if request != policy.status.resumed and current.state != api.IN_PROGRESS:
+            current = HostRecord(name=name, job=current.job, state=api.SETTLED, since=current.since)
+        if current.state != api.SETTLED or current.job == last_job:  # Otherwise it would be learned again.
+            kept.append(current)
+    return replace(policy.status, last_job=last_job, resumed=request, hosts=tuple(kept) or None)
+
+
+def _learn_from_job(
+    stored: Sequence[HostRecord], entries: Sequence[NodeEntry], job_number: int, now: float
+) -> dict[str, HostRecord]:
+    """Return the records by host, with those results of the newest job that they lack."""
+    records = {record.name: record for record in stored}
+    for entry in entries:
+        known = records.get(entry.node_name)
+        has_result = known is not None and known.job == job_number and known.state != api.IN_PROGRESS
+        if not has_result and (learned := hosts.record_of(entry, job_number)):
+            records[entry.node_name] = learned
+    running = {entry.node_name for entry in entries if entry.phase == job_api.IN_PROGRESS}
+    waiting = {entry.node_name for entry in entries if entry.phase == job_api.PENDING}
+    for name, record in list(records.items()):
+        if record.state == api.IN_PROGRESS and name in waiting:  # The host has deferred its reboot.
+            del records[name]
+        elif record.state == api.IN_PROGRESS and name not in running:
+            records[name] = hosts.as_lost(record, now)
+    return records
+
+
+def _sort_pending_hosts(status: RebootPolicyStatus, observed: Observed) -> dict[str | None, list[str]]:
+    """Return the hosts with a pending reboot by their obstacle. Those that are due or in progress are under None."""
+    records = {record.name: record for record in status.hosts or ()}
+    by_obstacle: dict[str | None, list[str]] = defaultdict(list)
+    for name in sorted(observed.selected):
+        node, record = observed.nodes[name], records.get(name)
+        if record and record.state == api.IN_PROGRESS:
+            by_obstacle[None].append(name)
+        elif hosts.is_pending(node):
+            by_obstacle[hosts.find_obstacle(node, record, observed.rollouts)].append(name)
+    return dict(by_obstacle)
+
+
+def _is_pausing(status: RebootPolicyStatus, template: NodeUpgradeJobSpec, now: float) -> bool:
+    """Return whether `pauseSeconds` have yet to pass since the last host of the last job."""
+    earliest_end = rfc3339(now - (template.pause_seconds or 0))
+    return any(record.since > earliest_end for record in status.hosts or ())
+
+
+# ---- the status -----------------------------------------------------------------------------------------------------
+
+
+def _find_phase(
+    policy: NodeRebootPolicy,
+    status: RebootPolicyStatus,
+    open_job: NodeUpgradeJob | None,
+    due: Sequence[str],
+    *,
+    is_tolerated: bool,
+) -> tuple[str, str | None]:
+    """Return the phase, and the message that explains it."""
+    resume = f"run: beehive reboot-policy resume {policy.metadata.name}"
+    records = status.hosts or ()
+    if not is_tolerated:
+        failed = [record for record in records if record.state == api.FAILED]
+        names = listed([record.name for record in failed])
+        return api.STOPPED, f"the reboot of {names} has failed ({failed[0].message}); repair the host, or {resume}"
+    if sum(record.state == api.REBOOTED and record.job != status.last_job for record in records) > _MAX_REMEMBERED:
+        return (
+            api.STOPPED,
+            f"a reboot has not helped on more than {_MAX_REMEMBERED:,} hosts; find out why, and {resume}",
+        )
+    if policy.spec.suspend:
+        return api.SUSPENDED, f"suspended; to continue, {resume}"
+    if open_job:
+        return api.REBOOTING, f"job nrj/{open_job.metadata.name}: {open_job.status.waiting or 'starting'}"
+    return (api.REBOOTING, "its next job has not started") if due else (api.IDLE, None)
+
+
+def _with_phase(
+    policy: NodeRebootPolicy, status: RebootPolicyStatus, phase: str, message: str, now: float
+) -> RebootPolicyStatus:
+    """Return the status with its conditions. A policy is Ready while it waits, which may take days for a window."""
+    printable = "".join(character if character.isprintable() else " " for character in message)
+    waiting = shortened(printable, _MAX_MESSAGE_LENGTH)
+    is_stalled = phase in (api.STOPPED, api.INVALID)
+    generation, conditions = policy.metadata.generation, status.conditions or ()
+    for type_, value in ((READY, not is_stalled), (STALLED, is_stalled)):
+        condition = Condition(
+            type=type_,
+            status=str(value),
+            reason=phase,
+            message=waiting if is_stalled else "",
+            last_transition_time=rfc3339(now),
+            observed_generation=generation,
+        )
+        conditions = set_condition(conditions, condition)
+    return replace(status, phase=phase, waiting=waiting, observed_generation=generation, conditions=conditions)
+
+
+# ---- the jobs -------------------------------------------------------------------------------------------------------
+
+
+def _job_name(policy: NodeRebootPolicy, number: int) -> str:
+    """Return a job's name. Its suffix tells it from the jobs of a deleted policy that had the same name."""
+    return f"{policy.metadata.name}-{number}-{hashlib.sha256(policy.metadata.uid.encode()).hexdigest()[:5]}"
+
+
+def _owned_jobs(policy: NodeRebootPolicy, jobs: Sequence[NodeUpgradeJob]) -> dict[int, NodeUpgradeJob]:
+    """Return the policy's jobs by number, oldest first. A copy under another name is not one of them."""
+    owned = {}
+    for job in jobs:
+        if job.kind == REBOOTS.name and (job.metadata.labels or {}).get(api.UID_LABEL) == policy.metadata.uid:
+            number = job.metadata.name.removeprefix(f"{policy.metadata.name}-").partition("-")[0]
+            if number.isdecimal() and job.metadata.name == _job_name(policy, int(number)):
+                owned[int(number)] = job
+    return dict(sorted(owned.items()))
+
+
+def _has_ended(job: NodeUpgradeJob) -> bool:
+    return job.status.phase in (job_api.COMPLETED, job_api.FAILURE)
+
+
+def _template_hash(policy: NodeRebootPolicy) -> str:
+    return hashlib.sha256(msgspec.json.encode(policy.spec.template, order="sorted")).hexdigest()[:10]
+
+
+def _build_job(
+    policy: NodeRebootPolicy, number: int, template: NodeUpgradeJobSpec, due: Sequence[str], spare_failures: int
+) -> NodeUpgradeJob:
+    names = tuple(due[:_JOB_SIZE])
+    labels = {
+        api.POLICY_LABEL: policy.metadata.name,
+        api.UID_LABEL: policy.metadata.uid,
+        api.TEMPLATE_LABEL: _template_hash(policy),
+    }
+    percent = min(100, 100 * spare_failures // len(names))  # Rounding down only makes the job end earlier.
+    return NodeUpgradeJob(
+        metadata=ObjectMeta(name=_job_name(policy, number), labels=labels),
+        spec=replace(template, label_selector=None, node_names=names, failure_tolerate=f"{percent}%"),
+        api_version=REBOOTS.api_version,
+        kind=REBOOTS.name,
+    )
+
+
+def _is_outdated(policy: NodeRebootPolicy, job: NodeUpgradeJob, due: Sequence[str], now: float) -> bool:
+    """Return whether an open job must be replaced, because a job's spec cannot change."""
+    if job.spec.suspend or (job.metadata.labels or {}).get(api.TEMPLATE_LABEL) != _template_hash(policy):
+        return True
+    entries = job.status.node_status or ()
+    queued = {entry.node_name for entry in entries if entry.phase == job_api.PENDING}
+    if not queued.issubset(due):
+        return True
+    has_further_hosts = len(entries) < _JOB_SIZE and not set(due).issubset(job.spec.node_names or ())
+    is_old = (job.metadata.creation_timestamp or "") <= rfc3339(now - _REPLACE_AFTER)
+    return has_further_hosts and is_old and not job.status.in_progress
+
+
+def _close(decision: Decision, job: NodeUpgradeJob | None) -> Decision:
+    """Suspend an open job, and delete it once its hosts in progress have finished."""
+    if job is None or job.metadata.deletion_timestamp:
+        return decision
+    if not job.spec.suspend:
+        return replace(decision, suspend=job)
+    is_idle = job.status.observed_generation >= job.metadata.generation and not job.status.in_progress
+    return replace(decision, delete=(*decision.delete, job)) if is_idle else decision
+
+
+def _find_prunable(policy: NodeRebootPolicy, jobs: Mapping[int, NodeUpgradeJob]) -> tuple[NodeUpgradeJob, ...]:
+    finished = [job for job in jobs.values() if _has_ended(job) and not job.metadata.deletion_timestamp]
+    return tuple(finished[: max(0, len(finished) - policy.spec.history_limit)])

@@ -1,0 +1,246 @@
+"""A reboot policy's planner, against jobs whose entries the tests write."""
+
+import msgspec
+import pytest
+from msgspec.structs import replace
+
+from beehive.api import noderebootpolicy as api
+from beehive.api.installation import Installation
+from beehive.api.inventory import AGENT_CONNECTED, INVENTORY, Inventory, encoded
+from beehive.api.meta import ObjectMeta
+from beehive.api.node import NodeCondition
+from beehive.api.noderollout import RolloutStatus, StageStatus
+from beehive.api.nodeupgradejob import JobStatus
+from beehive.api.rollout_records import INSTALLATION
+from beehive.environment import rfc3339
+from beehive_cli.reboot_policy import resume_patch
+from modules.rebootpolicy.plan import Observed, decide
+from tests.support.fakes.jobs import START, a_node, an_entry
+from tests.support.noderollouts import decoded, manifest
+
+HOUR = 3600
+
+
+class Cluster:
+    """One policy with its Nodes and jobs."""
+
+    def __init__(self, pending="abc", **template):
+        self.now = START
+        self.nodes, self.jobs, self.rollouts, self.created = {}, {}, [], []
+        for name in "abc":
+            self.set_host(name, is_pending=name in pending)
+        spec = msgspec.convert({"selector": {}, "template": template}, api.RebootPolicySpec)
+        self.policy = api.NodeRebootPolicy(metadata=ObjectMeta(name="monthly", uid="uid", generation=1), spec=spec)
+        self.run()
+
+    def set_host(self, name, *, is_pending=True, is_up=True, allows=True, annotations=()):
+        inventory = Inventory(reboot_pending=is_pending, allows_reboot=allows)
+        node = a_node(name, ready=is_up, annotations={INVENTORY: encoded(inventory), **dict(annotations)})
+        conditions = (*node.status.conditions, NodeCondition(type=AGENT_CONNECTED, status=str(is_up)))
+        self.nodes[name] = replace(node, status=replace(node.status, conditions=conditions))
+
+    @property
+    def status(self):
+        return self.policy.status
+
+    @property
+    def job(self):
+        return list(self.jobs.values())[-1]
+
+    def run(self, seconds=0):
+        self.now += seconds
+        for _ in range(5):
+            jobs = list(self.jobs.values())
+            observed = Observed(
+                now=self.now, nodes=self.nodes, selected=list(self.nodes), jobs=jobs, rollouts=self.rollouts
+            )
+            decision = decide(self.policy, observed)
+            self.policy = replace(self.policy, status=decision.status)
+            if job := decision.suspend:
+                self.jobs[job.metadata.name] = replace(job, spec=replace(job.spec, suspend=True))
+            for job in decision.delete:
+                del self.jobs[job.metadata.name]
+            if job := decision.create:
+                assert all(other.status.phase != "InProgress" for other in self.jobs.values()), "one job is open"
+                entries = tuple(an_entry(name, "Pending") for name in job.spec.node_names)
+                meta = replace(job.metadata, creation_timestamp=rfc3339(self.now))
+                self.jobs[meta.name] = replace(
+                    job, metadata=meta, status=JobStatus(phase="InProgress", node_status=entries)
+                )
+                self.created.append("".join(job.spec.node_names))
+
+    def report(self, name, phase, code="", *, job_phase="InProgress"):
+        changed = an_entry(name, phase, reason_code=code, since=rfc3339(self.now))
+        entries = tuple(changed if entry.node_name == name else entry for entry in self.job.status.node_status)
+        in_progress = sum(entry.phase == "InProgress" for entry in entries)
+        status = JobStatus(phase=job_phase, node_status=entries, in_progress=in_progress)
+        self.jobs[self.job.metadata.name] = replace(self.job, status=status)
+        self.run()
+
+    def reboot(self, name, *, helps=True):
+        """Reboot the last host of the open job."""
+        self.set_host(name, is_pending=not helps)
+        self.report(name, "Successful", job_phase="Completed")
+
+    def lose(self, name):
+        self.report(name, "InProgress")
+        self.set_host(name, is_up=False)
+        self.report(name, "Unknown", "Timeout", job_phase="Failure")
+
+    def edit(self, **fields):
+        self.policy = replace(self.policy, spec=replace(self.policy.spec, **fields))
+        self.run()
+
+    def resume(self):
+        annotations = resume_patch(self.policy)["metadata"]["annotations"]
+        self.policy = replace(self.policy, metadata=replace(self.policy.metadata, annotations=annotations))
+        self.run()
+
+
+def test_idle_policy_writes_nothing():
+    cluster = Cluster(pending="")
+    before = cluster.policy
+    cluster.run(30 * 24 * HOUR)
+    assert (cluster.policy, cluster.status.phase, cluster.created) == (before, "Idle", [])
+
+
+def test_job_takes_one_host_at_a_time_tolerates_nothing_and_asks_each_host_again():
+    spec = Cluster(pending="ab").job.spec
+    assert (spec.node_names, spec.concurrency, spec.failure_tolerate) == (("a", "b"), 1, "0%")
+    assert spec.work.if_required
+
+
+def test_host_is_rebooted_each_month_and_old_jobs_are_pruned():
+    cluster = Cluster(pending="")
+    for _ in range(6):
+        cluster.set_host("a")
+        cluster.run(30 * 24 * HOUR)
+        cluster.reboot("a")
+    assert (cluster.created, len(cluster.jobs), cluster.status.phase) == (["a"] * 6, 3, "Idle")
+
+
+def test_host_that_does_not_return_stops_the_policy_until_it_is_healthy():
+    cluster = Cluster()
+    cluster.lose("a")
+    cluster.jobs.clear()
+    cluster.run(24 * HOUR)
+    assert (cluster.status.phase, cluster.created) == ("Stopped", ["abc"])
+    assert (
+        "the reboot of a has failed (Timeout); repair the host, or run: beehive reboot-policy" in cluster.status.waiting
+    )
+    cluster.set_host("a", is_pending=False)
+    cluster.run()
+    assert (cluster.status.phase, cluster.created) == ("Rebooting", ["abc", "bc"])
+
+
+def test_resume_continues_once_and_deleting_the_node_does_not():
+    cluster = Cluster()
+    cluster.lose("a")
+    del cluster.nodes["a"]
+    cluster.run(HOUR)
+    assert cluster.status.phase == "Stopped"
+    cluster.resume()
+    cluster.lose("b")
+    cluster.run(HOUR)
+    assert (cluster.status.phase, cluster.created) == ("Stopped", ["abc", "bc"])
+
+
+def test_failures_count_over_all_jobs():
+    cluster = Cluster(pending="a", failureTolerate="34%")
+    cluster.lose("a")
+    cluster.set_host("b")
+    cluster.run()
+    assert cluster.job.spec.failure_tolerate == "0%"
+    cluster.lose("b")
+    assert (cluster.status.phase, cluster.status.failed) == ("Stopped", 2)
+
+
+def test_host_whose_job_is_deleted_in_mid_reboot_must_be_seen_to_return():
+    cluster = Cluster()
+    cluster.report("a", "InProgress")
+    cluster.jobs.clear()
+    cluster.run()
+    assert cluster.status.phase == "Stopped", "its Node still looks healthy"
+    cluster.set_host("a", is_pending=False)
+    cluster.run(HOUR)
+    assert cluster.created == ["abc", "bc"]
+
+
+def test_host_that_defers_its_reboot_has_not_failed():
+    cluster = Cluster()
+    cluster.report("a", "InProgress")
+    cluster.report("a", "Pending", "Deferred")
+    cluster.run(HOUR)
+    assert (cluster.status.phase, cluster.created) == ("Rebooting", ["abc"])
+
+
+def test_failure_on_a_healthy_host_needs_a_person():
+    cluster = Cluster()
+    cluster.report("a", "Failure", "HookFailed", job_phase="Failure")
+    cluster.run(24 * HOUR)
+    assert cluster.status.phase == "Stopped"
+
+
+def test_blocked_drain_holds_up_no_other_host_and_is_repeated_later():
+    cluster = Cluster(pending="ab")
+    cluster.report("a", "Failure", "DrainFailed", job_phase="Failure")
+    cluster.reboot("b")
+    assert cluster.created == ["ab", "b"]
+    cluster.run(HOUR)
+    assert cluster.created == ["ab", "b", "a"]
+
+
+def test_hosts_that_a_reboot_cannot_help_are_named_and_left_alone():
+    cluster = Cluster(pending="a")
+    cluster.reboot("a", helps=False)
+    cluster.set_host("b", allows=False)
+    cluster.run(30 * 24 * HOUR)
+    assert (cluster.created, cluster.status.stuck) == (["a"], 2)
+    assert cluster.status.waiting == (
+        "these ask for a reboot again since their last one: a; these lack upgrader.allowReboot: b"
+    )
+
+
+def test_waiting_host_holds_up_no_other():
+    cluster = Cluster(pending="a")
+    cluster.set_host("b")
+    cluster.run(10)
+    assert cluster.created == ["a"]
+    cluster.run(HOUR)
+    assert (cluster.created, len(cluster.jobs)) == (["a", "ab"], 1)
+
+
+def test_canary_in_its_soak_is_left_until_later():
+    cluster = Cluster(pending="ab")
+    rollout = decoded(manifest())
+    soaking = RolloutStatus(revision=2, stage="canary", stages=(StageStatus(name="canary", phase="Soaking"),))
+    cluster.rollouts = [replace(rollout, metadata=replace(rollout.metadata, uid="north"), status=soaking)]
+    record = msgspec.json.encode(Installation(rollout="north", uid="north", revision=2, stage="canary")).decode()
+    cluster.set_host("a", annotations={INSTALLATION: record})
+    cluster.run()
+    assert cluster.created == ["ab", "b"]
+    cluster.reboot("b")
+    cluster.rollouts = [replace(cluster.rollouts[0], status=RolloutStatus(revision=2))]
+    cluster.run()
+    assert cluster.created == ["ab", "b", "a"]
+
+
+@pytest.mark.parametrize("edit", [{"suspend": True}, {"template": {"concurrency": -1}}])
+def test_host_in_progress_finishes_after_an_edit_and_no_other_starts(edit):
+    cluster = Cluster()
+    cluster.report("a", "InProgress")
+    cluster.edit(**edit)
+    assert cluster.job.spec.suspend
+    cluster.report("a", "Successful")
+    assert (cluster.jobs, cluster.status.failed) == ({}, 0)
+    assert cluster.status.phase == "Suspended" or cluster.status.waiting.startswith("spec.template.concurrency")
+
+
+def test_pause_also_holds_between_jobs():
+    cluster = Cluster(pending="a", pauseSeconds=600)
+    cluster.set_host("b")
+    cluster.reboot("a")
+    cluster.run(500)
+    assert cluster.created == ["a"]
+    cluster.run(200)
+    assert cluster.created == ["a", "b"]
