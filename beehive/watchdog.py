@@ -158,9 +158,9 @@ class Watchdog:
             self._starved.begin()
             left = due + self._limit - now
             if not self._end.wait(max(0.0, left)) and self._state[0] == due:
-                self._attribute(due, seen_late=left < 0)
+                self._report_with_cause(due, seen_late=left < 0)
 
-    def _attribute(self, due: float, seen_late: bool) -> None:
+    def _report_with_cause(self, due: float, seen_late: bool) -> None:
         module, where = self._find_blocker()
         if (starved := self._starved.seconds()) > (time.monotonic() - due) / 2:
             where += f", without a CPU for {starved:.1f}s of it: the machine is overloaded"

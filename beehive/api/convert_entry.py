@@ -100,8 +100,8 @@ def apply_entry(told: Any, below: Any, job: Job) -> Any:
     history = _history_of(told)
     before = _history_of(was)
     if below is None or _state_and_result(told, history) != _state_and_result(was, before):
-        _phase(new, _state_and_result(told, history))
-    _fields(new, history, before)
+        _set_phase(new, _state_and_result(told, history))
+    _copy_changed_fields(new, history, before)
     return new
 
 
@@ -117,7 +117,7 @@ def _state_and_result(entry: Json, history: Json) -> tuple[Any, Any]:
     return entry.get("state") or "", history.get("result") or ""
 
 
-def _phase(new: Json, state_and_result: tuple[Any, Any]) -> None:
+def _set_phase(new: Json, state_and_result: tuple[Any, Any]) -> None:
     state, result = state_and_result
     if isinstance(result, str) and result in _OUTCOMES:
         phase, code = _OUTCOMES[result]
@@ -134,7 +134,7 @@ def _phase(new: Json, state_and_result: tuple[Any, Any]) -> None:
 _FIELDS = (("fromVersion", "historicVersion"), ("reason", "reason"), ("upgradeTime", "since"))
 
 
-def _fields(new: Json, history: Json, before: Json) -> None:
+def _copy_changed_fields(new: Json, history: Json, before: Json) -> None:
     """Copy the history fields that the client changed. An omitted field keeps its value."""
     for old_name, new_name in _FIELDS:
         value = history.get(old_name)

@@ -13,7 +13,7 @@ from beehive_cli.console.job import actions, build, render
 from beehive_cli.console.job import logs as job_logs
 from beehive_cli.console.job import plan as job_plan
 from beehive_cli.console.job import rollback as job_rollback
-from beehive_cli.console.job.client import Found, Jobs
+from beehive_cli.console.job.client import Jobs, StoredJob
 from beehive_cli.console.list_watch import Update
 from beehive_cli.console.output import columns, wrapped
 from beehive_cli.job_options import (
@@ -91,12 +91,12 @@ async def _watch_list(client: Client, only: JobKind | None, options: ListOptions
     resources = await Jobs(client).watchable(only)
 
     def print_updates(updates: list[Update]) -> None:
-        _print_list([Found(*resources[update.kind].decode(update.body)) for update in updates], options, output)
+        _print_list([StoredJob(*resources[update.kind].decode(update.body)) for update in updates], options, output)
 
     await watch_objects(client, dict.fromkeys(resources, options.selector), print_updates)
 
 
-def _print_list(jobs: list[Found], options: ListOptions, output: str | None) -> None:
+def _print_list(jobs: list[StoredJob], options: ListOptions, output: str | None) -> None:
     if output in ("json", "yaml"):
         show_each((item.raw for item in jobs), output)
     elif output == "name":
@@ -128,7 +128,7 @@ def get(name: str, output: str | None, where: Cluster) -> None:
 def describe(name: str, output: str | None, everything: bool, where: Cluster) -> None:
     """Show a job's progress, what it is waiting for, and what to do."""
 
-    async def read(jobs: Jobs) -> tuple[Found, list[job_logs.Event]]:
+    async def read(jobs: Jobs) -> tuple[StoredJob, list[job_logs.Event]]:
         return await jobs.get(name), await job_logs.events_of(jobs)
 
     stored, events = where.do(read)
@@ -234,7 +234,7 @@ def create_jobs(
         build.job_of(manifest)
     as_list = len(manifests) > 1 and output in ("json", "yaml")
 
-    async def create_all(jobs: Jobs) -> list[Found]:
+    async def create_all(jobs: Jobs) -> list[StoredJob]:
         if len(manifests) > 1 and not dry:
             # All are tried first, so that a rejected job does not leave the earlier ones running.
             for manifest in manifests:
@@ -280,7 +280,7 @@ def _print_manifests(manifests: list[build.Manifest], output: str | None) -> Non
 def delete(names: list[str], yes: bool, dry: bool, output: str | None, where: Cluster) -> int:
     """Delete jobs. A running job stops as after an abort. Each node keeps its version and its upgrade history."""
 
-    async def read(jobs: Jobs) -> list[Found]:
+    async def read(jobs: Jobs) -> list[StoredJob]:
         return [await jobs.get(name) for name in dict.fromkeys(names)]
 
     async def delete_all(jobs: Jobs) -> None:
@@ -381,7 +381,7 @@ def rollback(name: str, yes: bool, dry: bool, output: str | None, where: Cluster
     if listed_names is not None and not chosen:
         raise click.UsageError("--nodes names no node; leave it out to roll back all nodes")
 
-    async def read(jobs: Jobs) -> tuple[Found, dict[str, Node]]:
+    async def read(jobs: Jobs) -> tuple[StoredJob, dict[str, Node]]:
         return await jobs.get(name), await jobs.nodes()
 
     source, nodes = where.do(read)

@@ -17,7 +17,7 @@ from beehive.errors import BeehiveError
 from beehive.runtime import sections
 from beehive_cli.console.installation import NotInstalledError, locate
 from beehive_cli.console.job import render
-from beehive_cli.console.job.client import Found, Jobs
+from beehive_cli.console.job.client import Jobs, StoredJob
 from beehive_cli.console.kube_client import reached
 from beehive_cli.console.output import columns, serialized
 from beehive_cli.serve import read
@@ -174,7 +174,7 @@ def lines(text: Sequence[str], *, err: bool = False) -> None:
         click.echo(line, err=err)
 
 
-def listed(jobs: Sequence[Found], output: str | None) -> None:
+def listed(jobs: Sequence[StoredJob], output: str | None) -> None:
     """Print the jobs as a table, with more columns for `-o wide`, or only their names."""
     if output == "name":
         lines([qualified(stored.job.metadata.name, stored.job.kind) for stored in jobs])
@@ -187,7 +187,7 @@ def print_warnings(warnings: Sequence[str]) -> None:
     lines([f"Warning: {one_line(warning)}" for warning in warnings], err=True)
 
 
-def print_result(changed: Found, output: str | None, dry: bool, text: str) -> None:
+def print_result(changed: StoredJob, output: str | None, dry: bool, text: str) -> None:
     """Print the result of a change: the job if `-o` was given, otherwise a message."""
     print_warnings(changed.warnings)
     if output in ("json", "yaml"):

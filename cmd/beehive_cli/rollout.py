@@ -14,7 +14,7 @@ from beehive_cli.console.list_watch import Update
 from beehive_cli.console.output import columns, wrapped
 from beehive_cli.console.rollout import actions, build, render
 from beehive_cli.console.rollout import plan as rollout_plan
-from beehive_cli.console.rollout.client import Found, Rollouts
+from beehive_cli.console.rollout.client import Rollouts, StoredRollout
 from beehive_cli.job_options import (
     Cluster,
     JobCommand,
@@ -89,12 +89,12 @@ async def _watch_list(client: Client, options: ListOptions, output: str | None) 
     resource = Rollouts(client).resource
 
     def print_updates(updates: list[Update]) -> None:
-        _print_list([Found(*resource.decode(update.body)) for update in updates], options, output)
+        _print_list([StoredRollout(*resource.decode(update.body)) for update in updates], options, output)
 
     await watch_objects(client, {resource.kind: options.selector}, print_updates)
 
 
-def _print_list(rollouts: list[Found], options: ListOptions, output: str | None) -> None:
+def _print_list(rollouts: list[StoredRollout], options: ListOptions, output: str | None) -> None:
     if output in ("json", "yaml"):
         show_each((item.raw for item in rollouts), output)
     elif output == "name":
@@ -357,7 +357,7 @@ def undo(name: str, keep_data: bool, yes: bool, dry: bool, output: str | None, w
     return EXIT_OK
 
 
-def _follow(stored: Found) -> str:
+def _follow(stored: StoredRollout) -> str:
     name = stored.rollout.metadata.name
     is_held = stored.rollout.status.held and RESUMED not in (stored.rollout.metadata.annotations or {})
     if stored.rollout.spec.suspend or is_held:

@@ -13,7 +13,7 @@ from beehive_cli import job_spec_options
 from beehive_cli.console.job.build import Manifest
 from beehive_cli.console.output import columns
 from beehive_cli.console.rollout import build, render
-from beehive_cli.console.rollout.client import Found, Rollouts
+from beehive_cli.console.rollout.client import Rollouts, StoredRollout
 from beehive_cli.job_options import Cluster, Decorator, lines, now, print_warnings, show
 
 T = TypeVar("T")
@@ -97,7 +97,7 @@ def manifest_of(name: str, flags: dict[str, Any], *, required: bool) -> Manifest
     return build.manifest(name, version, given)
 
 
-def printed(rollouts: Sequence[Found], output: str | None) -> None:
+def printed(rollouts: Sequence[StoredRollout], output: str | None) -> None:
     """Print the rollouts as a table, with more columns for `-o wide`, or only their names."""
     if output == "name":
         lines([_QUALIFIER + stored.rollout.metadata.name for stored in rollouts])
@@ -105,7 +105,7 @@ def printed(rollouts: Sequence[Found], output: str | None) -> None:
         lines(render.listing([stored.rollout for stored in rollouts], now(), wide=output == "wide", screen=columns()))
 
 
-def print_result(changed: Found, output: str | None, dry: bool, text: str) -> None:
+def print_result(changed: StoredRollout, output: str | None, dry: bool, text: str) -> None:
     """Print the result of a change: the rollout if `-o` was given, otherwise a message."""
     print_warnings(changed.warnings)
     if output in ("json", "yaml"):

@@ -20,7 +20,7 @@ API_VERSION = "apiextensions.k8s.io/v1"
 KIND = "ConversionReview"
 
 
-class Request(Struct, frozen=True):
+class ConversionRequest(Struct, frozen=True):
     """The request of a ConversionReview."""
 
     uid: str = ""
@@ -31,7 +31,7 @@ class Request(Struct, frozen=True):
 class Review(Struct, frozen=True, rename="camel"):
     api_version: str = ""
     kind: str = ""
-    request: Request | None = None
+    request: ConversionRequest | None = None
 
 
 class Result(Struct, frozen=True, omit_defaults=True):
@@ -56,10 +56,10 @@ class ReviewResponse(Struct, frozen=True, rename="camel"):
 _REVIEW = msgspec.json.Decoder(Review)
 
 
-def decode_review(content_type: str, body: bytes) -> Request | Reply:
+def decode_review(content_type: str, body: bytes) -> ConversionRequest | Reply:
     """Return the request of a ConversionReview, or the HTTP error reply if the body is invalid."""
     review = read(content_type, body, _REVIEW, KIND, API_VERSION, MAX_BYTES)
-    return review if isinstance(review, Reply) else review.request or Request()
+    return review if isinstance(review, Reply) else review.request or ConversionRequest()
 
 
 def convert_object(item: Raw, wanted: str) -> Raw:
@@ -78,12 +78,12 @@ def convert_object(item: Raw, wanted: str) -> Raw:
         raise RejectedError(f"{str(name or 'an object without a name')[:253]}: {problem.reason}") from None
 
 
-def encode_response(request: Request, objects: Sequence[Raw]) -> Reply:
+def encode_response(request: ConversionRequest, objects: Sequence[Raw]) -> Reply:
     """Return a successful response with the converted objects, which must be in the request's order."""
     return _reply(Response(request.uid, tuple(objects), Result("Success")))
 
 
-def failed(request: Request, message: str) -> Reply:
+def failed(request: ConversionRequest, message: str) -> Reply:
     """Return a failed response with this message and no objects."""
     return _reply(Response(request.uid, (), Result("Failed", message)))
 

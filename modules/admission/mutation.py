@@ -16,7 +16,7 @@ from beehive.api import v1alpha1
 from beehive.api.nodeupgradejob import GROUP, PLURAL, VERSION, NodeUpgradeJobSpec
 from beehive.api.openapi import defaults
 from modules.admission import rollout_review
-from modules.admission.review_types import Request, Response
+from modules.admission.review_types import AdmissionRequest, Response
 
 _DEFAULTS: Mapping[str, Mapping[str, object]] = {
     VERSION: defaults(NodeUpgradeJobSpec),
@@ -24,7 +24,7 @@ _DEFAULTS: Mapping[str, Mapping[str, object]] = {
 }
 
 
-def mutated(request: Request) -> Response:
+def mutated(request: AdmissionRequest) -> Response:
     """Allow the request, with a patch if defaults are missing or a stage is being approved."""
     operations = list(_operations(request)) if _is_new_job(request) else []
     if rollout_review.is_rollout(request) and request.operation == "UPDATE" and not request.sub_resource:
@@ -35,12 +35,12 @@ def mutated(request: Request) -> Response:
     return Response(request.uid, True, patch_type="JSONPatch", patch=patch)
 
 
-def _is_new_job(request: Request) -> bool:
+def _is_new_job(request: AdmissionRequest) -> bool:
     is_upgrade_job = (request.resource.group, request.resource.resource) == (GROUP, PLURAL)
     return is_upgrade_job and request.operation == "CREATE" and not request.sub_resource
 
 
-def _operations(request: Request) -> Iterator[dict[str, Any]]:
+def _operations(request: AdmissionRequest) -> Iterator[dict[str, Any]]:
     try:
         item = msgspec.json.decode(request.object)
     except RecursionError:

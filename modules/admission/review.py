@@ -22,7 +22,7 @@ from beehive.api.warnings import retry_warnings
 from beehive.errors import RejectedError
 from modules.admission import rollout_review
 from modules.admission.cluster_view import EMPTY_VIEW, ClusterView, Permission
-from modules.admission.review_types import Request, Response, Status
+from modules.admission.review_types import AdmissionRequest, Response, Status
 from modules.admission.warnings import warnings_for
 from modules.clients.expressions.syntax import expression_problems
 
@@ -38,7 +38,7 @@ _OBJECT = msgspec.json.Decoder(_Object | None)
 _SPEC = msgspec.json.Decoder(NodeUpgradeJobSpec)
 
 
-def evaluate(request: Request, view: ClusterView = EMPTY_VIEW) -> Response:
+def evaluate(request: AdmissionRequest, view: ClusterView = EMPTY_VIEW) -> Response:
     """Allow or deny the request. `view` is the cluster view from which warnings about a new job are derived."""
     if rollout_review.is_rollout(request):
         return rollout_review.evaluate(request)
@@ -60,12 +60,12 @@ def evaluate(request: Request, view: ClusterView = EMPTY_VIEW) -> Response:
     return _denied(request, [problem])
 
 
-def _kind_of(request: Request) -> JobKind | None:
+def _kind_of(request: AdmissionRequest) -> JobKind | None:
     resource = request.resource.group, request.resource.resource
     return next((kind for kind in KINDS.values() if (kind.group, kind.plural) == resource), None)
 
 
-def find_permissions(request: Request) -> dict[str, Permission]:
+def find_permissions(request: AdmissionRequest) -> dict[str, Permission]:
     """Return, by field, the optional permissions that a new job or a rollout's new template needs."""
     if rollout_review.is_rollout(request):
         old, new = rollout_review.read_templates(request)
@@ -93,12 +93,12 @@ def _list_permissions(spec: NodeUpgradeJobSpec | None, path: str) -> dict[str, P
     return needed
 
 
-def deny_field(request: Request, field: str, error: str) -> Response:
+def deny_field(request: AdmissionRequest, field: str, error: str) -> Response:
     """Deny the request, because Beehive lacks the permission that this field needs."""
     return _denied(request, [f"{field}: {error}"])
 
 
-def _created(request: Request, view: ClusterView) -> Response:
+def _created(request: AdmissionRequest, view: ClusterView) -> Response:
     new = _OBJECT.decode(_in_v1alpha2(request, request.object))
     if new is None:
         return _denied(request, ["validation failed with error: the request has no object"])
@@ -110,7 +110,7 @@ def _created(request: Request, view: ClusterView) -> Response:
     return Response(request.uid, True, warnings=warnings_for(spec, view, _client_version(request)))
 
 
-def _name_problems(request: Request, new: _Object) -> list[str]:
+def _name_problems(request: AdmissionRequest, new: _Object) -> list[str]:
     """Check the name's length. Events are named after the job, and their names must also be valid DNS subdomains."""
     name = request.name or (new.metadata.name if new.metadata else "")
     if len(name) <= limits.MAX_JOB_NAME_LENGTH:
@@ -143,7 +143,7 @@ def _dropped_labels(new: _Object, spec: NodeUpgradeJobSpec) -> list[str]:
     ]
 
 
-def _updated(request: Request) -> Response:
+def _updated(request: AdmissionRequest) -> Response:
     """Validate only changes to the spec, so that the finalizer can be removed from a job that predates the rules."""
     now = msgspec.json.decode(request.object)
     was = msgspec.json.decode(request.old_object)
@@ -182,7 +182,7 @@ def _part(item: dict[str, Any], name: str) -> dict[str, Any]:
     return part if isinstance(part, dict) else {}
 
 
-def _in_v1alpha2(request: Request, raw: Raw) -> Raw | bytes:
+def _in_v1alpha2(request: AdmissionRequest, raw: Raw) -> Raw | bytes:
     if request.resource.version != v1alpha1.VERSION or _kind_of(request) is not UPGRADES:
         return raw
     item = msgspec.json.decode(raw)
@@ -192,19 +192,19 @@ def _in_v1alpha2(request: Request, raw: Raw) -> Raw | bytes:
     return msgspec.json.encode(converted(plain, V1ALPHA2))
 
 
-def _client_version(request: Request) -> str:
+def _client_version(request: AdmissionRequest) -> str:
     """Return the API version that the client used."""
     return request.request_kind.version if request.request_kind else request.resource.version
 
 
-def _spec(request: Request, of: _Object) -> NodeUpgradeJobSpec:
+def _spec(request: AdmissionRequest, of: _Object) -> NodeUpgradeJobSpec:
     """Decode the spec, treating a missing one as empty. Raise msgspec.MsgspecError if it is invalid."""
     kind = _kind_of(request)
     raw = b"{}" if bytes(of.spec) == b"null" else of.spec
     return decode_spec(kind, msgspec.json.decode(raw, type=dict[str, Any])) if kind and kind.work else _SPEC.decode(raw)
 
 
-def _denied(request: Request, problems: list[str]) -> Response:
+def _denied(request: AdmissionRequest, problems: list[str]) -> Response:
     return Response(request.uid, False, Status("; ".join(problems)))
 
 

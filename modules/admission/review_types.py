@@ -31,7 +31,7 @@ class UserInfo(Struct, frozen=True):
     username: str = ""
 
 
-class Request(Struct, frozen=True, rename="camel"):
+class AdmissionRequest(Struct, frozen=True, rename="camel"):
     """The request of an AdmissionReview."""
 
     uid: str = ""
@@ -49,7 +49,7 @@ class Request(Struct, frozen=True, rename="camel"):
 class Review(Struct, frozen=True, rename="camel"):
     api_version: str = ""
     kind: str = ""
-    request: Request | None = None
+    request: AdmissionRequest | None = None
 
 
 class Status(Struct, frozen=True):
@@ -104,10 +104,10 @@ R = TypeVar("R", bound=Reviewed)
 _REVIEW = msgspec.json.Decoder(Review)
 
 
-def decode_review(content_type: str, body: bytes) -> Request | Reply:
+def decode_review(content_type: str, body: bytes) -> AdmissionRequest | Reply:
     """Return the request of an AdmissionReview, or the HTTP error reply if the body is invalid."""
     review = read(content_type, body, _REVIEW, KIND, API_VERSION, MAX_BYTES)
-    return review if isinstance(review, Reply) else review.request or Request()
+    return review if isinstance(review, Reply) else review.request or AdmissionRequest()
 
 
 def read(

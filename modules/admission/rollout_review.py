@@ -9,18 +9,18 @@ from beehive.api.noderollout import APPROVAL_PREFIX, APPROVER_PREFIX, GROUP, PLU
 from beehive.api.noderollout_validate import rollout_warnings, stored_problems, unlimited_stages
 from beehive.api.nodeupgradejob import LabelSelector, NodeUpgradeJobSpec
 from beehive.api.validate import printable
-from modules.admission.review_types import Request, Response, Status
+from modules.admission.review_types import AdmissionRequest, Response, Status
 from modules.clients.expressions.syntax import expression_problems
 
 _LAST_APPLIED = "kubectl.kubernetes.io/last-applied-configuration"
 
 
-def is_rollout(request: Request) -> bool:
+def is_rollout(request: AdmissionRequest) -> bool:
     """Return whether the request is about a NodeRollout."""
     return (request.resource.group, request.resource.resource) == (GROUP, PLURAL)
 
 
-def evaluate(request: Request) -> Response:
+def evaluate(request: AdmissionRequest) -> Response:
     """Allow or deny the request. Only a changed spec is validated, so that any rollout can be annotated or deleted."""
     if request.sub_resource or request.operation not in ("CREATE", "UPDATE"):
         return Response(request.uid, True)
@@ -45,7 +45,7 @@ def evaluate(request: Request) -> Response:
     return Response(request.uid, True, warnings=(*rollout_warnings(rollout.spec), *of_stages))
 
 
-def read_templates(request: Request) -> tuple[NodeUpgradeJobSpec | None, NodeUpgradeJobSpec | None]:
+def read_templates(request: AdmissionRequest) -> tuple[NodeUpgradeJobSpec | None, NodeUpgradeJobSpec | None]:
     """Return the old and the new template, or None for one that is missing or invalid."""
 
     def read(raw: msgspec.Raw) -> NodeUpgradeJobSpec | None:
@@ -57,7 +57,7 @@ def read_templates(request: Request) -> tuple[NodeUpgradeJobSpec | None, NodeUpg
     return read(request.old_object), None if request.sub_resource else read(request.object)
 
 
-def record_approvers(request: Request) -> Iterator[dict[str, Any]]:
+def record_approvers(request: AdmissionRequest) -> Iterator[dict[str, Any]]:
     """Yield the JSON Patch that names the user of each new approval or promotion, and undoes other changes to it."""
     try:
         old, new = (
@@ -121,5 +121,5 @@ def _at(item: Any, *path: str) -> Any:
     return item
 
 
-def _denied(request: Request, problems: list[str]) -> Response:
+def _denied(request: AdmissionRequest, problems: list[str]) -> Response:
     return Response(request.uid, False, Status("; ".join(problems)))

@@ -92,7 +92,7 @@ class Webhook:
         self._poller = poller
         outer = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
         outer.minimum_version = ssl.TLSVersion.TLSv1_2
-        outer.sni_callback = self._choose  # also called when the client sends no server name
+        outer.sni_callback = self._use_current_context  # also called when the client sends no server name
         config = uvicorn.Config(
             self.app(),
             http=_Protocol,
@@ -111,7 +111,7 @@ class Webhook:
         )
         self._server = _Server(config)
 
-    def _choose(self, connection: Any, _name: str | None, _outer: ssl.SSLContext) -> None:
+    def _use_current_context(self, connection: Any, _name: str | None, _outer: ssl.SSLContext) -> None:
         connection.context = self.context
 
     async def serve(self, listening: socket.socket) -> None:

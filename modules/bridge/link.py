@@ -68,7 +68,7 @@ class Link:
         try:
             self.stream.push(codec.encode(message), urgent=urgent)
         except (TypeError, ValueError, OverflowError):
-            self._invalid(f"a {type(message).__name__} cannot be encoded")
+            self._count_invalid(f"a {type(message).__name__} cannot be encoded")
             return
         self._side.counters["sent"] += 1
         self._wake.set()
@@ -83,7 +83,7 @@ class Link:
             if (lines := self.stream.receive(header.batch, data)) is not None:
                 self._batches.put_nowait(lines)
         except ValueError as error:
-            self._invalid(str(error))
+            self._count_invalid(str(error))
             self.close()
         if self.stream.backlog:
             self._wake.set()
@@ -115,7 +115,7 @@ class Link:
                 try:
                     message = side.decode(line)
                 except codec.INVALID as error:  # Its text could quote a secret.
-                    self._invalid(f"a message cannot be decoded ({type(error).__name__})")
+                    self._count_invalid(f"a message cannot be decoded ({type(error).__name__})")
                     continue
                 side.counters["received"] += 1
                 if (pending := side.handle(self, message)) is not None:
@@ -125,7 +125,7 @@ class Link:
             self.stream.done()
             self._wake.set()
 
-    def _invalid(self, why: str) -> None:
+    def _count_invalid(self, why: str) -> None:
         count = self._side.counters["invalid"] = self._side.counters["invalid"] + 1
         if count.bit_count() == 1:
             log.warning("dropped a message on the link of hub %s: %s; do both run the same release?", self.hub, why)

@@ -220,7 +220,7 @@ class NodeConnection(WSListener):
         elif kind == _CLOSE:
             self.close(WSCloseCode.OK, "")
         elif kind != _PONG:
-            self._part(frame)
+            self._add_fragment(frame)
         elif probe := _NUMBERED_PROBE.fullmatch(frame.get_payload_as_bytes()):
             self._registry.probe_answered(self, int(probe[1]))
 
@@ -234,7 +234,7 @@ class NodeConnection(WSListener):
     def resume_writing(self) -> None:
         self.unread_since = 0.0
 
-    def _part(self, frame: WSFrame) -> None:
+    def _add_fragment(self, frame: WSFrame) -> None:
         """Reassemble a fragmented message. The size limit of a frame applies to the total."""
         data = frame.get_payload_as_bytes()
         if frame.fin and not self._parts:

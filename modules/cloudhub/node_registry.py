@@ -305,7 +305,7 @@ class NodeRegistry:
             read = wire.from_edge(data, node)
             body = read.body
             if isinstance(body, wire.Other):
-                self._other(peer, read, body)
+                self._handle_non_task(peer, read, body)
             elif read.node != node:
                 self._drop_frame(peer, read, "about_another_node", f"{node} may not report for {read.node}")
             elif self._clock() >= self.leadership.until:
@@ -319,7 +319,7 @@ class NodeRegistry:
         except Exception as error:  # a `with` block would add a tenth to the cost of a message
             self._drop_frame(peer, None, "failed", f"internal error {self._boundary.record_failure(error, node=node)}")
 
-    def _other(self, peer: NodeConnection, read: wire.FromEdge, message: wire.Other) -> None:
+    def _handle_non_task(self, peer: NodeConnection, read: wire.FromEdge, message: wire.Other) -> None:
         """Handle a non-task frame: ignore keepalives, keep inventories, acknowledge control, and reject the rest."""
         if message.operation == wire.KEEPALIVE:
             return

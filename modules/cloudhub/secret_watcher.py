@@ -31,16 +31,16 @@ class SecretWatcher:
             except (UnavailableError, RejectedError) as error:
                 await checkpoint_if_cancelled()  # Nothing would clear the error of a hub that has just closed.
                 self._cannot(str(error))
-                await self._rest(delay)
+                await self._wait_for_change(delay)
             else:
                 return
 
     async def follow(self) -> None:
         """Reload the Secrets after each change and at regular intervals, until cancelled."""
         while True:
-            await self._rest(_FRESH)
+            await self._wait_for_change(_FRESH)
             await self.catch_up()
 
-    async def _rest(self, seconds: float) -> None:
+    async def _wait_for_change(self, seconds: float) -> None:
         with anyio.move_on_after(seconds):
             await self.stale.wait()

@@ -103,7 +103,7 @@ class _SeparateRunning(Running):
             case SendSessions(link=link):
                 self._link = link
                 self._announce_presence()
-                self._linked()
+                self._on_linked()
             case ProbeSession() as probe:
                 self._registry.probe(probe)
             case EvictSession() as eviction:
@@ -117,7 +117,7 @@ class _SeparateRunning(Running):
             case _:
                 super()._handle(envelope)
 
-    def _linked(self) -> None:
+    def _on_linked(self) -> None:
         """Open the ports, and reload the Secrets, whose changes this hub has missed."""
         self._enrolment.tokens_changed()
         for watcher in self._watchers:

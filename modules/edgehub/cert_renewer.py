@@ -42,7 +42,7 @@ class CertificateRenewer:
         self._renewed = renewed
         self._directory = Path(config.identity)
         self._draw = environment.random()
-        self._other: OtherCa | None = None
+        self._other_ca: OtherCa | None = None
         self._changed = asyncio.Event()
         self._offset: float | None = None
         """The offset from the loop's clock to the cloud's, set if the last certificate showed a wrong wall clock."""
@@ -52,8 +52,8 @@ class CertificateRenewer:
 
     def ca_announced(self, ca: str) -> None:
         """Record the CA digest that the cloud announced. An empty digest is ignored."""
-        if ca and (self._other is None or self._other.digest != ca):
-            self._other = OtherCa(ca, self._now())
+        if ca and (self._other_ca is None or self._other_ca.digest != ca):
+            self._other_ca = OtherCa(ca, self._now())
             self._changed.set()
 
     async def run(self) -> None:
@@ -63,9 +63,9 @@ class CertificateRenewer:
         while True:
             try:
                 about = identity.read(self._directory)
-                action = renewal.decide(about, self._now(), self._draw, self._other, _steady() - began)
+                action = renewal.decide(about, self._now(), self._draw, self._other_ca, _steady() - began)
                 if action is not Action.WAIT:
-                    await self._do(action, about)
+                    await self._obtain_certificate(action, about)
                 self.problem = ""
                 self.clock_is_ahead = False
                 pause = self._until_due()
@@ -77,7 +77,7 @@ class CertificateRenewer:
 
     def _until_due(self) -> float:
         about = identity.read(self._directory)
-        left = renewal.due(about, self._draw, self._other) - self._now()
+        left = renewal.due(about, self._draw, self._other_ca) - self._now()
         return min(_CHECK_INTERVAL, max(0.05, left)) if about.ends else _CHECK_INTERVAL
 
     async def _sleep(self, seconds: float) -> None:
@@ -93,7 +93,7 @@ class CertificateRenewer:
         self.problem = str(error)
         self._counters["renewal_failures"] += 1
 
-    async def _do(self, action: Action, about: About) -> None:
+    async def _obtain_certificate(self, action: Action, about: About) -> None:
         errors = []
         ways = [action]
         if action is Action.EITHER:
@@ -127,7 +127,7 @@ class CertificateRenewer:
         log.info("%s has a new certificate", new.node)
         # The next connection announces the cloud's CA again.
         self._offset = None
-        self._other = None
+        self._other_ca = None
         if renewal.is_wrong(self._environment.now(), new):
             self._offset = renewal.made_at(new) - _steady()
             log.warning("the clock of this host is wrong: the cloud's time is about %s", rfc3339(self._now()))

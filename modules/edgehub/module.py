@@ -82,7 +82,7 @@ class EdgeHub:
         self.warning = ""
         """For `/readyz?verbose`: the server last connected to is a CloudCore. It stays between connections."""
         self._nudge = asyncio.Event()
-        self._renewer = CertificateRenewer(config, environment, self.counters, self._renewed)
+        self._renewer = CertificateRenewer(config, environment, self.counters, self._on_renewed)
         self.metrics = ModuleMetrics(*metrics.ALL)
         self.metrics.derived(metrics.CONNECTED, lambda: float(self._session is not None))
         self.metrics.derived(metrics.PENDING, lambda: float(len(self._outbox)))
@@ -164,7 +164,7 @@ class EdgeHub:
         else:
             self._session.recheck()
 
-    def _renewed(self) -> None:
+    def _on_renewed(self) -> None:
         """Reconnect with the new certificate, closing the current connection if there is one."""
         self._nudge.set()
         if self._session is not None:

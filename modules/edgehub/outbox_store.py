@@ -27,15 +27,15 @@ class OutboxStore:
         try:
             self._journal.save(record(key(kept.report)), kept)
         except OSError as error:
-            self._error(error)
+            self._log_failure(error)
 
     def forget(self, of: Key) -> None:
         """Delete an acknowledged report."""
         try:
             self._journal.forget(record(of))
         except OSError as error:
-            self._error(error)
+            self._log_failure(error)
 
-    def _error(self, error: OSError) -> None:
+    def _log_failure(self, error: OSError) -> None:
         self._counters["journal_failures"] += 1
         log.warning("cannot save a report: %s", error)

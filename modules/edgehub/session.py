@@ -191,11 +191,11 @@ class Session:
         """Handle one message from the cloud. An exception drops only that message."""
         self._counters["frames_in"] += 1
         with self._boundary.guarding() as guard:
-            await self._frame(endpoint, data)
+            await self._handle_frame(endpoint, data)
         if guard.incident:
             await self._drop("failed", f"internal error {guard.incident}", wire.Read("", "", "", _NOTHING))
 
-    async def _frame(self, endpoint: Endpoint, data: bytes) -> None:
+    async def _handle_frame(self, endpoint: Endpoint, data: bytes) -> None:
         try:
             read = wire.from_cloud(data)
         except RejectedError as error:
@@ -203,7 +203,7 @@ class Session:
             await self._reject(endpoint, data, error.reason)
             return
         if isinstance(read.body, wire.Other):
-            await self._other(endpoint, data, read, read.body)
+            await self._handle_non_task(endpoint, data, read, read.body)
         elif read.node != self._node:
             await self._drop("about_another_node", f"this is {self._node}, not {read.node}", read)
         elif isinstance(read.body, ReportAck):
@@ -240,7 +240,9 @@ class Session:
             self._counters["undeliverable"] += 1
         return True
 
-    async def _other(self, endpoint: Endpoint, data: bytes, read: wire.FromCloud, message: wire.Other) -> None:
+    async def _handle_non_task(
+        self, endpoint: Endpoint, data: bytes, read: wire.FromCloud, message: wire.Other
+    ) -> None:
         message_id = self._environment.new_id()
         now = self._environment.now()
         if message.operation in (wire.ERROR, wire.RESPONSE):  # Replying could start an endless exchange.

@@ -25,12 +25,12 @@ _EVENTS = {  # Maps the state in a v1alpha1 request to the event in its report.
 }
 
 
-class _Request(Struct, frozen=True, rename="pascal"):
+class _TaskRequest(Struct, frozen=True, rename="pascal"):
     state: str | None = None
     upgrade_id: str = msgspec.field(name="UpgradeID", default="")
 
 
-class _Response(Struct, frozen=True, rename="pascal"):
+class _TaskResponse(Struct, frozen=True, rename="pascal"):
     """KubeEdge's NodeTaskResponse."""
 
     node_name: str
@@ -57,12 +57,12 @@ def answer(message: wire.Other, node: str, message_id: str, now: float) -> bytes
 
 def _first_generation(message: wire.Other, task: str, node: str, message_id: str, now: float) -> bytes:
     try:
-        request = msgspec.json.decode(message.frame.content, type=_Request)
+        request = msgspec.json.decode(message.frame.content, type=_TaskRequest)
     except (msgspec.MsgspecError, ValueError, RecursionError):
-        request = _Request("")
+        request = _TaskRequest("")
     # Nodes older than v1.16 receive a request without a state, and report on the whole upgrade.
     event = "Upgrade" if request.state is None else _EVENTS.get(request.state, "Init")
-    body = _Response(node, "", event, "Failure", REASON, rfc3339(now))
+    body = _TaskResponse(node, "", event, "Failure", REASON, rfc3339(now))
     route = wire.Route("websocket", "", "hub", message.operation, f"task/{task}/node/{node}")
     header = wire.Header(message_id, timestamp=int(now * 1000))
     return wire.encode(wire.Frame(header, route, msgspec.Raw(msgspec.json.encode(body))))

@@ -107,12 +107,12 @@ class Channels:
     def _secure(self) -> grpc.ChannelCredentials:
         if self._credentials is None:
             names = (self._config.ca_file, self._config.key_file, self._config.cert_file)
-            _usable(self._config)
+            _check_tls_files(self._config)
             self._credentials = grpc.ssl_channel_credentials(*(_read(name) for name in names))
         return self._credentials
 
 
-def _usable(config: Config) -> None:
+def _check_tls_files(config: Config) -> None:
     try:
         context(config)
     except ssl.SSLError as error:

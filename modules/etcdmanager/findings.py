@@ -178,7 +178,7 @@ def _missing_links(member: Member, observed: ClusterSnapshot, known: Facts) -> I
     gauge of active peers reacts sooner and names the peer, so it counts too if both ends report the link as down.
     """
     views = {
-        member_id: inspection.connected | _heard(inspection)
+        member_id: inspection.connected | _peers_with_heartbeats(inspection)
         for member_id, inspection in observed.inspections.items()
         if inspection.connected is not None and not inspection.behind
     }
@@ -191,7 +191,7 @@ def _missing_links(member: Member, observed: ClusterSnapshot, known: Facts) -> I
         yield Finding("the heartbeats of another member do not reach it", check=_LINKS)
 
 
-def _heard(inspection: Inspection) -> frozenset[int]:
+def _peers_with_heartbeats(inspection: Inspection) -> frozenset[int]:
     """Return the peers whose heartbeats are known to arrive.
 
     Return none if a further peer is connected, because its heartbeats could be mistaken for theirs.

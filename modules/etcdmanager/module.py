@@ -165,7 +165,7 @@ class EtcdManager:
                 links = own_links(result.observed, self._executor.shared or {}, cycle.began, float(self.config.period))
                 await self._writer.store(endpoint, links)
         except (RequestTimeoutError, PeerFailedError) as error:
-            self._failed(endpoint, f"a Kubernetes request failed: {error}")
+            self._report_failed_cycle(endpoint, f"a Kubernetes request failed: {error}")
 
     async def _recall(self, endpoint: Endpoint) -> None:
         """Read what other observers have found. Until that has succeeded once, there is no verdict and no report."""
@@ -273,7 +273,7 @@ class EtcdManager:
             cycle.unselected,
         )
 
-    def _failed(self, endpoint: Endpoint, why: str) -> None:
+    def _report_failed_cycle(self, endpoint: Endpoint, why: str) -> None:
         self.counters["passes_failed"] += 1
         if self._is_leader():
             endpoint.waiting_for(f"etcd: {why}")
@@ -287,7 +287,7 @@ class EtcdManager:
 
         The problem may be local, so the conditions are marked stale only after three periods.
         """
-        self._failed(endpoint, str(error))
+        self._report_failed_cycle(endpoint, str(error))
         self._outage_at = self._environment.now()
         self.gauges = unreachable_values(self.gauges, self._outage_at)
         nodes = tuple(sorted({*cycle.nodes, *cycle.unselected, *self._etcd_nodes}))

@@ -101,14 +101,14 @@ class NodeWriter:
         for name, member in removals.fulfilled.items():
             gone = {f"{prefix}/{key}": None for key in ("remove", "node-name", "node-address")}
             await self.annotate(endpoint, nodes[name], {**gone, f"{prefix}/removed-node-name": member, REFUSED: None})
-            await self._event(endpoint, nodes[name], "EtcdMemberRemoved", f"etcd member {member} was removed")
+            await self._record_event(endpoint, nodes[name], "EtcdMemberRemoved", f"etcd member {member} was removed")
         for name, node in nodes.items():
             why = removals.refused.get(name)
             if name not in removals.fulfilled and why != (node.metadata.annotations or {}).get(REFUSED):
                 await self.annotate(endpoint, node, {REFUSED: why})
                 if why:
                     note = f"etcd member not removed: {why}"
-                    await self._event(endpoint, node, "EtcdRemovalRefused", note, warning=True)
+                    await self._record_event(endpoint, node, "EtcdRemovalRefused", note, warning=True)
 
     async def learner_change(self, endpoint: Endpoint, nodes: Mapping[str, Node], result: Result) -> None:
         """Record an Event if the cycle has promoted or removed a learner.
@@ -125,16 +125,18 @@ class NodeWriter:
             return
         node = nodes[candidates[0]]
         if isinstance(change, Promote):
-            await self._event(endpoint, node, "EtcdLearnerPromoted", f"etcd learner {change.name} is now a voter")
+            await self._record_event(
+                endpoint, node, "EtcdLearnerPromoted", f"etcd learner {change.name} is now a voter"
+            )
         else:
             note = f"etcd learner {change.name} was removed, because it made no progress; repair it and add it again"
-            await self._event(endpoint, node, "EtcdLearnerRemoved", note, warning=True)
+            await self._record_event(endpoint, node, "EtcdLearnerRemoved", note, warning=True)
 
     async def mismatches(self, endpoint: Endpoint, nodes: Mapping[str, Node], reasons: Mapping[str, str]) -> None:
         """Record an Event for each mismatch that the previous cycle did not have."""
         for name, why in reasons.items():
             if self._mismatches.get(name) != why:
-                await self._event(endpoint, nodes[name], "EtcdMembershipMismatch", why, warning=True)
+                await self._record_event(endpoint, nodes[name], "EtcdMembershipMismatch", why, warning=True)
         self._mismatches = reasons
 
     async def annotate(self, endpoint: Endpoint, node: Node, values: Mapping[str, str | None]) -> bool:
@@ -177,7 +179,7 @@ class NodeWriter:
         return False
 
     @staticmethod
-    async def _event(endpoint: Endpoint, node: Node, reason: str, note: str, *, warning: bool = False) -> None:
+    async def _record_event(endpoint: Endpoint, node: Node, reason: str, note: str, *, warning: bool = False) -> None:
         meta = node.metadata
         await endpoint.send(
             RecordEvent(kind="Node", name=meta.name, uid=meta.uid, warning=warning, reason=reason, note=note)

@@ -46,7 +46,7 @@ class OwnerStore(Generic[T]):
         self._client = client
         self._leader_until = leader_until
         self._on_change = on_change
-        self._reflector = Reflector(kind, client, config, environment, self._changed)
+        self._reflector = Reflector(kind, client, config, environment, self._notify_of_changes)
         self._wanted = asyncio.Event()
         self._optional = OptionalKind(self._reflector, client)
 
@@ -102,12 +102,12 @@ class OwnerStore(Generic[T]):
             if isinstance(failure, Conflict):
                 reply = await self._client.get(address)
             if succeeded(reply):
-                self._changed(self._reflector.cache.learn(self._kind.read(reply.body)))
+                self._notify_of_changes(self._reflector.cache.learn(self._kind.read(reply.body)))
         except (UnavailableError, msgspec.MsgspecError, ValueError) as error:
             return Unreachable(str(error))
         return failure or Patched()
 
-    def _changed(self, changes: list[Change[T]]) -> None:
+    def _notify_of_changes(self, changes: list[Change[T]]) -> None:
         if changes:
             self._on_change()
 

@@ -286,7 +286,7 @@ class _Run:
                 background.start_soon(self._leader_label.run)
             async with anyio.create_task_group() as requests:
                 async for envelope in self._endpoint.messages():
-                    self._take(envelope, requests)
+                    self._dispatch(envelope, requests)
                 requests.cancel_scope.deadline = anyio.current_time() + _WRITE_DRAIN_TIMEOUT
             with anyio.move_on_after(_EVENT_FLUSH_TIMEOUT):
                 await self._recorder.flush()
@@ -295,14 +295,14 @@ class _Run:
 
     async def _lead(self, background: TaskGroup) -> None:
         """Join the election after the first lists. A process that cannot read the objects must not hold the Lease."""
-        await self._synced()
+        await self._wait_until_synced()
         if self._jobs in self._required:
             self._all_jobs.watch_optional(background)
             background.start_soon(self._cloudcore.run)
             await self._cloudcore.checked.wait()
         await self._elector.run(self._report_status)
 
-    async def _synced(self) -> None:
+    async def _wait_until_synced(self) -> None:
         for reflector in self._required:
             await reflector.synced.wait()
 
@@ -333,7 +333,7 @@ class _Run:
 
     # ---- requests ---------------------------------------------------------------------------------------------------
 
-    def _take(self, envelope: Envelope, group: TaskGroup) -> None:
+    def _dispatch(self, envelope: Envelope, group: TaskGroup) -> None:
         body = envelope.body
         if isinstance(body, RecordEvent):
             self._recorder.record(body)
@@ -356,7 +356,7 @@ class _Run:
             fail(envelope, f"{self._endpoint.name} stopped before it completed the request")
 
     async def _list_jobs(self, request: ListJobs) -> Jobs:
-        await self._synced()
+        await self._wait_until_synced()
         if request.fresh:
             await self._jobs.fresh()
         if not request.all_kinds:
@@ -371,7 +371,7 @@ class _Run:
         return RebootPolicies(await self._policies.objects(fresh=request.fresh), self._policies.problem())
 
     async def _list_nodes(self) -> Nodes:
-        await self._synced()
+        await self._wait_until_synced()
         return Nodes(self._nodes.cache.objects())
 
     # ---- published events -------------------------------------------------------------------------------------------

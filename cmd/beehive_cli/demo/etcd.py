@@ -39,7 +39,7 @@ class EtcdRunner(ScenarioRunner):
         self._phases: dict[str, str] = {}
         self._waits_since = 0.0
         self._is_down = False
-        self._tell: Callable[[str], None] = print
+        self._print_line: Callable[[str], None] = print
         self._pause = 0.0
 
     def set_up(self) -> None:
@@ -49,29 +49,29 @@ class EtcdRunner(ScenarioRunner):
         for name in self.hosts:
             self.cluster.label(name, {ETCD_LABEL: "true"}, {Config().member_annotation: name})
 
-    def play(self, tell: Callable[[str], None], pause: float = 0.0) -> Outcome:
+    def play(self, print_line: Callable[[str], None], pause: float = 0.0) -> Outcome:
         """Run the scenario, and stay in each state for `pause` seconds. Raise RuntimeFailedError if one is missed."""
-        self._tell = tell
+        self._print_line = print_line
         self._pause = pause
         joiner = self._joiner
         name = self._joiner.name
-        tell(f" 1. {' and '.join(self._members.founders)} are voters. {name} has a Node, but has not joined.")
+        print_line(f" 1. {' and '.join(self._members.founders)} are voters. {name} has a Node, but has not joined.")
         self._await("NotAMember")
-        tell(f" 2. {name} joins as a learner.")
+        print_line(f" 2. {name} joins as a learner.")
         self._members.add_learner()
         joiner.run_beside(self._members.script(name, joiner.directory))
         joiner.stop_program()
         joiner.start_program()
         self._await("MemberIsLearner")
-        tell(" 3. The demo turns etcdmanager.promoteLearners on, and Beehive promotes the learner.")
+        print_line(" 3. The demo turns etcdmanager.promoteLearners on, and Beehive promotes the learner.")
         self._allow_promotion()
         self._await("MemberNotLearner")
-        tell(f" 4. {name} loses power.")
+        print_line(f" 4. {name} loses power.")
         joiner.cut_power()
         self._is_down = True
         self._await("Unhealthy")
         self._show_status(healthy=False)
-        tell(f" 5. A job is to upgrade all servers to {NEW}.")
+        print_line(f" 5. A job is to upgrade all servers to {NEW}.")
         outcome = self.run(self._follow)
         if not outcome.deviations():
             self._show_status(healthy=True)
@@ -86,7 +86,7 @@ class EtcdRunner(ScenarioRunner):
 
         reached = wait_until(condition, _TIMEOUT, f"The state {reason} of {self._joiner.name}")
         self.states.append(reached["reason"])
-        self._tell(f"    {self._joiner.name}  {CONDITION}={reached['status']}  {reached['reason']}")
+        self._print_line(f"    {self._joiner.name}  {CONDITION}={reached['status']}  {reached['reason']}")
         time.sleep(self._pause)
 
     def _allow_promotion(self) -> None:
@@ -109,7 +109,7 @@ class EtcdRunner(ScenarioRunner):
 
         shown = wait_until(lines, _TIMEOUT, "A new report on etcd")
         for line in ("", "$ beehive etcd status", *shown, ""):
-            self._tell(f"    {line}".rstrip())
+            self._print_line(f"    {line}".rstrip())
 
     def _follow(self, job: NodeUpgradeJob, seconds: float) -> None:
         for entry in job.status.node_status or ():
@@ -119,13 +119,13 @@ class EtcdRunner(ScenarioRunner):
             if self._is_down and entry.reason_code == ReasonCode.QUORUM_AT_RISK and name not in self.waited:
                 self.waited[name] = entry.reason
                 self._waits_since = seconds
-                self._tell(f"    {name}  waits: {entry.reason}")
+                self._print_line(f"    {name}  waits: {entry.reason}")
             if entry.phase != self._phases.get(name, api.PENDING):
                 self._phases[name] = entry.phase
-                self._tell(f"    {name}  {entry.phase}")
+                self._print_line(f"    {name}  {entry.phase}")
         all_wait = self.waited.keys() >= set(self._members.founders)
         if self._is_down and all_wait and seconds > self._waits_since + _OUTAGE + self._pause:
-            self._tell(f" 6. {self._joiner.name} returns, and the job goes on with one server at a time.")
+            self._print_line(f" 6. {self._joiner.name} returns, and the job goes on with one server at a time.")
             self._is_down = False
             self._joiner.start_program()
             self._await("MemberNotLearner")

@@ -31,7 +31,7 @@ def write_layout(directory: Path, repository: str, tag: str, platforms: Mapping[
         platform = {"architecture": name, "os": "linux"} | ({"variant": variant} if variant else {})
         manifests.append(_write_image(directory, platform, files) | {"platform": platform})
     index = _write_json(directory, oci.INDEX, {"schemaVersion": 2, "mediaType": oci.INDEX, "manifests": manifests})
-    _name_it(directory, f"{repository}:{tag}", index)
+    _add_to_index(directory, f"{repository}:{tag}", index)
     return str(index["digest"])
 
 
@@ -82,7 +82,7 @@ def _write_json(directory: Path, media_type: str, document: object) -> dict[str,
     return write_blob(directory, media_type, msgspec.json.encode(document))
 
 
-def _name_it(directory: Path, name: str, index: dict[str, Any]) -> None:
+def _add_to_index(directory: Path, name: str, index: dict[str, Any]) -> None:
     file = directory / "index.json"
     entries: list[dict[str, Any]] = msgspec.json.decode(file.read_bytes())["manifests"] if file.exists() else []
     others = [entry for entry in entries if entry.get("annotations", {}).get(_NAME) != name]

@@ -37,17 +37,17 @@ _ROLLOUT = {
 }
 
 
-def run_page(runner: ScenarioRunner, tell: Callable[[str], None]) -> None:
+def run_page(runner: ScenarioRunner, print_line: Callable[[str], None]) -> None:
     """Start the page and the rollout, and keep each Node's version current, as a kubelet would, until interrupted."""
     cluster = runner.cluster
     for name, site in _SITES.items():
         cluster.label(name, {"site": site, "ring": "early" if name in ("edge-2", "edge-3") else "standard"})
     with serving(cluster, f"rollouts/{JOB}") as url:
         cluster.create_rollout(JOB, _ROLLOUT)
-        tell(f" Open {url}")
-        tell(" Approve the canary there once it has soaked.")
-        tell(hints.inspection(cluster.directory, "nro,nuj", f"rollout describe {JOB}"))
-        tell(" Press Ctrl-C to stop the demo.")
+        print_line(f" Open {url}")
+        print_line(" Approve the canary there once it has soaked.")
+        print_line(hints.inspection(cluster.directory, "nro,nuj", f"rollout describe {JOB}"))
+        print_line(" Press Ctrl-C to stop the demo.")
         runner.report_versions()
 
 

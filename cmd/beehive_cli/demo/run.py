@@ -81,7 +81,7 @@ def _run_rollout(name: str, runner: ScenarioRunner, as_json: bool) -> bool:
 
 
 def _run_etcd(name: str, runner: EtcdRunner, *, as_json: bool, keep: bool, ui: bool) -> int:
-    def tell(text: str) -> None:
+    def print_line(text: str) -> None:
         _print("\n".join(wrapped([text], columns(), 4)), quiet=as_json)
 
     with page.serving(runner.cluster, "etcd") if ui else contextlib.nullcontext() as url:
@@ -89,7 +89,7 @@ def _run_etcd(name: str, runner: EtcdRunner, *, as_json: bool, keep: bool, ui: b
             _print(
                 f" Open {url}\n Each state lasts at least {_PAGE_PAUSE:g} s, so that you can follow it.\n", quiet=False
             )
-        outcome = runner.play(tell, _PAGE_PAUSE if ui else 0.0)
+        outcome = runner.play(print_line, _PAGE_PAUSE if ui else 0.0)
         if as_json:
             seen = {"etcdIsVoter": runner.states, "waited": runner.waited}
             print(json.dumps({"scene": name, **outcome.as_json(), **seen}), flush=True)

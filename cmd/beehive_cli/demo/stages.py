@@ -50,7 +50,7 @@ class StagedOutcome(Struct, frozen=True):
 
 
 def run_stages(
-    runner: ScenarioRunner, show: Callable[[NodeRollout], None], tell: Callable[[str], None]
+    runner: ScenarioRunner, show: Callable[[NodeRollout], None], print_line: Callable[[str], None]
 ) -> StagedOutcome:
     """Create the rollout and play its operator until it ends. Raise RuntimeFailedError on timeout."""
     cluster = runner.cluster
@@ -64,10 +64,12 @@ def run_stages(
         status = rollout.status
         if status.phase == api.AWAITING_APPROVAL and not api.is_approved(rollout, status, status.stage):
             time.sleep(_APPROVAL_DELAY)
-            tell(f"The demo approves the canary, as an operator would: beehive rollout approve {JOB} {status.stage}")
+            print_line(
+                f"The demo approves the canary, as an operator would: beehive rollout approve {JOB} {status.stage}"
+            )
             cluster.change_rollout(JOB, actions.approve(rollout, status.stage))
         elif status.phase == api.COMPLETED and away:
-            tell(f"All stages have passed. Now {away[-1].name}, which was offline, reconnects.")
+            print_line(f"All stages have passed. Now {away[-1].name}, which was offline, reconnects.")
             away.pop().start_agent()
         elif status.failure or (status.phase == api.COMPLETED and not status.pending):
             return StagedOutcome(rollout, seconds, hosts)

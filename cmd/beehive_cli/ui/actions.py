@@ -33,7 +33,7 @@ from modules.clients.kube.client import Client
 from modules.taskmanager.codes import nodes
 
 
-class Request(Struct, frozen=True, kw_only=True):
+class ActionRequest(Struct, frozen=True, kw_only=True):
     """An action that the page asks about, or has confirmed."""
 
     kind: Literal["job", "rollout", "node", "new-rollout"]
@@ -61,7 +61,7 @@ class Action(NamedTuple):
     is_dangerous: bool = False
 
 
-def find(request: Request, snapshot: Snapshot, now: float) -> Action:
+def find(request: ActionRequest, snapshot: Snapshot, now: float) -> Action:
     """Return the requested action. Raise RejectedError if it is not on offer, or if its object has changed."""
     choices = offered(request.kind, request.name, snapshot, now, request)
     action = next((choice for choice in choices if choice.name == request.action), None)
@@ -70,7 +70,7 @@ def find(request: Request, snapshot: Snapshot, now: float) -> Action:
     return action
 
 
-def offered(kind: str, name: str, snapshot: Snapshot, now: float, request: Request | None = None) -> list[Action]:
+def offered(kind: str, name: str, snapshot: Snapshot, now: float, request: ActionRequest | None = None) -> list[Action]:
     """Return the actions that make sense for this object now. `request` has what the operator has typed."""
     if kind == "job" and (job := snapshot.job(name)):
         return list(_of_job(job, snapshot))

@@ -165,7 +165,7 @@ class Page:
     async def _act(self, request: Request) -> Response:
         """Describe an action or, once it is confirmed, perform it."""
         try:
-            wanted = msgspec.json.decode(await request.body(), type=actions.Request)
+            wanted = msgspec.json.decode(await request.body(), type=actions.ActionRequest)
         except msgspec.MsgspecError as error:
             return JSONResponse({"error": f"The request is invalid: {error}"}, 400)
         try:

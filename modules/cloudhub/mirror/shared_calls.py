@@ -28,7 +28,7 @@ class SharedCalls:
         task = self._calls.get(key)
         if task is None:
             task = self._calls[key] = asyncio.create_task(call())
-            task.add_done_callback(lambda done: self._ended(key, done, lifetime))
+            task.add_done_callback(lambda done: self._schedule_expiry(key, done, lifetime))
         if not task.done():
             await asyncio.wait([task])
         if task.cancelled():
@@ -54,7 +54,7 @@ class SharedCalls:
         self._calls.clear()
         self._timers.clear()
 
-    def _ended(self, key: Hashable, task: asyncio.Future[Any], lifetime: float | None) -> None:
+    def _schedule_expiry(self, key: Hashable, task: asyncio.Future[Any], lifetime: float | None) -> None:
         if task.cancelled() or task.exception():
             lifetime = ERROR_LIFETIME if lifetime is None else min(lifetime, ERROR_LIFETIME)
         if lifetime == 0:

@@ -45,7 +45,7 @@ class StoredPatch(Struct, frozen=True, rename="camel"):
 
 
 class _Image(Struct, frozen=True):
-    found: Found
+    resolved: Found
     layers: tuple[Layer, ...]
     tree: Tree
 
@@ -104,8 +104,8 @@ class DeltaMaker:
         return _Image(resolved, tuple(layers), read_tree(layers, _LIMITS, _never_cancelled))
 
     async def _between(self, old: _Image, new: _Image, origin: str, paths: Sequence[str]) -> list[StoredPatch]:
-        architecture = new.found.image.architecture
-        digest = new.found.image.manifest_digest
+        architecture = new.resolved.image.architecture
+        digest = new.resolved.image.manifest_digest
         assert digest
         places = _programs(old.tree, new.tree, paths)
         files = [WantedFile(path=path, to=self._work / f"base-{n}", policy="any") for n, path in enumerate(places)]
@@ -117,7 +117,7 @@ class DeltaMaker:
         stored = []
         for number, names in _pairs(new, places, lowest):
             layer = new.layers[number]
-            blob = new.found.manifest.layers[number]
+            blob = new.resolved.manifest.layers[number]
             self._say(f"Comparing layer {number + 1} with {' and '.join(names)} of {origin}.")
             content = read_layer(layer, _LIMITS)
             data = await anyio.to_thread.run_sync(_diff, [bases[name].to for name in names], content)
@@ -186,7 +186,7 @@ def _pairs(new: _Image, places: dict[str, int], lowest: int) -> Iterator[tuple[i
     alone = [(path,) for path in places if path != KEADM_IN_IMAGE]
     for number in range(lowest, len(new.layers)):
         own = tuple(path for path, place in places.items() if place == number)
-        if own or new.found.manifest.layers[number].size > _SMALL_LAYER:
+        if own or new.resolved.manifest.layers[number].size > _SMALL_LAYER:
             yield from ((number, names) for names in dict.fromkeys([own, *alone]) if names)
 
 

@@ -35,7 +35,7 @@ _SET_BY_SERVER = frozenset({"resourceVersion", "uid", "creationTimestamp", "gene
 """The metadata that a saved job has and a new one must not have."""
 
 
-class Found(Struct, frozen=True):
+class StoredJob(Struct, frozen=True):
     """A job as returned by the API server."""
 
     job: NodeUpgradeJob
@@ -57,14 +57,14 @@ class Jobs:
         """A description of the API server for use in messages."""
         return self._client.where
 
-    async def all(self, kind: JobKind = UPGRADES, selector: str = "") -> list[Found]:
+    async def all(self, kind: JobKind = UPGRADES, selector: str = "") -> list[StoredJob]:
         """List the jobs of one kind that match a label selector, in order of name."""
-        return [Found(*stored) for stored in await self._kinds[kind.name].all(selector)]
+        return [StoredJob(*stored) for stored in await self._kinds[kind.name].all(selector)]
 
-    async def of_all_kinds(self, selector: str = "") -> list[Found]:
+    async def of_all_kinds(self, selector: str = "") -> list[StoredJob]:
         """List the NodeUpgradeJobs, and the jobs of each other kind that is installed and that the user may list."""
 
-        async def optional(kind: JobKind) -> list[Found]:
+        async def optional(kind: JobKind) -> list[StoredJob]:
             return await self.all(kind, selector) if await self._kinds[kind.name].is_served() else []
 
         lists = await asyncio.gather(self.all(UPGRADES, selector), *map(optional, OPTIONAL_KINDS))
@@ -126,36 +126,38 @@ class Jobs:
         """List Beehive's Events about jobs and Nodes. Both are cluster-scoped, so their Events are in `default`."""
         return await list_items(self._client, _EVENT_KIND, msgspec.Raw)
 
-    async def get(self, name: str) -> Found:
+    async def get(self, name: str) -> StoredJob:
         """Read the named job."""
         resource, name = await self._find(name)
-        return Found(*await resource.get(name))
+        return StoredJob(*await resource.get(name))
 
-    async def create(self, manifest: dict[str, Any], *, dry: bool = False) -> Found:
+    async def create(self, manifest: dict[str, Any], *, dry: bool = False) -> StoredJob:
         """Create a job. With `dry`, the API server validates it but does not store it."""
         metadata = {key: value for key, value in manifest["metadata"].items() if key not in _SET_BY_SERVER}
         body = {key: value for key, value in manifest.items() if key != "status"} | {"metadata": metadata}
-        return Found(*await self._kinds[manifest["kind"]].create(body, dry=dry))
+        return StoredJob(*await self._kinds[manifest["kind"]].create(body, dry=dry))
 
     async def delete(self, job: NodeUpgradeJob, *, dry: bool = False) -> None:
         """Delete this job, but not another that has since been created under its name."""
         await self._kinds[job.kind].delete(job.metadata, dry=dry)
 
-    async def change(self, name: str, spec: Callable[[NodeUpgradeJob], dict[str, Any]], *, dry: bool = False) -> Found:
+    async def change(
+        self, name: str, spec: Callable[[NodeUpgradeJob], dict[str, Any]], *, dry: bool = False
+    ) -> StoredJob:
         """Patch the spec with the fields that `spec` returns for the current job. On a conflict, reread and retry."""
 
         def patch(job: NodeUpgradeJob) -> Patch:
             return {"spec": wanted} if (wanted := spec(job)) else {}
 
         resource, name = await self._find(name)
-        return Found(*await resource.change(name, patch, dry=dry))
+        return StoredJob(*await resource.change(name, patch, dry=dry))
 
-    async def follow(self, name: str, on_error: Callable[[str], None]) -> AsyncGenerator[Found, None]:
+    async def follow(self, name: str, on_error: Callable[[str], None]) -> AsyncGenerator[StoredJob, None]:
         """Yield the job's current state and then each update, as `Resource.follow` does."""
         resource, name = await self._find(name)
         async with contextlib.aclosing(resource.follow(name, on_error)) as updates:
             async for stored in updates:
-                yield Found(*stored)
+                yield StoredJob(*stored)
 
 
 def _resource(client: Client, kind: JobKind) -> Resource[NodeUpgradeJob]:

@@ -22,7 +22,7 @@ _START_POLLS = 40
 _START_POLL_INTERVAL = 0.25
 
 
-class Found(Struct, frozen=True):
+class StoredRollout(Struct, frozen=True):
     """A rollout as returned by the API server."""
 
     rollout: NodeRollout
@@ -46,15 +46,15 @@ class Rollouts:
     def resource(self) -> Resource[NodeRollout]:
         return self._rollouts
 
-    async def all(self, selector: str = "") -> list[Found]:
+    async def all(self, selector: str = "") -> list[StoredRollout]:
         """List the rollouts that match a label selector, in order of name."""
-        return [Found(*stored) for stored in await self._rollouts.all(selector)]
+        return [StoredRollout(*stored) for stored in await self._rollouts.all(selector)]
 
-    async def get(self, name: str) -> Found:
+    async def get(self, name: str) -> StoredRollout:
         """Read the named rollout."""
-        return Found(*await self._rollouts.get(name))
+        return StoredRollout(*await self._rollouts.get(name))
 
-    async def get_current(self, name: str) -> Found:
+    async def get_current(self, name: str) -> StoredRollout:
         """Read the named rollout, after giving the controller a moment to start a template that was just set."""
         for _ in range(_START_POLLS):
             current = await self.get(name)
@@ -63,15 +63,15 @@ class Rollouts:
             await asyncio.sleep(_START_POLL_INTERVAL)
         return await self.get(name)
 
-    async def create(self, manifest: dict[str, Any], *, dry: bool = False) -> Found:
+    async def create(self, manifest: dict[str, Any], *, dry: bool = False) -> StoredRollout:
         """Create a rollout. With `dry`, the API server validates it but does not store it."""
         metadata = {key: value for key, value in manifest["metadata"].items() if key in _KEPT_METADATA}
         body = {key: value for key, value in manifest.items() if key != "status"} | {"metadata": metadata}
-        return Found(*await self._rollouts.create(body, dry=dry))
+        return StoredRollout(*await self._rollouts.create(body, dry=dry))
 
-    async def change(self, name: str, patch: Callable[[NodeRollout], Patch], *, dry: bool = False) -> Found:
+    async def change(self, name: str, patch: Callable[[NodeRollout], Patch], *, dry: bool = False) -> StoredRollout:
         """Apply the merge patch that `patch` returns for the current rollout. On a conflict, reread and retry."""
-        return Found(*await self._rollouts.change(name, patch, dry=dry))
+        return StoredRollout(*await self._rollouts.change(name, patch, dry=dry))
 
     async def delete(self, rollout: NodeRollout, *, dry: bool = False) -> None:
         """Delete the rollout. Kubernetes then deletes its jobs."""

@@ -96,7 +96,7 @@ def test_actions_follow_the_jobs_state_and_a_confirmation_expires_with_it():
     assert [one.name for one in actions.offered("job", "north", running, START)] == ["suspend", "abort"]
     retry, rollback = actions.offered("job", "north", ended, START)
     assert (retry.name, rollback.permission.verb, rollback.describe()[1]) == ("retry", "create", f"  To {OLD}: a")
-    request = actions.Request(kind="job", name="north", action="rollback", confirmed=rollback.state)
+    request = actions.ActionRequest(kind="job", name="north", action="rollback", confirmed=rollback.state)
     assert actions.find(request, ended, START).name == "rollback"
     both = snapshot_of(nodes, an_entry("a", **upgraded), an_entry("b", **upgraded), phase="Completed")
     with pytest.raises(RejectedError, match="has changed in the meantime"):

@@ -10,7 +10,14 @@ from msgspec import Raw
 
 from beehive.api.convert import V1ALPHA1, V1ALPHA2
 from beehive.errors import RejectedError
-from modules.admission.conversion import MAX_BYTES, Request, convert_object, decode_review, encode_response, failed
+from modules.admission.conversion import (
+    MAX_BYTES,
+    ConversionRequest,
+    convert_object,
+    decode_review,
+    encode_response,
+    failed,
+)
 from modules.admission.review_types import Reply
 from tests.support.job_specs import job1, job2
 
@@ -50,7 +57,7 @@ def test_wrong_content_type_and_size_are_rejected() -> None:
 
 def test_objects_are_converted_in_order() -> None:
     asked = decode_review(JSON, review(uid="u", desiredAPIVersion=V1ALPHA1, objects=[job2(), job1(), job2(abort=True)]))
-    assert isinstance(asked, Request)
+    assert isinstance(asked, ConversionRequest)
     done = [convert_object(item, asked.desired_api_version) for item in asked.objects or ()]
     answer = json.loads(encode_response(asked, done).body)
     assert (answer["kind"], answer["apiVersion"]) == ("ConversionReview", "apiextensions.k8s.io/v1")
@@ -63,7 +70,7 @@ def test_objects_are_converted_in_order() -> None:
 
 def test_review_without_objects_is_accepted() -> None:
     asked = decode_review(JSON, review(uid="u", desiredAPIVersion=V1ALPHA1, objects=None))
-    assert isinstance(asked, Request)
+    assert isinstance(asked, ConversionRequest)
     assert asked.objects is None
 
 
@@ -86,7 +93,7 @@ def test_invalid_object_is_rejected_with_a_reason(item: bytes, said: str) -> Non
 
 
 def test_failure_response_format() -> None:
-    assert json.loads(failed(Request("u"), "because").body)["response"] == {
+    assert json.loads(failed(ConversionRequest("u"), "because").body)["response"] == {
         "uid": "u", "convertedObjects": [], "result": {"status": "Failed", "message": "because"},
     }  # fmt: skip
 

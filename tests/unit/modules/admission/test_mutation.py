@@ -11,18 +11,18 @@ from hypothesis import strategies as st
 
 from beehive.api.crd import schema, schema_v1alpha1
 from modules.admission.mutation import mutated
-from modules.admission.review_types import Request, Response, encode_response
+from modules.admission.review_types import AdmissionRequest, Response, encode_response
 from tests.support.admission.reviews import job, request
 from tests.vectors import vector
 
 
-def asked(body: dict[str, Any]) -> Request:
+def asked(body: dict[str, Any]) -> AdmissionRequest:
     return msgspec.convert(
         {
             key: (msgspec.Raw(json.dumps(value).encode()) if key in ("object", "oldObject") else value)
             for key, value in body.items()
         },
-        Request,
+        AdmissionRequest,
     )
 
 

@@ -17,7 +17,7 @@ from rich.console import Console
 
 from beehive.api.crd import crd
 from beehive.environment import rfc3339
-from beehive_cli.console.job.client import Found, Jobs
+from beehive_cli.console.job.client import Jobs, StoredJob
 from beehive_cli.console.job.render import entry_row
 from beehive_cli.console.job.watch import Redrawn, screen
 from beehive_cli.demo.apiserver.server import Config, Server
@@ -113,7 +113,7 @@ def once_seen(monkeypatch: pytest.MonkeyPatch) -> Callable[[Callable[[], None]],
     follow = Jobs.follow
 
     def arrange(happens: Callable[[], None]) -> None:
-        async def followed(jobs: Jobs, name: str, cut: Callable[[str], None]) -> AsyncGenerator[Found, None]:
+        async def followed(jobs: Jobs, name: str, cut: Callable[[str], None]) -> AsyncGenerator[StoredJob, None]:
             waits = True
             async with contextlib.aclosing(follow(jobs, name, cut)) as following:
                 async for found in following:
