@@ -73,4 +73,6 @@ if not TYPE_CHECKING:
         """Import an exported name on first use, so that short-lived commands do not load the runtime."""
         if name not in __all__:
             raise AttributeError(f"module 'beehive' has no attribute {name!r}")
-        return getattr(next(home for home in map(importlib.import_module, _HOMES) if hasattr(home, name)), name)
+        homes = map(importlib.import_module, _HOMES)
+        home = next(module for module in homes if hasattr(module, name))
+        return getattr(home, name)

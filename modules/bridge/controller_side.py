@@ -263,7 +263,8 @@ class _Term:
             self._directory.route(body)
         elif isinstance(body, PostResult):
             if pending := self._posts.pop(body.ticket, None):
-                pending[0].send(replace(body, ticket=pending[1]))
+                origin, hub_ticket = pending
+                origin.send(replace(body, ticket=hub_ticket))
         else:
             names = [name for name in self._access.secrets if isinstance(body, Lagged) or name == body.name]
             for name, link in itertools.product(names, self._links.values()):

@@ -164,9 +164,8 @@ class Directory:
     def expire(self) -> None:
         """Evict the sessions that have not answered their probe, and forget the duplicates that have not recurred."""
         now = self._clock()
-        for node, place in [
-            (node, contest.probed) for node, contest in self._contests.items() if contest.deadline <= now
-        ]:
+        unanswered = [(node, contest.probed) for node, contest in self._contests.items() if contest.deadline <= now]
+        for node, place in unanswered:
             self._send(place.hub, EvictSession(node=node, epoch=place.epoch))
             self.offline(place.hub, node, place.epoch)
         for node in [node for node, until in self._duplicates.items() if until <= now]:

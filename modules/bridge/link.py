@@ -99,9 +99,10 @@ class Link:
         while not self._closed:  # nats-py swallows a cancellation while it flushes.
             self._wake.clear()
             if batch := stream.outgoing(clock()):
+                batch_number, data = batch
                 self._side.counters["retransmissions"] += stream.retransmitted
-                header = Header(self.hub, self.number, self.token, batch[0], stream.handled)
-                await self._side.publish(self, codec.pack(header, batch[1]))
+                header = Header(self.hub, self.number, self.token, batch_number, stream.handled)
+                await self._side.publish(self, codec.pack(header, data))
                 continue
             with anyio.move_on_at(stream.due):
                 await self._wake.wait()

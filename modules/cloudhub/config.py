@@ -85,10 +85,11 @@ class Mirror(Struct, frozen=True, kw_only=True, rename="camel"):
     def problems(self) -> Iterator[tuple[str, str]]:
         """Yield the field name and error message for each invalid setting."""
         lists = {"allow": self.allow, "sharedWithPulls": self.shared_with_pulls}
-        for name, pattern in ((name, entry) for name, patterns in lists.items() for entry in patterns):
-            if not re.fullmatch(r"[a-z0-9.*:\[\]_-]+(/[a-z0-9.*_-]+)+|\*\*", pattern):
-                advice = "write one like registry.example/kubelet or registry.example/**, without a scheme or a tag"
-                yield name, f"{pattern[:100]!r} is not a repository; {advice}"
+        for name, patterns in lists.items():
+            for pattern in patterns:
+                if not re.fullmatch(r"[a-z0-9.*:\[\]_-]+(/[a-z0-9.*_-]+)+|\*\*", pattern):
+                    advice = "write one like registry.example/kubelet or registry.example/**, without a scheme or a tag"
+                    yield name, f"{pattern[:100]!r} is not a repository; {advice}"
         for image in self.images:
             try:
                 parse_tagged(image.replace("{registry}", "registry.example").replace("{tag}", "v1"))

@@ -130,9 +130,8 @@ def _unready(cluster: Cluster, check: Check, pods: Iterator[Object]) -> Iterator
             general = re.sub(rf"(?<![\w.-]){re.escape(node)}(?![\w-])", "NODE", why.rpartition("beehive: ")[2])
             has_failed = "beehive: " in why  # The installer wrote it.
             by_reason.setdefault((has_failed, shortened(general, 500)), []).append({"name": name, "node": node})
-    for (has_failed, why), same in sorted(by_reason.items(), key=lambda group: (not group[0][0], -len(group[1])))[
-        :_MAX_REASONS
-    ]:
+    failures_first = sorted(by_reason.items(), key=lambda group: (not group[0][0], -len(group[1])))
+    for (has_failed, why), same in failures_first[:_MAX_REASONS]:
         where = some([pod["node"] for pod in same])
         pod_name = same[0]["name"]
         if has_failed:

@@ -127,7 +127,7 @@ def ordered(entries: Sequence[NodeEntry]) -> list[NodeEntry]:
 
 
 def chosen(entries: Sequence[NodeEntry], limit: int) -> list[NodeEntry]:
-    """Choose at most `room` entries: the latest failures, then the slowest nodes in flight, then the others."""
+    """Choose at most `limit` entries: the latest failures, then the slowest nodes in flight, then the others."""
     if len(entries) <= limit:
         return ordered(entries)
     groups: dict[str, list[NodeEntry]] = {phase: [] for phase in _ORDER}
