@@ -105,7 +105,7 @@ class _Converter(Converter):
     """A converter that also knows Kubernetes' int-or-string."""
 
     def _type(self, type_: shapes.Type) -> Schema:
-        members = {type(one) for one in type_.types} if isinstance(type_, shapes.UnionType) else set()
+        members = {type(member) for member in type_.types} if isinstance(type_, shapes.UnionType) else set()
         if {shapes.IntType, shapes.StrType} <= members:
             return {"x-kubernetes-int-or-string": True}
         return super()._type(type_)
@@ -148,11 +148,11 @@ def rollout_schema() -> Schema:
 
 def as_template(job_spec: Schema, managed: tuple[str, ...]) -> Schema:
     """Return the schema of a job's spec without the `managed` fields, and without the rules that make it immutable."""
-    fields = {name: one for name, one in job_spec["properties"].items() if name not in managed}
+    fields = {name: schema for name, schema in job_spec["properties"].items() if name not in managed}
     kept = [
-        one
-        for one in job_spec[_RULES]
-        if "oldSelf" not in one["rule"] and not any(f"self.{name}" in one["rule"] for name in managed)
+        rule
+        for rule in job_spec[_RULES]
+        if "oldSelf" not in rule["rule"] and not any(f"self.{name}" in rule["rule"] for name in managed)
     ]
     rest = {key: value for key, value in job_spec.items() if key != _RULES}
     return rest | {"properties": fields} | ({_RULES: kept} if kept else {})

@@ -50,36 +50,38 @@ def unlimited_stages(spec: NodeRolloutSpec) -> list[str]:
     """Return an error for each early stage whose empty selector takes every node. Earlier releases accepted that."""
     return [
         f"spec.stages[{index}].selector: {EMPTY_SELECTOR}"
-        for index, one in enumerate(spec.all_stages()[:-1])
-        if one.size is None and one.selector and not (one.selector.match_labels or one.selector.match_expressions)
+        for index, stage in enumerate(spec.all_stages()[:-1])
+        if stage.size is None
+        and stage.selector
+        and not (stage.selector.match_labels or stage.selector.match_expressions)
     ]
 
 
 def stored_problems(name: str, spec: NodeRolloutSpec) -> list[str]:
     """Return the errors with which a stored rollout cannot even be undone."""
-    found = [*_selector("spec.selector", spec.selector), *_template(spec.template), *_stages(spec.stages or ())]
-    found += _releases(spec)
+    errors = [*_selector("spec.selector", spec.selector), *_template(spec.template), *_stages(spec.stages or ())]
+    errors += _releases(spec)
     if len(name) > MAX_NAME_LENGTH:
-        found.append(
+        errors.append(
             f"metadata.name: {len(name)} characters; a rollout's name may have at most {MAX_NAME_LENGTH}, "
             "because it is a label of its jobs"
         )
     elif name and not is_text(name, limits.SUBDOMAIN, MAX_NAME_LENGTH):
-        found.append(f'metadata.name: "{printable(name)}" is not a valid name; write one like north')
+        errors.append(f'metadata.name: "{printable(name)}" is not a valid name; write one like north')
     if spec.on_failure not in ON_FAILURE:
         advice = "write Halt or RollBack, or RollBackKeepingData to keep the hosts' data"
-        found.append(f'spec.onFailure: "{printable(spec.on_failure)}" is not a valid value; {advice}')
+        errors.append(f'spec.onFailure: "{printable(spec.on_failure)}" is not a valid value; {advice}')
     if not 0 <= spec.history_limit <= MAX_HISTORY:
-        found.append(range_problem("historyLimit", spec.history_limit, 0, MAX_HISTORY))
-    return found
+        errors.append(range_problem("historyLimit", spec.history_limit, 0, MAX_HISTORY))
+    return errors
 
 
 def rollout_warnings(spec: NodeRolloutSpec) -> list[str]:
     """Return the warnings about a valid rollout that may not do what its author expects."""
-    found = [warning.replace("spec.", "spec.template.") for warning in spec_warnings(spec.template)]
+    warnings = [warning.replace("spec.", "spec.template.") for warning in spec_warnings(spec.template)]
     if not spec.selector.match_labels and not spec.selector.match_expressions:
-        found.append("spec.selector: it is empty, so it selects every node that the template can upgrade")
-    return found
+        warnings.append("spec.selector: it is empty, so it selects every node that the template can upgrade")
+    return warnings
 
 
 def percentage(size: int | str | None) -> Decimal | None:
@@ -89,7 +91,9 @@ def percentage(size: int | str | None) -> Decimal | None:
 
 
 def _template(template: NodeUpgradeJobSpec) -> Iterator[str]:
-    managed = [one for one in msgspec.structs.fields(NodeUpgradeJobSpec) if one.encode_name in api.NOT_IN_TEMPLATE]
+    managed = [
+        field for field in msgspec.structs.fields(NodeUpgradeJobSpec) if field.encode_name in api.NOT_IN_TEMPLATE
+    ]
     for field in managed:
         if getattr(template, field.name) != field.default:
             yield f"spec.template.{field.encode_name}: the rollout manages this field of its jobs; remove it"
@@ -149,7 +153,7 @@ def _stages(stages: Sequence[Stage]) -> Iterator[str]:
         yield from _name(f"spec.{field}.name", stage.name, "canary")
         if stage.name in RESERVED_STAGES:
             yield f'spec.{field}.name: "{stage.name}" is reserved for jobs outside the stages; write one like rest'
-        if any(one.name == stage.name for one in stages[:index]):
+        if any(earlier.name == stage.name for earlier in stages[:index]):
             yield f'spec.{field}.name: an earlier stage is also named "{printable(stage.name)}"; write one like wave-2'
         yield from (
             _last(f"spec.{field}", stage) if index == len(stages) - 1 else _scope(f"spec.{field}", stage, reached)

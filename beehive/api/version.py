@@ -76,23 +76,23 @@ def is_newer(one: str, other: str) -> bool:
 
 def pre_release_rank(version: str) -> tuple[bool, list[tuple[bool, int, str]]] | None:
     """Return the key that orders the pre-releases and the release of one patch version, or None for a vendor's."""
-    found = _STANDARD_SUFFIX.fullmatch(_ALL_NUMBERS.sub("", canonical(version), count=1))
-    if not found:
+    match = _STANDARD_SUFFIX.fullmatch(_ALL_NUMBERS.sub("", canonical(version), count=1))
+    if not match:
         return None
-    parts = found[1].split(".") if found[1] else []
+    parts = match[1].split(".") if match[1] else []
     return not parts, [(False, int(part), "") if part.isdigit() else (True, 0, part) for part in parts]
 
 
 def all_numbers(version: str) -> tuple[int, ...] | None:
     """Return four numbers, with zeros for those that the version lacks, or None if it does not start like a version."""
-    found = _ALL_NUMBERS.match(version)
-    return (*map(int, found[1].split(".")), 0, 0)[:4] if found else None
+    match = _ALL_NUMBERS.match(version)
+    return (*map(int, match[1].split(".")), 0, 0)[:4] if match else None
 
 
 def numbers(version: str) -> tuple[int, int, int] | None:
     """Return the major, minor and patch numbers, or None if the string does not start like a version."""
-    found = _NUMBERS.match(version)
-    if not found:
+    match = _NUMBERS.match(version)
+    if not match:
         return None
-    major, minor, patch = found.groups()
+    major, minor, patch = match.groups()
     return int(major), int(minor), int(patch)
