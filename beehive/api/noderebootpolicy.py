@@ -24,10 +24,18 @@ MANAGED_FIELDS = (*NOT_IN_TEMPLATE, "ifRequired")
 DEFAULT_TOLERANCE = "0"
 
 # The phases of a policy.
-IDLE, REBOOTING, SUSPENDED, STOPPED, INVALID = "Idle", "Rebooting", "Suspended", "Stopped", "Invalid"
+IDLE = "Idle"
+REBOOTING = "Rebooting"
+SUSPENDED = "Suspended"
+STOPPED = "Stopped"
+INVALID = "Invalid"
 PHASES = (IDLE, REBOOTING, SUSPENDED, STOPPED, INVALID)
 # The states of a host that the policy has started.
-IN_PROGRESS, REBOOTED, FAILED, POSTPONED, SETTLED = "InProgress", "Rebooted", "Failed", "Postponed", "Settled"
+IN_PROGRESS = "InProgress"
+REBOOTED = "Rebooted"
+FAILED = "Failed"
+POSTPONED = "Postponed"
+SETTLED = "Settled"
 
 # The labels of a policy's jobs.
 POLICY_LABEL = f"{GROUP}/reboot-policy"

@@ -32,9 +32,15 @@ NOT_IN_TEMPLATE = (
 """The fields of a job's spec that the rollout manages. A template has all the others."""
 
 # The phases of a rollout.
-PROGRESSING, AWAITING_APPROVAL, SUSPENDED = "Progressing", "AwaitingApproval", "Suspended"
-COMPLETED, CATCHING_UP, INVALID = "Completed", "CatchingUp", "Invalid"
-FAILED, ROLLING_BACK, ROLLED_BACK = "Failed", "RollingBack", "RolledBack"
+PROGRESSING = "Progressing"
+AWAITING_APPROVAL = "AwaitingApproval"
+SUSPENDED = "Suspended"
+COMPLETED = "Completed"
+CATCHING_UP = "CatchingUp"
+INVALID = "Invalid"
+FAILED = "Failed"
+ROLLING_BACK = "RollingBack"
+ROLLED_BACK = "RolledBack"
 CHECK_FAILED = "CheckFailed"
 PHASES = (PROGRESSING, AWAITING_APPROVAL, SUSPENDED, COMPLETED, CATCHING_UP, FAILED, ROLLING_BACK, ROLLED_BACK, INVALID)
 HELD_UP_REASONS = frozenset(
@@ -51,18 +57,27 @@ HELD_UP_REASONS = frozenset(
 )
 """The values of `status.reason` that may need an operator, although nothing has failed."""
 # The phases of a stage, in addition to AWAITING_APPROVAL and FAILED.
-PENDING, UPGRADING, SOAKING, PASSED = "Pending", "Upgrading", "Soaking", "Passed"
+PENDING = "Pending"
+UPGRADING = "Upgrading"
+SOAKING = "Soaking"
+PASSED = "Passed"
 # The types of the conditions.
-READY, RECONCILING, STALLED, CONFLICT = "Ready", "Reconciling", "Stalled", "Conflict"
+READY = "Ready"
+RECONCILING = "Reconciling"
+STALLED = "Stalled"
+CONFLICT = "Conflict"
 SOURCE_AVAILABLE = "SourceAvailable"
 SOURCE_UNAVAILABLE = "SourceUnavailable"
 """The reason of the condition `SOURCE_AVAILABLE` while it is false."""
 
-HALT, ROLL_BACK = "Halt", "RollBack"
+HALT = "Halt"
+ROLL_BACK = "RollBack"
 ROLL_BACK_KEEPING_DATA = "RollBackKeepingData"
-AUTOMATIC, MANUAL = "Automatic", "Manual"
-CATCH_UP_STAGE, ROLLBACK_STAGE = "catch-up", "rollback"
-"""The stage labels of the jobs that belong to no stage."""
+AUTOMATIC = "Automatic"
+MANUAL = "Manual"
+# The stage labels of the jobs that belong to no stage.
+CATCH_UP_STAGE = "catch-up"
+ROLLBACK_STAGE = "rollback"
 
 # The labels of a rollout's jobs.
 ROLLOUT_LABEL = f"{GROUP}/rollout"
@@ -86,8 +101,9 @@ RELEASE_ANNOTATION = f"{GROUP}/release"
 # The annotations with which an operator makes a request. Each names a revision, so it expires with that revision.
 APPROVAL_PREFIX = f"approved.{GROUP}/"
 """Followed by a stage's name. The value is `status.revisionHash`."""
-RETRY, UNDO = f"{GROUP}/retry", f"{GROUP}/undo"
-"""The value of both is the result of `request_value`."""
+RETRY = f"{GROUP}/retry"
+UNDO = f"{GROUP}/undo"
+"""The value of `RETRY` and of `UNDO` is the result of `request_value`."""
 UNDO_KEEPING_DATA = f"{GROUP}/undo-keeping-data"
 """Like `UNDO`, but the hosts keep their data. It takes precedence, and releases up to 0.5.0 ignore it."""
 AGAIN = "/again"
@@ -437,7 +453,8 @@ def retry_command(job: ObjectMeta, reference: str = "") -> str:
 
 def wanted_version(rollout: NodeRollout) -> str:
     """Return the version that the rollout installs now: the template's, unless `follow` or `via` chose another."""
-    template, releases = rollout.spec.template, rollout.status.releases
+    template = rollout.spec.template
+    releases = rollout.status.releases
     if releases is None or not releases.version or releases.target != (template.target or ""):
         return template.version
     if same(releases.start, template.version):

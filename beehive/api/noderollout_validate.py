@@ -20,8 +20,10 @@ from beehive.api.warnings import spec_warnings
 
 MAX_NAME_LENGTH = limits.MAX_LABEL_LENGTH
 """The longest name of a rollout, which is a label of its jobs."""
-MAX_STAGES, MAX_STAGE_NAME_LENGTH = 20, 40
-MAX_CHECKS, MAX_QUERY_LENGTH = 10, 4096
+MAX_STAGES = 20
+MAX_STAGE_NAME_LENGTH = 40
+MAX_CHECKS = 10
+MAX_QUERY_LENGTH = 4096
 MAX_HISTORY = 1000
 MAX_VIA = 50
 MAX_CHANNEL_LENGTH = 100
@@ -177,7 +179,8 @@ def _last(field: str, stage: Stage) -> Iterator[str]:
 
 
 def _scope(field: str, stage: Stage, reached: Decimal) -> Iterator[str]:
-    size, share = stage.size, percentage(stage.size)
+    size = stage.size
+    share = percentage(stage.size)
     if stage.selector is not None:
         yield from _selector(f"{field}.selector", stage.selector)
     if size is None:

@@ -67,10 +67,12 @@ def is_newer(one: str, other: str) -> bool:
 
     Alpha, beta and rc releases are ordered as in semantic versioning. Other suffixes and build metadata have no order.
     """
-    own, others = all_numbers(one), all_numbers(other)
+    own = all_numbers(one)
+    others = all_numbers(other)
     if own is None or others is None or own != others:
         return own is not None and others is not None and own > others
-    own_rank, other_rank = pre_release_rank(one), pre_release_rank(other)
+    own_rank = pre_release_rank(one)
+    other_rank = pre_release_rank(other)
     return own_rank is not None and other_rank is not None and own_rank > other_rank
 
 

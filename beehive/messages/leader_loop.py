@@ -55,7 +55,8 @@ class LeaderLoop:
             self._is_due.clear()
             if not self.leadership.is_held():
                 continue
-            is_stale, self._is_stale = self._is_stale, False
+            is_stale = self._is_stale
+            self._is_stale = False
             if await self._reconcile(is_stale):
                 await asyncio.sleep(self.pause)
             else:

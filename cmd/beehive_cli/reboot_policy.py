@@ -72,7 +72,8 @@ def _listing(policies: list[NodeRebootPolicy]) -> list[str]:
     rows = [["NAME", "PHASE", "PENDING", "FAILED", "STUCK", "AGE"]]
     notes = []
     for policy in policies:
-        name, status = policy.metadata.name, policy.status
+        name = policy.metadata.name
+        status = policy.status
         counts = [f"{count:,}" for count in (status.pending, status.failed, status.stuck)]
         rows.append([name, status.phase or "new", *counts, since(policy.metadata.creation_timestamp, now())])
         if status.waiting:

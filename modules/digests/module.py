@@ -53,7 +53,8 @@ class DigestsModule:
 
     async def _list_tags(self, request: ListTags) -> Tags | NoTags:
         """Return the tags in the layout, and those in the registry if it is on the allowlist."""
-        host, config = address(request.host), self._config
+        host = address(request.host)
+        config = self._config
         tags: list[str] = []
         try:
             image = parse_repository(request.image)

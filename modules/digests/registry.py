@@ -17,7 +17,8 @@ _CONNECT_SHARE = 0.45
 """The share of the timeout for TCP connect, and again for TLS. httpx leaks connections cancelled mid-handshake."""
 _FIELD = "spec.imageDigestGatter.registryAPI.token"
 _SETTING = "digests.authFile"
-_MAX_PAGES, _MAX_TAGS = 200, 100_000
+_MAX_PAGES = 200
+_MAX_TAGS = 100_000
 
 
 class _TagsPage(msgspec.Struct, frozen=True):

@@ -98,7 +98,8 @@ class Notifier:
 
     def _needs_pass(self, event: Message) -> bool:
         if isinstance(event, QuorumEvaluated):
-            before, self._quorum = self._quorum, event
+            before = self._quorum
+            self._quorum = event
             return before is None or before.critical_nodes != event.critical_nodes
         return True
 
@@ -121,7 +122,8 @@ class Notifier:
     # ---- what is due ------------------------------------------------------------------------------------------------
 
     async def _send_due(self) -> None:
-        ask, now = self._endpoint.ask, self._environment.now()
+        ask = self._endpoint.ask
+        now = self._environment.now()
         rollouts = await ask(ListRollouts())
         policies = await ask(ListRebootPolicies())
         jobs = (await ask(ListJobs(all_kinds=True))).items

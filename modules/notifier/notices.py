@@ -68,7 +68,9 @@ def about_everything(
 
 def about_rollout(rollout: NodeRollout) -> Iterator[Notice]:
     """Yield the messages for a rollout's present state. A catch-up gets none."""
-    name, uid, status = rollout.metadata.name, rollout.metadata.uid, rollout.status
+    name = rollout.metadata.name
+    uid = rollout.metadata.uid
+    status = rollout.status
     describe = f"beehive rollout describe {name}"
     if status.phase == noderollout.INVALID:
         generation = str(rollout.metadata.generation)
@@ -77,7 +79,8 @@ def about_rollout(rollout: NodeRollout) -> Iterator[Notice]:
     if not status.revision:
         return
     title = f"Rollout {name} to {status.version}"
-    revision, attempt = str(status.revision), f"{status.revision}/{status.attempt}"
+    revision = str(status.revision)
+    attempt = f"{status.revision}/{status.attempt}"
     yield Notice(f"{uid}/begun", revision, f"{title} has begun", f"It selects {status.total:,} nodes.", describe)
     if status.failure:
         what = "is being undone" if status.failure.reason == "Undone" else "has failed"
@@ -100,7 +103,8 @@ def about_rollout(rollout: NodeRollout) -> Iterator[Notice]:
 
 def about_job(job: NodeUpgradeJob) -> Iterator[Notice]:
     """Yield the message for a job that has ended, unless a rollout or a policy owns the job."""
-    status, labels = job.status, job.metadata.labels or {}
+    status = job.status
+    labels = job.metadata.labels or {}
     is_owned = noderollout.UID_LABEL in labels or noderebootpolicy.UID_LABEL in labels
     if is_owned or status.phase not in (COMPLETED, FAILURE):
         return
@@ -127,7 +131,8 @@ def about_etcd(quorum: QuorumEvaluated | None) -> Iterator[Notice]:
     """Yield whether etcd can spare a member, if that is known. A planned reboot of a member is too short for it."""
     if quorum is None or not quorum.known or not quorum.voters:
         return
-    subject, command = f"{ETCD}/spare", "beehive etcd status"
+    subject = f"{ETCD}/spare"
+    command = "beehive etcd status"
     if quorum.critical_nodes:
         cause = f"The quorum needs {listed(list(quorum.critical_nodes))}. {quorum.reason}"
         yield Notice(subject, "lost", "etcd has lost its spare member", cause, command, _PATIENCE)

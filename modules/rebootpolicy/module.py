@@ -37,8 +37,10 @@ from beehive.router import Kinds
 from modules.rebootpolicy import metrics
 from modules.rebootpolicy.plan import Decision, Observed, decide
 
-_PERIOD, _TIMEOUT = 30.0, 70.0
-_PAUSE, _PAUSE_PER_NODE = 0.5, 0.001
+_PERIOD = 30.0
+_TIMEOUT = 70.0
+_PAUSE = 0.5
+_PAUSE_PER_NODE = 0.001
 """A pass visits every Node, so the pause between two grows with the fleet."""
 _PEER_ERRORS = (RequestTimeoutError, PeerFailedError, UndeliverableError, InboxFullError)
 _log = logging.getLogger("beehive.rebootpolicy")
@@ -127,11 +129,13 @@ class RebootPolicyModule:
 
     async def _carry_out(self, policy: NodeRebootPolicy, decision: Decision) -> list[WriteResult]:
         """Make the decision's writes, and return their results."""
-        ask, meta = self._endpoint.ask, policy.metadata
+        ask = self._endpoint.ask
+        meta = policy.metadata
         results = []
         if job := decision.suspend:
             suspend = (PatchOperation("add", "/spec/suspend", True),)
-            name, uid = job.metadata.name, job.metadata.uid
+            name = job.metadata.name
+            uid = job.metadata.uid
             request = PatchJob(name=name, uid=uid, resource_version="", operations=suspend, kind=job.kind)
             results.append(await ask(request, _TIMEOUT))
         results.append(await self._store(policy, decision))
@@ -144,12 +148,15 @@ class RebootPolicyModule:
                 await self._record_event(policy, "JobRejected", result.reason, is_warning=True)
             results.append(result)
         for job in decision.delete:
-            name, uid, version = job.metadata.name, job.metadata.uid, job.metadata.resource_version
+            name = job.metadata.name
+            uid = job.metadata.uid
+            version = job.metadata.resource_version
             results.append(await ask(DeleteJob(name=name, uid=uid, resource_version=version, kind=job.kind), _TIMEOUT))
         return results
 
     async def _store(self, policy: NodeRebootPolicy, decision: Decision) -> WriteResult:
-        meta, status = policy.metadata, decision.status
+        meta = policy.metadata
+        status = decision.status
         if status == policy.status:
             return Patched()
         request = PutRebootPolicyStatus(

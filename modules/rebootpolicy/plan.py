@@ -131,7 +131,8 @@ def _sort_pending_hosts(status: RebootPolicyStatus, observed: Observed) -> dict[
     records = {record.name: record for record in status.hosts or ()}
     by_obstacle: dict[str | None, list[str]] = defaultdict(list)
     for name in sorted(observed.selected):
-        node, record = observed.nodes[name], records.get(name)
+        node = observed.nodes[name]
+        record = records.get(name)
         if record and record.state == api.IN_PROGRESS:
             by_obstacle[None].append(name)
         elif hosts.is_pending(node):
@@ -182,7 +183,8 @@ def _with_phase(
     printable = "".join(character if character.isprintable() else " " for character in message)
     waiting = shortened(printable, _MAX_MESSAGE_LENGTH)
     is_stalled = phase in (api.STOPPED, api.INVALID)
-    generation, conditions = policy.metadata.generation, status.conditions or ()
+    generation = policy.metadata.generation
+    conditions = status.conditions or ()
     for type_, value in ((READY, not is_stalled), (STALLED, is_stalled)):
         condition = Condition(
             type=type_,

@@ -20,7 +20,9 @@ _REPLICAS = {"labelSelector": "app.kubernetes.io/name=beehive,app.kubernetes.io/
 
 def new_fields(spec: Any) -> Iterator[str]:
     """Yield the fields that this spec of a job or a rollout sets, and that older releases do not know."""
-    for key, value in spec.items() if isinstance(spec, dict) else ():
+    if not isinstance(spec, dict):
+        return
+    for key, value in spec.items():
         if key in _FIELDS and value:
             yield key
         elif key in _NESTED_IN:

@@ -78,7 +78,7 @@ def _first_objection(program: Any, objects: Sequence[Any], node: NodeVariable | 
 
 
 def _without_managed_fields(raw: Raw) -> Any:
-    """The library copies the object for each evaluation, and this is often its larger half."""
+    """Drop `managedFields`, which is often half of an object. The library copies the object for each evaluation."""
     item = msgspec.json.decode(raw)
     item.get("metadata", {}).pop("managedFields", None)
     return item

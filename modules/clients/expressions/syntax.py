@@ -8,8 +8,9 @@ from typing import Any
 
 from beehive.api.nodeupgradejob import NodeUpgradeJobSpec
 
-OBJECT, NODE = "object", "node"
-"""The variables of an expression."""
+# The variables of an expression.
+OBJECT = "object"
+NODE = "node"
 _MACRO_VARIABLE = re.compile(r"\.(?:all|exists|exists_one|existsOne|map|filter)\(\s*+(\w++)")
 _TYPE_NAMES = ("bool", "bytes", "double", "int", "list", "map", "null_type", "string", "type", "uint")
 

@@ -110,7 +110,7 @@ def place_files(files: Sequence[Path], release: Release) -> dict[str, Path]:
 def place_directory(top: Path, release: Release) -> dict[str, Path]:
     """Place a whole directory. Hosts take from it what their targets name."""
     files = list(files_in(top))
-    programs = _programs_among([file for file in files if file.parent == top or file.parent.name in ("bin", "sbin")])
+    programs = _programs_among(_at_top_or_in_bin(top, files))
     if not programs and not any(file.suffix in _INTERPRETED for file in files):
         raise RejectedError("The release has no Linux program or script, either at its top or in a directory bin.")
     has_environment = bool(links_of_environments(top))
@@ -136,6 +136,11 @@ def _say_what_installs(has_environment: bool, is_tree: bool, release: Release) -
             "A target with `directory` or `link` installs the whole release. Any other takes only its program and "
             "`companions`."
         )
+
+
+def _at_top_or_in_bin(top: Path, files: Sequence[Path]) -> list[Path]:
+    """Return the files that are where a release keeps its programs."""
+    return [file for file in files if file.parent == top or file.parent.name in ("bin", "sbin")]
 
 
 def _programs_among(files: Sequence[Path]) -> list[Path]:

@@ -11,7 +11,8 @@ _MAX_LINE_LENGTH = 1200
 
 def describe_releases(rollout: NodeRollout, now: float) -> list[str]:
     """Return sentences that are safe for a terminal. A rollout without `follow` and `via` has none."""
-    releases, follow = rollout.status.releases, rollout.spec.follow
+    releases = rollout.status.releases
+    follow = rollout.spec.follow
     sentences = []
     if releases and releases.version != releases.goal:
         sentences.append(f"It must prove {releases.version} first, and then goes on towards {releases.goal}.")
