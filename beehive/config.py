@@ -252,14 +252,14 @@ def _is_service_link(name: str, value: str) -> bool:
 
 def build(kind: type[S], values: Mapping[str, Any]) -> S:
     """Build the Struct from values that have already been validated."""
-    made = {}
+    arguments = {}
     for field in _fields(kind):
         value = values.get(field.encode_name, msgspec.UNSET)
         if isinstance(value, Mapping) and is_struct(field.type):
             value = build(field.type, value)
         if value is not msgspec.UNSET:
-            made[field.name] = value
-    return kind(**made)
+            arguments[field.name] = value
+    return kind(**arguments)
 
 
 def environment_names(kind: type[Struct], section: str) -> dict[str, str]:

@@ -200,8 +200,8 @@ def _kinds_of(
 ) -> Kinds:
     """Return the message types of the optional modules that are left out. Other modules may still declare them."""
     left_out = [spec for spec in chosen(registry, mode) if spec.optional and spec not in specs]
-    made = [getattr(spec, mode)(settings[spec.name], Environment(), Journal(Path())) for spec in left_out]
-    return tuple(kind for module in made for kind in (*module.accepts, *module.sends))
+    instances = [getattr(spec, mode)(settings[spec.name], Environment(), Journal(Path())) for spec in left_out]
+    return tuple(kind for module in instances for kind in (*module.accepts, *module.sends))
 
 
 def _loop_factory(mode: str) -> Any:

@@ -47,22 +47,22 @@ def listen(path: Path, *, group: int | None = None) -> socket.socket:
         raise RuntimeFailedError(f"Another process serves {path}; give each agent on this host its own control.socket")
     with contextlib.suppress(FileNotFoundError):
         path.unlink()
-    made = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM | socket.SOCK_CLOEXEC | socket.SOCK_NONBLOCK)
+    listener = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM | socket.SOCK_CLOEXEC | socket.SOCK_NONBLOCK)
     try:
         before = os.umask(0o177)  # so that the socket is never accessible to others
         try:
             with _short(path) as place:
-                made.bind(place)
+                listener.bind(place)
         finally:
             os.umask(before)
         if group is not None:
             os.chown(path, -1, group)
             path.chmod(0o660)
-        made.listen(_BACKLOG)
+        listener.listen(_BACKLOG)
     except OSError:
-        made.close()
+        listener.close()
         raise
-    return made
+    return listener
 
 
 def is_served(path: Path) -> bool:

@@ -48,9 +48,9 @@ def _nodes(spec: NodeUpgradeJobSpec, nodes: Mapping[str, Node], held: Mapping[st
 
 def _versions(spec: NodeUpgradeJobSpec, running: Sequence[tuple[str, str]]) -> Iterator[str]:
     wanted = normalised(spec.version)
-    there = [name for name, version in running if normalised(version) == wanted]
-    if there:
-        yield f"spec.version: {listed(there)} already at {wanted}; will be skipped"
+    at_version = [name for name, version in running if normalised(version) == wanted]
+    if at_version:
+        yield f"spec.version: {listed(at_version)} already at {wanted}; will be skipped"
     newer = [name for name, version in running if all_numbers(version) and is_newer(version, wanted)]
     if newer and spec.allow_downgrade:
         yield f"spec.allowDowngrade: {listed(newer)} newer than {wanted}; will be downgraded"

@@ -134,10 +134,10 @@ class Enrolment:
 
         Raise RejectedError if the token is invalid, and UnavailableError if it cannot be checked for any reason.
         """
-        no: list[RejectedError] = []
+        rejections: list[RejectedError] = []
 
         def change(data: Mapping[str, bytes]) -> dict[str, bytes] | None:
-            no.clear()
+            rejections.clear()
             now = self._environment.now()
             stored = tokens.read(data)
             self._tokens = stored
@@ -145,7 +145,7 @@ class Enrolment:
             try:
                 updated = tokens.redeem(stored, text, use, now, self._cert_store.revocations.not_before(use.node))
             except RejectedError as error:
-                no.append(error)
+                rejections.append(error)
                 return None
             return None if updated is stored else tokens.write(updated, now)
 
@@ -156,8 +156,8 @@ class Enrolment:
                 await self._secret_store.update(self._secret_store.names.tokens, change)
             except RejectedError as error:
                 raise UnavailableError(error.reason) from None
-        if no:
-            raise no[0]
+        if rejections:
+            raise rejections[0]
 
     def _screen(self, text: str, use: tokens.Use) -> None:
         """Raise RejectedError if the cached list shows that the token is invalid. This never admits a token.

@@ -131,12 +131,12 @@ def csr_key(csr: bytes) -> ec.EllipticCurvePublicKey:
     try:
         request = x509.load_der_x509_csr(csr)
         key = request.public_key()
-        good = request.is_signature_valid
+        is_signed = request.is_signature_valid
     except _UNREADABLE as error:
         raise RejectedError(
             f"the body is not a certificate signing request in DER: {shortened(str(error), 120)}"
         ) from None
-    if not good:
+    if not is_signed:
         raise RejectedError("the signing request is not signed by its own key")
     if not isinstance(key, ec.EllipticCurvePublicKey) or key.curve.name not in ("secp256r1", "secp384r1"):
         raise RejectedError("the signing request has no ECDSA key on P-256 or P-384")

@@ -80,16 +80,16 @@ class _TooLarge(PlainTextResponse):
 
 def application(services: Services) -> Starlette:
     """Build the Starlette application."""
-    made = _Routes(services)
+    handlers = _Routes(services)
     table: tuple[tuple[str, str, Handler], ...] = (
-        ("GET", "/ca.crt", made.ca),
-        ("GET", "/edge.crt", made.edge),
-        ("GET", "/node/{node}", made.node),
-        ("POST", "/nodeupgrade", made.verdict),
-        ("POST", "/task/{type}/name/{job}/node/{node}/status", made.task),
+        ("GET", "/ca.crt", handlers.ca),
+        ("GET", "/edge.crt", handlers.edge),
+        ("GET", "/node/{node}", handlers.node),
+        ("POST", "/nodeupgrade", handlers.verdict),
+        ("POST", "/task/{type}/name/{job}/node/{node}/status", handlers.task),
         *(("GET", path, handler) for path, handler in services.mirror.routes()),
     )
-    return Starlette(routes=[Route(path, made.boundary(handler), methods=[verb]) for verb, path, handler in table])
+    return Starlette(routes=[Route(path, handlers.boundary(handler), methods=[verb]) for verb, path, handler in table])
 
 
 class _Routes:

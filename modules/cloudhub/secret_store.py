@@ -120,8 +120,8 @@ class SecretStore:
         def change(data: Mapping[str, bytes]) -> dict[str, bytes] | None:
             if pki.is_good_server(ca, pair(data), advertised, now):
                 return None
-            made = pki.make_server(ca, advertised, now)
-            return {**data, SERVER_CERTIFICATE: made.certificate, "cloudcorekeydata": made.key}
+            issued = pki.make_server(ca, advertised, now)
+            return {**data, SERVER_CERTIFICATE: issued.certificate, "cloudcorekeydata": issued.key}
 
         return pair(await self.update(self.names.server, change))
 

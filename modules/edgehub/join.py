@@ -112,16 +112,16 @@ async def _certify(
     renewed: identity.About | None = None,
 ) -> None:
     answer = await _get(f"{url}/edge.crt", through, {**headers, "NodeName": node}, _request(key, node))
-    made = _parsed(answer)
-    _check(made, _parsed(ca), key, node)
+    issued = _parsed(answer)
+    _check(issued, _parsed(ca), key, node)
     private = key.private_bytes(Encoding.PEM, PrivateFormat.TraditionalOpenSSL, NoEncryption())
-    begins = made.not_valid_before_utc.timestamp()
-    ends = made.not_valid_after_utc.timestamp()
+    begins = issued.not_valid_before_utc.timestamp()
+    ends = issued.not_valid_after_utc.timestamp()
     # The certificate is backdated, so its start is used only if this host's clock is even earlier.
     joined = renewed.joined if renewed else max(begins, Environment().now())
     about = identity.About(node, url, begins, ends, hashlib.sha256(ca).hexdigest(), joined)
     try:
-        identity.store(directory, about, _pem(ca), made.public_bytes(Encoding.PEM), private)
+        identity.store(directory, about, _pem(ca), issued.public_bytes(Encoding.PEM), private)
         Files().discard(directory / _PENDING_KEY)
     except OSError as error:
         raise UnavailableError(f"the identity cannot be written to {directory}: {error.strerror or error}") from None
@@ -165,14 +165,14 @@ def _key(directory: Path) -> Key:
         pass
     except OSError as error:
         raise UnavailableError(f"{pending} cannot be read: {error.strerror or error}") from None
-    made = ec.generate_private_key(ec.SECP256R1())
+    new_key = ec.generate_private_key(ec.SECP256R1())
     try:
         Files().directory(directory)
-        data = made.private_bytes(Encoding.PEM, PrivateFormat.TraditionalOpenSSL, NoEncryption())
+        data = new_key.private_bytes(Encoding.PEM, PrivateFormat.TraditionalOpenSSL, NoEncryption())
         write_durably(pending, data, 0o600)
     except OSError as error:
         raise UnavailableError(f"the identity cannot be written to {directory}: {error.strerror or error}") from None
-    return made
+    return new_key
 
 
 def _request(key: Key, node: str) -> bytes:

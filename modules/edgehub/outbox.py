@@ -49,9 +49,9 @@ class Outbox:
         former = self._kept.get(key(report))
         if former is not None and former.report.revision >= report.revision:
             return None
-        made = Kept(report, _already_sent(former, report))
-        self._kept[key(report)] = made
-        return made
+        entry = Kept(report, _already_sent(former, report))
+        self._kept[key(report)] = entry
+        return entry
 
     def seen(self, seen: ReportAck) -> bool:
         """Apply an acknowledgement, and return whether it removed the report."""

@@ -213,9 +213,9 @@ class EtcdClient:
     async def probe(self, member: Member) -> Probe:
         """Request the member's status at all its client URLs concurrently. Errors are returned in the Probe."""
         responses = await anyio.gather(*(self._probe(member, url) for url in member.client_urls))
-        good = [probe for probe in responses if not probe.problem]
-        own = [probe for probe in good if probe.member_id == member.id]
-        return (own or good or sorted(responses, key=lambda probe: probe.state == SILENT))[0]
+        successful = [probe for probe in responses if not probe.problem]
+        own = [probe for probe in successful if probe.member_id == member.id]
+        return (own or successful or sorted(responses, key=lambda probe: probe.state == SILENT))[0]
 
     async def _probe(self, member: Member, url: str) -> Probe:
         diagnosis: tuple[str, str] | None = None

@@ -66,13 +66,13 @@ def findings(
     most_serious = {}
     kept: dict[tuple[int, str], Standing] = {}
     for member in known.voters:
-        made = _checks_made(member, observed, known)
+        has_result = _checks_made(member, observed, known)
         own = [differing[member.id]] if member.id in differing else []
         own += _of_member(member, observed, known, now)
         own += [
             Finding(standing.text, standing.check != _LINKS, figures="as last checked", check=standing.check)
             for standing in earlier
-            if standing.id == f"{member.id:x}" and not made.get(standing.check, True)
+            if standing.id == f"{member.id:x}" and not has_result.get(standing.check, True)
         ]
         if own:
             most_serious[member.id] = min(

@@ -40,23 +40,25 @@ def address(url: str) -> SplitResult:
     refused = RejectedError(f"{url} is not a client URL of etcd; write one like https://10.0.0.1:2379")
     try:
         parts = urlsplit(url)
-        good = parts.scheme in ("http", "https") and parts.hostname and parts.port
+        is_valid = parts.scheme in ("http", "https") and parts.hostname and parts.port
     except ValueError:
         raise refused from None
-    if not good or parts.path.strip("/") or parts.query or parts.username:
+    if not is_valid or parts.path.strip("/") or parts.query or parts.username:
         raise refused
     return parts
 
 
 def context(config: Config) -> ssl.SSLContext:
     """Create a client TLS context from the configured files. Raise OSError or ssl.SSLError if they are unusable."""
-    made = ssl.create_default_context(cafile=config.ca_file or None)
-    made.verify_flags &= ~ssl.VERIFY_X509_STRICT  # Python 3.13 sets it, but neither etcd nor gRPC is that strict.
+    client_context = ssl.create_default_context(cafile=config.ca_file or None)
+    client_context.verify_flags &= (
+        ~ssl.VERIFY_X509_STRICT
+    )  # Python 3.13 sets it, but neither etcd nor gRPC is that strict.
     if not config.ca_file:
-        trust.load_system_cas(made)
+        trust.load_system_cas(client_context)
     if config.cert_file:
-        made.load_cert_chain(config.cert_file, config.key_file)
-    return made
+        client_context.load_cert_chain(config.cert_file, config.key_file)
+    return client_context
 
 
 async def explain(url: str, config: Config, seconds: float) -> str:

@@ -91,15 +91,15 @@ def task_status(task_type: str, job: str, node: str, body: bytes, now: float) ->
             f"Event {posted.event[:40]!r} with Action {posted.action[:40]!r} is not the result of an upgrade"
         )
     action = _EVENTS[posted.event]
-    good = posted.action == "Success"
-    code = CODES[action][good]
+    succeeded = posted.action == "Success"
+    code = CODES[action][succeeded]
     report = TaskReport(
         job=_name(job, "the path"),
         uid=LEGACY_UID,
         attempt=LEGACY_ATTEMPT,
         revision=0,
         action=action,
-        results=(_result(action, good, posted.reason, posted.time or rfc3339(now)),),
+        results=(_result(action, succeeded, posted.reason, posted.time or rfc3339(now)),),
         final=code is not None,
         code=code or "",
         reason=posted.reason,

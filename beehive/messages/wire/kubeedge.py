@@ -153,10 +153,10 @@ def legacy_results(report: TaskReport) -> tuple[ActionResult, ...]:
     ended = last is not None and CODES.get(last.action, _GOES_ON)[last.status == "True"] is not None
     if report.code != BUSY and (ended or not report.final):
         return report.results
-    good = report.code in ("", ALREADY_AT_VERSION)
-    action = UPGRADE if good else CHECK
+    succeeded = report.code in ("", ALREADY_AT_VERSION)
+    action = UPGRADE if succeeded else CHECK
     time = last.time if last else ""
-    return (*report.results, ActionResult(action=action, status=str(good), reason=report.reason, time=time))
+    return (*report.results, ActionResult(action=action, status=str(succeeded), reason=report.reason, time=time))
 
 
 def legacy_report(content: Raw, task: Task) -> TaskReport:

@@ -176,8 +176,8 @@ def _summary(report: Report, now: float) -> str:
     members = f"{report.voters} voter{'s' * (report.voters != 1)}"
     if report.learners:
         members += f", {report.learners} learner{'s' * (report.learners != 1)}"
-    leads = f"leader {report.leader}" if report.leader else "no leader"
-    return f"CLUSTER   {members}   quorum {report.needed} of {report.voters}   {leads}   term {report.term}   {as_of}"
+    leader = f"leader {report.leader}" if report.leader else "no leader"
+    return f"CLUSTER   {members}   quorum {report.needed} of {report.voters}   {leader}   term {report.term}   {as_of}"
 
 
 def _row(member: MemberLine, now: float) -> tuple[str, ...]:

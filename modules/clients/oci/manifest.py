@@ -100,8 +100,10 @@ def choose(index: Index, architecture: str) -> Descriptor:
     wanted = acceptable(architecture)
     fitting = [(wanted.index(key), entry) for entry in index.manifests if (key := _key(entry)) in wanted]
     if not fitting:
-        there = ", ".join(sorted({f"{key[0]}/{key[1]}".rstrip("/") for m in index.manifests if (key := _key(m))}))
-        raise RejectedError(f"The image is not built for {architecture}, only for {there or 'no platform at all'}.")
+        available = ", ".join(
+            sorted({f"{key[0]}/{key[1]}".rstrip("/") for entry in index.manifests if (key := _key(entry))})
+        )
+        raise RejectedError(f"The image is not built for {architecture}, only for {available or 'no platform at all'}.")
     return min(fitting, key=lambda pair: pair[0])[1]
 
 

@@ -105,13 +105,13 @@ def _of_events(job: NodeUpgradeJob, events: Iterable[Event]) -> Iterator[Line]:
     for event in events:
         subject = event.involved_object
         level = "WARN" if event.type == "Warning" else "INFO"
-        again = f" (x{event.count})" if event.count > 1 else ""
+        repetitions = f" (x{event.count})" if event.count > 1 else ""
         if subject.uid == meta.uid:
             is_restored = job.spec.is_rollback and event.reason == f"Nodes{kind_of(job).done.title()}"
             reason = "NodesRolledBack" if is_restored else event.reason
-            yield Line(event.last_timestamp or "", level, meta.name, f"{reason}: {event.message}{again}")
+            yield Line(event.last_timestamp or "", level, meta.name, f"{reason}: {event.message}{repetitions}")
         elif subject.kind == "Node" and event.reason == started and event.message.startswith(prefix):
-            text = f"started{again}: {event.message[len(prefix) :]}"
+            text = f"started{repetitions}: {event.message[len(prefix) :]}"
             if not is_older(event.last_timestamp, meta.creation_timestamp):
                 yield Line(event.last_timestamp or "", level, subject.name, text)
 
@@ -124,10 +124,12 @@ def is_older(timestamp: str | None, reference_time: str | None) -> bool:
 def _of_entries(job: NodeUpgradeJob) -> Iterator[Line]:
     for entry in job.status.node_status or ():
         for step in entry.action_flow or ():
-            good = step.status == "True"
-            text = f"{step.action} done" if good else f"{step.action} failed: {step.reason or 'no reason was given'}"
-            yield Line(step.time, "INFO" if good else "WARN", entry.node_name, text)
-            if good and step.reason:
+            succeeded = step.status == "True"
+            text = (
+                f"{step.action} done" if succeeded else f"{step.action} failed: {step.reason or 'no reason was given'}"
+            )
+            yield Line(step.time, "INFO" if succeeded else "WARN", entry.node_name, text)
+            if succeeded and step.reason:
                 yield Line(step.time, "INFO", entry.node_name, f"{step.action}: {step.reason}")
         if entry.phase in _CLOSED:
             yield Line(entry.since, _level(entry), entry.node_name, f"{entry.phase}: {message_of(entry, job)}")

@@ -169,14 +169,17 @@ def would_retry(rollout: NodeRollout) -> list[str]:
     changed = (
         f"It will also install the version again on {nodes(status.changed_by_hand)} that somebody changed by hand."
     )
-    again = [f"{changed} To keep one back, run: beehive node hold NODE"] if status.changed_by_hand else []
+    hand_changes = [f"{changed} To keep one back, run: beehive node hold NODE"] if status.changed_by_hand else []
     if status.failure is None:
-        return [f"{start} will retry {nodes(status.failed)} that failed, and any whose administrator refused.", *again]
+        return [
+            f"{start} will retry {nodes(status.failed)} that failed, and any whose administrator refused.",
+            *hand_changes,
+        ]
     resumed = rollout.spec.all_stages()[0].name if status.failure.returns_nodes else status.failure.stage
     return [
         f"{start} stopped: {status.failure.message}.",
         f"It will continue with {resumed}, and retry the failed nodes.",
-        *again,
+        *hand_changes,
     ]
 
 
@@ -218,8 +221,8 @@ def advice(rollout: NodeRollout) -> str:
     status = rollout.status
     if status.reason == ROLLBACK_INCOMPLETE:
         return f"Once the cause is fixed, return the remaining nodes with: {undo_command(rollout, status.failure)}"
-    again = f"Set another version or image, or try this release again with: beehive rollout retry {name}"
-    return again if status.phase in (api.FAILED, api.ROLLED_BACK) else ""
+    retry_advice = f"Set another version or image, or try this release again with: beehive rollout retry {name}"
+    return retry_advice if status.phase in (api.FAILED, api.ROLLED_BACK) else ""
 
 
 def _must_be_current(rollout: NodeRollout, revision: int | None, *, may_be_invalid: bool = False) -> None:

@@ -61,9 +61,9 @@ def created(write: Write, body: Any, identity: NewIdentity, rules: Rules) -> Obj
     value = {**value, "metadata": metadata.for_creation(kind, given, identity.uid, identity.now, identity.suffix)}
     if kind.has_status and not kind.status_on_create:
         value.pop("status", None)
-    made: Object = shaping.default(builtin.prepared(kind, value), kind.whole)
-    _reject(kind, made, _causes(kind, made, shaping.NOTHING, rules))
-    return made
+    defaulted: Object = shaping.default(builtin.prepared(kind, value), kind.whole)
+    _reject(kind, defaulted, _causes(kind, defaulted, shaping.NOTHING, rules))
+    return defaulted
 
 
 def updated(write: Write, body: Any, old: Object, rules: Rules) -> Object:

@@ -106,12 +106,12 @@ def _row_maker(kind: Kind, wanted: Form, now: datetime) -> Callable[[Object], Ob
 
     def row(value: Object) -> Object:
         cells = [cell(column, value, now) for column in kind.columns]
-        made: Object = {"cells": [value["metadata"]["name"], *cells] if named else cells}
+        row: Object = {"cells": [value["metadata"]["name"], *cells] if named else cells}
         if wanted.include == "Metadata":
-            made["object"] = _partial(value)
+            row["object"] = _partial(value)
         elif wanted.include == "Object":
-            made["object"] = value
-        return made
+            row["object"] = value
+        return row
 
     return row
 

@@ -49,10 +49,10 @@ class Resources:
         suffix = "".join(random.choices(_SUFFIX_LETTERS, k=5))
         identity = NewIdentity(str(uuid.uuid4()), rfc3339(self._now()), suffix)
         value = admission.created(Write(kind, target.namespace, options), body, identity, self._rules)
-        made = target._replace(name=value["metadata"]["name"])
-        if made.key in target.table.objects:
-            raise status.already_exists(kind, made.name)
-        return self._keep(made, value, options)
+        new_target = target._replace(name=value["metadata"]["name"])
+        if new_target.key in target.table.objects:
+            raise status.already_exists(kind, new_target.name)
+        return self._keep(new_target, value, options)
 
     def _check_namespace(self, kind: Kind, namespace: str) -> None:
         spaces = self._store.tables[builtin.NAMESPACES.prefix, builtin.NAMESPACES.plural]
