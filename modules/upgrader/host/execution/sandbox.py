@@ -42,6 +42,8 @@ _ALLOWED = """
 `setsid` and `setpgid` are absent so that no descendant can leave the process group that is killed afterwards.
 """
 _FCNTL = (fcntl.F_DUPFD, fcntl.F_DUPFD_CLOEXEC, fcntl.F_GETFD, fcntl.F_SETFD, fcntl.F_GETFL, fcntl.F_SETFL)
+_FIONBIO = 0x5421
+"""The request that makes a descriptor non-blocking, as `F_SETFL` can. Without it, Node.js crashes when it prints."""
 _RELATED = {"x86_64": ("x86_64", "x86"), "aarch64": ("aarch64", "arm")}
 """A 64-bit kernel runs both kinds of program, and this process may be of the other kind than the child."""
 
@@ -121,7 +123,9 @@ def _rules(*, landlock: bool) -> Iterator[tuple[str, int, _Condition | None]]:
         yield "fcntl64", _ALLOW, (1, _INT, command)
     yield "prlimit64", _ALLOW, (0, _INT, 0)  # its own limits
     yield "tgkill", _ALLOW, (2, _INT, signal.SIGURG)  # Go preempts its threads with this signal; others ignore it
-    yield "ioctl", _ERRNO | errno.ENOTTY, None
+    yield "ioctl", _ALLOW, (1, _INT, _FIONBIO)
+    for bit in range(_INT.bit_length()):  # Every other request differs from it in some bit.
+        yield "ioctl", _ERRNO | errno.ENOTTY, (1, 1 << bit, ~_FIONBIO & 1 << bit)
     yield "socket", _ERRNO | errno.EACCES, None
 
 

@@ -5,6 +5,7 @@ import os
 import socket
 import subprocess
 import tempfile
+import termios
 from pathlib import Path
 
 import pytest
@@ -101,3 +102,11 @@ def test_program_is_not_run_if_the_kernel_rejects_the_filter(tmp_path, shared, m
     with pytest.raises(RejectedError, match="was not run: its sandbox needs a kernel with seccomp filters"):
         version_of(script(tmp_path, f"rm {shared}/file"), 20)
     assert (shared / "file").exists()
+
+
+@pytest.mark.parametrize(("name", "answer"), [("FIONBIO", "v1.0.0"), ("FIONREAD", "v1.0.25"), ("FIOASYNC", "v1.0.25")])
+def test_only_ioctl_is_the_one_for_non_blocking_output(tmp_path, name, answer):
+    """Node.js makes that call before it prints anything. The last number of the answer is the error, or 0."""
+    call = f'ioctl(STDOUT, {getattr(termios, name)}, $value = pack("i", 1))'
+    program = script(tmp_path, f"""exec perl -e 'printf "v1.0.%d", {call} ? 0 : $!'""")
+    assert version_of(program, 20) == answer
