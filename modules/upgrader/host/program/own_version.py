@@ -26,6 +26,7 @@ from modules.upgrader.host.program.version_probe import (
     printed_by,
     version_of,
 )
+from modules.upgrader.host.program.version_text import INTERPRETER
 from modules.upgrader.host.services.command_line import directory_of, environment_files, environment_of, expand
 from modules.upgrader.host.services.service import COMMAND_ENVIRONMENT, Service, Unit
 from modules.upgrader.redaction import describe_error, with_last_log_line
@@ -40,6 +41,25 @@ def ask_version(host: HostParts, program: Path, question: Question, staged: str 
 
     Raises RejectedError with what the program printed.
     """
+    version = _first_answer(host, program, question, staged)
+    if interpreter := _interpreter_with_version(host, question, version):
+        raise RejectedError(
+            f"{host.layout.executable.name} {question.arguments[0]} prints the version of its interpreter {interpreter}"
+        )
+    return version
+
+
+def _interpreter_with_version(host: HostParts, question: Question, version: str) -> Path | None:
+    """Return the interpreter in `runsFrom` that gives the same answer. A launcher may pass its arguments on to it."""
+    for path in map(host.layout.below, host.config.target.runs_from):
+        if INTERPRETER.fullmatch(path.name):
+            with contextlib.suppress(RejectedError):
+                if version_of(view.seen(path), host.config.version_timeout, question) == version:
+                    return path
+    return None
+
+
+def _first_answer(host: HostParts, program: Path, question: Question, staged: str) -> str:
     errors: list[RejectedError] = []
     for ask in _ways(host, program, question, staged):
         try:

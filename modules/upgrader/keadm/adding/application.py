@@ -2,6 +2,7 @@
 
 import contextlib
 import itertools
+import os
 import re
 from collections.abc import Iterator, Sequence
 from pathlib import Path
@@ -11,16 +12,16 @@ from msgspec.structs import replace
 from beehive.errors import RejectedError
 from modules.upgrader.config import NamedTarget
 from modules.upgrader.host.application.release_list import CODE_SUFFIXES, PROJECT_FILES
-from modules.upgrader.host.program.version_text import APPLICATION_SERVERS
+from modules.upgrader.host.program.version_text import APPLICATION_SERVERS, INTERPRETER
 from modules.upgrader.host.system.shared_files import is_common_directory
 from modules.upgrader.keadm.adding.findings import Finding, Report
 from modules.upgrader.keadm.adding.running import RunningService
 
 CONFIG_SUFFIXES = (".conf", ".cfg", ".cnf", ".ini", ".json", ".properties", ".toml", ".xml", ".yaml", ".yml")
-_INTERPRETER = re.compile(r"(?:(?:ba|da|a|k|z)?sh|python|pypy|perl|ruby|php|lua|node|nodejs|java|dotnet|mono)[0-9.]*+")
 _PYTHON_OBJECT = re.compile(r"([A-Za-z_][\w.]*):[A-Za-z_].*")
 """How an application server's command names the application, as in `shop.wsgi:application`."""
 _MAX_EXAMINED = 2000
+_MAX_LAUNCHER_SIZE = 64 * 1024
 
 
 def find_application(service: RunningService, report: Report) -> NamedTarget:
@@ -62,6 +63,8 @@ def _program(service: RunningService) -> tuple[NamedTarget, str]:
         return entry, f"{service.binary.name} runs it"
     # The process has changed its title, or a launcher has become the interpreter.
     if script := _started_script(service):
+        if launched := _launched_script(script):
+            return NamedTarget(executable=str(launched), format="any", runs_from=interpreter), f"{script} executes it"
         return NamedTarget(executable=str(script), format="any", runs_from=interpreter), "the unit starts it"
     if (name := _after(service.command, "-m")) and (file := _module_file(service, name)):
         entry = NamedTarget(executable=str(file), format="any", runs_from=interpreter, version_args=())
@@ -74,7 +77,7 @@ def _program(service: RunningService) -> tuple[NamedTarget, str]:
 
 def _is_interpreted(service: RunningService) -> bool:
     first = service.find(service.process_command[1]) if len(service.process_command) > 1 else None
-    return bool(_INTERPRETER.fullmatch(service.binary.name) or (first and _is_script(first)))
+    return bool(INTERPRETER.fullmatch(service.binary.name) or (first and _is_script(first)))
 
 
 def _is_script(path: Path) -> bool:
@@ -88,6 +91,29 @@ def _is_script(path: Path) -> bool:
 def _started_script(service: RunningService) -> Path | None:
     started = service.started()
     return started if started and _is_script(started) else _script_in(service, service.command[1:])
+
+
+def _launched_script(launcher: Path) -> Path | None:
+    """Return the script that a launcher's `exec` lines name, if they name exactly one.
+
+    A variable at the start of a path is taken for the launcher's own directory, as in `exec node "$HERE"/../main.js`.
+    """
+    with launcher.open(errors="replace") as file:
+        commands = [line.split() for line in file.read(_MAX_LAUNCHER_SIZE).splitlines()]
+    words = [word for command in commands if command[:1] == ["exec"] for word in command[1:]]
+    scripts = set()
+    for word in words:
+        name = word.replace('"', "").replace("'", "")
+        if not name.endswith(CODE_SUFFIXES):
+            continue
+        if name.startswith("$"):
+            scripts.add(Path(os.path.normpath(launcher.resolve().parent / name.partition("/")[2])))
+        else:
+            scripts.add(Path(name))
+    if len(scripts) != 1:
+        return None
+    script = scripts.pop()
+    return script if script.is_absolute() and script.is_file() else None
 
 
 def _script_in(service: RunningService, arguments: Sequence[str]) -> Path | None:

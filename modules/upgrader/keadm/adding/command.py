@@ -169,6 +169,8 @@ def _with_data(
     """Add all of the data if the administrator wants it rewound, or else none. `--yes` alone includes none."""
     services = (service, *(observe(host, name) for name in entry.also_restart or ()))
     data = proposal.find_data(services, entry, report)
+    if not data:
+        report.statements.append("No data is proposed, so a rollback rewinds none. If it should, set `database`.")
     _print_statements(report)
     if data and _is_data_wanted(host, data, arguments):
         files = (*(entry.files or ()), *map(str, data[1:]))

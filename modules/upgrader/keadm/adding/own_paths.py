@@ -133,6 +133,10 @@ class OwnPaths:
             yield from (
                 Finding(home / f".{name}", "it is in the user's home under the service's name") for name in self._names
             )
+            if self._directory:
+                yield Finding(
+                    home / f".{self._directory.name}", "it is in the user's home under the application's name"
+                )
 
     def _configured_stores(self, configuration: Sequence[Path]) -> Iterator[Finding]:
         """Yield the paths that settings such as `store_dir` name."""

@@ -1,6 +1,7 @@
 """What `keadm targets --add` proposes for a running service, and which flags it takes."""
 
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 
@@ -198,3 +199,30 @@ def test_port_that_the_kernel_chose_is_not_probed():
 def test_usage(tmp_path, capsys, words, problem):
     assert main(["targets", "--root", str(tmp_path), *words.split()]) == 2
     assert problem in capsys.readouterr().err
+
+
+@pytest.mark.parametrize(
+    ("last_line", "program"),
+    [
+        ('exec /usr/bin/env node ${OPTIONS} "${SCRIPT_PATH}"/../red.js ${ARGS}', "red.js"),
+        ('exec node "$(dirname "$0")/../red.js" "$@"', "red.js"),
+        ("exec node TOP/red.js", "red.js"),
+        ("exec node $HERE/absent.js", "bin/start"),
+        ("# exec node TOP/red.js", "bin/start"),
+        ("exec node --require TOP/trace.js TOP/red.js", "bin/start"),
+    ],
+)
+def test_program_is_the_one_script_that_a_launcher_executes(top, last_line, program):
+    for name in ("package.json", "red.js", "trace.js"):
+        put(top / "flows" / name)
+    launcher = put(top / "flows/bin/start", f"#!/bin/sh\n{last_line.replace('TOP', f'{top}/flows')}\n")
+    entry = propose(service(top, str(launcher), "red", binary=put(top / "node")))[0]
+    assert (entry.directory, entry.executable) == (f"{top}/flows", f"{top}/flows/{program}")
+
+
+def test_data_is_in_the_users_home_under_the_name_of_the_application(top, monkeypatch):
+    for name in ("node-red/package.json", "node-red/red.js", "pi/.node-red/flows.json", "pi/.ssh/config"):
+        put(top / name)
+    monkeypatch.setattr(own_paths.pwd, "getpwnam", lambda user: SimpleNamespace(pw_dir=top / user))
+    running = service(top, "node node-red/red.js", unit=Unit(user="pi"))
+    assert propose(running)[1] == [top / "pi/.node-red"]
