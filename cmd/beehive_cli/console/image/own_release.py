@@ -121,7 +121,8 @@ def place_directory(top: Path, release: Release) -> dict[str, Path]:
         release.check_architecture(file)
     main = _main_of(programs, release.target)
     _check_main(main, _own_files(top, files) if is_project else files, release)
-    _advise_companions([file for file in programs if file != main], release)
+    if not is_project:
+        _advise_companions([file for file in programs if file != main], release)
     _say_what_installs(has_environment, is_project or any(file.parent != top for file in files), release)
     # The program can then have another name on the hosts, as when the makers put the architecture into it.
     return {RELEASE_IN_IMAGE: top} | ({f"{PROGRAMS_IN_IMAGE}/{release.target}": main} if main else {})

@@ -179,3 +179,14 @@ def test_wrong_version_or_name_gets_advice(tmp_path, capsys):
     ):
         assert build(tmp_path, *arguments, **stated) == code
         assert text in capsys.readouterr().err
+
+
+def test_programs_of_a_project_are_not_advised_as_companions(tmp_path, capsys):
+    put(tmp_path / "shop/package.json", '{"version": "2.90"}')
+    for name in ("index.js", "bin/start", "node_modules/acorn/bin/acorn"):
+        put(tmp_path / "shop" / name, "#!/bin/sh\n")
+    assert build(tmp_path, tmp_path / "shop") == 0
+    advice = capsys.readouterr().err
+    assert "A target with `directory` or `link` installs the whole release" in advice
+    assert "acorn" not in advice
+    assert "/usr/local/bin" not in advice
