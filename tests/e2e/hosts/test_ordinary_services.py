@@ -6,6 +6,7 @@ import shutil
 import pytest
 import yaml
 
+from tests.support.guides import fenced
 from tests.support.hosts import python
 from tests.support.hosts.edge import NEW, OLD
 from tests.support.hosts.machine import wait_until
@@ -29,6 +30,13 @@ if "--version" in sys.argv or "VERSION" == "{BAD}":
 listener = socket.socket(fileno=3)
 while True:
     listener.accept()[0].sendall(b"VERSION")
+"""
+WATCHED = f"""#!{PYTHON}
+import os, socket, sys, time
+print("VERSION", flush=True)
+while "--version" not in sys.argv:
+    socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM).sendto(b"READY=1\\nWATCHDOG=1", os.environ["NOTIFY_SOCKET"])
+    time.sleep(PAUSE)
 """
 
 
@@ -220,3 +228,43 @@ def test_adding_saves_only_what_was_confirmed(host):
     assert "The target node-exporter exists" in add(f"{good} --yes --data")[1]
     assert yaml.safe_load(file.read_text()) == {"upgrader": {"targets": {"node-exporter": expected}}}
     assert "belongs to the package dbus" in add("dbus --dry-run")[1]
+
+
+@pytest.mark.exhaustive
+def test_soak_outlasts_the_watchdog(host):
+    """The soak is set to one second, and systemd notices a hang after eight."""
+
+    def release(version, pause):
+        return {"broker": WATCHED.replace("VERSION", version).replace("PAUSE", str(pause))}
+
+    unit = "[Service]\nType=notify\nWatchdogSec=8\nExecStart=/opt/broker\n"
+    host.serve({"/opt/broker": release(OLD, 0.5)["broker"]}, {"broker.service": unit})
+    host.describe(executable="/opt/broker", format="any")
+    reason = host.job(NEW, release(NEW, 0.5))
+    assert "Upgrade True" in reason, reason
+    reason = host.job(BAD, release(BAD, 9999))
+    assert "RollBack True" in reason, reason
+    assert "SIGABRT" in reason, reason
+    host.await_line(NEW)
+
+
+@pytest.mark.exhaustive
+def test_hook_of_the_guide_changes_the_configuration_and_a_rollback_undoes_that(host):
+    def release(version, setting):
+        serve = f"grep -q '^{setting} 1883' /etc/broker.conf || exit 1; while sleep 1; do :; done"
+        return {"broker": f'#!/bin/sh\necho {version}; test "$1" = --version && exit; {serve}\n'}
+
+    files = {"/opt/broker": release("v1.0.0", "port")["broker"], "/etc/broker.conf": "port 1883\n"}
+    host.serve(files, {"broker.service": "[Service]\nExecStart=/opt/broker\n"})
+    target = yaml.safe_load(fenced("own-service.md", "yaml"))["upgrader"]["targets"]["broker"]
+    host.describe(executable="/opt/broker", format="any", **target)
+    for version, files, result, setting in (
+        ("v1.1.0", release("v1.1.0", "port"), "Upgrade True", "port"),
+        ("v2.0.0", release("v2.0.0", "absent"), "RollBack True", "port"),
+        ("v2.0.1", release("v2.0.1", "listen"), "Upgrade True", "listen"),
+        ("v1.1.0", None, "Upgrade True", "port"),
+    ):
+        reason = host.job(version, files)
+        assert result in reason, reason
+        assert host.shell("cat /etc/broker.conf") == f"{setting} 1883\n"
+    host.await_line("v1.1.0")
