@@ -3,9 +3,7 @@
 Each target must equal its file in configs/examples/targets, which `--rewrite` updates.
 """
 
-import shutil
 import subprocess
-import tarfile
 
 import pytest
 
@@ -13,6 +11,7 @@ from beehive_cli.demo.children import COMMAND
 from tests import TOP
 from tests.support.hosts.cloud import await_target, cloud_at, register
 from tests.support.hosts.machine import wait_until
+from tests.support.hosts.real_applications import APPLICATIONS
 from tests.support.hosts.real_services import BROKEN_VERSION, HTTP, SERVICES
 from tests.support.hosts.shipped import AGENT, Bare
 from tests.support.servers.shipped import edge_file
@@ -38,7 +37,9 @@ def host(forge, cluster, service):
         made = Bare(machine, None, edge_file())
         machine.binds |= service.binds()
         unit = f"[Service]\n{service.unit}\nEnvironment=RUINED={service.data}\n[Install]\nWantedBy=multi-user.target\n"
-        own = {f"/etc/systemd/system/{service.name}.service": unit, "/root/join.token": cluster.cloud.join_token()}
+        own = {"/root/join.token": cluster.cloud.join_token()}
+        if service.unit:
+            own[f"/etc/systemd/system/{service.name}.service"] = unit
         for path, text in {**service.files, **own, "/etc/hosts": "127.0.0.1 localhost edge\n"}.items():
             put(machine.path(path), text)
         put(machine.path("/usr/bin/http"), HTTP).chmod(0o755)
@@ -63,20 +64,19 @@ def publish(host, service, version, directory):
     file = service.lay(service.versions[1], top)
     if version == BROKEN_VERSION:
         service.spoil(file)
-    if service.archive == "gztar":
-        with tarfile.open(file := f"{top}.tar.gz", "w:gz", compresslevel=1) as archive:
-            archive.add(top, top.name)
-    elif service.archive:
-        file = shutil.make_archive(str(top), service.archive, directory, top.name)
+    files = service.published(top, file)
     release = f"--image registry.example/{service.name} --target {service.name} --version {version}"
-    command = (*COMMAND, "image", "build", *release.split(), "--arch", ARCHITECTURE, *service.build_flags, file)
+    command = (*COMMAND, "image", "build", *release.split(), "--arch", ARCHITECTURE, *service.build_flags, *files)
     host.network.call(subprocess.run, (*command, "--layout", host.machine.path(IMAGES)), check=True)
     return release
 
 
 @pytest.mark.parametrize(
     "service",
-    [pytest.param(one, id=one.name, marks=() if one.name in ALWAYS else pytest.mark.exhaustive) for one in SERVICES],
+    [
+        pytest.param(service, id=service.name, marks=() if service.name in ALWAYS else pytest.mark.exhaustive)
+        for service in (*SERVICES, *APPLICATIONS)
+    ],
 )
 def test_service_is_added_upgraded_and_rolled_back(service, host, cluster, tmp_path, pytestconfig):
     name, (old, new) = service.name, service.versions
@@ -100,7 +100,7 @@ def test_service_is_added_upgraded_and_rolled_back(service, host, cluster, tmp_p
 
     eventually(service.store)
     eventually(service.read, "hello")
-    host.type(f"yes | beehive keadm targets --add {name} --allow registry.example/{name}")
+    evidence = host.type(f"yes | beehive keadm targets --add {name} --allow registry.example/{name} 2>&1")
     target = host.machine.path(f"/etc/beehive/edge.yaml.d/target-{name}.yml")
     if service.by_hand:
         target.write_text(f"{target.read_text()}      {service.by_hand} # added by hand\n")
@@ -108,7 +108,7 @@ def test_service_is_added_upgraded_and_rolled_back(service, host, cluster, tmp_p
     example = TOP / f"configs/examples/targets/{name}.yaml"
     if pytestconfig.getoption("--rewrite"):
         example.write_text(target.read_text())
-    assert target.read_text() == example.read_text()
+    assert target.read_text() == example.read_text(), evidence
     await_target(cluster, "edge-7", name)
 
     job("good", f"create good --nodes edge-7 {publish(host, service, new, tmp_path)}", "Successful", new)

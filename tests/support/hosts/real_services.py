@@ -7,6 +7,7 @@ import json
 import shutil
 import subprocess
 import sys
+import tarfile
 import zipfile
 from collections.abc import Mapping
 from dataclasses import dataclass, field
@@ -42,6 +43,7 @@ class RealService:
     """The form in which it is published, or empty for single files."""
     build_flags: tuple[str, ...] = ()
     unit: str
+    """The lines of its unit's `[Service]` section, or empty if its package has the unit."""
     files: Mapping[str, str] = field(default_factory=dict)
     install: str = "install release/* /usr/local/bin"
     by_hand: str = ""
@@ -75,6 +77,17 @@ class RealService:
 
     def spoil(self, program: Path) -> None:
         shutil.copy(build(BROKEN), program)
+
+    def published(self, top: Path, program: Path) -> list[Path]:
+        """Return the files that `image build` gets for the release in the directory `top`."""
+        if self.archive == "gztar":
+            file = Path(f"{top}.tar.gz")
+            with tarfile.open(file, "w:gz", compresslevel=1) as archive:
+                archive.add(top, top.name)
+            return [file]
+        if self.archive:
+            return [Path(shutil.make_archive(str(top), self.archive, top.parent, top.name))]
+        return [program]
 
 
 class WholePackage(RealService):
