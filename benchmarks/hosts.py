@@ -125,7 +125,7 @@ class BridgedHosts(Hosts):
             group.create_task(super().run())
             group.create_task(self._repeat_reports())
             while True:
-                messages, self._hub.said = self._hub.said, []
+                messages, self._hub.sent = self._hub.sent, []
                 for message in messages:
                     self._handle(message)
                 await asyncio.sleep(0.01)

@@ -58,8 +58,8 @@ def pytest_configure(config: pytest.Config) -> None:
 def _no_leaked_secrets(tmp_path_factory: pytest.TempPathFactory) -> Iterator[None]:
     """Fail the session if one of its logs contains a token or a private key that its tests used."""
     yield
-    told = leaked_secrets(tmp_path_factory.getbasetemp())
-    assert not told, "a secret got into a log:\n  " + "\n  ".join(told)
+    leaks = leaked_secrets(tmp_path_factory.getbasetemp())
+    assert not leaks, "a secret got into a log:\n  " + "\n  ".join(leaks)
 
 
 @pytest.fixture(autouse=True)

@@ -189,7 +189,7 @@ def main(arguments: Sequence[str]) -> int:
     parser.add_argument("words", nargs="*")
     parser.add_argument("--resume", choices=progress.RESUME, default="same")
     asked, began = parser.parse_args(arguments), time.monotonic()
-    chosen = [mutant for mutant in load() if all(word in mutant.name for word in asked.words)]
+    chosen = [mutant for mutant in load() if all(term in mutant.name for term in asked.words)]
     log = progress.DIRECTORY / "mutants/results.jsonl"
     warning = progress.open_logs(log.parent, asked.resume)
     earlier = results(log)

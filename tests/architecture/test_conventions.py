@@ -17,9 +17,9 @@ def test_source_files_are_found() -> None:
     assert len(PYTHON) > 50
 
 
-@pytest.mark.parametrize("word", ["utils", "util", "helpers", "helper", "common", "misc"])
-def test_no_generic_module_names(word: str) -> None:
-    assert [relative(path) for path in PYTHON if word in path.with_suffix("").parts] == []
+@pytest.mark.parametrize("term", ["utils", "util", "helpers", "helper", "common", "misc"])
+def test_no_generic_module_names(term: str) -> None:
+    assert [relative(path) for path in PYTHON if term in path.with_suffix("").parts] == []
 
 
 def test_cmd_does_not_shadow_standard_module() -> None:
@@ -94,10 +94,10 @@ def test_no_registry_addresses_or_local_paths() -> None:
     words = ("pypi" + ".org", "files.python" + "hosted", "proxy." + "golang", "registry." + "npmjs", "/wo" + "rk/")
     texts = [path for path in tracked() if path.suffix in {".py", ".md", ".toml", ".lock", ".yaml", ".sh", ".mod", ""}]
     found = [
-        f"{relative(path)}: {word}"
+        f"{relative(path)}: {term}"
         for path in texts
-        for word in words
-        if word in path.read_text(encoding="utf-8", errors="replace")
+        for term in words
+        if term in path.read_text(encoding="utf-8", errors="replace")
     ]
     assert found == []
     assert not (TOP / "uv.lock").exists()

@@ -22,12 +22,12 @@ def test_routing_table_matches_golden_file(pytestconfig: pytest.Config) -> None:
 @pytest.mark.parametrize("mode", ["cloud", "edge"])
 def test_diagram_matches_routing_table(mode: str) -> None:
     drawn, arrows = mermaid(MODULES, mode), 0
-    for _, message, said, got in lines(MODULES, mode):
-        for sender, receiver in itertools.product(said.split(", "), got.split(", ")):
+    for _, message, label, got in lines(MODULES, mode):
+        for sender, receiver in itertools.product(label.split(", "), got.split(", ")):
             if sender not in ("kernel", "-", receiver) and receiver != "-":
                 arrow = re.search(rf'^  {sender} --- \w+\["([^"]*)"\]:::words --> {receiver}$', drawn, re.MULTILINE)
                 assert arrow is not None, (sender, message, receiver)
-                assert message in [word.split()[-1] for word in arrow[1].split("<br>")]
+                assert message in [part.split()[-1] for part in arrow[1].split("<br>")]
                 arrows += 1
     assert arrows > 8
     assert drawn.startswith(f"%% mode {mode}")

@@ -55,7 +55,7 @@ from modules.upgrader.host.system import reboots
 from modules.upgrader.staging.images.request import Evidence, Signature
 from modules.upgrader.staging.images.signatures import Signers, check_signed
 from tests.support.decisions import attempts, kubeadm, packages
-from tests.support.decisions.table import LOCAL, row, told
+from tests.support.decisions.table import LOCAL, row, with_directory
 from tests.support.fakes.edge_host import SCRIPT, EdgeHost, program
 from tests.support.fakes.jobs import NEW, OLD, START, a_job, a_node, an_entry, fleet, success, with_status
 from tests.support.health import CHANGING, CRASHED, WELL, inventory
@@ -118,7 +118,7 @@ def verify(a, online=ONLINE, seen=None, report=None, **settings):
     """Have node a report success, and let 100 s pass."""
     job = settled(a_job("a", verify=Verification(**settings)), nodes={"a": node()})
     given = {"nodes": {"a": a} if a else {}, "online": online, "observations": {"uid-north": {"a": seen or LEASED}}}
-    status = settled(settled(job, said={"a": report or success()}, **given), at=100, **given).status
+    status = settled(settled(job, node_reports={"a": report or success()}, **given), at=100, **given).status
     return status.node_status[0].reason or ("" if status.successful else status.waiting)
 
 
@@ -194,7 +194,7 @@ def observe(hosts):
 SIGNED = signature(DIGEST)
 
 
-@told
+@with_directory
 def trust(_root, signatures=(SIGNED,)):
     check_signed(Evidence(signatures=signatures), DIGEST, [Signers("a setting", (KEY.public_key(),))])
 
@@ -452,9 +452,9 @@ CASES = [
 
 @pytest.mark.parametrize(("decide", "fault", "given"), CASES)
 def test_only_a_known_input_lets_a_change_go_on_silently(decide, fault, given):
-    said = decide(**given)
-    assert bool(said) == (fault != "good"), said
-    assert "internal error" not in said
+    verdict = decide(**given)
+    assert bool(verdict) == (fault != "good"), verdict
+    assert "internal error" not in verdict
 
 
 def test_damaged_manifest_is_named_and_not_taken_for_a_worker():

@@ -55,8 +55,8 @@ def test_single_files_are_restored_by_the_other_release(tmp_path, keadm, earlier
     assert "v1.0.0" in keadm(saver, "backup")
     for name in ("conf", "db"):
         put(tmp_path / "app" / name, "new").chmod(0o666)
-    said = keadm(restorer, "rollback")
-    assert read(tmp_path / "app") == before, said
+    output = keadm(restorer, "rollback")
+    assert read(tmp_path / "app") == before, output
 
 
 @pytest.mark.parametrize("earlier", newest_by_default(WITH_DIRECTORIES), indirect=True, ids=str)

@@ -45,14 +45,16 @@ async def test_transcript_matches(
 ) -> None:
     parts = read(path.read_text(encoding="utf-8"))
     runner = ScenarioRunner(environment, tmp_path)
-    told = []
+    transcripts = []
     for head, _ in parts:
         lines: list[str] = []
         for command in head.splitlines():
             if not command.startswith("#"):
                 lines += await runner.tell(command)
-        told.append((head, lines))
+        transcripts.append((head, lines))
     await runner.simulation.stop()
     if pytestconfig.getoption("--rewrite"):
-        path.write_text(written(told), encoding="utf-8")
-    assert told == read(path.read_text(encoding="utf-8")), "run pytest tests/scenarios --rewrite, and read the diff"
+        path.write_text(written(transcripts), encoding="utf-8")
+    assert transcripts == read(path.read_text(encoding="utf-8")), (
+        "run pytest tests/scenarios --rewrite, and read the diff"
+    )

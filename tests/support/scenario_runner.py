@@ -22,11 +22,11 @@ class ScenarioRunner:
 
     async def tell(self, command: str) -> list[str]:
         """Execute a command and return the transcript lines that it produced."""
-        word, *arguments = command.split()
-        do: Callable[..., Coroutine[Any, Any, None]] = getattr(self, f"do_{word}")
+        verb, *arguments = command.split()
+        do: Callable[..., Coroutine[Any, Any, None]] = getattr(self, f"do_{verb}")
         await do(*arguments)
-        told, self.lines[:] = list(self.lines), []
-        return told
+        transcript, self.lines[:] = list(self.lines), []
+        return transcript
 
     async def do_host(self, name: str, version: str, *more: str) -> None:
         crashes = next((one.partition("=")[2] for one in more if one.startswith("crashes=")), "")
@@ -52,10 +52,10 @@ class ScenarioRunner:
 
     async def do_job(self, name: str, version: str, *more: str) -> None:
         nodes = tuple(one for one in more if "=" not in one)
-        said = dict(one.split("=") for one in more if "=" in one)
+        options = dict(one.split("=") for one in more if "=" in one)
         spec = NodeUpgradeJobSpec(
-            version=version, node_names=nodes, concurrency=int(said.get("concurrency", 1)),
-            failure_tolerate=said.get("tolerate", "0.1"), on_offline=said.get("onOffline", "Skip"),
+            version=version, node_names=nodes, concurrency=int(options.get("concurrency", 1)),
+            failure_tolerate=options.get("tolerate", "0.1"), on_offline=options.get("onOffline", "Skip"),
         )  # fmt: skip
         job = self.simulation.store.add_job(name, spec)
         informer = self.simulation.sides["cloud"].modules["informer"]

@@ -29,14 +29,14 @@ def line(side: str, receiver: str, envelope: Envelope) -> str | None:
     """Format a message like `cloud   taskmanager -> cloudhub  SendToNode edge-1: …`. Return None to omit it."""
     if isinstance(envelope.body, LeadershipChanged):
         return None
-    said = f"{side:<7} {envelope.source} -> {receiver}  {kind(envelope.body)} {brief(envelope.body)}".rstrip()
-    return said if len(said) <= _WIDTH else f"{said[: _WIDTH - 1]}…"
+    description = f"{side:<7} {envelope.source} -> {receiver}  {kind(envelope.body)} {brief(envelope.body)}".rstrip()
+    return description if len(description) <= _WIDTH else f"{description[: _WIDTH - 1]}…"
 
 
 def brief(body: object) -> str:
     """Summarise the relevant fields of a message."""
-    told = _OF_THE_WIRE.get(type(body)) or _OF_THE_CLOUD.get(type(body)) or _OF_THE_HOST.get(type(body))
-    return told(body) if told else _plain(body)
+    describe = _OF_THE_WIRE.get(type(body)) or _OF_THE_CLOUD.get(type(body)) or _OF_THE_HOST.get(type(body))
+    return describe(body) if describe else _plain(body)
 
 
 def _plain(body: object) -> str:

@@ -109,11 +109,11 @@ def test_edgecore_has_every_field_of_the_table_with_its_type(edges):
         wrong = True if kind[0] in "[{" or schema.fields_of(kind) else [1]
         edges[0].write(f"/root/fields/{number}", json.dumps(tree.put({"featureGates": {"None": True}}, keys, wrong)))
     loop = f"for n in $(seq 0 {len(fields) - 1}); do edgecore --config /root/fields/$n 2>&1 | tail -1 || true; done"
-    said = [line for line in edges[0].type(loop).splitlines() if re.match(r"[A-Z]\d{4} ", line)]
+    output_lines = [line for line in edges[0].type(loop).splitlines() if re.match(r"[A-Z]\d{4} ", line)]
     types = {"int64": r"int|int64|v1alpha2\.MqttMode", "float": "float64", "duration": "string"}
     types |= {"uint32": r"v1\.VerbosityLevel", "string": r"string|\w+\.\w+"}
     problems = []
-    for (keys, kind), line in zip(fields.items(), said, strict=True):
+    for (keys, kind), line in zip(fields.items(), output_lines, strict=True):
         other = r"\S*\[\S+|v1\.\w+" if kind[0] in "[{" else r"\w+\.\w+" if schema.fields_of(kind) else kind
         if not re.search(rf"\b{keys[-1]} of type ({types.get(kind, other)})$", line):
             problems.append((schema.show(keys), kind, line))

@@ -126,8 +126,8 @@ def test_settings_reach_a_host_through_edgecore(cluster, workstation, installed)
     assert allowed.replace(",", ", ") in edge.type("beehive keadm targets")
 
     set_values(workstation, "agent.config.upgrader.soak=soon", wait=False)
-    said = "is not a duration"
-    wait_until(lambda: said in json.dumps(pods_of(cluster, "agent")), 300, "the Pod's status says why", pause=1)
+    message = "is not a duration"
+    wait_until(lambda: message in json.dumps(pods_of(cluster, "agent")), 300, "the Pod's status says why", pause=1)
     set_values(workstation, "agent.config.upgrader.soak=30s")
     assert edge.containers() == containers
 

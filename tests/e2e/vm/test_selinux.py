@@ -104,9 +104,9 @@ def test_self_upgrade_labels_the_new_program(cluster, host):
 def test_doctor_names_a_lost_label_and_a_denial(host):
     """Debian's policy lets the agent connect even with this label, so the denial needs another cause."""
     host.type(f"chcon -t lib_t {PROGRAM}; ! runcon system_u:system_r:getty_t:s0 {PROGRAM} version")
-    said = host.type("beehive edge doctor || true")
-    assert "has the type lib_t" in said
-    assert "SELinux denied runcon (unconfined_t) the access transition" in said
+    output = host.type("beehive edge doctor || true")
+    assert "has the type lib_t" in output
+    assert "SELinux denied runcon (unconfined_t) the access transition" in output
 
 
 def test_uninstalling_removes_the_rule(host):

@@ -44,9 +44,14 @@ async def test_both_clients_see_and_change_the_same_job(apiserver: ApiServer, to
         async with _watch(apiserver) as seen:
             status = {"status": {"phase": "InProgress", "total": 1, "nodeStatus": [ENTRY]}}
             assert (await call(apiserver, "PATCH", f"{JOBS}/both/status", status, kind=MERGE)).status == 200
-            told = await _until(seen, lambda one: one["object"].get("status", {}).get("state") == "upgrading")
-            assert told["object"]["status"]["status"][0]["history"]["historyID"] == f"{stored['metadata']['uid']}.1"
-            mine = told["object"]["status"]["status"][0]
+            converted_event = await _until(
+                seen, lambda one: one["object"].get("status", {}).get("state") == "upgrading"
+            )
+            assert (
+                converted_event["object"]["status"]["status"][0]["history"]["historyID"]
+                == f"{stored['metadata']['uid']}.1"
+            )
+            mine = converted_event["object"]["status"]["status"][0]
             mine |= {
                 "state": "completed",
                 "history": {"result": "upgrade_failed_rollback_success", "reason": "too hot"},
@@ -99,15 +104,15 @@ async def test_kubeedge_manifests_apply_repeatedly_in_both_versions(apiserver: A
             written = vector(f"cr_{name}")
             path = JOBS1 if written["apiVersion"].endswith("v1alpha1") else JOBS
             manifest = json.dumps({key: value for key, value in written.items() if key != "status"})
-            for said in ("created", "unchanged"):
+            for verb in ("created", "unchanged"):
                 done = await kubectl(apiserver, "apply", "--validate=strict", "-f", "-", stdin=manifest)
-                assert said in done.stdout, done.stderr
+                assert verb in done.stdout, done.stderr
             current = (await call(apiserver, "GET", f"{path}/job-1")).json()
             answer = await call(apiserver, "PUT", f"{path}/job-1/status", current | {"status": written["status"]})
             assert answer.status == 200, answer.body
-            told = (await call(apiserver, "GET", f"{path}/job-1")).json()
-            assert _holds(told["status"], written["status"])
-            assert _holds(told["spec"], written["spec"])
+            served_job = (await call(apiserver, "GET", f"{path}/job-1")).json()
+            assert _holds(served_job["status"], written["status"])
+            assert _holds(served_job["spec"], written["spec"])
             await asyncio.to_thread(emptied, apiserver)
 
 
@@ -123,14 +128,14 @@ def _holds(whole: Any, part: Any) -> bool:
 async def test_abort_cannot_be_undone_through_v1alpha1(apiserver: ApiServer, token: str) -> None:
     async with webhook(apiserver, token):
         assert (await call(apiserver, "POST", JOBS, job("stop", abort=True))).status == 201
-        told = (await call(apiserver, "GET", f"{JOBS1}/stop")).json()
-        told["metadata"]["labels"] = {"a": "b"}
-        assert (await call(apiserver, "PUT", f"{JOBS1}/stop", told)).status == 200, "a label is nobody's business"
-        del told["metadata"]["annotations"], told["metadata"]["resourceVersion"]
-        told["metadata"]["resourceVersion"] = (await call(apiserver, "GET", f"{JOBS1}/stop")).json()["metadata"][
+        served_job = (await call(apiserver, "GET", f"{JOBS1}/stop")).json()
+        served_job["metadata"]["labels"] = {"a": "b"}
+        assert (await call(apiserver, "PUT", f"{JOBS1}/stop", served_job)).status == 200, "a label is nobody's business"
+        del served_job["metadata"]["annotations"], served_job["metadata"]["resourceVersion"]
+        served_job["metadata"]["resourceVersion"] = (await call(apiserver, "GET", f"{JOBS1}/stop")).json()["metadata"][
             "resourceVersion"
         ]
-        refusal = await call(apiserver, "PUT", f"{JOBS1}/stop", told)
+        refusal = await call(apiserver, "PUT", f"{JOBS1}/stop", served_job)
         assert refusal.status == 422
         assert "spec.abort: an abort cannot be undone; create a new job" in refusal.json()["message"]
         assert (await call(apiserver, "GET", f"{JOBS}/stop")).json()["spec"]["abort"] is True
@@ -149,11 +154,11 @@ BAD: tuple[tuple[dict[str, Any], str], ...] = (
 
 async def test_v1alpha1_schema_gives_same_validation_messages(apiserver: ApiServer, token: str) -> None:
     async with webhook(apiserver, token):
-        for fields, said in BAD:
+        for fields, message in BAD:
             body = job("bad", "v1alpha1", **fields)
             refusal = await call(apiserver, "POST", f"{JOBS1}?dryRun=All", body)
             assert refusal.status == 422, refusal.body
-            assert said in refusal.json()["message"]
+            assert message in refusal.json()["message"]
 
 
 async def test_only_v1alpha1_is_unavailable_while_webhook_is_down(apiserver: ApiServer, token: str) -> None:
@@ -176,9 +181,12 @@ async def test_only_v1alpha1_is_unavailable_while_webhook_is_down(apiserver: Api
     assert (await call(apiserver, "GET", JOBS)).status == 200
     assert (await call(apiserver, "DELETE", f"{JOBS}/ssa")).status == 200
     async with webhook(apiserver, token, secrets):
-        told = (await call(apiserver, "GET", f"{JOBS1}/old")).json()
-        assert told["status"]["status"][0]["state"] == "upgrading"
-        assert json.loads(told["metadata"]["annotations"]["operations.kubeedge.io/only-in-v1alpha2"])["suspend"] is True
+        served_job = (await call(apiserver, "GET", f"{JOBS1}/old")).json()
+        assert served_job["status"]["status"][0]["state"] == "upgrading"
+        assert (
+            json.loads(served_job["metadata"]["annotations"]["operations.kubeedge.io/only-in-v1alpha2"])["suspend"]
+            is True
+        )
 
 
 @pytest.mark.exhaustive
@@ -189,8 +197,8 @@ async def test_a_job_of_5000_nodes_through_v1alpha1(apiserver: ApiServer, token:
         assert (await call(apiserver, "POST", JOBS, job("large", nodeNames=names))).status == 201
         status = {"status": {"phase": "InProgress", "nodeStatus": entries}}
         assert (await call(apiserver, "PATCH", f"{JOBS}/large/status", status, kind=MERGE)).status == 200
-        told = (await call(apiserver, "GET", f"{JOBS1}/large")).json()
-        assert len(told["status"]["status"]) == 5000
+        served_job = (await call(apiserver, "GET", f"{JOBS1}/large")).json()
+        assert len(served_job["status"]["status"]) == 5000
         odd = [{"op": "replace", "path": "/status/status/4999/state", "value": "Checking"}]
         answer = await call(apiserver, "PATCH", f"{JOBS1}/large/status", odd, kind="application/json-patch+json")
         assert answer.status == 200, answer.body[:500]
@@ -217,10 +225,10 @@ def test_kubectl_explain_describes_every_field_of_both_versions(apiserver: ApiSe
         (served,) = (one for name, one in document.items() if name.endswith(".NodeUpgradeJob"))
         fields = [(where, one["description"]) for where, one in every(ours) if where and "description" in one]
         assert len(fields) > 40
-        told = {where: one.get("description") for where, one in every(served)}
+        descriptions = {where: one.get("description") for where, one in every(served)}
         for where, description in fields:
             if not where.startswith((".apiVersion", ".kind")):  # the server supplies these two descriptions
-                assert told[where] == description
+                assert descriptions[where] == description
     text = " ".join(
         apiserver.kubectl(
             "explain", "nuj.spec.imageDigestGatter.value", "--api-version=operations.kubeedge.io/v1alpha1"

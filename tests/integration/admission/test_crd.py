@@ -183,14 +183,16 @@ BAD: list[tuple[dict[str, Any], str, str]] = [
 ]  # fmt: skip
 
 
-@pytest.mark.parametrize(("fields", "where", "said"), BAD, ids=[f"{where}-{n}" for n, (_, where, _) in enumerate(BAD)])
+@pytest.mark.parametrize(
+    ("fields", "where", "message"), BAD, ids=[f"{where}-{n}" for n, (_, where, _) in enumerate(BAD)]
+)
 def test_invalid_job_is_rejected_with_its_message(
-    jobs: ApiServer, fields: dict[str, Any], where: str, said: str
+    jobs: ApiServer, fields: dict[str, Any], where: str, message: str
 ) -> None:
     refusal = jobs.request("POST", JOBS, job(**fields))
     assert refusal.status == 422, refusal.body
     causes = {cause["field"]: cause["message"] for cause in refusal.json()["details"]["causes"]}
-    assert said in causes[where], causes
+    assert message in causes[where], causes
 
 
 @pytest.mark.parametrize("version", ["2.90", "v1.9.789.46"])
@@ -266,16 +268,16 @@ def merge(jobs: ApiServer, fields: dict[str, Any]) -> Any:
 
 
 @pytest.mark.parametrize(
-    ("born", "change", "where", "said"), CHANGES, ids=[f"{c[2]}-{n}" for n, c in enumerate(CHANGES)]
+    ("born", "change", "where", "message"), CHANGES, ids=[f"{c[2]}-{n}" for n, c in enumerate(CHANGES)]
 )
 def test_change_to_immutable_field_is_rejected_at_that_field(
-    jobs: ApiServer, born: dict[str, Any], change: dict[str, Any], where: str, said: str
+    jobs: ApiServer, born: dict[str, Any], change: dict[str, Any], where: str, message: str
 ) -> None:
     assert jobs.request("POST", JOBS, job(**born)).status == 201
     refusal = merge(jobs, change)
     assert refusal.status == 422, refusal.body
     causes = refusal.json()["details"]["causes"]
-    assert [(cause["field"], without_value(cause["message"])) for cause in causes] == [(where, said)]
+    assert [(cause["field"], without_value(cause["message"])) for cause in causes] == [(where, message)]
 
 
 def test_retry_cannot_be_raised_until_its_attempt_overflows(jobs: ApiServer) -> None:
@@ -378,11 +380,11 @@ def test_columns_short_name_and_category(jobs: ApiServer) -> None:
 
 
 def test_kubectl_explain_shows_meaning_unit_and_default(server: ApiServer) -> None:
-    told = " ".join(server.kubectl("explain", "nuj.spec.failureTolerate").split())
-    assert "FIELD: failureTolerate <string>" in told
-    assert "a ratio from 0 to 1 such as 0.1, or a percentage such as 10%" in told
-    assert "Default 0.1." in told
-    told = " ".join(server.kubectl("explain", "nuj.spec.timeoutSeconds").split())
-    assert "FIELD: timeoutSeconds <integer>" in told
-    assert "Seconds that a node may go without" in told
+    explanation = " ".join(server.kubectl("explain", "nuj.spec.failureTolerate").split())
+    assert "FIELD: failureTolerate <string>" in explanation
+    assert "a ratio from 0 to 1 such as 0.1, or a percentage such as 10%" in explanation
+    assert "Default 0.1." in explanation
+    explanation = " ".join(server.kubectl("explain", "nuj.spec.timeoutSeconds").split())
+    assert "FIELD: timeoutSeconds <integer>" in explanation
+    assert "Seconds that a node may go without" in explanation
     assert "rolled back" in server.kubectl("explain", "nuj.status.failed")

@@ -17,7 +17,7 @@ NODES = names(2)
 EVENTS = "/api/v1/namespaces/default/events"
 
 
-def is_told(field: RolloutEnvironment) -> bool:
+def has_crd_warning(field: RolloutEnvironment) -> bool:
     return b"beehive crd | kubectl apply" in field.server.request("GET", EVENTS).body
 
 
@@ -32,7 +32,7 @@ def test_job_reports_kubeedge_crd_and_continues_with_beehive_crd(own_apiserver: 
         cloud.wait_until_ready()
         with field.edges(work=0.2) as edges:
             field.apply_job("north", NODES, concurrency=2)
-            field.wait(lambda: is_told(field), "it is said")
+            field.wait(lambda: has_crd_warning(field), "it is said")
             time.sleep(5)  # allow several more attempts
             assert cloud.log.read_text().count("the API server rejected a write to job north") == 1
             assert not field.held_nodes()
@@ -66,7 +66,7 @@ def test_job_stays_suspended_after_beehive_crd_is_restored(own_apiserver: ApiSer
             suspend(True)
             own_apiserver.apply(kubeedges_crd())
             field.wait(lambda: "suspend" not in spec(), "KubeEdge's definition rules")
-            field.wait(lambda: is_told(field), "the node's word could not be written")
+            field.wait(lambda: has_crd_warning(field), "the node's word could not be written")
             own_apiserver.apply(crd())
             field.wait(lambda: field.status("north").get("successful") == 1, "its word stands")
             time.sleep(3)  # long enough for the next node to be started

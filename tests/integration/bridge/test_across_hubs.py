@@ -102,40 +102,40 @@ async def received(websocket):
     return wire.from_cloud((await asyncio.wait_for(websocket.recv(), LONG)).encode()).body
 
 
-async def say(websocket, node, body):
+async def send_to_cloud(websocket, node, body):
     await websocket.send(wire.to_cloud(body, node, "m", 1.0).decode())
 
 
 async def test_session_on_another_hub_fences_the_old_one(tmp_path):
     async with site(tmp_path) as both:
         old = await both.connect(both.hubs[0], "edge-a")
-        first = await both.peers.heard(NodeOnline)
+        first = await both.peers.receive(NodeOnline)
         old.transport.pause_reading()  # as if its network were gone
         new = await both.connect(both.hubs[1], "edge-a")
-        second = await both.peers.heard(NodeOnline)
+        second = await both.peers.receive(NodeOnline)
         assert second.epoch > first.epoch
-        await say(old, "edge-a", report(1))
+        await send_to_cloud(old, "edge-a", report(1))
         await both.peers.send(SendToNode(node="edge-a", body=TASK))
         assert await received(new) == TASK
         old.transport.resume_reading()
         assert (await closed(old)).rcvd.code == 1008
-        await say(new, "edge-a", report(2))
-        heard = await both.peers.heard(NodeMessage)
-        assert (heard.epoch, heard.body) == (second.epoch, report(2))
+        await send_to_cloud(new, "edge-a", report(2))
+        delivered = await both.peers.receive(NodeMessage)
+        assert (delivered.epoch, delivered.body) == (second.epoch, report(2))
         assert (both.peers.all_of(NodeOffline), both.peers.all_of(RecordEvent)) == ([], [])
 
 
 async def test_clone_on_another_hub_is_detected_and_gets_no_task(tmp_path):
     async with site(tmp_path) as both:
         original = await both.connect(both.hubs[0], "edge-a")
-        await both.peers.heard(NodeOnline)
+        await both.peers.receive(NodeOnline)
         clone = await both.connect(both.hubs[1], "edge-a")
-        await both.peers.heard(NodeOnline)
+        await both.peers.receive(NodeOnline)
         await both.peers.send(SendToNode(node="edge-a", body=TASK))
         end = await closed(original)
         assert (end.rcvd.code, wire.spread_of(end.rcvd.reason)) == (1012, 30.0)
-        assert (await both.peers.heard(RecordEvent)).reason == "DuplicateIdentity"
-        assert (await both.peers.heard(NodeOnline)).duplicate
+        assert (await both.peers.receive(RecordEvent)).reason == "DuplicateIdentity"
+        assert (await both.peers.receive(NodeOnline)).duplicate
         await echo(clone)  # This is the first frame that the clone receives.
 
 
@@ -190,13 +190,13 @@ async def test_nothing_is_lost_or_repeated_while_nats_is_down_and_presence_is_un
         one.nats.members[0].kill()
         large = report(2, reason="x" * (wire.MAX_BYTES - 1000))  # Three of these exceed NATS's payload limit.
         for body in (report(1), large, large, large, report(3)):
-            await say(websocket, "edge-a", body)
+            await send_to_cloud(websocket, "edge-a", body)
         await one.peers.send(SendToNode(node="edge-a", body=TASK))
         await one.wait_for(["edge-a"], known=False)
         assert one.peers.all_of(PresenceChanged)[-1].open_since == 0.0
         one.nats.start()
         assert await received(websocket) == TASK
-        assert [(await one.peers.heard(NodeMessage)).body.revision for _ in range(5)] == [1, 2, 2, 2, 3]
+        assert [(await one.peers.receive(NodeMessage)).body.revision for _ in range(5)] == [1, 2, 2, 2, 3]
         await one.wait_for(["edge-a"], known=True)
         await echo(websocket)
         assert (len(one.peers.all_of(NodeMessage)), one.peers.all_of(NodeOffline)) == (5, [])
@@ -250,10 +250,10 @@ async def test_full_hub_refuses_and_the_agent_tries_another(tmp_path):
         await both.connect(full, "edge-a")
         with pytest.raises(InvalidStatus, match="503"):
             await both.connect(full, "edge-b")
-        await until(lambda: NodesRefused(nodes=("edge-b",)) in both.peers.said, "the leader learns of it", LONG)
+        await until(lambda: NodesRefused(nodes=("edge-b",)) in both.peers.sent, "the leader learns of it", LONG)
         await echo(await both.connect(full, "edge-a"))  # A node may replace its own session.
         async with edge(tmp_path / "edge-b", full.server, other.server) as (_, host):
-            assert (await host.heard(CloudReached)).url == f"wss://{other.server}"
+            assert (await host.receive(CloudReached)).url == f"wss://{other.server}"
 
 
 async def test_hubs_share_the_bandwidth_limit(tmp_path):
@@ -272,9 +272,9 @@ async def test_hubs_share_the_bandwidth_limit(tmp_path):
 async def test_each_hub_gets_the_outcome_of_its_own_post(tmp_path):
     async with site(tmp_path) as both:
         posts = [asyncio.ensure_future(one.cloudhub._running._posts.ask("a", report(1))) for one in both.processes[:1]]
-        first = await both.peers.heard(NodeMessage)
+        first = await both.peers.receive(NodeMessage)
         posts.append(asyncio.ensure_future(both.processes[1].cloudhub._running._posts.ask("b", report(1))))
-        second = await both.peers.heard(NodeMessage)
+        second = await both.peers.receive(NodeMessage)
         await both.peers.send(PostResult(ticket=second.ticket, outcome="unknown"))
         await both.peers.send(PostResult(ticket=first.ticket, outcome="seen"))
         assert await asyncio.gather(*posts) == ["seen", "unknown"]
@@ -282,7 +282,7 @@ async def test_each_hub_gets_the_outcome_of_its_own_post(tmp_path):
 
 async def test_controller_gives_a_hub_only_its_own_objects(tmp_path):
     async with site(tmp_path, hubs=1) as one:
-        hub, asked = one.processes[0].endpoints["cloudhub"], len(one.peers.said)
+        hub, asked = one.processes[0].endpoints["cloudhub"], len(one.peers.sent)
         foreign = (
             GetSecret(name="beehive-nats-controller"),
             PutSecret(name="beehive-revoked", data={}, resource_version=""),
@@ -291,7 +291,7 @@ async def test_controller_gives_a_hub_only_its_own_objects(tmp_path):
         for request in foreign:
             with pytest.raises(PeerFailedError, match="does not allow"):
                 await hub.ask(request)
-        assert not [body for body in one.peers.said[asked:] if body in foreign]
+        assert not [body for body in one.peers.sent[asked:] if body in foreign]
 
 
 async def test_nats_keeps_each_certificate_to_its_role(tmp_path):

@@ -38,11 +38,11 @@ def _command_line(entry: Path) -> bytes:
 def test_rollout_has_three_outcomes_and_matching_versions(tmp_path: Path) -> None:
     done = demo("--json", directory=tmp_path)
     assert done.returncode == 0, done.stderr
-    told = json.loads(done.stdout)
+    summary = json.loads(done.stdout)
     assert len(done.stdout.splitlines()) == 1
-    assert (told["job"], told["phase"]) == ("demo", "Completed")
-    assert told["seconds"] > 0
-    outcomes = {name: (node["phase"], node["reasonCode"], node["running"]) for name, node in told["nodes"].items()}
+    assert (summary["job"], summary["phase"]) == ("demo", "Completed")
+    assert summary["seconds"] > 0
+    outcomes = {name: (node["phase"], node["reasonCode"], node["running"]) for name, node in summary["nodes"].items()}
     assert outcomes == {
         "edge-1": ("Successful", "", "v1.23.0"),
         "edge-2": ("Failure", "RolledBack", "v1.22.0"),
@@ -50,7 +50,7 @@ def test_rollout_has_three_outcomes_and_matching_versions(tmp_path: Path) -> Non
         "edge-4": ("Skipped", "NotConnected", "v1.22.0"),
         "edge-5": ("Successful", "", "v1.23.0"),
     }
-    assert {(node["from"], node["to"]) for node in told["nodes"].values()} == {("v1.22.0", "v1.23.0")}
+    assert {(node["from"], node["to"]) for node in summary["nodes"].values()} == {("v1.22.0", "v1.23.0")}
     assert list(tmp_path.glob("beehive-demo-*")) == []
     assert left_behind(tmp_path) == []
     assert "its power was cut during the upgrade" in done.stderr
@@ -60,9 +60,9 @@ def test_rollout_has_three_outcomes_and_matching_versions(tmp_path: Path) -> Non
 def test_staged_rollout_upgrades_the_canary_the_rest_and_the_late_host(tmp_path: Path) -> None:
     done = demo("--json", "--scenario", "stages", directory=tmp_path)
     assert done.returncode == 0, done.stderr
-    told = json.loads(done.stdout)
-    assert (told["phase"], told["stages"]) == ("Completed", {"canary": 1, "rest": 2})
-    assert [node["running"] for node in told["nodes"].values()] == ["v1.23.0"] * 4
+    summary = json.loads(done.stdout)
+    assert (summary["phase"], summary["stages"]) == ("Completed", {"canary": 1, "rest": 2})
+    assert [node["running"] for node in summary["nodes"].values()] == ["v1.23.0"] * 4
     assert "beehive rollout approve demo canary" in done.stderr
     assert left_behind(tmp_path) == []
 
@@ -94,13 +94,15 @@ NOTES = {
 def test_scenario_ends_as_described(tmp_path: Path, scene: str) -> None:
     done = demo("--json", "--scenario", scene, directory=tmp_path)
     assert done.returncode == 0, done.stderr
-    told = json.loads(done.stdout)
-    assert (told["scene"], told["asTold"]) == (scene, True)
-    assert told["seconds"] > 0
-    outcomes = {name: "/".join(filter(None, (one["phase"], one["reasonCode"]))) for name, one in told["nodes"].items()}
-    assert (told["phase"], outcomes) == TOLD[scene]
+    summary = json.loads(done.stdout)
+    assert (summary["scene"], summary["asTold"]) == (scene, True)
+    assert summary["seconds"] > 0
+    outcomes = {
+        name: "/".join(filter(None, (one["phase"], one["reasonCode"]))) for name, one in summary["nodes"].items()
+    }
+    assert (summary["phase"], outcomes) == TOLD[scene]
     running = {name: "v1.23.0" if phase == "Successful" else "v1.22.0" for name, phase in outcomes.items()}
-    assert {name: one["running"] for name, one in told["nodes"].items()} == running
+    assert {name: one["running"] for name, one in summary["nodes"].items()} == running
     assert NOTES.get(scene, "") in done.stderr
     assert left_behind(tmp_path) == []
 
@@ -138,9 +140,9 @@ def test_interrupted_demo_leaves_nothing_behind(tmp_path: Path, number: signal.S
             if "InProgress" in line:
                 break
         running.send_signal(number)
-        said = running.stdout.read()
+        output = running.stdout.read()
         running.wait(60)
-    assert "Traceback" not in said
+    assert "Traceback" not in output
     assert list(tmp_path.glob("beehive-demo-*")) == []
     assert left_behind(tmp_path) == []
 
@@ -154,10 +156,10 @@ def test_demo_that_keeps_running_serves_kubectl(tmp_path: Path) -> None:
         env=environment,
     ) as running:  # fmt: skip
         assert running.stdout is not None
-        told: list[str] = []
-        while not told or "kubectl --kubeconfig" not in told[-1]:
-            told.append(next(running.stdout))
-        command = told[-1].split()
+        output_lines: list[str] = []
+        while not output_lines or "kubectl --kubeconfig" not in output_lines[-1]:
+            output_lines.append(next(running.stdout))
+        command = output_lines[-1].split()
         asked = subprocess.run(
             (KUBECTL.path(), *command[1:]), capture_output=True, text=True, env=environment, timeout=60, check=False
         )
@@ -167,7 +169,7 @@ def test_demo_that_keeps_running_serves_kubectl(tmp_path: Path) -> None:
         subprocess.run(forget_settings, capture_output=True, env=environment, timeout=60, check=False)
         without_settings = CliRunner().invoke(beehive, doctor)
         running.send_signal(signal.SIGINT)
-        assert running.wait(60) == 0, told
+        assert running.wait(60) == 0, output_lines
     # One host is offline on purpose, and the demo has no RBAC.
     expected = {("agents", "warning"), ("permissions", "unknown"), ("limits", "unknown")}
     assert complaints(examined) == expected, examined.stdout

@@ -25,10 +25,16 @@ def options(directory, etcd):
 def test_node_passes_through_all_states_and_the_upgrade_waits(tmp_path):
     done = subprocess.run((*DEMO, "--json"), capture_output=True, check=False, **options(tmp_path, PACKAGED_ETCD))
     assert done.returncode == 0, done.stderr
-    told = json.loads(done.stdout)
-    assert told["etcdIsVoter"] == ["NotAMember", "MemberIsLearner", "MemberNotLearner", "Unhealthy", "MemberNotLearner"]
-    assert all("unresponsive: server-3" in told["waited"][name] for name in ("server-1", "server-2"))
-    assert [one["running"] for one in told["nodes"].values()] == ["v1.23.0"] * 3
+    summary = json.loads(done.stdout)
+    assert summary["etcdIsVoter"] == [
+        "NotAMember",
+        "MemberIsLearner",
+        "MemberNotLearner",
+        "Unhealthy",
+        "MemberNotLearner",
+    ]
+    assert all("unresponsive: server-3" in summary["waited"][name] for name in ("server-1", "server-2"))
+    assert [one["running"] for one in summary["nodes"].values()] == ["v1.23.0"] * 3
     assert list(tmp_path.glob("beehive-demo-*")) == []
 
 

@@ -56,12 +56,12 @@ async def test_difference_stands_while_hashes_fail_and_for_the_next_observer(tmp
     with FaultyCluster(tmp_path, 3) as cluster:
         diverge(cluster, "server-2")
         async with observing(cluster) as first:
-            await first.says("server-2: its data differs")
+            await first.wait_for_reason("server-2: its data differs")
             for fault in (cluster.slow_hash, cluster.failing_hash):
                 fault("server-3")
                 assert "server-2: its data differs" in (await first.closed())["server-1"]
         async with observing(cluster) as unaware:
-            await unaware.says("the members' data could not be compared (no hash from https://")
+            await unaware.wait_for_reason("the members' data could not be compared (no hash from https://")
         async with observing(cluster) as second:
             second.stored = first.stored
             assert "server-2: its data differs" in (await second.closed())["server-1"]
@@ -94,7 +94,7 @@ async def test_difference_is_found_in_a_large_database_with_and_without_a_scan(t
         for is_scanned in (True, False):
             before = scans(cluster)
             async with observing(cluster) as gate:
-                await gate.says("server-2: its data differs")
+                await gate.wait_for_reason("server-2: its data differs")
             assert min(one.db_in_use for one in gate.result.observed.probes.values()) > 256e6
             assert (scans(cluster) != before) == is_scanned
             compact(cluster)
@@ -107,7 +107,7 @@ async def test_frozen_link_is_found_and_stands_while_the_metrics_fail(tmp_path, 
         async with open_gate(cluster) as gate:
             leader, one, other = cluster.settle()
             cluster.links.frozen.add(frozenset((one, other)))
-            await gate.says(f"{one}: the heartbeats of another member do not reach it")
+            await gate.wait_for_reason(f"{one}: the heartbeats of another member do not reach it")
             for fault in (cluster.slow_metrics, cluster.failing_metrics):
                 for name in cluster.voters:
                     fault(name)
@@ -116,7 +116,7 @@ async def test_frozen_link_is_found_and_stands_while_the_metrics_fail(tmp_path, 
                 cluster.heal()
                 await gate.opens()
                 cluster.failing_metrics(name)
-                await gate.says("could not be checked")
+                await gate.wait_for_reason("could not be checked")
 
 
 @pytest.mark.parametrize(
@@ -172,4 +172,4 @@ async def test_metrics_that_were_never_there_are_reported_unless_they_are_config
             assert "the links of server-2 are not checked" in gate.report.unobserved[0]
         for name, why in (("server-2", "responds with HTTP 404"), ("server-1", "belongs to another member")):
             async with observing(cluster, metrics_url=cluster[name].client_url.replace("127.0.0.1", "{host}")) as gate:
-                await gate.says(why)
+                await gate.wait_for_reason(why)

@@ -149,9 +149,9 @@ async def test_wrong_http_url_is_reported_only_when_needed(etcd_cluster: EtcdClu
     async with watching(etcd_cluster, http_url=closed) as watch:
         assert (await watch.one_pass()).observed.endpoint_problems == {}
         hung.process.pause()
-        told = (await watch.one_pass()).observed.endpoint_problems["etcdmanager.httpUrl"]
-        assert closed in told or "127.0.0.1" in told
-        assert "onnect" in told
+        problem = (await watch.one_pass()).observed.endpoint_problems["etcdmanager.httpUrl"]
+        assert closed in problem or "127.0.0.1" in problem
+        assert "onnect" in problem
         hung.process.resume()
 
 

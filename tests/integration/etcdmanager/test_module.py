@@ -28,14 +28,14 @@ async def begin(peers: Peers) -> FakeInformer:
 async def judged(peers: Peers, node: str, reason: str) -> str:
     """Wait until the Node's condition is written with this reason, and return its message."""
     while True:
-        said = await peers.heard(PatchNodeCondition)
-        if (said.name, said.condition.reason) == (f"node-of-{node}", reason):
-            return said.condition.message
+        request = await peers.receive(PatchNodeCondition)
+        if (request.name, request.condition.reason) == (f"node-of-{node}", reason):
+            return request.condition.message
 
 
 async def stale(peers: Peers) -> str:
     """Wait for the next evaluation which says that the cluster is unreachable."""
-    while "no etcd endpoint responds" not in (reason := (await peers.heard(QuorumEvaluated)).reason):
+    while "no etcd endpoint responds" not in (reason := (await peers.receive(QuorumEvaluated)).reason):
         pass
     return reason
 
@@ -49,20 +49,20 @@ async def test_each_state_is_distinguished_and_written_once(etcd_cluster: EtcdCl
         side = await begin(peers)
         await judged(peers, "nobody", "NotAMember")
         while module.counters["conditions_written"] < 5:
-            await peers.heard(QuorumEvaluated)
+            await peers.receive(QuorumEvaluated)
         assert side.reasons() == {
             "node-of-server-1": "MemberNotLearner", "node-of-server-2": "MemberNotLearner",
             "node-of-server-3": "MemberNotLearner", "node-of-server-4": "MemberIsLearner",
             "node-of-nobody": "NotAMember",
         }  # fmt: skip
-        await peers.heard(QuorumEvaluated)
-        evaluation = await peers.heard(QuorumEvaluated)
+        await peers.receive(QuorumEvaluated)
+        evaluation = await peers.receive(QuorumEvaluated)
         assert evaluation.critical_nodes == ()
         assert module.counters["conditions_written"] == 5
         learner.process.resume()
         await judged(peers, "server-4", "MemberNotLearner")
         while module.gauges["etcd_voters"] != 4:
-            await peers.heard(QuorumEvaluated)
+            await peers.receive(QuorumEvaluated)
         assert module.counters["promote_done"] == 1
 
 
@@ -76,9 +76,9 @@ async def test_hung_member_affects_only_its_own_condition_and_recovers(
         hung.process.pause()
         message = await judged(peers, "server-3", "Unhealthy")
         assert message.startswith(f"failed to check etcd member status: {hung.client_url} did not respond in 1 s")
-        await peers.heard(QuorumEvaluated)
+        await peers.receive(QuorumEvaluated)
         assert side.reasons()["node-of-server-1"] == side.reasons()["node-of-server-2"] == "MemberNotLearner"
-        while (await peers.heard(QuorumEvaluated)).critical_nodes != ("node-of-server-1", "node-of-server-2"):
+        while (await peers.receive(QuorumEvaluated)).critical_nodes != ("node-of-server-1", "node-of-server-2"):
             pass
         hung.process.resume()
         await judged(peers, "server-3", "MemberNotLearner")

@@ -40,8 +40,8 @@ def test_learner_join_and_member_failure_are_published(etcd_place: EtcdEnvironme
     bad = etcd_place.status()
     assert bad.returncode == 1
     assert "Unhealthy: connection refused" in bad.stdout
-    told: Any = json.loads(etcd_place.status("-o", "json").stdout)
-    assert (told["healthy"], told["living"], told["needed"], told["stale"]) == (False, 3, 3, "")
-    assert {one["node"]: one["mayGoDown"] for one in told["members"]} == {
+    status: Any = json.loads(etcd_place.status("-o", "json").stdout)
+    assert (status["healthy"], status["living"], status["needed"], status["stale"]) == (False, 3, 3, "")
+    assert {one["node"]: one["mayGoDown"] for one in status["members"]} == {
         "node-1": "no", "node-2": "no", "node-3": "no", "node-4": "yes"
     }  # fmt: skip

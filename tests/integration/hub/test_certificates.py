@@ -63,12 +63,12 @@ async def test_revoked_node_is_disconnected_and_can_rejoin(tmp_path: Path) -> No
         await cloud.join("edge-b", tmp_path / "b")
         old, other = await raw(cloud.server, tmp_path / "a"), await raw(cloud.server, tmp_path / "b")
         for _ in range(2):
-            await cloud.peers.heard(NodeOnline)
+            await cloud.peers.receive(NodeOnline)
         await cloud.revoke("edge-a", "stolen")
         end = await closed(old)
         assert end.rcvd is not None
         assert (end.rcvd.code, end.rcvd.reason) == (1008, "its certificate was revoked: stolen")
-        assert (await cloud.peers.heard(NodeOffline)).node == "edge-a"
+        assert (await cloud.peers.receive(NodeOffline)).node == "edge-a"
         assert await forbidden(raw(cloud.server, tmp_path / "a")) == "its certificate was revoked: stolen"
         async with client(cloud, tmp_path / "a") as http:  # the revoked certificate cannot be renewed
             answer = await certificate(http, "edge-a", csr())
@@ -77,7 +77,7 @@ async def test_revoked_node_is_disconnected_and_can_rejoin(tmp_path: Path) -> No
         await cloud.join("edge-a", tmp_path / "a")  # a new token allows the node to rejoin
         await until(lambda: Environment().now() >= identity.read(tmp_path / "a").begins, "the new certificate is good")
         await raw(cloud.server, tmp_path / "a")
-        assert (await cloud.peers.heard(NodeOnline)).node == "edge-a"
+        assert (await cloud.peers.receive(NodeOnline)).node == "edge-a"
         await (await other.ping())
         assert cloud.counted("cut_revoked") == 1
 
@@ -93,8 +93,8 @@ async def test_long_unicode_revocation_reason_does_not_affect_other_nodes(tmp_pa
         end = await closed(revoked)
         assert end.rcvd is not None
         assert end.rcvd.code == 1008
-        for said in (end.rcvd.reason, await forbidden(raw(cloud.server, tmp_path / "edge-a"))):  # reconnects
-            assert said.startswith("its certificate was revoked: 设备于三月三日在上海仓库被盗")
+        for reason_text in (end.rcvd.reason, await forbidden(raw(cloud.server, tmp_path / "edge-a"))):  # reconnects
+            assert reason_text.startswith("its certificate was revoked: 设备于三月三日在上海仓库被盗")
         await (await other.ping())
 
 
@@ -126,10 +126,10 @@ async def test_edge_renews_certificate_before_expiry_and_uses_it(tmp_path: Path)
         await cloud.join("edge-a", tmp_path / "a")
         before = identity.read(tmp_path / "a")
         async with edge(tmp_path / "a", cloud.server) as (uplink, host):
-            await host.heard(CloudReached)
+            await host.receive(CloudReached)
             await until(lambda: uplink.counters["renewals"] >= 1, "it renews")
             assert Environment().now() < before.ends
-            await host.heard(CloudReached, timeout=5)
+            await host.receive(CloudReached, timeout=5)
             await until(lambda: Environment().now() > before.ends + 0.5, "the first one ends")
             assert (await cloud.online()).sessions[0].node == "edge-a"
         after = identity.read(tmp_path / "a")
@@ -172,7 +172,7 @@ async def test_expired_edge_rejoins_with_token_or_explains_how(tmp_path: Path) -
         token = tmp_path / "token"
         token.write_text(cloud.secrets.token("edge-a", token_id="again") + "\n")
         async with edge(tmp_path / "a", cloud.server, token_file=str(token)) as (uplink, host):
-            await host.heard(CloudReached)
+            await host.receive(CloudReached)
         assert identity.read(tmp_path / "a").ends > Environment().now() + 86400
 
 
@@ -200,7 +200,7 @@ async def test_power_cut_during_renewal_leaves_valid_identity(
                     tmp_path / "a", cloud.url.replace("127.0.0.1", "localhost") if elsewhere else "", Through(context)
                 )
         async with edge(tmp_path / "a", cloud.server) as (_, host):
-            await host.heard(CloudReached)
+            await host.receive(CloudReached)
 
 
 # ---- the hub's certificate and CA -----------------------------------------------------------------------------------
@@ -212,13 +212,13 @@ async def test_hub_certificate_is_replaced_without_dropping_connections(tmp_path
         await cloud.lead()
         await cloud.join("edge-a", tmp_path / "a")
         websocket = await raw(cloud.server, tmp_path / "a")
-        await cloud.peers.heard(NodeOnline)
+        await cloud.peers.receive(NodeOnline)
         before = await hubs_certificate(cloud, tmp_path / "a")
         cloud.secrets.write("beehive-hub", {})  # as if another replica or an operator had removed it
         cloud.peers.publish(SecretChanged(name="beehive-hub"))
         await until_another(cloud, tmp_path / "a", before)
         await websocket.send(wire.to_cloud(report(1), "edge-a", "m-1", 1.0).decode())
-        assert (await cloud.peers.heard(NodeMessage)).node == "edge-a"
+        assert (await cloud.peers.receive(NodeMessage)).node == "edge-a"
         assert cloud.peers.all_of(NodeOffline) == []
 
 
@@ -232,7 +232,7 @@ async def test_ca_is_rotated_with_overlap_and_then_retired(tmp_path: Path) -> No
         await cloud.join("edge-a", tmp_path / "a")
         shutil.copytree(tmp_path / "a", tmp_path / "left behind")
         standing = await raw(cloud.server, tmp_path / "a")
-        await cloud.peers.heard(NodeOnline)
+        await cloud.peers.receive(NodeOnline)
         old = await hubs_certificate(cloud, tmp_path / "a")
         made = await change_ca(cloud, lambda one: pki.rotate(one, Environment().now()))
         await until_another(cloud, tmp_path / "a", old)
@@ -240,12 +240,12 @@ async def test_ca_is_rotated_with_overlap_and_then_retired(tmp_path: Path) -> No
         assert cloud.peers.all_of(NodeOffline) == []  # no node was disconnected
         await cloud.join("edge-b", tmp_path / "b")  # trusts only the new CA
         async with edge(tmp_path / "b", cloud.server) as (_, host):
-            await host.heard(CloudReached)
+            await host.receive(CloudReached)
         async with edge(tmp_path / "a", cloud.server) as (
             uplink,
             host,
         ):  # trusts only the old CA, and relies on the cross-signature
-            await host.heard(CloudReached)
+            await host.receive(CloudReached)
             uplink._renewer._draw = 0.0
             uplink._renewer._changed.set()
             await until(lambda: uplink.counters["renewals"] == 1, "it hears of the new CA and renews")
@@ -261,7 +261,7 @@ async def test_ca_is_rotated_with_overlap_and_then_retired(tmp_path: Path) -> No
             await raw(cloud.server, tmp_path / "left behind", context=trusting_any_hub(tmp_path / "left behind"))
         await until(lambda: metrics.refused(cloud.module.counters, 0)["unknown_ca",] == 1, "it is the hub that refuses")
         async with edge(tmp_path / "a", cloud.server) as (_, host):
-            await host.heard(CloudReached)
+            await host.receive(CloudReached)
 
 
 async def test_connected_node_gets_new_ca_and_survives_retirement(
@@ -273,16 +273,16 @@ async def test_connected_node_gets_new_ca_and_survives_retirement(
             await cloud.join(node, tmp_path / node)
         legacy = await raw(cloud.server, tmp_path / "legacy", own=False)
         async with edge(tmp_path / "edge-a", cloud.server) as (uplink, host):
-            await host.heard(CloudReached)
+            await host.receive(CloudReached)
             uplink._renewer._draw = 0.0  # renew at the start of the ten-minute window
             await change_ca(cloud, lambda one: pki.rotate(one, Environment().now()))
             await until(lambda: uplink.counters["renewals"] == 1, "it renews")
-            await host.heard(CloudReached)
+            await host.receive(CloudReached)
             await legacy.send(json.dumps({"header": {"msg_id": "m"}, "route": {"operation": "ping"}}))
             first = json.loads(await legacy.recv())
             assert first["route"]["operation"] == "response", "a real EdgeCore was told nothing that it does not know"
             await change_ca(cloud, pki.retire)
-            await host.heard(CloudReached)  # every node must authenticate again
+            await host.receive(CloudReached)  # every node must authenticate again
 
 
 # ---- the clock ---------------------------------------------------------------------------------------------------
@@ -323,7 +323,7 @@ async def agent_at(tmp_path, clock):
 @pytest.mark.parametrize("clock", ["@1970-01-01 00:00:30", "@2020-01-01 00:00:00"])
 async def test_clock_behind_at_boot_does_not_lock_host_out(tmp_path: Path, clock: str) -> None:
     async with agent_at(tmp_path, clock) as cloud:
-        online = await cloud.peers.heard(NodeOnline, timeout=20)
+        online = await cloud.peers.receive(NodeOnline, timeout=20)
         assert online.node == "edge-a"
 
 

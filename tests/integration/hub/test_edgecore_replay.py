@@ -70,10 +70,10 @@ class EdgeCore(threading.Thread):
 
     def __init__(self, servers: tuple[str, ...], context: ssl.SSLContext) -> None:
         super().__init__(daemon=True)
-        self.heard: list[dict[str, Any]] = []
+        self.received: list[dict[str, Any]] = []
         self.links = self.lost = 0
         self.ends: list[str] = []
-        self.said = 0
+        self.sent_count = 0
         self.silent = False
         """Holds back the reports."""
         self.lose = threading.Event()
@@ -116,8 +116,8 @@ class EdgeCore(threading.Thread):
                 link.send(frame("ws_keepalive_edge_to_cloud"))
             if now >= another:
                 another = now + OTHER
-                link.send(OTHERS[self.said % len(OTHERS)](self.said))
-                self.said += 1
+                link.send(OTHERS[self.sent_count % len(OTHERS)](self.sent_count))
+                self.sent_count += 1
             if now >= due and self._reports and not self.silent:
                 due = now + BETWEEN_REPORTS
                 link.send(report(*self._reports.pop(0)))
@@ -128,11 +128,11 @@ class EdgeCore(threading.Thread):
         link.close()
 
     def _hear(self, text: str | bytes) -> None:
-        said = json.loads(text)
-        self.heard.append(said)
-        if said["route"].get("operation") == "Check":
-            job = said["route"]["resource"].split("/")[3]
-            self._reports += [(action, job, said["content"]["version"]) for action in ACTIONS]
+        frame = json.loads(text)
+        self.received.append(frame)
+        if frame["route"].get("operation") == "Check":
+            job = frame["route"]["resource"].split("/")[3]
+            self._reports += [(action, job, frame["content"]["version"]) for action in ACTIONS]
 
 
 @pytest.fixture
@@ -166,7 +166,7 @@ def test_edgecore_receives_one_check_per_attempt_over_an_hour(field: RolloutEnvi
     try:
         field.wait(lambda: edgecore.links == 1, "it is connected")
         field.apply_job("job-a", timeoutSeconds=3600)
-        field.wait(lambda: len(edgecore.heard) >= 1, "it was told")
+        field.wait(lambda: len(edgecore.received) >= 1, "it was told")
         edgecore.lose.set()  # before its first report
         field.wait(lambda: edgecore.links == 2, "it is back")
         field.wait(lambda: field.status("job-a")["nodeStatus"][0].get("actionFlow"), "its first report stands")
@@ -185,7 +185,7 @@ def test_edgecore_receives_one_check_per_attempt_over_an_hour(field: RolloutEnvi
         assert [entry["phase"] for entry in status["nodeStatus"]] == ["Successful"], status["nodeStatus"]
 
         field.apply_job("job-b", version="v1.24.0", timeoutSeconds=3600)
-        field.wait(lambda: len(edgecore.heard) == 2, "it was told of the second")
+        field.wait(lambda: len(edgecore.received) == 2, "it was told of the second")
         edgecore.lose.set()
         field.wait_for_end("job-b", 90)
         time.sleep(max(0.0, began + HOUR - time.monotonic()))
@@ -193,10 +193,10 @@ def test_edgecore_receives_one_check_per_attempt_over_an_hour(field: RolloutEnvi
     finally:
         edgecore.stop.set()
         edgecore.join(10)
-    jobs = [said["route"]["resource"].split("/")[3] for said in edgecore.heard]
+    jobs = [frame["route"]["resource"].split("/")[3] for frame in edgecore.received]
     assert jobs == ["job-a", "job-b"], "Check once for each attempt, and nothing else"
-    for said in edgecore.heard:
-        assert set(said) == {"header", "route", "content"}
-        assert (said["route"]["group"], said["route"]["operation"]) == ("taskmanager", "Check")
+    for frame in edgecore.received:
+        assert set(frame) == {"header", "route", "content"}
+        assert (frame["route"]["group"], frame["route"]["operation"]) == ("taskmanager", "Check")
     assert len(edgecore.ends) == 1, "only the killed leader ended a link"
-    assert edgecore.said > 0.5 * HOUR / OTHER, "it talked all the time, as far as this machine let it"
+    assert edgecore.sent_count > 0.5 * HOUR / OTHER, "it talked all the time, as far as this machine let it"

@@ -141,7 +141,7 @@ async def test_node_over_message_rate_is_throttled_without_loss(tmp_path: Path) 
         await until(lambda: len(cloud.peers.all_of(NodeMessage)) == 1000, "all was heard", 20)
         await talking
         assert time.monotonic() - began > 1.0  # 950 at 500 a second
-        assert [heard.body.revision for heard in cloud.peers.all_of(NodeMessage)] == list(range(1, 1001))  # type: ignore[union-attr]
+        assert [received.body.revision for received in cloud.peers.all_of(NodeMessage)] == list(range(1, 1001))  # type: ignore[union-attr]
         assert cloud.counted("cut_mute") == 0
 
 
@@ -210,15 +210,15 @@ async def test_tls_renegotiation_is_rejected(tmp_path: Path, port: str) -> None:
         assert client.stdout is not None
         try:
             async with asyncio.timeout(10):
-                said = b""
-                while b"Verify return code" not in said:
-                    said += await client.stdout.read(65536)
+                response = b""
+                while b"Verify return code" not in response:
+                    response += await client.stdout.read(65536)
                 client.stdin.write(b"R\n")
-                said = b""
+                response = b""
                 while part := await client.stdout.read(65536):
-                    said += part
-            assert b"RENEGOTIATING" in said
-            assert b"no renegotiation" in said, said[-300:]
+                    response += part
+            assert b"RENEGOTIATING" in response
+            assert b"no renegotiation" in response, response[-300:]
         finally:
             with contextlib.suppress(ProcessLookupError):
                 client.kill()
@@ -237,5 +237,8 @@ async def test_repeated_rejections_are_logged_once(tmp_path: Path, caplog: pytes
                 writer.close()
             await until(lambda: cloud.counted("handshakes_failed") == 5, "all have failed")
         assert cloud.counted("refused_identity") == 5
-        said = [record.getMessage() for record in caplog.records]
-        assert [sum("edge-b" in text for text in said), sum("TLS handshake with" in text for text in said)] == [1, 1]
+        messages = [record.getMessage() for record in caplog.records]
+        assert [sum("edge-b" in text for text in messages), sum("TLS handshake with" in text for text in messages)] == [
+            1,
+            1,
+        ]

@@ -37,8 +37,8 @@ async def ends_well(cloud: Hub, websocket: object) -> None:
     """Check that the connection still works."""
     good = report(99)
     await websocket.send(wire.to_cloud(good, "edge-a", "m-99", 1.0).decode())  # type: ignore[attr-defined]
-    heard = await cloud.peers.heard(NodeMessage)
-    assert (heard.body, heard.message_id) == (good, "m-99")
+    received = await cloud.peers.receive(NodeMessage)
+    assert (received.body, received.message_id) == (good, "m-99")
 
 
 @pytest.mark.parametrize(
@@ -99,7 +99,7 @@ async def test_peer_that_sends_only_bad_frames_is_disconnected(tmp_path: Path, n
         assert end.rcvd is not None
         assert end.rcvd.code == 1008
         assert cloud.counted("refused_frames") == 21
-        assert (await cloud.peers.heard(NodeOffline)).node == "edge-a"
+        assert (await cloud.peers.receive(NodeOffline)).node == "edge-a"
 
 
 @pytest.mark.parametrize("fragments", [False, True])
@@ -114,7 +114,7 @@ async def test_message_over_one_megabyte_is_rejected(tmp_path: Path, fragments: 
             await websocket.send(sent)
         end = await closed(websocket)
         assert end.rcvd is None or end.rcvd.code == 1009
-        assert (await cloud.peers.heard(NodeOffline)).node == "edge-a"
+        assert (await cloud.peers.receive(NodeOffline)).node == "edge-a"
         again = await raw(cloud.server, tmp_path / "a")
         await ends_well(cloud, again)
         await again.close()
@@ -127,7 +127,7 @@ async def test_fragmented_message_is_reassembled(tmp_path: Path) -> None:
         websocket = await raw(cloud.server, tmp_path / "a")
         text = wire.to_cloud(report(1, reason="é" * 1000), "edge-a", "m", 1.0).decode()
         await websocket.send([text[:10], text[10:500], text[500:]])
-        assert (await cloud.peers.heard(NodeMessage)).body == report(1, reason="é" * 1000)
+        assert (await cloud.peers.receive(NodeMessage)).body == report(1, reason="é" * 1000)
         await websocket.close()
 
 
@@ -137,7 +137,7 @@ async def test_edge_stays_connected_after_bad_frames_from_cloud(tmp_path: Path) 
         await cloud.lead()
         await cloud.join("edge-a", tmp_path / "a")
         async with edge(tmp_path / "a", cloud.server) as (uplink, host):
-            await cloud.peers.heard(NodeOnline)
+            await cloud.peers.receive(NodeOnline)
             peer = cloud.module.fleet.peer("edge-a") if cloud.module.fleet else None
             assert peer is not None
             for text in (
@@ -149,7 +149,7 @@ async def test_edge_stays_connected_after_bad_frames_from_cloud(tmp_path: Path) 
             ):
                 assert peer.write(text)
             await cloud.peers.send(SendToNode(node="edge-a", body=TASK))
-            assert await host.heard(StartTask) == TASK
+            assert await host.receive(StartTask) == TASK
             counted = {name: uplink.counters[name] for name in ("refused_frames", "about_another_node")}
             assert counted == {"refused_frames": 1, "about_another_node": 1}
             assert uplink.counters["unknown_operations"] == 1
@@ -168,7 +168,7 @@ async def test_edgecore_receives_only_one_check_per_attempt(tmp_path: Path) -> N
         await cloud.lead()
         await cloud.join("edge-a", tmp_path / "a")
         websocket = await raw(cloud.server, tmp_path / "a", own=False)
-        assert (await cloud.peers.heard(NodeOnline)).legacy
+        assert (await cloud.peers.receive(NodeOnline)).legacy
         second = msgspec.structs.replace(TASK, attempt=1)
         for body in (
             TASK, TASK, CancelTask(job="job-1", uid=UID, attempt=0), SendSnapshot(job="job-1", uid=UID, attempt=0),
@@ -176,9 +176,9 @@ async def test_edgecore_receives_only_one_check_per_attempt(tmp_path: Path) -> N
         ):  # fmt: skip
             await cloud.peers.send(SendToNode(node="edge-a", body=body))
         for _ in range(2):
-            told = json.loads(await websocket.recv())
-            assert set(told) == {"header", "route", "content"}
-            assert told["route"] == {
+            frame = json.loads(await websocket.recv())
+            assert set(frame) == {"header", "route", "content"}
+            assert frame["route"] == {
                 "source": "taskmanager", "group": "taskmanager", "operation": "Check",
                 "resource": "operations.kubeedge.io/v1alpha2/nodeupgradejob/job-1/node/edge-a",
             }  # fmt: skip
@@ -189,11 +189,11 @@ async def test_edgecore_receives_only_one_check_per_attempt(tmp_path: Path) -> N
             await websocket.send(frame_of("ws_keepalive_edge_to_cloud"))
             await websocket.send(frame_of(f"ws_upstream_v1alpha2_{name}"))
         for name in names:
-            heard = await cloud.peers.heard(NodeMessage)
-            assert heard.body == wire.from_edge(frame_of(f"ws_upstream_v1alpha2_{name}").encode()).body
+            received = await cloud.peers.receive(NodeMessage)
+            assert received.body == wire.from_edge(frame_of(f"ws_upstream_v1alpha2_{name}").encode()).body
         await websocket.send('{"header":{"msg_id":"","timestamp":0},"route":{},"content":null}')
         await websocket.close()
-        assert (await cloud.peers.heard(NodeOffline)).node == "edge-a"
+        assert (await cloud.peers.receive(NodeOffline)).node == "edge-a"
 
 
 async def test_recorded_edge_frames_keep_the_connection_open(tmp_path: Path) -> None:

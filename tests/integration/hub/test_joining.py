@@ -168,7 +168,7 @@ async def test_unjoined_edge_reports_waiting_and_connects_after_join(tmp_path: P
         async with edge(tmp_path / "a", cloud.server) as (_, host):
             await until(lambda: "beehive edge join" in host.module.waits_for, "it says what to do")
             await cloud.join("edge-a", tmp_path / "a")
-            await host.heard(CloudReached)
+            await host.receive(CloudReached)
             assert host.module.waits_for == ""
 
 

@@ -367,7 +367,7 @@ async def test_transfers_leave_the_ports_slots_to_reports_and_have_their_own_lim
                 assert (await client.get("/ca.crt")).status_code == 200
                 assert (await client.get(release.blob)).status_code == 429
             async with edge(late, cloud.hub.server) as (_, peers):
-                assert (await peers.heard(CloudReached)).mirror.addresses == (cloud.address,)
+                assert (await peers.receive(CloudReached)).mirror.addresses == (cloud.address,)
         finally:
             for writer in writers:
                 abort(writer.transport)
@@ -391,6 +391,6 @@ async def test_hub_without_a_mirror_announces_none(tmp_path):
         await cloud.lead()
         node = await cloud.join("edge-a", tmp_path / "edge-a")
         async with edge(node, cloud.server) as (_, peers):
-            assert (await peers.heard(CloudReached)).mirror is None
+            assert (await peers.receive(CloudReached)).mirror is None
         with pytest.raises(RejectedError, match=r"it is not a mirror; set cloudhub.mirror.enabled"):
             await download(cloud.url.removeprefix("https://"), node, OFFLINE)

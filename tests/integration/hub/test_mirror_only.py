@@ -29,7 +29,7 @@ __all__ = ["anyio_backend"]
 async def connected(cloud, root, **images):
     host = configured(old_host(root), **images)
     async with edge(await cloud.node("edge-a"), cloud.hub.server) as (_, peers):
-        hub_mirror.remember(host.config, (await peers.heard(CloudReached)).mirror)
+        hub_mirror.remember(host.config, (await peers.receive(CloudReached)).mirror)
     return host
 
 

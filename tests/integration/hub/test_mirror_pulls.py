@@ -45,7 +45,7 @@ async def test_images_keep_their_names_and_digests_and_the_hubs_login_needs_cons
     async with mirror_hub(root / "hub", **mirror, **files) as cloud:
         cloud.jobs = [pull_job(*images)]
         async with edge(await cloud.node("edge-a"), cloud.hub.server) as (_, peers):
-            hub_mirror.remember(config, (await peers.heard(CloudReached)).mirror)
+            hub_mirror.remember(config, (await peers.receive(CloudReached)).mirror)
         with runtime(root) as real:
             async with alone(Upgrader(config, Environment())) as peers:
                 ended = await done(peers, "Pull", *images, f"{address}/shared/tagged:v2")

@@ -65,7 +65,7 @@ async def test_host_gets_the_signature_and_only_the_patches_from_the_hub(registr
             machine = old_host(tmp_path / source / "host")
             host = configured(machine, registry=False, signatures={name: (str(key),)})
             async with edge(await cloud.node("edge-a"), cloud.hub.server) as (_, peers):
-                hub_mirror.remember(host.config, (await peers.heard(CloudReached)).mirror)
+                hub_mirror.remember(host.config, (await peers.receive(CloudReached)).mirror)
             _, counted = await download(host, name, timeout=60)
             assert (counted["applied"], 0 < counted["hub"] < 2000) == (1, True), source
             assert machine.layout.artefact(NEW).read_bytes() == edgecore(NEW)

@@ -117,11 +117,11 @@ def rows() -> Iterator[list[str]]:
 async def acknowledge(cloud: Hub) -> None:
     """Acknowledge each report, as taskmanager does."""
     while True:
-        heard = await cloud.peers.heard(NodeMessage, timeout=3600)
-        if isinstance(heard.body, TaskReport):
-            body = heard.body
+        received = await cloud.peers.receive(NodeMessage, timeout=3600)
+        if isinstance(received.body, TaskReport):
+            body = received.body
             seen = ReportAck(job=body.job, uid=body.uid, attempt=body.attempt, revision=body.revision)
-            await cloud.peers.send(SendToNode(node=heard.node, body=seen, answers=heard.message_id))
+            await cloud.peers.send(SendToNode(node=received.node, body=seen, answers=received.message_id))
 
 
 def reports(cloud: Hub) -> list[TaskReport]:
@@ -157,14 +157,14 @@ async def test_nothing_is_lost_and_nothing_done_twice(
             proxy.enable(True)
             over = loop.time()
             await until(upgrading.done, "every upgrade is begun", 20)
-            await until(host.has_told_all, "every report is acknowledged", 20)
+            await until(host.has_reported_all, "every report is acknowledged", 20)
             took = loop.time() - over
             for task in beside:
                 task.cancel()
-            heard = reports(cloud)
-            lost = set(UPGRADES) - {one.uid for one in heard if one.final and not one.code}
+            received = reports(cloud)
+            lost = set(UPGRADES) - {one.uid for one in received if one.final and not one.code}
             doubled = len(host.begun) - len(set(host.begun))
-            repeated = len(heard) - len({(one.uid, one.revision) for one in heard})
+            repeated = len(received) - len({(one.uid, one.revision) for one in received})
             online, offline = len(cloud.peers.all_of(NodeOnline)), len(cloud.peers.all_of(NodeOffline))
             links, breaks = len(peers.all_of(CloudReached)), len(peers.all_of(CloudLost))
             rows.append(

@@ -197,9 +197,9 @@ def test_keadm_result_by_post_finishes_the_entry(operator: Operator) -> None:
             "apiVersion": "operations.kubeedge.io/v1alpha2", "kind": "NodeUpgradeJob", "metadata": {"name": job},
             "spec": spec,
         })  # fmt: skip
-        told = json.loads(session.recv(timeout=20))
-        assert told["route"]["operation"] == "Check"
-        uid, attempt = told["beehive"]["uid"], told["beehive"]["attempt"]
+        frame = json.loads(session.recv(timeout=20))
+        assert frame["route"]["operation"] == "Check"
+        uid, attempt = frame["beehive"]["uid"], frame["beehive"]["attempt"]
         answer = http.post("/nodeupgrade", json=body | {"HistoryID": f"{uid}.{attempt}"})
         assert (answer.status_code, answer.text) == (200, "ok")
         entry = operator.entry(job)  # the response came only after the result was stored

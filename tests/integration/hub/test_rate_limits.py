@@ -65,7 +65,7 @@ async def test_reconnecting_does_not_reset_message_allowance(tmp_path: Path, way
             await echo(first)
         if way == "closed":
             await first.close()
-            await cloud.peers.heard(NodeOffline)
+            await cloud.peers.receive(NodeOffline)
         second = await raw(cloud.server, tmp_path / "a")
         for _ in range(6):
             await second.pong()
@@ -82,7 +82,7 @@ async def test_negative_allowance_recovers_quickly(tmp_path: Path) -> None:
         assert peer
         peer.allowance = -1e6
         peer.cut()
-        await cloud.peers.heard(NodeOffline)
+        await cloud.peers.receive(NodeOffline)
         await asyncio.sleep(0.2)  # adds 20 messages to the allowance
         async with asyncio.timeout(60):
             await echo(await raw(cloud.server, tmp_path / "a"))

@@ -116,11 +116,11 @@ async def by_post(cloud: Hub, context: ssl.SSLContext) -> str:
     try:
         reader, writer = await asyncio.open_connection(host, int(port), ssl=context)
         writer.write(head.encode() + body)
-        said = await reader.readline()
+        status_line = await reader.readline()
         writer.close()
     except OSError:
         return "at the handshake"
-    return said.split()[1].decode() if said else "at the handshake"
+    return status_line.split()[1].decode() if status_line else "at the handshake"
 
 
 def refusals(cloud: Hub) -> dict[str, float]:
@@ -154,9 +154,9 @@ async def test_valid_certificate_is_accepted_on_both_ports(tmp_path: Path) -> No
         await cloud.join("edge-a", tmp_path / "a")
         context = context_of(cloud, GOOD, tmp_path / "shown.pem")
         websocket = await raw(cloud.server, tmp_path / "a", context=context)
-        await cloud.peers.heard(NodeOnline)
+        await cloud.peers.receive(NodeOnline)
         posted = asyncio.create_task(by_post(cloud, context))
-        assert (await cloud.peers.heard(NodeMessage)).node == "edge-a"
+        assert (await cloud.peers.receive(NodeMessage)).node == "edge-a"
         posted.cancel()
         await websocket.close()
         assert refusals(cloud) == {}
@@ -199,7 +199,7 @@ async def test_message_that_raises_is_answered_and_dropped(
         await cloud.lead()
         await cloud.join("edge-a", tmp_path / "a")
         websocket = await raw(cloud.server, tmp_path / "a", own=own)
-        await cloud.peers.heard(NodeOnline)
+        await cloud.peers.receive(NodeOnline)
 
         def fails(*_: Any) -> None:
             raise ZeroDivisionError("a bug of ours")
@@ -216,6 +216,6 @@ async def test_message_that_raises_is_answered_and_dropped(
         assert "a bug of ours" in caplog.text
         # The connection stays open, and later messages from this and other peers are delivered.
         await websocket.send(wire.to_cloud(report(2), "edge-a", "m-2", 1.0).decode())
-        assert (await cloud.peers.heard(NodeMessage)).body == report(2)
+        assert (await cloud.peers.receive(NodeMessage)).body == report(2)
         assert cloud.counted("failed") == 1
         await websocket.close()

@@ -123,7 +123,7 @@ async def test_configured_ca_file_is_trusted(tmp_path: Path) -> None:
             await until(lambda: uplink.counters["dial_failures"] > 0, "the dial fails")
             assert "is not trusted" in (await host.ask(LinkState())).trouble
         async with edge(tmp_path / "a", cloud.server, ca_file=str(more)) as (_, host):
-            await host.heard(CloudReached)
+            await host.receive(CloudReached)
 
 
 async def test_new_local_address_triggers_immediate_reconnect(tmp_path: Path) -> None:
@@ -157,17 +157,17 @@ async def test_fleet_moves_to_new_leader(tmp_path: Path) -> None:
             for leader, follower in ((one, two), (two, one)):
                 async with asyncio.timeout(20):
                     for host in hosts:
-                        await host.heard(CloudReached)
+                        await host.receive(CloudReached)
                 assert len((await leader.online()).sessions) == len(names)
                 assert (await follower.online()).sessions == ()
                 leader.grant(0.2)  # not renewed, so the hub must step down by itself
                 async with asyncio.timeout(5):
                     for host in hosts:
-                        await host.heard(CloudLost)
+                        await host.receive(CloudLost)
                 await follower.lead()
             async with asyncio.timeout(20):
                 for host in hosts:
-                    await host.heard(CloudReached)
+                    await host.receive(CloudReached)
             epochs = [online.epoch for online in one.peers.all_of(NodeOnline)]
             assert epochs == sorted(epochs)
             assert sorted(online.node for online in one.peers.all_of(NodeOnline)) == sorted(names * 2)

@@ -43,31 +43,31 @@ async def test_join_connect_task_report_acknowledgement(tmp_path: Path) -> None:
         await cloud.lead()
         await cloud.join("edge-a", tmp_path / "a")
         async with edge(tmp_path / "a", cloud.server) as (uplink, host):
-            came = await cloud.peers.heard(NodeOnline)
+            came = await cloud.peers.receive(NodeOnline)
             assert (came.node, came.legacy, came.features) == ("edge-a", False, FEATURES)
-            assert (await host.heard(CloudReached)).url == f"wss://{cloud.server}"
+            assert (await host.receive(CloudReached)).url == f"wss://{cloud.server}"
 
             await cloud.peers.send(SendToNode(node="edge-a", body=TASK))
-            assert await host.heard(StartTask) == TASK
+            assert await host.receive(StartTask) == TASK
 
             await host.send(SendToCloud(body=report(1)))
-            heard = await cloud.peers.heard(NodeMessage)
-            assert (heard.node, heard.epoch, heard.body) == ("edge-a", came.epoch, report(1))
+            received = await cloud.peers.receive(NodeMessage)
+            assert (received.node, received.epoch, received.body) == ("edge-a", came.epoch, report(1))
             assert (await host.ask(LinkState())).waiting == 1
 
-            await cloud.peers.send(SendToNode(node="edge-a", body=seen(1), answers=heard.message_id))
-            assert await host.heard(ReportAck) == seen(1)
+            await cloud.peers.send(SendToNode(node="edge-a", body=seen(1), answers=received.message_id))
+            assert await host.receive(ReportAck) == seen(1)
             state = await host.ask(LinkState())
             assert (state.connected, state.waiting, state.trouble) == (True, 0, "")
             assert list((tmp_path / "a" / "journal").glob("report-*")) == []
 
             for body in (CancelTask(job="job-1", uid=UID, attempt=0), ROLL_BACK):
                 await cloud.peers.send(SendToNode(node="edge-a", body=body))
-                assert await host.heard(type(body)) == body
+                assert await host.receive(type(body)) == body
             asking = LeaseRequest(job="job-1", uid=UID, attempt=0, action="Upgrade")
             await host.send(SendToCloud(body=asking))
-            assert (await cloud.peers.heard(NodeMessage)).body == asking
-        assert (await cloud.peers.heard(NodeOffline)).epoch == came.epoch
+            assert (await cloud.peers.receive(NodeMessage)).body == asking
+        assert (await cloud.peers.receive(NodeOffline)).epoch == came.epoch
         assert uplink.counters["refused_frames"] == 0
 
 
@@ -85,12 +85,12 @@ async def test_report_is_resent_until_acknowledged_across_restarts(tmp_path: Pat
         await cloud.lead()
         async with edge(tmp_path / "a", cloud.server) as (_, host):
             for _ in range(2):
-                assert (await cloud.peers.heard(NodeMessage)).body == report(2)
+                assert (await cloud.peers.receive(NodeMessage)).body == report(2)
             await cloud.peers.send(SendToNode(node="edge-a", body=seen(1)))
-            assert await host.heard(ReportAck) == seen(1)
+            assert await host.receive(ReportAck) == seen(1)
             assert (await host.ask(LinkState())).waiting == 1
             await cloud.peers.send(SendToNode(node="edge-a", body=seen(2)))
-            assert await host.heard(ReportAck) == seen(2)
+            assert await host.receive(ReportAck) == seen(2)
             assert (await host.ask(LinkState())).waiting == 0
 
 
@@ -103,20 +103,20 @@ async def test_edge_reconnects_with_higher_epoch_after_hub_is_killed(tmp_path: P
         server, config = first.server, first.module._config
         port = first.module.websocket_port
         async with edge(tmp_path / "a", server) as (_, host):
-            before = await first.peers.heard(NodeOnline)
-            await host.heard(CloudReached)
+            before = await first.peers.receive(NodeOnline)
+            await host.receive(CloudReached)
             first.grant(0)
-            lost = await host.heard(CloudLost)
+            lost = await host.receive(CloudLost)
             assert "1012" in lost.reason
-            assert (await first.peers.heard(NodeOffline)).epoch == before.epoch
+            assert (await first.peers.receive(NodeOffline)).epoch == before.epoch
             first.peers.module.inbox.close()
             await until(lambda: not _listens(port), "the port is free")
             websocket = msgspec.structs.replace(config.websocket, port=port)
             async with hub(tmp_path, secrets, websocket=websocket) as second:
                 await second.lead()
-                after = await second.peers.heard(NodeOnline)
+                after = await second.peers.receive(NodeOnline)
                 assert after.epoch > before.epoch
-                await host.heard(CloudReached)
+                await host.receive(CloudReached)
 
 
 def _listens(port: int) -> bool:
@@ -130,7 +130,7 @@ async def test_addresses_are_tried_in_order_and_standby_rejects_immediately(tmp_
         await leader.lead()
         await leader.join("edge-a", tmp_path / "a")
         async with edge(tmp_path / "a", standby.server, leader.server) as (uplink, host):
-            assert (await host.heard(CloudReached)).url == f"wss://{leader.server}"
+            assert (await host.receive(CloudReached)).url == f"wss://{leader.server}"
             assert uplink.counters["dial_failures"] == 1
 
 
@@ -142,10 +142,10 @@ async def test_newest_session_wins_and_old_close_is_ignored(tmp_path: Path) -> N
         await cloud.lead()
         await cloud.join("edge-a", tmp_path / "a")
         old = await raw(cloud.server, tmp_path / "a")
-        first = await cloud.peers.heard(NodeOnline)
+        first = await cloud.peers.receive(NodeOnline)
         old.transport.pause_reading()  # as if its network were gone
         new = await raw(cloud.server, tmp_path / "a", own=False)
-        second = await cloud.peers.heard(NodeOnline)
+        second = await cloud.peers.receive(NodeOnline)
         assert second.epoch > first.epoch
         assert (second.legacy, second.features) == (True, ())
         await cloud.peers.send(SendToNode(node="edge-a", body=TASK))
@@ -158,7 +158,7 @@ async def test_newest_session_wins_and_old_close_is_ignored(tmp_path: Path) -> N
         assert (session.node, session.epoch, session.duplicate) == ("edge-a", second.epoch, False)
         assert cloud.peers.all_of(NodeOffline) == []
         await new.close()
-        assert (await cloud.peers.heard(NodeOffline)).epoch == second.epoch
+        assert (await cloud.peers.receive(NodeOffline)).epoch == second.epoch
 
 
 @always_on_both_topologies
@@ -172,9 +172,9 @@ async def test_two_hosts_with_one_identity_get_no_task_until_one_is_gone(tmp_pat
         await cloud.peers.send(SendToNode(node="edge-a", body=TASK))
         end = await closed(original)
         assert (end.rcvd.code, wire.spread_of(end.rcvd.reason)) == (1012, 30.0)
-        event = await cloud.peers.heard(RecordEvent)
+        event = await cloud.peers.receive(RecordEvent)
         assert (event.name, event.warning, event.reason) == ("edge-a", True, "DuplicateIdentity")
-        assert [(await cloud.peers.heard(NodeOnline)).duplicate for _ in range(4)] == [False, False, True, False]
+        assert [(await cloud.peers.receive(NodeOnline)).duplicate for _ in range(4)] == [False, False, True, False]
         second = msgspec.structs.replace(TASK, attempt=1)
         await cloud.peers.send(SendToNode(node="edge-a", body=second))
         assert wire.from_cloud((await clone.recv()).encode()).body == second
@@ -194,7 +194,7 @@ async def test_silent_peer_is_disconnected_unless_it_sends_keepalives(tmp_path: 
                 await asyncio.sleep(0.05)
 
         beating = asyncio.ensure_future(beat())
-        assert (await cloud.peers.heard(NodeOffline)).node == "mute"
+        assert (await cloud.peers.receive(NodeOffline)).node == "mute"
         await closed(mute)
         assert cloud.counted("cut_mute") == 1
         await asyncio.sleep(0.5)  # longer than the deadline
@@ -215,7 +215,7 @@ async def test_partial_message_counts_as_activity(tmp_path: Path) -> None:
             websocket.transport.write(frame[begin : begin + 2_000])
             await asyncio.sleep(0.1)
         assert cloud.counted("cut_mute") == 0
-        assert (await cloud.peers.heard(NodeMessage)).body == report(1)
+        assert (await cloud.peers.receive(NodeMessage)).body == report(1)
         await until(lambda: cloud.counted("cut_mute") == 1, "then it says nothing more")
 
 
@@ -267,7 +267,7 @@ async def test_peer_that_does_not_read_is_disconnected_without_affecting_others(
             await cloud.peers.send(SendToNode(node="slow", body=big))
         await cloud.peers.send(SendToNode(node="quick", body=TASK))
         assert wire.from_cloud(str(await quick.recv()).encode()).body == TASK
-        assert (await cloud.peers.heard(NodeOffline)).node == "slow"
+        assert (await cloud.peers.receive(NodeOffline)).node == "slow"
         abort(slow.transport)
         await quick.close()
         assert cloud.counted("cut_slow") == 1
@@ -305,13 +305,13 @@ async def test_leadership_loss_closes_sessions_with_1012_and_reconnect_spread(tm
         await cloud.lead()
         await cloud.join("edge-a", tmp_path / "a")
         websocket = await raw(cloud.server, tmp_path / "a")
-        came = await cloud.peers.heard(NodeOnline)
+        came = await cloud.peers.receive(NodeOnline)
         cloud.grant(0.3)  # the lease expires without a renewal or a notification
         end = await closed(websocket)
         assert end.rcvd is not None
         assert end.rcvd.code == 1012
         assert wire.spread_of(end.rcvd.reason) == 0.2
-        assert (await cloud.peers.heard(NodeOffline)).epoch == came.epoch
+        assert (await cloud.peers.receive(NodeOffline)).epoch == came.epoch
         state = await cloud.online()
         assert (state.sessions, state.open_since) == ((), 0.0)
         with pytest.raises((OSError, EOFError, Exception)):
@@ -320,7 +320,7 @@ async def test_leadership_loss_closes_sessions_with_1012_and_reconnect_spread(tm
         await until(lambda: cloud.counted("tell_without_leadership") == 1, "the frame is not sent")
         await cloud.lead()
         again = await raw(cloud.server, tmp_path / "a")
-        assert (await cloud.peers.heard(NodeOnline)).epoch > came.epoch
+        assert (await cloud.peers.receive(NodeOnline)).epoch > came.epoch
         await again.close()
 
 
@@ -330,7 +330,7 @@ async def test_draining_closes_with_1012(tmp_path: Path) -> None:
         await cloud.lead()
         await cloud.join("edge-a", tmp_path / "a")
         websocket = await raw(cloud.server, tmp_path / "a")
-        await cloud.peers.heard(NodeOnline)
+        await cloud.peers.receive(NodeOnline)
         cloud.peers.publish(Draining())
         end = await closed(websocket)
         assert end.rcvd is not None
@@ -359,5 +359,5 @@ async def test_two_replicas_that_start_together_share_one_ca(tmp_path: Path) -> 
         assert secrets.writes == 2
         await one.join("edge-a", tmp_path / "a")
         websocket = await raw(two.server, tmp_path / "a")
-        assert (await two.peers.heard(NodeOnline)).node == "edge-a"
+        assert (await two.peers.receive(NodeOnline)).node == "edge-a"
         await websocket.close()

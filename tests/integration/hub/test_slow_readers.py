@@ -82,7 +82,7 @@ async def two(
         slow = await asyncio.to_thread(Deaf, cloud.server, directory / "slow", receives)
         quick = await raw(cloud.server, directory / "quick")
         for _ in range(2):
-            await cloud.peers.heard(NodeOnline)
+            await cloud.peers.receive(NodeOnline)
         assert cloud.module.fleet is not None
         peer = cloud.module.fleet.peer("slow")
         assert peer is not None
@@ -116,13 +116,13 @@ def lying(peer: NodeConnection) -> int:
 async def tell(cloud: Hub, while_true: Callable[[], bool]) -> int:
     """Send 8 KB messages to `slow` repeatedly, and return the number of bytes."""
     frame = len(wire.to_edge(BIG, "slow", "m" * 36, 1.0))
-    told = 0
+    sent_count = 0
     while while_true():
         await cloud.peers.send(SendToNode(node="slow", body=BIG))
         await asyncio.sleep(0.002)
-        told += frame
-        assert told < 4096 * KIB, "nobody stops it"
-    return told
+        sent_count += frame
+        assert sent_count < 4096 * KIB, "nobody stops it"
+    return sent_count
 
 
 @on_both_loops
@@ -134,12 +134,12 @@ async def test_send_buffer_is_limited_to_256_kib(tmp_path: Path) -> None:
             held.append(lying(peer))
             return cloud.counted("cut_slow") == 0
 
-        told = await tell(cloud, goes_on)
+        sent_count = await tell(cloud, goes_on)
         assert (
             MAX_UNSENT_BYTES - 16 * KIB < max(held) <= MAX_UNSENT_BYTES + 9 * KIB
         )  # as the loop counts, plus one message
-        assert told <= 256 * KIB + IN_THE_KERNELS  # including the kernel's buffers
-        assert (await cloud.peers.heard(NodeOffline)).node == "slow"
+        assert sent_count <= 256 * KIB + IN_THE_KERNELS  # including the kernel's buffers
+        assert (await cloud.peers.receive(NodeOffline)).node == "slow"
         await cloud.peers.send(SendToNode(node="quick", body=TASK))
         assert wire.from_cloud(str(await quick.recv()).encode()).body == TASK
         assert cloud.counted("cut_slow") == 1
@@ -167,7 +167,7 @@ async def test_hub_disconnects_stalled_node_without_kernel_timeout(
     monkeypatch.setattr(socket, "TCP_USER_TIMEOUT", socket.TCP_KEEPINTVL)
     async with two(tmp_path, write_timeout=Duration(1.5)) as (cloud, _, peer, _):
         await tell(cloud, lambda: lying(peer) < 20 * KIB)
-        assert (await cloud.peers.heard(NodeOffline)).node == "slow"
+        assert (await cloud.peers.receive(NodeOffline)).node == "slow"
         assert (cloud.counted("cut_slow"), cloud.counted("cut_mute")) == (1, 0)
 
 
@@ -179,7 +179,7 @@ async def test_kernel_timeout_disconnects_node_when_hub_buffers_nothing(tmp_path
             await cloud.peers.send(SendToNode(node="slow", body=BIG))
         await until(lambda: cloud.counted("frames_out") == 12, "all was said")
         assert lying(peer) == 0
-        assert (await cloud.peers.heard(NodeOffline, timeout=60)).node == "slow"
+        assert (await cloud.peers.receive(NodeOffline, timeout=60)).node == "slow"
         assert (cloud.counted("cut_slow"), cloud.counted("cut_mute")) == (0, 0)
 
 

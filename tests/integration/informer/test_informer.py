@@ -94,7 +94,7 @@ async def test_waits_until_crd_is_installed(own_apiserver: ApiServer, tmp_path: 
         install(own_apiserver)
         await until(peers.module.is_ready.is_set, "ready after the installation", 30)
         job = await kube.job()
-        await receive(peers, JobChanged, lambda said: said.job.metadata.uid == job["metadata"]["uid"])
+        await receive(peers, JobChanged, lambda event: event.job.metadata.uid == job["metadata"]["uid"])
 
 
 @pytest.mark.exhaustive
@@ -108,7 +108,7 @@ async def test_server_restart_during_watch_loses_nothing(own_apiserver: ApiServe
         await until(lambda: peers.all_of(LeadershipChanged)[-1].until == 0.0, "it is no longer the leader")
         await asyncio.to_thread(own_apiserver.start)
         await own_place.label(node["metadata"]["name"], "after")
-        await receive(peers, NodeChanged, lambda said: (said.node.metadata.labels or {}).get("step") == "after")
+        await receive(peers, NodeChanged, lambda event: (event.node.metadata.labels or {}).get("step") == "after")
         await until(lambda: not peers.module.waits_for, "it is ready again")
         await until(lambda: peers.all_of(LeadershipChanged)[-1].until > 0.0, "it leads again")
         answer = await peers.ask(PatchJobStatus(**guards(job), operations=INIT))
@@ -136,11 +136,11 @@ async def test_relists_after_compaction(
             proxy.heal()
             start = len(proxy.seen)
             proxy.cut()
-            await receive(peers, NodeGone, lambda said: said.uid == doomed["metadata"]["uid"])
+            await receive(peers, NodeGone, lambda event: event.uid == doomed["metadata"]["uid"])
             await until(lambda: len(peers.all_of(NodeChanged)) == 4, "the changed and the new one are told")
-            told = {said.node.metadata.name: said.node for said in peers.all_of(NodeChanged)}
-            assert (told[kept["metadata"]["name"]].metadata.labels or {}).get("step") == "changed"
-            assert told[new["metadata"]["name"]].metadata.uid == new["metadata"]["uid"]
+            latest_nodes = {event.node.metadata.name: event.node for event in peers.all_of(NodeChanged)}
+            assert (latest_nodes[kept["metadata"]["name"]].metadata.labels or {}).get("step") == "changed"
+            assert latest_nodes[new["metadata"]["name"]].metadata.uid == new["metadata"]["uid"]
             version = asked.partition("resourceVersion=")[2].partition("&")[0]
             nodes = [one for one in proxy.seen[start:] if "/nodes" in one]
             assert f"resourceVersion={version}&" in nodes[0], "the version is not given up before the server says so"
@@ -158,10 +158,10 @@ async def test_disconnected_leader_stops_before_another_leads(
     async with Proxy(apiserver.url, apiserver.tls()) as proxy:
         there = msgspec.structs.replace(reach[1], server=proxy.address, ca_file="")
         async with leading(ApiFixture(there), lease=first) as leader, alone(kube.informer(lease=second)) as follower:
-            await leader.heard(LeadershipChanged)
+            await leader.receive(LeadershipChanged)
             proxy.fail(lambda _: True, hangs)
             proxy.cut()
-            taken = await follower.heard(LeadershipChanged)
+            taken = await follower.receive(LeadershipChanged)
             now = clock()
             grants = [one.until for one in leader.all_of(LeadershipChanged)]
             assert grants[-1] == 0.0, "the loss is told before"

@@ -102,13 +102,13 @@ def measured(config: Config, directory: Path) -> Found:
 def test_sync_time_and_memory_with_5000_nodes(full: Config, tmp_path: Path, record_property: Any) -> None:
     found = measured(full, tmp_path)
     kept = found.after - found.before
-    told = (
+    summary = (
         f"{found.nodes} nodes, {found.plain_bytes / 1e6:.1f} MB as listed: first sync {found.sync:.2f} s, "
         f"bare reading {found.plain:.2f} s, kept {kept / 1e6:.1f} MB"
     )
-    record_property("figures", told)
-    print(told)  # noqa: T201 - `pytest -s` shows it
+    record_property("figures", summary)
+    print(summary)  # noqa: T201 - `pytest -s` shows it
     assert found.nodes == COUNT
     assert found.plain_bytes > 3_000 * COUNT, "as large as real ones"
-    assert kept <= _MOST, told
-    assert found.sync <= _PLAIN * found.plain, told
+    assert kept <= _MOST, summary
+    assert found.sync <= _PLAIN * found.plain, summary

@@ -55,7 +55,7 @@ async def test_join_session_and_report(squid, tmp_path, monkeypatch, where):
         await cloud.lead()
         await join(named(cloud.url, "hub.test"), cloud.secrets.token(), "edge-a", tmp_path / "a", proxy=setting)
         async with edge(tmp_path / "a", named(cloud.server, "hub.test"), proxy=setting) as (_, host):
-            await host.heard(CloudReached)
+            await host.receive(CloudReached)
         identity = load_identity(tmp_path / "a", Cloud(), float("inf"))
         response = await anyio.to_thread.run_sync(post, identity, b"not a report", 30, setting)
         assert response.status == 400, response

@@ -69,9 +69,9 @@ def test_helm_installs_upgrades_and_removes_chart_with_monitoring(release: Relea
         server.kubectl("wait", "--for=condition=Established", f"crd/{plural}.monitoring.coreos.com", "--timeout=30s")
     metrics = {"serviceMonitor": {"enabled": True, "labels": {"release": "prometheus"}},
                "prometheusRule": {"enabled": True, "labels": {"release": "prometheus"}}}  # fmt: skip
-    said = release.install({"metrics": metrics, "hub": {"advertise": ["hub.example"]}})
-    assert "2 replicas, of which one is the leader" in said
-    assert "hub.advertise is empty" not in said
+    output = release.install({"metrics": metrics, "hub": {"advertise": ["hub.example"]}})
+    assert "2 replicas, of which one is the leader" in output
+    assert "hub.advertise is empty" not in output
 
     monitor, service = release.get("servicemonitor"), release.get("service", "beehive-metrics")
     assert monitor["metadata"]["labels"]["release"] == "prometheus"

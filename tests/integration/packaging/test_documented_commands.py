@@ -83,10 +83,16 @@ def test_documented_job_commands_work_on_finished_job(shell: Shell, own_apiserve
     status = {"phase": "Completed", "total": 1, "successful": 1, "done": "1/1", "nodeStatus": [entry]}
     ended = ("--subresource=status", "--type=merge", "-p", json.dumps({"status": status}))
     own_apiserver.kubectl("patch", "nuj", "north", *ended)
-    said = shell.types(jobs.replace(create, create.replace("create north", "create south")))
+    output = shell.types(jobs.replace(create, create.replace("create north", "create south")))
     upgraded = "Successful: upgraded from v1.22.0"
-    for told in ("of 1 node selected", "Nothing was changed.", "concurrency: 10", upgraded, "Job north is Completed"):
-        assert told in said, said
+    for expected in (
+        "of 1 node selected",
+        "Nothing was changed.",
+        "concurrency: 10",
+        upgraded,
+        "Job north is Completed",
+    ):
+        assert expected in output, output
     names = json.loads(own_apiserver.kubectl("get", "nuj", "-o", "json"))["items"]
     assert [one["metadata"]["name"] for one in names] == ["north"], "a dry run makes none"
 
@@ -94,11 +100,11 @@ def test_documented_job_commands_work_on_finished_job(shell: Shell, own_apiserve
 def test_plugin_and_completion_install_as_documented(shell: Shell) -> None:
     """The commands run as for an ordinary user on a new machine, except that the links go to another directory."""
     links = [*blocks("cli.md", "kubectl"), *blocks("cli.md", "Completion")]
-    said = shell.types("".join(links).replace("/usr/local/bin/", "~/bin/"))
-    assert said == ""
-    said = shell.types("kubectl nuj --help; kubectl __complete nuj desc; ls -s ~/.zfunc ~/.config/fish/completions")
-    for told in ("Watch a job until it ends", "describe", "_beehive", "beehive.fish"):
-        assert told in said, said
+    output = shell.types("".join(links).replace("/usr/local/bin/", "~/bin/"))
+    assert output == ""
+    output = shell.types("kubectl nuj --help; kubectl __complete nuj desc; ls -s ~/.zfunc ~/.config/fish/completions")
+    for expected in ("Watch a job until it ends", "describe", "_beehive", "beehive.fish"):
+        assert expected in output, output
 
 
 @pytest.mark.exhaustive

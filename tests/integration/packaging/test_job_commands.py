@@ -181,8 +181,8 @@ def test_second_controller_is_reported(person: Person, tmp_path: Path) -> None:
         )  # fmt: skip
         wait_until(lambda: "[!] informer cloudcore also writes the status" in cloud.readyz(), 20, "the warning")
         assert cloud.readyz().endswith("\nready\n"), "a warning only"
-        said = person.job("describe", "north").stdout
-        assert "Warning: cloudcore also writes the status of job north; the two controllers" in said
+        description = person.job("describe", "north").stdout
+        assert "Warning: cloudcore also writes the status of job north; the two controllers" in description
 
         def events() -> str:
             found: str = server.kubectl("get", "events", "--field-selector", "reason=AnotherController", "-o", "json")
@@ -191,8 +191,8 @@ def test_second_controller_is_reported(person: Person, tmp_path: Path) -> None:
         wait_until(lambda: "cloudcore also writes" in events(), 20, "the Event on the job")
         (event,) = json.loads(events())["items"]
         assert (event["involvedObject"]["kind"], event["type"]) == ("NodeUpgradeJob", "Warning")
-        told = person.job("logs", "north").stdout
-        assert "AnotherController: cloudcore also writes" in told
-        assert "Started: 1 node, 1 at a time" in told
+        log_output = person.job("logs", "north").stdout
+        assert "AnotherController: cloudcore also writes" in log_output
+        assert "Started: 1 node, 1 at a time" in log_output
     finally:
         cloud.end()

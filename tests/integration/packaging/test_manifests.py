@@ -119,14 +119,14 @@ def test_kube_apiserver_accepts_every_document(
     documents = rendered(VALUES[name], "--kube-version", versions.API_SERVER)
     assert len(documents) >= 10
     text = yaml.safe_dump_all(documents)
-    said = cluster.kubectl("apply", "--dry-run=server", "--validate=strict", "-f", "-", stdin=text)
-    assert len(said.splitlines()) == len(documents), said
-    assert {line.split()[-3:] == ["(server", "dry", "run)"] for line in said.splitlines()} == {True}
+    output = cluster.kubectl("apply", "--dry-run=server", "--validate=strict", "-f", "-", stdin=text)
+    assert len(output.splitlines()) == len(documents), output
+    assert {line.split()[-3:] == ["(server", "dry", "run)"] for line in output.splitlines()} == {True}
 
 
 def test_kube_apiserver_accepts_the_plain_manifest(cluster: ApiServer) -> None:
-    said = cluster.kubectl("apply", "--server-side", "--dry-run=server", "--validate=strict", "-f", str(INSTALL))
-    assert len(said.splitlines()) == len([one for one in yaml.safe_load_all(INSTALL.read_text()) if one])
+    output = cluster.kubectl("apply", "--server-side", "--dry-run=server", "--validate=strict", "-f", str(INSTALL))
+    assert len(output.splitlines()) == len([one for one in yaml.safe_load_all(INSTALL.read_text()) if one])
 
 
 def test_plain_manifest_matches_chart(helm: Path) -> None:
@@ -317,8 +317,8 @@ def test_env_is_added_to_the_charts_own(rendered: Callable[..., list[Object]]) -
 
 def test_deleting_the_plain_manifest_keeps_the_namespace(cluster: ApiServer) -> None:
     """CloudCore runs in the same namespace."""
-    said = cluster.kubectl("delete", "--dry-run=server", "--ignore-not-found", "-o", "name", "-f", str(INSTALL))
-    assert "namespace/kubeedge" not in said
+    output = cluster.kubectl("delete", "--dry-run=server", "--ignore-not-found", "-o", "name", "-f", str(INSTALL))
+    assert "namespace/kubeedge" not in output
 
 
 @pytest.mark.parametrize(
@@ -390,8 +390,8 @@ def test_pod_meets_restricted_security_standard(cluster: ApiServer, rendered: Ca
     cluster.apply(account)
     del spec["priorityClassName"]
     pod = {"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "one", "namespace": "strict"}, "spec": spec}
-    said = cluster.kubectl("apply", "--dry-run=server", "-f", "-", stdin=json.dumps(pod))
-    assert said == "pod/one created (server dry run)\n"
+    output = cluster.kubectl("apply", "--dry-run=server", "-f", "-", stdin=json.dumps(pod))
+    assert output == "pod/one created (server dry run)\n"
     spec["containers"][0]["securityContext"]["allowPrivilegeEscalation"] = True
     refused = cluster.kubectl_result("apply", "--dry-run=server", "-f", "-", stdin=json.dumps(pod))
     assert "violates PodSecurity" in refused.stderr

@@ -60,8 +60,8 @@ def test_by_hand_works_as_written(server, tmp_path):
             os.killpg(shell.pid, signal.SIGKILL)
         shell.wait()
         end_program(tmp_path)
-    said = output.read_text()
-    assert shell.returncode == 0, said + "".join(log.read_text()[-3000:] for log in tmp_path.glob("*/*.log"))
-    assert "\nKubeEdge v1.23.0\n" in said
-    assert "v1alpha1 was refused" in said
-    assert re.search(r"\[!\] admission v1alpha1 jobs fail .* set admission.register.url", said)
+    printed = output.read_text()
+    assert shell.returncode == 0, printed + "".join(log.read_text()[-3000:] for log in tmp_path.glob("*/*.log"))
+    assert "\nKubeEdge v1.23.0\n" in printed
+    assert "v1alpha1 was refused" in printed
+    assert re.search(r"\[!\] admission v1alpha1 jobs fail .* set admission.register.url", printed)

@@ -26,9 +26,9 @@ def test_a_secret_in_a_log_would_be_found(tmp_path: Path) -> None:
     )
     (tmp_path / "kubeconfig").write_text(json.dumps({"users": [{"user": {"token": "abcdefghijklmnopqrstuvwxyz"}}]}))
     assert len(secrets(tmp_path)) == 4
-    for word in (token, token.partition(".")[2], "MIddleOfTheKeyMIddleOfTheKey", "abcdefghijklmnopqrstuvwxyz"):
-        (tmp_path / "cloud.log").write_text(f"INFO a line\nWARN this was said: {word}\n")
-        assert leaked_secrets(tmp_path) != [], word
+    for secret in (token, token.partition(".")[2], "MIddleOfTheKeyMIddleOfTheKey", "abcdefghijklmnopqrstuvwxyz"):
+        (tmp_path / "cloud.log").write_text(f"INFO a line\nWARN this was said: {secret}\n")
+        assert leaked_secrets(tmp_path) != [], secret
     (tmp_path / "cloud.log").write_text("INFO a line\n")
     assert leaked_secrets(tmp_path) == []
 
@@ -80,7 +80,7 @@ def test_logs_contain_no_token_or_key(played: tuple[Path, Cluster]) -> None:
 def test_statuses_events_and_responses_contain_no_secret(played: tuple[Path, Cluster]) -> None:
     directory, cluster = played
     config = str(cluster.cloud.config)
-    told = [
+    texts = [
         json.dumps(api(cluster, "/apis/operations.kubeedge.io/v1alpha2/nodeupgradejobs")),
         json.dumps(api(cluster, "/api/v1/nodes")), json.dumps(api(cluster, "/api/v1/events")),
         cluster.cloud.readyz(), command("config", "show", "--config", config),
@@ -90,9 +90,9 @@ def test_statuses_events_and_responses_contain_no_secret(played: tuple[Path, Clu
             f"http://{(directory / 'cloud/data/admin.address').read_text().strip()}/metrics", trust_env=False
         ).text,
     ]  # fmt: skip
-    assert all(told)
-    for word, path in secrets(directory).items():
-        assert [text[:80] for text in told if word.decode() in text] == [], path
+    assert all(texts)
+    for secret, path in secrets(directory).items():
+        assert [text[:80] for text in texts if secret.decode() in text] == [], path
 
 
 def test_wrong_token_is_rejected_without_being_echoed(played: tuple[Path, Cluster], tmp_path: Path) -> None:
@@ -109,9 +109,9 @@ def test_wrong_token_is_rejected_without_being_echoed(played: tuple[Path, Cluste
     assert done.returncode != 0
     log = directory / "cloud" / "cloud.log"
     wait_until(log.exists, 30, "the cloud's log")
-    for said in (done.stdout, done.stderr, log.read_text()):
-        assert deviations not in said
-        assert deviations.rpartition(".")[2] not in said
+    for text in (done.stdout, done.stderr, log.read_text()):
+        assert deviations not in text
+        assert deviations.rpartition(".")[2] not in text
 
 
 def test_cloud_logs_at_most_three_lines_per_node(played: tuple[Path, Cluster]) -> None:
@@ -121,9 +121,9 @@ def test_cloud_logs_at_most_three_lines_per_node(played: tuple[Path, Cluster]) -
     directory, _ = played
     text = (directory / "cloud" / "cloud.log").read_text()
     story = text[text.index("job began") : text.index("job ended")].splitlines()[1:]
-    told = [line for line in story if " DEBUG " not in line]
-    nodes = [word for line in told for word in line.split() if word.startswith("node=")]
+    log_lines = [line for line in story if " DEBUG " not in line]
+    nodes = [field for line in log_lines for field in line.split() if field.startswith("node=")]
     counts = {node: nodes.count(node) for node in nodes}
-    assert set(counts) == {"node=edge-1", "node=edge-2", "node=edge-3"}, told
-    assert max(counts.values()) <= 3, told
-    assert len(told) <= 3 * len(counts), told
+    assert set(counts) == {"node=edge-1", "node=edge-2", "node=edge-3"}, log_lines
+    assert max(counts.values()) <= 3, log_lines
+    assert len(log_lines) <= 3 * len(counts), log_lines

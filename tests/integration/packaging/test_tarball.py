@@ -94,8 +94,8 @@ def test_sbom_is_cyclonedx_and_complete(unpacked: Path) -> None:
     for part in parts:
         assert (part["type"], part["name"] != "") == ("library", True)
         assert re.fullmatch(r"pkg:(pypi|generic)/[a-z0-9.-]+(@[A-Za-z0-9.+_-]+)?", part["purl"]), part
-        (told,) = part["licenses"]
-        assert may_be_shipped(told["expression"]), part
+        (licence,) = part["licenses"]
+        assert may_be_shipped(licence["expression"]), part
     named = {part["purl"].partition("/")[2].partition("@")[0] for part in parts}
     locked = set(re.findall(r"^([a-z0-9-]+)==(?!.*win32)", (TOP / "requirements.lock").read_text(), re.MULTILINE))
     build_only = {"editables", "hatchling", "packaging", "pathspec", "pluggy", "tomlkit", "trove-classifiers"}
@@ -226,7 +226,7 @@ def command(name: str, does: str) -> str:
 
 
 @pytest.mark.parametrize(
-    ("spoil", "said"),
+    ("spoil", "message"),
     [
         ("echo 2.99 > GLIBC", "this build needs 2.99 or newer"),
         (command("getconf", "echo glibc 2.12"), "this host has glibc 2.12; this build needs 2."),
@@ -239,11 +239,11 @@ def command(name: str, does: str) -> str:
         ("mkdir -p /usr/local/bin; echo mine > /usr/local/bin/beehive", "bin/beehive was not installed by Beehive"),
     ],
 )  # fmt: skip
-def test_failed_precondition_changes_nothing(host: Root, spoil: str, said: str) -> None:
+def test_failed_precondition_changes_nothing(host: Root, spoil: str, message: str) -> None:
     assert host.sh(f"cd /root/beehive; {spoil}").returncode == 0
     done = host.run("/root/beehive/install.sh")
     assert done.returncode == 1
-    assert said in done.stderr
+    assert message in done.stderr
     assert host.sh("ls /usr/local/lib").stdout == ""
 
 
@@ -256,7 +256,7 @@ def test_scripts_work_in_a_directory_that_is_mounted_noexec(host: Root) -> None:
 
 
 @pytest.mark.parametrize(
-    ("words", "said"),
+    ("words", "message"),
     [
         (("--frobnicate",), "--frobnicate is not an option"),
         (("--cloud", "https://x:10002"), "--cloud needs --token-file FILE"),
@@ -277,9 +277,9 @@ def test_scripts_work_in_a_directory_that_is_mounted_noexec(host: Root) -> None:
         (("--node", "edge-7"), "require --cloud URL"),
     ],
 )
-def test_invalid_arguments_are_usage_errors(host: Root, words: tuple[str, ...], said: str) -> None:
+def test_invalid_arguments_are_usage_errors(host: Root, words: tuple[str, ...], message: str) -> None:
     done = host.run("/root/beehive/install.sh", *words)
-    assert (done.returncode, said in done.stderr) == (2, True), done.stderr
+    assert (done.returncode, message in done.stderr) == (2, True), done.stderr
     assert "Traceback" not in done.stderr
     assert host.sh("ls /usr/local/lib /etc/beehive 2>/dev/null || true").stdout == "/usr/local/lib:\n"
 
@@ -324,8 +324,8 @@ def test_install_joins_only_once(host: Root, cluster: Cluster) -> None:
     (host.written / "root/join.token").write_text(token)
     url = f"https://127.0.0.1:{cluster.cloud.https_port}"
     words = ("--cloud", url, "--token-file", "/root/join.token", "--node", "edge-7")
-    said = installed(host, *words)
-    assert "edge-7 has joined" in said
+    output = installed(host, *words)
+    assert "edge-7 has joined" in output
     identity = host.written / "etc/beehive/pki"
     assert {path.stat().st_mode & 0o077 for path in identity.iterdir()} == {0}
     assert 'servers: ["127.0.0.1:10000"]' in (host.written / "etc/beehive/edge.yaml").read_text()
@@ -348,9 +348,9 @@ def test_failed_cloud_address_is_not_saved_and_hub_mismatch_is_reported(host: Ro
 
     before = settings.read_text()
     assert "lists servers other" not in installed(host, *right)
-    said = installed(host, *right, "--hub", "127.0.0.1:30100")
-    assert "/etc/beehive/edge.yaml lists servers other than 127.0.0.1:30100 and was not changed" in said
-    assert 'set servers: ["127.0.0.1:30100"] and run: systemctl restart beehive-edge' in said
+    output = installed(host, *right, "--hub", "127.0.0.1:30100")
+    assert "/etc/beehive/edge.yaml lists servers other than 127.0.0.1:30100 and was not changed" in output
+    assert 'set servers: ["127.0.0.1:30100"] and run: systemctl restart beehive-edge' in output
     assert settings.read_text() == before
 
 
@@ -360,8 +360,8 @@ def test_frozen_demo_runs_without_python(host: Root) -> None:
     installed(host)
     done = host.run("beehive", "demo", "--json", timeout=110)
     assert done.returncode == 0, done.stderr
-    told = json.loads(done.stdout)
-    assert {name: (node["phase"], node["running"]) for name, node in told["nodes"].items()} == {
+    summary = json.loads(done.stdout)
+    assert {name: (node["phase"], node["running"]) for name, node in summary["nodes"].items()} == {
         "edge-1": ("Successful", "v1.23.0"), "edge-2": ("Failure", "v1.22.0"), "edge-3": ("Successful", "v1.23.0"),
         "edge-4": ("Skipped", "v1.22.0"), "edge-5": ("Successful", "v1.23.0"),
     }  # fmt: skip

@@ -270,7 +270,7 @@ def table():
 def expanded(text):
     found = set()
     for line in text.strip().splitlines():
-        where, verbs, resources, names, *_ = (word.split(",") for word in (*line.split(), ""))
+        where, verbs, resources, names, *_ = (argument.split(",") for argument in (*line.split(), ""))
         found |= set(itertools.product(NAMESPACES if where == ["*"] else where, verbs, resources, names))
     return found
 

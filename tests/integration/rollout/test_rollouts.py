@@ -61,9 +61,9 @@ def test_release_that_breaks_during_the_soak_stops_at_the_canary_and_is_rolled_b
             assert "(1 prefetched)" in operator.run("describe", "north")
 
             broken.add(NEW)
-            said = operator.run("watch", "north", code=1)
-            assert "RolledBack" in said
-            assert "canary failed: check errors returned program_errors{" in said
+            output = operator.run("watch", "north", code=1)
+            assert "RolledBack" in output
+            assert "canary failed: check errors returned program_errors{" in output
             assert_runs(canary, OLD, [OLD, NEW, OLD])
             assert_runs(other, OLD, [OLD])
             kept = {"r1-1-canary", "r1-2-rollback"}

@@ -89,14 +89,14 @@ def must_be_right(status: Any, saw: Records, began: float, ended: float) -> None
 
 def watched(cloud: Cloud, until: float, ready_ends_it: bool = False) -> dict[str, float]:
     """Poll readiness until `until`, and return the time at which each complaint was last seen."""
-    said: dict[str, float] = {}
+    first_seen: dict[str, float] = {}
     while (now := time.monotonic()) < until:
         lines = cloud.readyz().splitlines()
         if ready_ends_it and lines[-1] == "ready":
             break
-        said |= {line: now for line in lines if line.startswith(("[-]", "[!]"))}
+        first_seen |= {line: now for line in lines if line.startswith(("[-]", "[!]"))}
         time.sleep(0.2)
-    return said
+    return first_seen
 
 
 @pytest.mark.timeout(300 + 2 * _OUTAGE)
@@ -112,8 +112,8 @@ def test_job_continues_after_api_server_outage(field: RolloutEnvironment, how: s
             server.kill()
         else:
             server.pause()
-        said = watched(cloud, began + _OUTAGE)
-        assert any("API server" in one or "Lease" in one for one in said), "readiness says why"
+        first_seen = watched(cloud, began + _OUTAGE)
+        assert any("API server" in one or "Lease" in one for one in first_seen), "readiness says why"
         assert cloud.process
         cloud.process.must_run()
         ended = time.monotonic()
@@ -126,16 +126,16 @@ def test_job_continues_after_api_server_outage(field: RolloutEnvironment, how: s
         status = field.wait_for_end("north", 60)
         over = time.monotonic() - ended
         saw = edges.saw()
-    tell(how, {line: at - began for line, at in (said | late).items()}, ready, over)
+    tell(how, {line: at - began for line, at in (first_seen | late).items()}, ready, over)
     cloud.wait_until_ready()
     must_be_right(status, saw, began, ended)
 
 
-def tell(how: str, said: dict[str, float], ready: float, over: float) -> None:
+def tell(how: str, first_seen: dict[str, float], ready: float, over: float) -> None:
     """Print the measurements, which `pytest -s` shows."""
     lines = [
         f"the API server {how} for {_OUTAGE:.0f} s:",
-        *(f"  until {at:5.1f} s {line}" for line, at in said.items()),
+        *(f"  until {at:5.1f} s {line}" for line, at in first_seen.items()),
     ]
     lines.append(f"  after its return: ready in {ready:.1f} s, the job over in {over:.1f} s")
     sys.stdout.write("\n".join(["", *lines, ""]))
@@ -178,14 +178,14 @@ def _refused(field: RolloutEnvironment, proxy: Proxy, how: str) -> None:
         began = time.monotonic()
         timeout = 30 if how == "429" else _OUTAGE  # a 429 is retried within the call until its timeout
         field.wait(lambda: "job north cannot be written" in cloud.readyz(), "it is said on /readyz", timeout)
-        said = watched(cloud, began + _OUTAGE)
+        first_seen = watched(cloud, began + _OUTAGE)
         proxy.heal()
         ended = time.monotonic()
         status = field.wait_for_end("north", 60)
         over = time.monotonic() - ended
         assert "job north cannot be written" not in cloud.readyz()
         field.wait(lambda: "cannot be written" not in cloud.readyz(), "the nodes are written too")
-        tell(f"answers {how}", {line: at - began for line, at in said.items()}, 0.0, over)
+        tell(f"answers {how}", {line: at - began for line, at in first_seen.items()}, 0.0, over)
         must_be_right(status, edges.saw(), began, ended)
     field.delete_jobs()
 

@@ -54,7 +54,7 @@ def covers(*fields, example=None, api="v1alpha2"):
 
 
 def flags(settings):
-    return [word for path, value in settings.items() for word in ("--set", f"{path}={json.dumps(value)}")]
+    return [argument for path, value in settings.items() for argument in ("--set", f"{path}={json.dumps(value)}")]
 
 
 def fields_of(value, path=""):

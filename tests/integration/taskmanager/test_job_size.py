@@ -33,12 +33,12 @@ WORDS: dict[str, tuple[TaskReport, str]] = {
 def test_5000_nodes_stay_under_one_mebibyte_with_any_messages(own_apiserver: ApiServer) -> None:
     own_apiserver.apply(crd())
     own_apiserver.kubectl("wait", "--for=condition=Established", f"crd/{NAME}", "--timeout=30s")
-    sizes = {name: _largest(own_apiserver, name, *said) for name, said in WORDS.items()}
+    sizes = {name: _largest(own_apiserver, name, *node_reports) for name, node_reports in WORDS.items()}
     assert all(0.9 * MAX_OBJECT_SIZE < size <= MAX_OBJECT_SIZE for size in sizes.values()), sizes
 
 
-def _largest(server: ApiServer, name: str, word: TaskReport, phase: str) -> int:
-    """Return the job's largest size in bytes: at Init, partly and fully assigned, and after all nodes report `word`.
+def _largest(server: ApiServer, name: str, report: TaskReport, phase: str) -> int:
+    """Return the job's largest size in bytes: at Init, partly and fully assigned, and after all nodes report `report`.
 
     That report leads to `phase`.
     """
@@ -47,12 +47,12 @@ def _largest(server: ApiServer, name: str, word: TaskReport, phase: str) -> int:
     body = {"apiVersion": API_VERSION, "kind": KIND, "metadata": {"name": name}, "spec": spec}
     job, sizes = JOBS.read(server.request("POST", JOBS.path, body).body), []
     uid = job.metadata.uid
-    for said in ({}, {}, {}, dict.fromkeys(nodes, (word,))):
-        patch = status_patch(job.status, planned(job, nodes=nodes, reports={uid: said}).statuses[uid])
+    for node_reports in ({}, {}, {}, dict.fromkeys(nodes, (report,))):
+        patch = status_patch(job.status, planned(job, nodes=nodes, reports={uid: node_reports}).statuses[uid])
         answer = server.request("PATCH", f"{JOBS.path}/{name}/status", msgspec.to_builtins(patch), kind=JSON_PATCH)
         assert answer.status == 200, answer.body[:300]
         assert all(one.keys() >= ALWAYS for one in answer.json()["status"]["nodeStatus"])
         job = JOBS.read(answer.body)
         sizes.append(len(answer.body))
-    assert {(one.phase, one.revision) for one in job.status.node_status or ()} == {(phase, word.revision)}
+    assert {(one.phase, one.revision) for one in job.status.node_status or ()} == {(phase, report.revision)}
     return max(sizes)

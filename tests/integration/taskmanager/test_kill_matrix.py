@@ -78,7 +78,7 @@ def play_late(kill_at: int, after: bool) -> EffectLog:
         harness = CloudHarness(virtual_environment(), names(2), pace=LATE)
         await harness.furnish(concurrency=2, failureTolerate="50%", timeoutSeconds=5)
         last = harness.hosts[names(2)[1]]
-        effects = EffectLog(kill_at, after, lambda effect: bool(last.said) and "leases" not in effect)
+        effects = EffectLog(kill_at, after, lambda effect: bool(last.final_reports) and "leases" not in effect)
         over = await harness.life(effects)
         assert over or await harness.life(EffectLog(0, False))
         where = f"killed {'after' if after else 'before'} {effects.done[-1]} ({kill_at})"
@@ -88,8 +88,8 @@ def play_late(kill_at: int, after: bool) -> EffectLog:
         assert [len(host.runs) for host in harness.hosts.values()] == [1, 1], f"{where}: each ran once"
         assert not harness.early, f"{where}: started or acknowledged before it was stored"
         for node in (await harness.get(NODES))["items"]:
-            told = node["metadata"]["annotations"][HISTORY]
-            assert (told, node["spec"].get("unschedulable")) == (f"{OLD}->{NEW}", None), where
+            history = node["metadata"]["annotations"][HISTORY]
+            assert (history, node["spec"].get("unschedulable")) == (f"{OLD}->{NEW}", None), where
         return effects
 
     with asyncio.Runner(loop_factory=VirtualLoop) as runner:

@@ -123,7 +123,7 @@ def _hangs_and_wakes_up(field: RolloutEnvironment, proxy: Proxy) -> None:
         field.wait(lambda: time.monotonic() >= hung + _STOPPED, "it hangs for long", _STOPPED + 1)
         open_ = field.status("north")["total"] - field.status("north")["successful"]
         assert open_ > 2, "there is still something to be told and written"
-        woken, heard = time.monotonic(), len(proxy.seen)
+        woken, request_count = time.monotonic(), len(proxy.seen)
         os.kill(first.process.pid, signal.SIGCONT)
         status = field.wait_for_end("north", 40 + 3 * _STOPPED)
         first.process.must_run()
@@ -131,7 +131,7 @@ def _hangs_and_wakes_up(field: RolloutEnvironment, proxy: Proxy) -> None:
     must_be_right(status, saw)
     late = [one for one in saw.orders if one.at > woken and one.server.endswith(f":{first.websocket_port}")]
     assert late == [], "the deposed leader tells nobody"
-    asked = proxy.seen[heard:]
+    asked = proxy.seen[request_count:]
     assert asked, "it lives again"
     assert [one for one in asked if not one.startswith("GET ")] == [], "the deposed leader writes nothing"
     tell(f"awake after {_STOPPED:.0f} s it asked {len(asked)} times and wrote nothing")

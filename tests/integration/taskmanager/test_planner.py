@@ -66,10 +66,10 @@ def test_job_that_raises_is_quarantined_and_others_continue(field: RolloutEnviro
         field.apply_job("north", NODES[2:4], concurrency=2)
         assert field.wait_for_end("north")["phase"] == "Completed"
         field.wait(lambda: condition(field, "trips", "Progressing"), "it is said on the job")
-        said = condition(field, "trips", "Progressing")
-        assert (said["status"], said["reason"]) == ("False", "SetAside")
-        assert "no node is started until its spec changes (incident " in said["message"]
-        mark = said["message"].rpartition("incident ")[2].rstrip(")")
+        progressing = condition(field, "trips", "Progressing")
+        assert (progressing["status"], progressing["reason"]) == ("False", "SetAside")
+        assert "no node is started until its spec changes (incident " in progressing["message"]
+        mark = progressing["message"].rpartition("incident ")[2].rstrip(")")
         assert mark in cloud.log.read_text(), "who reads the log finds it"
         cloud.process.must_run()
         field.server.kubectl("patch", "nuj", "trips", "--type=merge", "-p", '{"spec":{"suspend":true}}')
@@ -138,7 +138,7 @@ def test_kubectl_shows_every_node_outcome(field: RolloutEnvironment) -> None:
         field.wait(lambda: field.status("north").get("inProgress") == 10, "ten are at work")
         field.server.kubectl("patch", "nuj", "north", "--type=merge", "-p", '{"spec":{"suspend":true}}')
         status = field.wait_for_end("north", 60)
-        told = field.server.kubectl("describe", "nuj", "north")
+        description = field.server.kubectl("describe", "nuj", "north")
     assert (status["phase"], status["reason"], status["done"]) == ("Failure", "BudgetExceeded", "16/16")
     found = {one["nodeName"]: one for one in status["nodeStatus"]}
     for node, (phase, code, sentence) in EVERY.items():
@@ -146,10 +146,10 @@ def test_kubectl_shows_every_node_outcome(field: RolloutEnvironment) -> None:
         assert (one["phase"], one.get("reasonCode")) == (phase, code), one
         assert one["since"], one
         assert not sentence or one["reason"].startswith(sentence), one
-        assert not sentence or sentence in told, node
+        assert not sentence or sentence in description, node
     counted = {key: status.get(key, 0) for key in ("successful", "failed", "skipped", "unknown")}
     assert counted == {"successful": 1, "failed": 9, "skipped": 5, "unknown": 1}
-    print(told)  # noqa: T201 - `pytest -s` shows it
+    print(description)  # noqa: T201 - `pytest -s` shows it
     for path in (f"{JOBS}/north", f"{JOBS}/first", *(f"/api/v1/nodes/{name}" for name in versions)):
         assert field.server.request("DELETE", path).status == 200
     field.wait(lambda: field.server.request("GET", f"{JOBS}/north").status == 404, "the job is deleted")

@@ -115,9 +115,9 @@ def test_requested_rollback_is_refused_and_the_procedure_works(server, capsys):
 def test_failed_server_keeps_the_program_that_can_read_its_data(server, capsys, crashes):
     crash = f"until grep -qa clusterVersion3.6 {server.db}/etcd/member/snap/db; do sleep 1; done; sleep 1; exit 1"
     assert server.upgrade(before=f"touch {server.root}/unwell", after=crash if crashes else "") != 0
-    said = capsys.readouterr().err
-    assert f"etcd's data is at 3.6, which {OLD} cannot read" in said
-    assert str(next((server.db / "snapshots").iterdir())) in said
+    stderr = capsys.readouterr().err
+    assert f"etcd's data is at 3.6, which {OLD} cannot read" in stderr
+    assert str(next((server.db / "snapshots").iterdir())) in stderr
     assert server.host.installed_or_none() == NEW
     assert crashes or server.keys() == [OLD, NEW]
 

@@ -113,10 +113,10 @@ async def test_private_image_waits_for_its_logins_and_no_mirror_sees_them(root, 
         assert "401" in refused.reason or "authorization failed" in refused.reason
 
         await peers.send(step("Pull", f"{repository}:v1", image_secrets="a/b"))
-        while "waiting for the cloud" not in (await peers.heard(StepProgress)).text:
+        while "waiting for the cloud" not in (await peers.receive(StepProgress)).text:
             pass
         await peers.send(GiveLogins(uid=UID, attempt=0, logins=(wrong, right)))
-        assert (await peers.heard(StepDone, 120)).ok
+        assert (await peers.receive(StepDone, 120)).ok
     assert listed(real, f"{repository}:v1")
     assert mirror.asked
     assert not any("authorization" in request.headers for request in mirror.asked)
@@ -153,7 +153,7 @@ async def test_cancel_and_timeout_end_the_runtimes_connection(root, real, how):
         await connected.wait()
         if how == "cancel":
             await peers.send(StopStep(uid=UID, attempt=0))
-        ended = await peers.heard(StepDone)
+        ended = await peers.receive(StepDone)
         await closed.wait()
         assert how == "cancel" or peers.all_of(StepProgress)[-1].text.endswith("(1 of 1) for 2 s")
     expected = ("Aborted", "stopped because") if how == "cancel" else ("PullFailed", "stopped after 3")

@@ -78,14 +78,16 @@ def test_standin_is_static_native_executable(standin: Standin) -> None:
 
 
 @pytest.mark.parametrize(
-    ("variant", "word"),
+    ("variant", "message"),
     [(Variant.CRASHING, "nil pointer"), (Variant.DYING, "out of memory")],
 )
-def test_faulty_variant_exits_with_code_1_and_reason(host: Host, standin: Standin, variant: Variant, word: str) -> None:
+def test_faulty_variant_exits_with_code_1_and_reason(
+    host: Host, standin: Standin, variant: Variant, message: str
+) -> None:
     host.install(standin("v1.23.0", variant, lives="100ms"))
     done = subprocess.run([host.executable], capture_output=True, text=True, timeout=10, check=False)
     assert done.returncode == 1
-    assert word in done.stderr
+    assert message in done.stderr
     assert host.starts() == [f"v1.23.0 {variant}"]
     assert host.version() == "KubeEdge v1.23.0\n"
 

@@ -66,7 +66,7 @@ def node_of(answer: WriteResult) -> Node:
 async def receive(peers: Peers, kind: type[M], fits: Callable[[M], bool]) -> M:
     """Wait for the next message of this type that matches `fits`."""
     while True:
-        message = await peers.heard(kind)
+        message = await peers.receive(kind)
         if fits(message):
             return message
 
@@ -75,7 +75,7 @@ async def receive(peers: Peers, kind: type[M], fits: Callable[[M], bool]) -> M:
 async def leading(kube: ApiFixture, **changes: Any) -> AsyncIterator[Peers]:
     """Run an informer, and wait until it is ready and is the leader."""
     async with alone(kube.informer(**changes)) as peers:
-        assert (await peers.heard(LeadershipChanged)).until > asyncio.get_running_loop().time()
+        assert (await peers.receive(LeadershipChanged)).until > asyncio.get_running_loop().time()
         yield peers
 
 
@@ -90,22 +90,22 @@ class InformerContract:
             jobs, nodes = await peers.ask(ListJobs()), await peers.ask(ListNodes())
             assert job["metadata"]["uid"] in {one.metadata.uid for one in jobs.items}
             assert node["metadata"]["uid"] in {one.metadata.uid for one in nodes.items}
-            told = await receive(peers, JobChanged, lambda said: said.job.metadata.name == job["metadata"]["name"])
-            assert told.job.spec.node_names == ("edge-1",)
-            seen = await receive(peers, NodeChanged, lambda said: said.node.metadata.name == node["metadata"]["name"])
+            change = await receive(peers, JobChanged, lambda event: event.job.metadata.name == job["metadata"]["name"])
+            assert change.job.spec.node_names == ("edge-1",)
+            seen = await receive(peers, NodeChanged, lambda event: event.node.metadata.name == node["metadata"]["name"])
             assert is_ready(seen.node)
 
     async def test_job_lifecycle_is_published(self, kube: ApiFixture) -> None:
         async with alone(kube.informer()) as peers:
             made = await kube.job()
             name, uid = made["metadata"]["name"], made["metadata"]["uid"]
-            await receive(peers, JobChanged, lambda said: said.job.metadata.uid == uid)
+            await receive(peers, JobChanged, lambda event: event.job.metadata.uid == uid)
             await kube.suspend(name)
-            await receive(peers, JobChanged, lambda said: said.job.metadata.uid == uid and said.job.spec.suspend)
+            await receive(peers, JobChanged, lambda event: event.job.metadata.uid == uid and event.job.spec.suspend)
             await kube.delete(f"{JOBS}/{name}")
-            assert await receive(peers, JobGone, lambda said: said.name == name) == JobGone(name=name, uid=uid)
+            assert await receive(peers, JobGone, lambda event: event.name == name) == JobGone(name=name, uid=uid)
             again = await kube.job(name)
-            reborn = await receive(peers, JobChanged, lambda said: said.job.metadata.uid == again["metadata"]["uid"])
+            reborn = await receive(peers, JobChanged, lambda event: event.job.metadata.uid == again["metadata"]["uid"])
             assert not reborn.job.spec.suspend
             listed = {one.metadata.uid for one in (await peers.ask(ListJobs())).items}
             assert again["metadata"]["uid"] in listed
@@ -118,13 +118,13 @@ class InformerContract:
                 await kube.standing(name, "True", f"2026-01-01T00:0{beat + 1}:00Z")
             await kube.standing(name, "Unknown", "2026-01-01T00:05:00Z", "NodeStatusUnknown")
             lost = await receive(
-                peers, NodeChanged, lambda said: said.node.metadata.name == name and not is_ready(said.node)
+                peers, NodeChanged, lambda event: event.node.metadata.name == name and not is_ready(event.node)
             )
-            told = [said for said in peers.all_of(NodeChanged) if said.node.metadata.name == name]
-            assert [is_ready(said.node) for said in told] == [True, False]
+            changes = [event for event in peers.all_of(NodeChanged) if event.node.metadata.name == name]
+            assert [is_ready(event.node) for event in changes] == [True, False]
             assert lost.node.status.conditions
             await kube.delete(f"{NODES}/{name}")
-            await receive(peers, NodeGone, lambda said: said.name == name)
+            await receive(peers, NodeGone, lambda event: event.name == name)
 
     async def test_watches_that_end_are_opened_again(self, kube: ApiFixture) -> None:
         """The test outlasts two watches, and no change is missed or published twice."""
@@ -134,8 +134,8 @@ class InformerContract:
                 await kube.label(name, str(step))
                 await receive(peers, NodeChanged, lambda got: (got.node.metadata.labels or {}).get("step") == str(step))  # noqa: B023
                 await asyncio.sleep(0.35)
-            told = [said for said in peers.all_of(NodeChanged) if said.node.metadata.name == name]
-            assert len(told) == 7
+            changes = [event for event in peers.all_of(NodeChanged) if event.node.metadata.name == name]
+            assert len(changes) == 7
 
     # ---- guarded writes ----------------------------------------------------------------------------------------
 
@@ -225,7 +225,7 @@ class InformerContract:
             going = await receive(
                 peers,
                 JobChanged,
-                lambda said: said.job.metadata.name == name and bool(said.job.metadata.deletion_timestamp),
+                lambda event: event.job.metadata.name == name and bool(event.job.metadata.deletion_timestamp),
             )
             drop = (op("remove", "/metadata/finalizers"),)
             request = PatchJob(
@@ -236,7 +236,7 @@ class InformerContract:
             )
             answer = await peers.ask(request)
             assert isinstance(answer, Patched)
-            await receive(peers, JobGone, lambda said: said.name == name)
+            await receive(peers, JobGone, lambda event: event.name == name)
 
     async def test_a_job_is_deleted_only_if_it_is_unchanged(self, kube: ApiFixture) -> None:
         job, kept = await kube.job(), await kube.job()
@@ -245,7 +245,7 @@ class InformerContract:
             assert isinstance(await peers.ask(DeleteJob(**guards(job))), Conflict)
             current = DeleteJob(name=meta.name, uid=meta.uid, resource_version=meta.resource_version)
             assert await peers.ask(current) == NotFound()
-            await receive(peers, JobGone, lambda said: said.name == meta.name)
+            await receive(peers, JobGone, lambda event: event.name == meta.name)
 
             add = (op("add", "/metadata/finalizers", ["example.org/other"]),)
             other = job_of(await peers.ask(PatchJob(**guards(kept), operations=add))).metadata

@@ -67,13 +67,13 @@ class InformerOthersContract:
         async with alone(kube.informer()) as peers:
             await kube.make(path, {"metadata": {"name": fresh("unwatched")}})
             await kube.make(path, {"metadata": {"name": name}, "data": {"a": "MQ=="}})
-            await receive(peers, SecretChanged, lambda said: said.name == name)
+            await receive(peers, SecretChanged, lambda message: message.name == name)
             await kube.merge(f"{path}/{name}", {"metadata": {"labels": {"no": "news"}}})
             await kube.merge(f"{path}/{name}", {"data": {"a": "Mg=="}})
-            await receive(peers, SecretChanged, lambda said: said.name == name)
+            await receive(peers, SecretChanged, lambda message: message.name == name)
             await kube.delete(f"{path}/{name}")
-            await receive(peers, SecretChanged, lambda said: said.name == name)
-            assert [said.name for said in peers.all_of(SecretChanged)] == [name] * 3
+            await receive(peers, SecretChanged, lambda message: message.name == name)
+            assert [message.name for message in peers.all_of(SecretChanged)] == [name] * 3
 
     async def test_single_objects_are_merge_patched_and_read(self, kube: ApiFixture) -> None:
         path, name = f"/api/v1/namespaces/{kube.namespace}/configmaps", "beehive-etcd"  # named in the RBAC rules
@@ -93,7 +93,7 @@ class InformerOthersContract:
     async def test_events_are_written_once_and_counted(self, kube: ApiFixture) -> None:
         node = await kube.node()
         name, uid = node["metadata"]["name"], node["metadata"]["uid"]
-        said = RecordEvent(kind="Node", name=name, uid=uid, reason="UpgradeStarted", note="upgrading to v1.23.0")
+        event = RecordEvent(kind="Node", name=name, uid=uid, reason="UpgradeStarted", note="upgrading to v1.23.0")
 
         async def events() -> list[Object]:
             items: list[Object] = (await kube.get("/api/v1/namespaces/default/events"))["items"]
@@ -103,10 +103,10 @@ class InformerOthersContract:
             return [one["count"] for one in await events() if one["reason"] == reason]
 
         async with alone(kube.informer()) as peers:
-            await peers.send(said)
+            await peers.send(event)
             await until(events, "the Event")
-            await peers.send(said)
-            await peers.send(said)
+            await peers.send(event)
+            await peers.send(event)
             await peers.send(
                 RecordEvent(kind="Node", name=name, uid=uid, warning=True, reason="UpgradeFailed", note="ö" * 2000)
             )
@@ -154,11 +154,11 @@ class InformerOthersContract:
                 spec = (await kube.get(path))["spec"]
                 assert (spec["holderIdentity"], spec["leaseDurationSeconds"]) == ("first", 120)
                 assert len(spec["renewTime"]) == len("2026-01-01T00:00:00.000000Z")
-                grants = [await leader.heard(LeadershipChanged) for _ in range(3)]
+                grants = [await leader.receive(LeadershipChanged) for _ in range(3)]
                 assert [one.until for one in grants] == sorted(one.until for one in grants)
                 assert not follower.all_of(LeadershipChanged)
             assert leader.all_of(LeadershipChanged)[-1].until == 0.0
-            assert (await follower.heard(LeadershipChanged)).until > clock()
+            assert (await follower.receive(LeadershipChanged)).until > clock()
             spec = (await kube.get(path))["spec"]
             assert (spec["holderIdentity"], spec["leaseTransitions"]) == ("second", 1)
         assert (await kube.get(path))["spec"]["holderIdentity"] == ""

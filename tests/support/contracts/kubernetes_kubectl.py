@@ -60,8 +60,8 @@ class KubectlContract:
 
     def test_apply_on_the_server(self, api: Api, kubectl: Kubectl) -> None:
         name = fresh()
-        said = kubectl("apply", "--server-side", "-f", "-", stdin=rollout(name))
-        assert said == f"rollout.contract.test/{name} serverside-applied\n"
+        output = kubectl("apply", "--server-side", "-f", "-", stdin=rollout(name))
+        assert output == f"rollout.contract.test/{name} serverside-applied\n"
         kubectl("delete", "ro", name)
 
     def test_apply_of_built_in_kinds(self, api: Api, kubectl: Kubectl) -> None:
@@ -75,11 +75,11 @@ class KubectlContract:
     def test_invalid_object_is_rejected_with_a_message(self, kubectl: Kubectl) -> None:
         name = fresh()
         bad = rollout(name, version="latest", selector={})
-        said = kubectl.run("apply", "-f", "-", stdin=bad)
-        assert said.returncode == 1
-        assert said.stderr.startswith(f'The Rollout "{name}" is invalid:')
-        assert '"latest" is not a version; write one like v1.23' in said.stderr
-        assert "give exactly one of names and selector" in said.stderr
+        refusal = kubectl.run("apply", "-f", "-", stdin=bad)
+        assert refusal.returncode == 1
+        assert refusal.stderr.startswith(f'The Rollout "{name}" is invalid:')
+        assert '"latest" is not a version; write one like v1.23' in refusal.stderr
+        assert "give exactly one of names and selector" in refusal.stderr
         unknown = kubectl.run("create", "-f", "-", stdin=rollout(name, verison="v1"))
         assert unknown.returncode == 1
         assert 'strict decoding error: unknown field "spec.verison"' in unknown.stderr
@@ -131,15 +131,15 @@ class KubectlContract:
         event = {"metadata": {"name": fresh()}, "involvedObject": about, "reason": "Started", "type": "Normal"}
         times = {"firstTimestamp": "2026-01-02T03:04:05Z", "lastTimestamp": "2026-01-02T03:04:05Z"}
         api.make(EVENTS, {**event, **times, "message": "5 nodes, 2 at a time", "count": 1})
-        told = kubectl("describe", "ro", name)
-        assert f"Name:         {name}" in told
-        assert "5 nodes, 2 at a time" in told
+        description = kubectl("describe", "ro", name)
+        assert f"Name:         {name}" in description
+        assert "5 nodes, 2 at a time" in description
         assert "Started" in kubectl("get", "events", "--field-selector", f"involvedObject.name={name}")
 
     def test_explain(self, kubectl: Kubectl) -> None:
-        told = kubectl("explain", "rollout.spec")
-        assert "The version to bring the nodes to." in told
-        assert "version\t<string> -required-" in told
+        explanation = kubectl("explain", "rollout.spec")
+        assert "The version to bring the nodes to." in explanation
+        assert "version\t<string> -required-" in explanation
 
     def test_patch_and_replace(self, api: Api, kubectl: Kubectl, name: str) -> None:
         kubectl("patch", "ro", name, "--type=merge", "-p", '{"spec":{"suspend":true}}')

@@ -44,8 +44,8 @@ class Rules:
         assert answer.json()["spec"]["nested"] == {"deep": "filled", "free": {"any": ["thing"]}}
         assert "unknown" not in answer.json()["spec"]
         assert "top" not in answer.json()
-        told = answer.headers.get_list("Warning")
-        assert sorted(told) == [
+        warnings = answer.headers.get_list("Warning")
+        assert sorted(warnings) == [
             f'299 - "unknown field \\"{path}\\""' for path in ("spec.nested.strange", "spec.unknown", "top")
         ]
 
@@ -149,8 +149,8 @@ class Rules:
     )
     def test_rules_in_cel(self, api: Api, change: dict[str, Any], field: str, message: str) -> None:
         status = api.refused(422, "Invalid", "POST", ROLLOUTS, rollout(fresh(), **change))
-        told = {(cause["field"], cause["message"]) for cause in status["details"]["causes"]}
-        assert (field, message) in told or (not message and field in {one[0] for one in told}), told
+        causes = {(cause["field"], cause["message"]) for cause in status["details"]["causes"]}
+        assert (field, message) in causes or (not message and field in {one[0] for one in causes}), causes
 
     def test_cel_rules_are_skipped_for_an_invalid_object(self, api: Api) -> None:
         causes = api.causes("POST", ROLLOUTS, rollout(fresh(), offline="Panic", version="latest"))

@@ -12,12 +12,12 @@ from tests.support.contracts.rollout import ROLLOUTS, rollout
 Object = dict[str, Any]
 
 
-def _told(event: Object) -> tuple[str, str]:
+def _type_and_name(event: Object) -> tuple[str, str]:
     return event["type"], event["object"]["metadata"]["name"]
 
 
 def _take(events: Iterator[Object], count: int) -> list[tuple[str, str]]:
-    return [_told(next(events)) for _ in range(count)]
+    return [_type_and_name(next(events)) for _ in range(count)]
 
 
 class Watches:
@@ -46,7 +46,7 @@ class Watches:
         with api.watch(CONFIGMAPS, labelSelector=f"group={group}", resourceVersion=version) as events:
             assert sorted(_take(events, 2)) == [("ADDED", f"{group}-a"), ("ADDED", f"{group}-b")]
             api.make(CONFIGMAPS, configmap(f"{group}-c", {"group": group}))
-            assert _told(next(events)) == ("ADDED", f"{group}-c")
+            assert _type_and_name(next(events)) == ("ADDED", f"{group}-c")
 
     def test_every_change_is_sent_once_and_in_order(self, api: Api) -> None:
         group = fresh()
@@ -67,16 +67,16 @@ class Watches:
             api.make(CONFIGMAPS, configmap(group))
             path = f"{CONFIGMAPS}/{group}"
             api.patch(path, {"metadata": {"labels": {"group": group}}})
-            assert _told(next(events)) == ("ADDED", group)
+            assert _type_and_name(next(events)) == ("ADDED", group)
             api.patch(path, {"data": {"a": "b"}})
-            assert _told(next(events)) == ("MODIFIED", group)
+            assert _type_and_name(next(events)) == ("MODIFIED", group)
             moved = api.patch(path, {"metadata": {"labels": {"group": "other"}}})
             left = next(events)
-            assert _told(left) == ("DELETED", group)
+            assert _type_and_name(left) == ("DELETED", group)
             assert left["object"]["metadata"]["labels"] == {"group": group}, "as it was when it still matched"
             assert left["object"]["metadata"]["resourceVersion"] == moved["metadata"]["resourceVersion"]
             api.patch(path, {"metadata": {"labels": {"group": group}}})
-            assert _told(next(events)) == ("ADDED", group)
+            assert _type_and_name(next(events)) == ("ADDED", group)
 
     def test_one_object_by_name(self, api: Api) -> None:
         name = fresh()
@@ -84,7 +84,7 @@ class Watches:
         with api.watch(CONFIGMAPS, resourceVersion=version, fieldSelector=f"metadata.name={name}") as events:
             api.make(CONFIGMAPS, configmap(fresh()))
             api.make(CONFIGMAPS, configmap(name))
-            assert _told(next(events)) == ("ADDED", name)
+            assert _type_and_name(next(events)) == ("ADDED", name)
 
     def test_one_namespace(self, api: Api) -> None:
         name = fresh()
@@ -92,7 +92,7 @@ class Watches:
         with api.watch(CONFIGMAPS, resourceVersion=version) as events:
             api.make("/api/v1/namespaces/kube-system/configmaps", configmap(fresh()))
             api.make(CONFIGMAPS, configmap(name))
-            assert _told(next(events)) == ("ADDED", name)
+            assert _type_and_name(next(events)) == ("ADDED", name)
 
     def test_terminating_object_is_sent_as_modified(self, api: Api) -> None:
         body = rollout(fresh())
@@ -141,7 +141,7 @@ class Watches:
         name = api.make(ROLLOUTS, rollout(fresh()))["metadata"]["name"]
         query = {"sendInitialEvents": "true", "resourceVersionMatch": "NotOlderThan", "allowWatchBookmarks": "true"}
         with api.watch(ROLLOUTS, fieldSelector=f"metadata.name={name}", **query) as events:
-            assert _told(next(events)) == ("ADDED", name)
+            assert _type_and_name(next(events)) == ("ADDED", name)
             mark = next(events)
         assert mark["type"] == "BOOKMARK"
         assert mark["object"]["metadata"]["annotations"] == {"k8s.io/initial-events-end": "true"}

@@ -39,15 +39,15 @@ def pair(capacity: int = 4) -> tuple[Endpoint, Endpoint, Bus]:
 
 async def drain(endpoint: Endpoint, on: Callable[[Envelope], Awaitable[None] | None] = lambda _: None) -> list[object]:
     """Receive until the inbox closes and return the messages. Reply to each Double with twice its value."""
-    heard: list[object] = []
+    received: list[object] = []
     async for envelope in endpoint.messages():
-        heard.append(envelope.body)
+        received.append(envelope.body)
         waited = on(envelope)
         if waited is not None:
             await waited
         if isinstance(envelope.body, Double):
             endpoint.reply(envelope, envelope.body.n * 2)
-    return heard
+    return received
 
 
 async def settle() -> None:

@@ -17,7 +17,7 @@ class Running:
         self._process = process
         self._stderr = ""
 
-    async def says(self, line: str) -> None:
+    async def expect_line(self, line: str) -> None:
         assert self._process.stdout
         async with asyncio.timeout(20):
             assert (await self._process.stdout.readline()).decode().strip() == line, await self.log()

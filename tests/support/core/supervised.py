@@ -71,12 +71,12 @@ class Harness:
     def __init__(self, *makes: tuple[str, Callable[[], Any], Kinds], policy: Policy | None = None) -> None:
         declared = [Declaration(name, accepts) for name, _, accepts in makes]
         accepted: set[type[Message]] = {kind for _, _, kinds in makes for kind in kinds}
-        said = tuple(kind for kind in (Do,) if kind in accepted)
+        sent_kinds = tuple(kind for kind in (Do,) if kind in accepted)
         asked = tuple(kind for kind in (Double,) if kind in accepted)
-        declared.append(Declaration("caller", sends=said, asks=asked))
+        declared.append(Declaration("caller", sends=sent_kinds, asks=asked))
         self.bus = Bus(declared, {one.name: 16 for one in declared})
-        self.heard = RecordingObserver()
-        self.supervisor = Supervisor(self.bus, virtual_environment(), policy, self.heard)
+        self.observer = RecordingObserver()
+        self.supervisor = Supervisor(self.bus, virtual_environment(), policy, self.observer)
         self.caller = Endpoint("caller", self.bus)
         self.stop = asyncio.Event()
         for name, make, _ in makes:

@@ -20,7 +20,7 @@ from modules.upgrader.host.services.logind import read_blockers
 from modules.upgrader.host.services.service import Status
 from modules.upgrader.host.system import reboots
 from modules.upgrader.versions.restore_plan import Occasion, preview_rollback
-from tests.support.decisions.table import LOCAL, lay, row, told
+from tests.support.decisions.table import LOCAL, lay, row, with_directory
 from tests.support.fakes.memory_host import FILE, NEW, OLD, TREE, MemoryHost
 from tests.support.upgrader.booting import KEY, reboot_job, run
 from tests.support.upgrader.driver import run_step
@@ -43,7 +43,7 @@ def unanswered(method):
     return {name: {"services": {method: mock.Mock(side_effect=UnavailableError(why))}} for name, why in errors.items()}
 
 
-@told
+@with_directory
 def run_hook(root, point, script="#!/bin/sh\n", timeout=60):
     lay(root, {"hook": script})
     hooks = Hooks(**{point: (Hook(run=(str(root / "hook"),), timeout=Duration(timeout)),)})
@@ -52,41 +52,41 @@ def run_hook(root, point, script="#!/bin/sh\n", timeout=60):
     return "" if result.code == code else result.reason
 
 
-@told
+@with_directory
 def check_reboot(root, allow_reboot=True, **given):
     host = a_host(root, allow_reboot=allow_reboot, **given)
     step = Step(host, run_step("Check", version="", image="", work=Reboot()), lambda _: None)
     return anyio.run(StepRunner(step, lambda: {"edgecore": host}).run).reason
 
 
-@told
+@with_directory
 def omit_reboot(root, script="#!/bin/sh\n", timeout=60):
     host = a_host(root, replace(FILE, reboot="IfRequired"), {"var/lib/rpm/Packages": "", QUERY: script})
     with mock.patch.object(reboots, "_TIMEOUT", timeout):
         return reboots.is_wanted(host) and reboots.is_pending(host)
 
 
-@told
+@with_directory
 def find_obstacle(root, reply="a(ssssuu) 0", files=None, services=None):
     services = services or {"reboot_blockers": lambda: read_blockers(reply)}
     return reboots.obstacle(a_host(root, files=files, services=services))
 
 
-@told
+@with_directory
 def reboot(root, boot=None, fails_to_start=(), **given):
     host = a_host(root, start_timeout=Duration(0), reboot_timeout=Duration(0), **given)
     host.boot, host.memory.in_vain = boot or host.boot, list(fails_to_start)
     return reboot_job(host).reason
 
 
-@told
+@with_directory
 def check_paths(root, target=WITH_DATA, files=None):
     host = a_host(root, target, {DATA: "1"} if files is None else files)
     restorable.check_paths(host)
     return "; ".join(restorable.path_remarks(host))
 
 
-@told
+@with_directory
 def check_share(root, error=None):
     host = a_host(root, WITH_DATA, {DATA: "1"})
     (root / DATA).chmod(0o600)
@@ -94,7 +94,7 @@ def check_share(root, error=None):
         restorable.check_paths(host)
 
 
-@told
+@with_directory
 def check_database(root, leads_to):
     host = a_host(root, files={"srv/other": "1"})
     host.layout.database.unlink()
@@ -102,7 +102,7 @@ def check_database(root, leads_to):
     restorable.check_paths(host)
 
 
-@told
+@with_directory
 def leave_tree(root, mode="r", files=None, services=None):
     """This process stands for the service, and has a file of the installed version open."""
     host = a_host(root, TREE, files, services or {"status": lambda _: Status(active=True, pid=os.getpid())})
@@ -122,7 +122,7 @@ def damaged_backup(root, name, content):
     return host
 
 
-@told
+@with_directory
 def trust_backup(root, name="", content=None, moved_to=""):
     """Check a backup as a requested rollback does."""
     host = damaged_backup(root, name, content)
@@ -132,7 +132,7 @@ def trust_backup(root, name="", content=None, moved_to=""):
     preview_rollback(host, load_backup(host.layout, OLD), Occasion.REQUEST)
 
 
-@told
+@with_directory
 def reuse_backup(root, name="", content=None):
     """Upgrade after the job's BackUp step. keadm need not refuse a damaged backup if it makes a sound one instead."""
     host = damaged_backup(root, name, content)

@@ -20,7 +20,7 @@ from modules.upgrader.host.kubernetes.kubeadm import COMPONENTS, FLAGS, KUBELET_
 from modules.upgrader.kinds.kubeadm import check, edits, etcd
 from modules.upgrader.kinds.kubeadm.change import KubeadmChange
 from modules.upgrader.kinds.kubeadm.kind import WITH_PROGRAM
-from tests.support.decisions.table import LOCAL, lay, row, told
+from tests.support.decisions.table import LOCAL, lay, row, with_directory
 from tests.support.fakes.memory_host import NEW, OLD, MemoryHost
 from tests.support.upgrader.driver import run_step
 
@@ -46,7 +46,7 @@ ANSWERS = {
 """The exit code and the output for a part of a command line. A command that times out has no code."""
 
 
-@told
+@with_directory
 def check_control_plane(root, answers=None, files=None, generated=GENERATED, runtime=None):
     def answer(argv, *_, **__):
         line = " ".join(map(str, argv))
@@ -72,7 +72,7 @@ def check_control_plane(root, answers=None, files=None, generated=GENERATED, run
         anyio.run(anyio.to_thread.run_sync, WITH_PROGRAM.installer.check, step, OLD)
 
 
-@told
+@with_directory
 def verify_manifests(root, files=None):
     host = MemoryHost(root)
     lay(root, manifests(NEW) | {host.layout.home / "unfinished.json": "{}"} | (files or {}))

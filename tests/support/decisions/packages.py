@@ -12,7 +12,7 @@ from modules.upgrader.kinds.packages.apt import Apt
 from modules.upgrader.kinds.packages.commands import Commands, Output
 from modules.upgrader.kinds.packages.dnf import host_dnf
 from modules.upgrader.kinds.packages.model import Package, join_names
-from tests.support.decisions.table import LOCAL, lay, row, told
+from tests.support.decisions.table import LOCAL, lay, row, with_directory
 from tests.support.fakes.memory_host import FILE, NEW, OLD, MemoryHost
 
 INSTALLED, HOLDS, PLAN, REMOVALS = "${Status}\n", "${Conffiles}", "--simulate install", "--simulate --ignore-hold"
@@ -59,7 +59,7 @@ def answered(answers):
         yield
 
 
-@told
+@with_directory
 def prepare(root, answers=None, later=None, owner="app", damage=None, reserve=0):
     """Fetch as the Check step does, and verify as keadm does before the stop. `later` has the answers that it gets."""
     host = MemoryHost(root, target=replace(FILE, install="package", packages=("app",)))
@@ -79,13 +79,13 @@ def prepare(root, answers=None, later=None, owner="app", damage=None, reserve=0)
         packages.verify(packages.load(name))
 
 
-@told
+@with_directory
 def install(root, answers=None):
     with answered(APT | {INSTALLED: listing("1.23.0")} | (answers or {})):
         Apt(Commands(MemoryHost(root), 60), root, root).install({Package("app", "1.23.0"): Path("app.deb")})
 
 
-@told
+@with_directory
 def ask_dnf(root, answers=None):
     with answered(DNF | (answers or {})):
         dnf, file = host_dnf(Commands(MemoryHost(root), 60), root, root), Path("lib.rpm")

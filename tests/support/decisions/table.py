@@ -17,7 +17,7 @@ def row(decisions, source, decide, good, otherwise="", **faults):
     return decisions.split(), source, decide, {"good": good} | {name: good | one for name, one in faults.items()}
 
 
-def told(decide):
+def with_directory(decide):
     """Give a decision a directory, and return its remark or one of the errors that a step reports."""
 
     def run(**given):

@@ -60,8 +60,8 @@ class Watch:
                     result = await self.one_pass(0)
                 return result
         except TimeoutError:
-            told = result and (result.evaluation.states, result.observed.endpoint_problems, self.actions)
-            raise AssertionError(f"it did not hold within {seconds:g} s; last: {told}") from None
+            summary = result and (result.evaluation.states, result.observed.endpoint_problems, self.actions)
+            raise AssertionError(f"it did not hold within {seconds:g} s; last: {summary}") from None
 
 
 def state_of_node(result: Result, member: str) -> MemberState:

@@ -80,7 +80,7 @@ class Gate:
             assert time.monotonic() < end, f"{closed}\n{self.result and self.result.observed.inspections}"
             await asyncio.sleep(0.3)
 
-    async def says(self, why):
+    async def wait_for_reason(self, why):
         """Wait until every Node waits for this reason."""
         end = time.monotonic() + 60
         while len(closed := await self.closed()) < len(self.watch.named) or why not in str(

@@ -16,7 +16,7 @@ IMAGE = "kubeedge/installation-package"
 SCRIPT = Target(format="any", start=("{executable}", "--config", "{config}", "{database}"))
 _PROGRAM = """#!/bin/sh
 # A stand-in for EdgeCore: {note}
-if [ "$1" = --version ]; then echo "KubeEdge {says}"; exit 0; fi
+if [ "$1" = --version ]; then echo "KubeEdge {reported_version}"; exit 0; fi
 database=$3
 state=${{database%/*}}
 echo "{version} $$" >> "$state/starts.log"
@@ -33,10 +33,16 @@ while :; do sleep 60 & wait $!; done
 """
 
 
-def program(version: str, *, suits: str = "", manner: str = ":", says: str = "", note: str = "good") -> bytes:
+def program(
+    version: str, *, suits: str = "", manner: str = ":", reported_version: str = "", note: str = "good"
+) -> bytes:
     """Build a fake EdgeCore. It needs the database schema `suits`, and runs the shell line `manner` at startup."""
     return _PROGRAM.format(
-        version=version, says=says or version, suits=shlex.quote(suits), manner=manner, note=note
+        version=version,
+        reported_version=reported_version or version,
+        suits=shlex.quote(suits),
+        manner=manner,
+        note=note,
     ).encode()
 
 

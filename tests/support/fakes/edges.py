@@ -144,7 +144,7 @@ class Edges:
         self.records = Records()
         self.online: set[str] = set()
         self.changed = asyncio.Event()
-        self._said: dict[tuple[str, str, int], TaskReport] = {}
+        self._latest_reports: dict[tuple[str, str, int], TaskReport] = {}
         self._unseen: dict[str, set[tuple[str, str, int]]] = {}
         """The unacknowledged reports, grouped by node so that thousands of nodes do not scan each other's."""
         self._ran: set[tuple[str, str, int]] = set()
@@ -221,7 +221,7 @@ class Edges:
                 if turn % self.settings.keepalive_every == 0:
                     await link.send(wire.keepalive(self._environment.new_id(), self._environment.now()))
                 for key in list(self._unseen.get(node, ())):
-                    await self._say(node, self._said[key])
+                    await self._send_report(node, self._latest_reports[key])
                 await asyncio.sleep(self.settings.repeat)
                 if self.settings.dead_after and not await self._answers(link):
                     link.cut()
@@ -233,7 +233,7 @@ class Edges:
                 return await link.alive()
         return False
 
-    async def _say(self, node: str, report: TaskReport) -> None:
+    async def _send_report(self, node: str, report: TaskReport) -> None:
         with contextlib.suppress(UnavailableError):
             await self._links[node].send(
                 wire.to_cloud(report, node, self._environment.new_id(), self._environment.now())
@@ -246,7 +246,7 @@ class Edges:
         seen = ReceivedCommand(time.monotonic(), node, type(body).__name__, body.uid, body.attempt, server)
         if isinstance(body, ReportAck):
             self.records.acknowledgements += 1
-            if key in self._said and body.revision >= self._said[key].revision:
+            if key in self._latest_reports and body.revision >= self._latest_reports[key].revision:
                 self._unseen.get(node, set()).discard(key)
                 self.records.acknowledged.setdefault(node, seen.at)
             return
@@ -258,9 +258,9 @@ class Edges:
 
     def _start(self, key: tuple[str, str, int], order: StartTask) -> None:
         """Run an attempt once. Respond to a repeated start with the final report, if there is one."""
-        if key in self._said:
+        if key in self._latest_reports:
             self._unseen.setdefault(key[0], set()).add(key)
-            self._later(self._say(key[0], self._said[key]))
+            self._later(self._send_report(key[0], self._latest_reports[key]))
         elif key not in self._ran:
             self._ran.add(key)
             self.records.runs.append(key)
@@ -285,15 +285,17 @@ class Edges:
         if node in self.settings.words:
             code, reason, version = self.settings.words[node]
             about |= {"code": code, "reason": reason, "to_version": version}
-        self._said[key] = make(4, **about)
+        self._latest_reports[key] = make(4, **about)
         self._unseen.setdefault(node, set()).add(key)
-        await self._say(node, self._said[key])
+        await self._send_report(node, self._latest_reports[key])
 
     async def _take_steps(self, node: str, about: dict[str, Any], version: str) -> None:
         flow, begun = success().results, time.monotonic()
         for done, step in enumerate(flow):
             versions = {"from_version": OLD, "to_version": OLD} if done else {}
-            await self._say(node, a_report(done + 1, action=step.action, results=flow[:done], **versions, **about))
+            await self._send_report(
+                node, a_report(done + 1, action=step.action, results=flow[:done], **versions, **about)
+            )
             if self.kubelets and step is flow[-1]:  # A kubelet writes its status while its host still watches it.
                 await show_version(self.kubelets, node, version)
             await asyncio.sleep(begun + (done + 1) * self.settings.work / len(flow) - time.monotonic())

@@ -58,7 +58,7 @@ class ScriptedHost:
         self.work = pace.work
         self.epoch = 0
         self.runs: list[str] = []
-        self.said: dict[tuple[str, int], TaskReport] = {}
+        self.final_reports: dict[tuple[str, int], TaskReport] = {}
         self.unseen: set[tuple[str, int]] = set()
         self.running = False
         self.on_start: Callable[[str], None] = lambda node: None
@@ -81,7 +81,7 @@ class ScriptedHost:
                 self._start(key, body.job)
 
     def _start(self, key: tuple[str, int], job: str) -> None:
-        if key in self.said:
+        if key in self.final_reports:
             self.unseen.add(key)
             self._repeat()
         elif f"{key[0]}#{key[1]}" not in self.runs:
@@ -92,7 +92,7 @@ class ScriptedHost:
 
     def _end(self, key: tuple[str, int], job: str) -> None:
         make = rolled_back if self.fails else success
-        self.said[key] = make(4, job=job, uid=key[0], attempt=key[1])
+        self.final_reports[key] = make(4, job=job, uid=key[0], attempt=key[1])
         self.unseen.add(key)
         self.running = False
         self._repeat()
@@ -103,7 +103,9 @@ class ScriptedHost:
         hub, environment = self.wire.hub, self.wire.environment
         if hub and self.epoch:
             for key in self.unseen:
-                hub.hear(self.node, self.epoch, wire.to_cloud(self.said[key], self.node, "m", environment.now()))
+                hub.hear(
+                    self.node, self.epoch, wire.to_cloud(self.final_reports[key], self.node, "m", environment.now())
+                )
         asyncio.get_running_loop().call_later(self.pace.repeat, self._repeat)
 
 
@@ -270,9 +272,9 @@ class CloudHarness:
         if any(host.unseen or host.running for host in self.hosts.values()):
             return False
         nodes = (await self.get(NODES))["items"]
-        told = {one["metadata"]["name"] for one in nodes if HISTORY in one["metadata"].get("annotations", {})}
-        succeeded = {node for node, host in self.hosts.items() if host.said and not host.fails}
-        return told >= succeeded and not any(self.is_held(one) for one in nodes)
+        with_history = {one["metadata"]["name"] for one in nodes if HISTORY in one["metadata"].get("annotations", {})}
+        succeeded = {node for node, host in self.hosts.items() if host.final_reports and not host.fails}
+        return with_history >= succeeded and not any(self.is_held(one) for one in nodes)
 
     @staticmethod
     def is_held(node: Object) -> bool:

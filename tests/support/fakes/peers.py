@@ -3,9 +3,9 @@
     async with alone(module, world=world) as peers:
         peers.answer(ListNodes, lambda request: Nodes(()))
         await peers.send(StartTask(...))
-        step = await peers.heard(RunStep)
+        step = await peers.receive(RunStep)
 
-If the module fails, the test fails. `peers.said` holds the module's messages in order, and `heard` returns the next
+If the module fails, the test fails. `peers.sent` holds the module's messages in order, and `receive` returns the next
 one of a type that it has not returned before.
 """
 
@@ -32,7 +32,7 @@ class Peers:
         self.endpoint = endpoint
         self.module = module
         """The endpoint of the module under test, for inspecting `waits_for` and `inbox`."""
-        self.said: list[Message] = []
+        self.sent: list[Message] = []
         """All messages that the module has sent, in order, including requests."""
         self._taken: set[int] = set()
         self._answers: dict[type[Message], Answerer] = {}
@@ -54,29 +54,29 @@ class Peers:
         """Send a request to the module and return its response."""
         return await self.endpoint.ask(request, timeout)
 
-    async def heard(self, kind: type[M], timeout: float = 30.0) -> M:
+    async def receive(self, kind: type[M], timeout: float = 30.0) -> M:
         """Wait for the next message of this type that was not returned before. On timeout, list what did arrive."""
         try:
             async with asyncio.timeout(timeout):
                 while True:
-                    for index, body in enumerate(self.said):
+                    for index, body in enumerate(self.sent):
                         if isinstance(body, kind) and index not in self._taken:
                             self._taken.add(index)
                             return body
                     self._news.clear()
                     await self._news.wait()
         except TimeoutError:
-            heard = ", ".join(type(body).__name__ for body in self.said) or "nothing"
-            raise AssertionError(f"no {kind.__name__} within {timeout:g} s; heard: {heard}") from None
+            received_names = ", ".join(type(body).__name__ for body in self.sent) or "nothing"
+            raise AssertionError(f"no {kind.__name__} within {timeout:g} s; received: {received_names}") from None
 
     def all_of(self, kind: type[M]) -> list[M]:
-        """Return all messages of this type so far, whether or not `heard` has returned them."""
-        return [body for body in self.said if isinstance(body, kind)]
+        """Return all messages of this type so far, whether or not `receive` has returned them."""
+        return [body for body in self.sent if isinstance(body, kind)]
 
     async def listen(self) -> None:
         async with asyncio.TaskGroup() as group:
             async for envelope in self.endpoint.messages():
-                self.said.append(envelope.body)
+                self.sent.append(envelope.body)
                 self._news.set()
                 if envelope.answer_to is not None:
                     group.create_task(self._reply(envelope))
@@ -100,15 +100,15 @@ async def alone(
     `left_out` lists message types that have no sender, as when an optional module is disabled.
     """
     own = tuple(kind for kind in module.sends if kind in module.accepts)
-    heard: Kinds = (*(kind for kind in (*module.sends, *module.asks) if kind not in own), Lagged)
-    said = tuple(kind for kind in module.accepts if kind is not Lagged and kind not in (*own, *left_out))
+    from_module: Kinds = (*(kind for kind in (*module.sends, *module.asks) if kind not in own), Lagged)
+    to_module = tuple(kind for kind in module.accepts if kind is not Lagged and kind not in (*own, *left_out))
     declarations = (
         Declaration(name, module.accepts, module.sends, module.asks),
         Declaration(
             "peers",
-            accepts=heard,
-            sends=tuple(kind for kind in said if not issubclass(kind, Request)),
-            asks=tuple(kind for kind in said if issubclass(kind, Request)),
+            accepts=from_module,
+            sends=tuple(kind for kind in to_module if not issubclass(kind, Request)),
+            asks=tuple(kind for kind in to_module if issubclass(kind, Request)),
         ),
     )
     wrong = [text for text in routing_errors(declarations, left_out) if not text.startswith("Asks form a cycle")]

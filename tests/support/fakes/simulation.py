@@ -142,11 +142,11 @@ class Simulation:
 class Transcript:
     """A bus tracer that appends a line for each message."""
 
-    def __init__(self, side: str, lines: list[str], said: Callable[[str, str, Envelope], str | None]) -> None:
-        self._side, self._lines, self._said = side, lines, said
+    def __init__(self, side: str, lines: list[str], describe: Callable[[str, str, Envelope], str | None]) -> None:
+        self._side, self._lines, self._describe = side, lines, describe
 
     def posted(self, receiver: str, envelope: Envelope) -> None:
-        line = self._said(self._side, receiver, envelope)
+        line = self._describe(self._side, receiver, envelope)
         if line is not None:
             self._lines.append(line)
 

@@ -60,7 +60,7 @@ def migrate(path: Path, version: str) -> None:
         copy.replace(one)
 
 
-def said(path: Path) -> str:
+def stored_value(path: Path) -> str:
     """Return the value that all rows share, or a diagnostic if a row is missing or different or the file is damaged."""
     if not is_sqlite(path):
         return path.read_text()

@@ -155,7 +155,7 @@ class MemoryUplink:
         try:
             async for envelope in endpoint.messages():
                 if isinstance(envelope.body, SendToCloud):
-                    self._say(envelope.body)
+                    self._keep_and_send(envelope.body)
                 elif isinstance(envelope.body, LinkState):
                     link = Link(bool(self.epoch), self.wire.environment.now(), "memory", len(self.kept))
                     endpoint.reply(envelope, link)
@@ -176,10 +176,10 @@ class MemoryUplink:
         if report and report.revision <= seen.revision:
             del self.kept[seen.uid, seen.attempt]
 
-    def _say(self, say: SendToCloud) -> None:
-        if isinstance(say.body, TaskReport):
-            self.kept[say.body.uid, say.body.attempt] = say.body
-        self._send(say.body)
+    def _keep_and_send(self, command: SendToCloud) -> None:
+        if isinstance(command.body, TaskReport):
+            self.kept[command.body.uid, command.body.attempt] = command.body
+        self._send(command.body)
 
     def _send(self, body: Any) -> None:
         hub = self.wire.hub

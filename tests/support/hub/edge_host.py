@@ -24,7 +24,7 @@ class Host:
     async def listen(self) -> None:
         """Feed messages from edgehub to the state machine until cancelled."""
         while True:
-            message = await self.hub.heard(Message, timeout=1e9)
+            message = await self.hub.receive(Message, timeout=1e9)
             if isinstance(message, CloudReached | StartTask | CancelTask | RejectTask | ReportAck):
                 await self.hear(message)
 
@@ -47,7 +47,7 @@ class Host:
         version = run.spec.version
         await self.hear(StepDone(uid=run.uid, attempt=run.attempt, step=run.step, ok=True, to_version=version))
 
-    async def has_told_all(self) -> bool:
+    async def has_reported_all(self) -> bool:
         """Return whether no attempt is running and neither edgehub nor taskmanager has an unacknowledged report."""
         unseen = [one for one in (*self.record.finished, *self.record.refused) if not one.seen]
         return not (unseen or self.record.attempt or (await self.hub.ask(LinkState())).waiting)

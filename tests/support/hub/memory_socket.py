@@ -35,7 +35,7 @@ class Wire:
     def reports(self) -> list[bytes]:
         return [data for _, data in self.up if b'"UpdateNodeActionStatus"' in data]
 
-    def say(self, data: bytes | None) -> None:
+    def deliver(self, data: bytes | None) -> None:
         self._down.put_nowait(data)
 
     async def send(self, data: bytes) -> None:
@@ -52,10 +52,10 @@ class Wire:
         return not self.closes_before_pong
 
     async def close(self) -> None:
-        self.say(None)
+        self.deliver(None)
 
     def cut(self) -> None:
-        self.say(None)
+        self.deliver(None)
 
     def why(self) -> tuple[str, float | None]:
         return "the test ended it", self.spread

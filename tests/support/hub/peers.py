@@ -36,7 +36,7 @@ async def connected(directory: Path, **settings: Any) -> AsyncIterator[tuple[Hub
         await cloud.lead()
         await cloud.join("edge-a", directory / "a")
         websocket = await raw(cloud.server, directory / "a")
-        await cloud.peers.heard(NodeOnline)
+        await cloud.peers.receive(NodeOnline)
         yield cloud, websocket
 
 

@@ -18,12 +18,12 @@ class Connected:
     def __init__(self, node: str, *, legacy: bool) -> None:
         self.node, self.legacy, self.epoch, self.refused = node, legacy, 7, 0
         self.unread_since = 0.0
-        self.heard: list[NodeMessage] = []
-        self.told: list[bytes] = []
+        self.received: list[NodeMessage] = []
+        self.written: list[bytes] = []
         self.closed = ""
 
     def write(self, data: bytes) -> bool:
-        self.told.append(data)
+        self.written.append(data)
         return True
 
     def close(self, _code: Any, reason: str) -> None:
@@ -31,11 +31,11 @@ class Connected:
 
 
 def fleet() -> NodeRegistry:
-    says = Declaration("cloudhub", accepts=(ListOnline,), sends=(NodeMessage, NodeOnline, NodeOffline))
-    bus = Bus((says, Declaration("taskmanager", accepts=(NodeMessage,))), {"cloudhub": 8, "taskmanager": 8})
+    declaration = Declaration("cloudhub", accepts=(ListOnline,), sends=(NodeMessage, NodeOnline, NodeOffline))
+    bus = Bus((declaration, Declaration("taskmanager", accepts=(NodeMessage,))), {"cloudhub": 8, "taskmanager": 8})
     made = NodeRegistry(
         Endpoint("cloudhub", bus), Environment(), Sessions(1), asyncio.ensure_future, RateLimit(100.0, 100.0)
     )
-    made.forwarder.forward = lambda connection, message: connection.heard.append(message)
+    made.forwarder.forward = lambda connection, message: connection.received.append(message)
     made.leadership.update(asyncio.get_running_loop().time() + 60)
     return made

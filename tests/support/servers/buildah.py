@@ -93,7 +93,7 @@ class Buildah:
 
     def build(self, context: Path, name: str, *options: str) -> None:
         arguments = ("BASE=localhost/base", "BUILDER=localhost/base")
-        given = [word for argument in arguments for word in ("--build-arg", argument)]
+        given = [arg for argument in arguments for arg in ("--build-arg", argument)]
         self("build", "--format", "docker", "--isolation", "chroot", "--signature-policy", self._policy, "--quiet",
              *given, *options, "--tag", name, context)  # fmt: skip
 

@@ -117,7 +117,7 @@ class EtcdCluster:
             f"--peer-key-file={as_peer.key}",
         ]
         argv.append("--peer-client-cert-auth")
-        words = tuple(str(word) for word in argv)
+        words = tuple(str(argument) for argument in argv)
         member = Member(name, client, peer, Daemon(name, argv, self._directory), data, words)
         self.members.append(member)
         member.process.start()
@@ -136,7 +136,7 @@ class EtcdCluster:
     def rename(self, member: Member, name: str) -> Member:
         """Restart the member under another name, with its data."""
         member.process.kill()
-        words = tuple(f"--name={name}" if word.startswith("--name=") else word for word in member.argv)
+        words = tuple(f"--name={name}" if argument.startswith("--name=") else argument for argument in member.argv)
         daemon = Daemon(f"{member.name}-renamed", words, self._directory)
         renamed = replace(member, name=name, process=daemon, argv=words)
         self.members[self.members.index(member)] = renamed

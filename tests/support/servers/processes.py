@@ -40,7 +40,7 @@ class Daemon:
     ) -> None:
         self.name = name
         self.log = directory / f"{name}.log"
-        self._argv = [str(word) for word in argv]
+        self._argv = [str(argument) for argument in argv]
         self._directory = directory
         self._environment = {**os.environ, "HOME": str(directory), **(environment or {})}
         self._process: subprocess.Popen[bytes] | None = None

@@ -31,7 +31,7 @@ def secrets(directory: Path) -> dict[bytes, Path]:
             words.append(lines[len(lines) // 2])
         if "token" in path.name and len(text.split()) == 1:
             words.append(text.strip())
-        found |= {word: path for word in words if len(word) >= 20}
+        found |= {secret: path for secret in words if len(secret) >= 20}
     return found
 
 
@@ -47,4 +47,6 @@ def logs(directory: Path) -> Iterator[tuple[str, bytes]]:
 
 def find_leaks(known: Mapping[bytes, Path], texts: Iterable[tuple[str, bytes]]) -> list[str]:
     """Return a message for each of these secrets that occurs in one of these texts."""
-    return [f"{log} holds the secret of {path}" for log, text in texts for word, path in known.items() if word in text]
+    return [
+        f"{log} holds the secret of {path}" for log, text in texts for secret, path in known.items() if secret in text
+    ]

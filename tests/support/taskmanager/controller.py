@@ -65,11 +65,11 @@ class Cluster:
             self.store.add_node(name, OLD)
         self.sessions: dict[str, Session] = {}
         self.open_since = environment.now() - 3600
-        self.tampers: Callable[[Write], Any] | None = None
+        self.intercept: Callable[[Write], Any] | None = None
         """A hook that sees each write first. A result other than None replaces the API server's response."""
         self.lists: Callable[[ListJobs], Any] | None = None
         self.peers: Peers
-        self.told: list[tuple[str, object]] = []
+        self.sent_to_nodes: list[tuple[str, object]] = []
         """The node and body of every message sent to a node, across all runs of the controller."""
         self.dead_at: int | None = None
         """How many messages the controller had sent when it was killed. Later ones are ignored."""
@@ -82,7 +82,7 @@ class Cluster:
     # ---- running the controller -------------------------------------------------------------------------------------
 
     @asynccontextmanager
-    async def planner(
+    async def run_controller(
         self, config: CloudConfig = CONFIG, *, leads: bool = True, inbox: int = 1024, left_out: Kinds = ()
     ) -> AsyncIterator[None]:
         """Run a new controller for the duration of the block."""
@@ -102,13 +102,13 @@ class Cluster:
             try:
                 yield
             finally:
-                self.hear()
+                self.collect_sent()
                 self._over.set()
 
     async def kill(self) -> object:
         """Simulate SIGKILL during a write. Nothing that the controller sends from now on has any effect."""
-        self.hear()
-        self.dead_at = len(self.peers.said)
+        self.collect_sent()
+        self.dead_at = len(self.peers.sent)
         await self._over.wait()
         return unreachable(None)
 
@@ -124,7 +124,7 @@ class Cluster:
     async def _write(self, request: Write) -> object:
         if self.dead_at is not None:
             return await self.kill()
-        answer = self.tampers(request) if self.tampers else None
+        answer = self.intercept(request) if self.intercept else None
         if asyncio.iscoroutine(answer):
             answer = await answer
         return self.commit(request) if answer is None else answer
@@ -154,16 +154,16 @@ class Cluster:
         self.peers.publish(JobChanged(job=job))
         return job
 
-    def edit(self, name: str, told_after: float = 0.0, **changes: Any) -> None:
-        """Edit a job's spec, like `kubectl edit`. The watch event follows after `told_after` seconds."""
+    def edit(self, name: str, event_delay: float = 0.0, **changes: Any) -> None:
+        """Edit a job's spec, like `kubectl edit`. The watch event follows after `event_delay` seconds."""
         job = self.store.jobs[name]
         meta = msgspec.structs.replace(
             job.metadata, generation=job.metadata.generation + 1, resource_version=self.store.next()
         )
         job = msgspec.structs.replace(job, spec=msgspec.structs.replace(job.spec, **changes), metadata=meta)
         self.store.jobs[name] = job
-        if told_after:
-            asyncio.get_running_loop().call_later(told_after, self.peers.publish, JobChanged(job=job))
+        if event_delay:
+            asyncio.get_running_loop().call_later(event_delay, self.peers.publish, JobChanged(job=job))
         else:
             self.peers.publish(JobChanged(job=job))
 
@@ -220,34 +220,36 @@ class Cluster:
             session = self.sessions.pop(node)
             self.peers.publish(NodeOffline(node=node, epoch=session.epoch))
 
-    async def say(self, node: str, body: TaskReport | LeaseRequest, message_id: str = "m", ticket: int = 0) -> None:
+    async def deliver(self, node: str, body: TaskReport | LeaseRequest, message_id: str = "m", ticket: int = 0) -> None:
         """Deliver a message from a node to the controller."""
         epoch = self.sessions[node].epoch if node in self.sessions else 0
         await self.peers.send(NodeMessage(node=node, epoch=epoch, body=body, message_id=message_id, ticket=ticket))
 
     # ---- inspecting -------------------------------------------------------------------------------------------------
 
-    def hear(self) -> None:
-        """Add the controller's new messages to nodes to `told`."""
-        end = len(self.peers.said) if self.dead_at is None else self.dead_at
-        for body in self.peers.said[self._read : end]:
+    def collect_sent(self) -> None:
+        """Add the controller's new messages to nodes to `sent_to_nodes`."""
+        end = len(self.peers.sent) if self.dead_at is None else self.dead_at
+        for body in self.peers.sent[self._read : end]:
             if isinstance(body, SendToNode):
-                self.told.append((body.node, body.body))
+                self.sent_to_nodes.append((body.node, body.body))
         self._read = max(self._read, end)
 
     def started(self) -> list[str]:
         """Return the start commands sent so far, in order, as node#attempt."""
-        self.hear()
-        return [f"{node}#{body.attempt}" for node, body in self.told if isinstance(body, StartTask)]
+        self.collect_sent()
+        return [f"{node}#{body.attempt}" for node, body in self.sent_to_nodes if isinstance(body, StartTask)]
 
     def cancelled(self) -> list[str]:
-        self.hear()
-        return [f"{node}#{body.attempt}" for node, body in self.told if isinstance(body, CancelTask)]
+        self.collect_sent()
+        return [f"{node}#{body.attempt}" for node, body in self.sent_to_nodes if isinstance(body, CancelTask)]
 
-    def seen(self) -> list[str]:
+    def acknowledged(self) -> list[str]:
         """Return the acknowledged reports, as node#attempt.revision."""
-        self.hear()
-        return [f"{node}#{body.attempt}.{body.revision}" for node, body in self.told if isinstance(body, ReportAck)]
+        self.collect_sent()
+        return [
+            f"{node}#{body.attempt}.{body.revision}" for node, body in self.sent_to_nodes if isinstance(body, ReportAck)
+        ]
 
     def answers(self) -> list[tuple[int, str]]:
         """Return the ticket and outcome of each answered POST."""
@@ -284,7 +286,7 @@ class Cluster:
                 raise AssertionError(f"{what}: not within {limit:g} s; {states}")
             await asyncio.sleep(0.01)
 
-    async def rest(self, seconds: float = 5.0) -> None:
+    async def advance(self, seconds: float = 5.0) -> None:
         """Advance virtual time so that pending work can finish."""
         await asyncio.sleep(seconds)
 

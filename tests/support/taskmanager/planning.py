@@ -16,7 +16,7 @@ from modules.taskmanager.cloud.features.wait_for.rules import WorkloadFacts
 from modules.taskmanager.cloud.plan import Fleet, PendingUpdates, Plan, plan
 from tests.support.fakes.jobs import START, fleet, with_status
 
-Said = Mapping[str, TaskReport | Sequence[TaskReport]]
+ReportsByNode = Mapping[str, TaskReport | Sequence[TaskReport]]
 
 
 def updates_of(**news: Any) -> PendingUpdates:
@@ -43,13 +43,19 @@ def written(job: NodeUpgradeJob, plan_: Plan) -> NodeUpgradeJob:
 
 
 def settled(
-    job: NodeUpgradeJob, *others: NodeUpgradeJob, nodes: Mapping[str, Node], said: Said | None = None, **more: Any
+    job: NodeUpgradeJob,
+    *others: NodeUpgradeJob,
+    nodes: Mapping[str, Node],
+    node_reports: ReportsByNode | None = None,
+    **more: Any,
 ) -> NodeUpgradeJob:
-    """Plan and apply until the job stops changing. The reports in `said` are included in the first pass."""
-    words: dict[str, Any] = {}
-    if said:
-        words = {node: (one,) if isinstance(one, TaskReport) else tuple(one) for node, one in said.items()}
-    reports = {job.metadata.uid: words} if words else {}
+    """Plan and apply until the job stops changing. The reports in `node_reports` are included in the first pass."""
+    report_tuples: dict[str, Any] = {}
+    if node_reports:
+        report_tuples = {
+            node: (one,) if isinstance(one, TaskReport) else tuple(one) for node, one in node_reports.items()
+        }
+    reports = {job.metadata.uid: report_tuples} if report_tuples else {}
     for _ in range(10):
         found = planned(job, *others, nodes=nodes, reports=reports, **more)
         after = written(job, found)

@@ -35,7 +35,7 @@ def task(step: str, fields: dict[str, str], *, job: str = "tune", restores: str 
 
 async def step(peers: Peers, name: str, fields: dict[str, str], **more) -> StepDone:
     await peers.send(task(name, fields, **more))
-    return await peers.heard(StepDone, 60)
+    return await peers.receive(StepDone, 60)
 
 
 async def updated(peers: Peers, fields: dict[str, str], **more) -> StepDone:

@@ -28,7 +28,7 @@ def run_step(step: str, *, attempt: int = 0, uid: str = UID, **spec: object) -> 
 
 async def done(peers: Peers, step: str, **more: object) -> StepDone:
     await peers.send(run_step(step, **more))  # type: ignore[arg-type]
-    ended = await peers.heard(StepDone, 60)
+    ended = await peers.receive(StepDone, 60)
     assert (ended.step, ended.uid) == (step, more.get("uid", UID))
     return ended
 

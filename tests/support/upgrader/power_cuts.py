@@ -22,7 +22,7 @@ from modules.upgrader.versions import planning
 from modules.upgrader.versions.section import VersionSection
 from tests.support.fakes.cut_disk import Cut, RecordingFiles, Tree, lay, read
 from tests.support.fakes.memory_host import FILE, NEW, OLD, PROBING, MemoryHost, MemoryServices, data_of
-from tests.support.fakes.sqlite_data import OWNERS, files_of, leave, migrate, said
+from tests.support.fakes.sqlite_data import OWNERS, files_of, leave, migrate, stored_value
 
 DEAF = f"{NEW} deaf"
 GOOD, CRASHING, MIGRATING = f"{NEW} good", f"{NEW} crash", f"{NEW} migrates"
@@ -158,7 +158,7 @@ def assert_good(host: CutHost, plan: Plan, result: AttemptResult) -> str:
     assert layout.config
     assert layout.config.read_text() == "kind: EdgeCore\n"
     if layout.database and (is_reverted or not is_new):
-        assert said(layout.database) == (f"data of {plan.from_version}" if is_reverted else OWNERS)
+        assert stored_value(layout.database) == (f"data of {plan.from_version}" if is_reverted else OWNERS)
     report = json.loads(layout.report.read_bytes())
     assert report["success"] is not is_reverted
     assert (report["event"], report["toVersion"]) == (result.step.title(), OLD if is_reverted else ended)

@@ -47,4 +47,4 @@ def step(name: str, *images: str, timeout: int = 120, items: tuple[str, ...] = (
 
 async def done(peers: Peers, name: str, *images: str, **more) -> StepDone:
     await peers.send(step(name, *images, **more))
-    return await peers.heard(StepDone, 200)
+    return await peers.receive(StepDone, 200)

@@ -43,8 +43,8 @@ async def get(admin: Admin, path: str) -> tuple[int, str]:
 async def test_readyz_shows_wait_reasons(harness: tuple[Supervisor, Admin]) -> None:
     supervisor, admin = harness
     supervisor.runners[0].endpoint.waiting_for("the API server at https://127.0.0.1:1: connection refused")
-    said = "[-] owner waits for the API server at https://127.0.0.1:1: connection refused\nnot ready\n"
-    assert await get(admin, "/readyz?verbose") == (503, said)
+    expected = "[-] owner waits for the API server at https://127.0.0.1:1: connection refused\nnot ready\n"
+    assert await get(admin, "/readyz?verbose") == (503, expected)
     supervisor.runners[0].endpoint.ready()
     assert await get(admin, "/readyz") == (200, "ready\n")
     assert await get(admin, "/readyz?verbose") == (200, "[+] owner ready\nready\n")
@@ -64,8 +64,8 @@ async def test_verbose_readyz_shows_warnings(harness: tuple[Supervisor, Admin]) 
     harness[0].runners[0].module = Warned()  # type: ignore[assignment]
     harness[0].runners[0].endpoint.ready()
     status, text = await get(harness[1], "/readyz?verbose")
-    said = "[+] owner ready\n[!] owner cloudcore also writes the status of job north\nready\n"
-    assert (status, text) == (200, said)
+    expected = "[+] owner ready\n[!] owner cloudcore also writes the status of job north\nready\n"
+    assert (status, text) == (200, expected)
     assert await get(harness[1], "/readyz") == (200, "ready\n")
 
 
@@ -80,11 +80,11 @@ async def test_livez_fails_while_loop_is_blocked(
 
 
 async def test_unknown_path_lists_routes(harness: tuple[Supervisor, Admin]) -> None:
-    said = (
+    expected = (
         "the paths are /livez, /readyz?verbose, /metrics and, for local clients, "
         "/trace, POST /trace?on|off, /story?id=N\n"
     )
-    assert await get(harness[1], "/") == (404, said)
+    assert await get(harness[1], "/") == (404, expected)
 
 
 @pytest.mark.parametrize(

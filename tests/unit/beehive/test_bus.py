@@ -65,14 +65,14 @@ async def test_sender_admitted_at_its_deadline_succeeds() -> None:
     caller, owner, _ = pair(capacity=1)
     loop = asyncio.get_running_loop()
     await caller.send(Do(n=0))
-    heard: list[object] = []
+    received: list[object] = []
     sending = asyncio.ensure_future(caller.send(Do(n=1), timeout=5))
     await settle()
-    loop.call_at(loop.time() + 5 - 1e-10, lambda: heard.append(next(owner.inbox.take()).body))  # same loop iteration
+    loop.call_at(loop.time() + 5 - 1e-10, lambda: received.append(next(owner.inbox.take()).body))  # same loop iteration
     await sending
     assert loop.time() == pytest.approx(5)
     owner.inbox.close()
-    assert heard + await drain(owner) == [Do(n=0), Do(n=1)]
+    assert received + await drain(owner) == [Do(n=0), Do(n=1)]
 
 
 async def test_cancelled_send_is_withdrawn() -> None:
@@ -100,12 +100,12 @@ async def test_missed_count_resets_after_lagged() -> None:
     caller, owner, _ = pair(capacity=1)
     caller.publish(Done(n=0))
     caller.publish(Done(n=1))
-    heard = [envelope.body for envelope in owner.inbox.take()]
+    received = [envelope.body for envelope in owner.inbox.take()]
     caller.publish(Done(n=2))
     caller.publish(Done(n=3))
     caller.publish(Done(n=4))
-    heard += [envelope.body for envelope in owner.inbox.take()]
-    assert heard == [Done(n=0), Lagged(missed=1), Done(n=2), Lagged(missed=2)]
+    received += [envelope.body for envelope in owner.inbox.take()]
+    assert received == [Done(n=0), Lagged(missed=1), Done(n=2), Lagged(missed=2)]
 
 
 async def test_replies_reach_their_requesters() -> None:
@@ -303,11 +303,11 @@ async def test_timer_fires_at_its_deadline() -> None:
 
     loop = asyncio.get_running_loop()
     owner._environment = Environment(now=loop.time)
-    heard: list[tuple[float, object]] = []
+    received: list[tuple[float, object]] = []
 
     async def listen() -> None:
-        async for envelope in owner.messages(until=lambda: 90.0 if len(heard) < 2 else None):
-            heard.append((loop.time(), envelope and envelope.body))  # noqa: PERF401 - `until` reads it
+        async for envelope in owner.messages(until=lambda: 90.0 if len(received) < 2 else None):
+            received.append((loop.time(), envelope and envelope.body))  # noqa: PERF401 - `until` reads it
 
     listening = asyncio.create_task(listen())
     await asyncio.sleep(10)
@@ -315,5 +315,5 @@ async def test_timer_fires_at_its_deadline() -> None:
     await asyncio.sleep(100)
     owner.inbox.close()
     await listening
-    assert [body for _, body in heard] == [Do(n=1), None]
-    assert [when for when, _ in heard] == pytest.approx([10, 90])
+    assert [body for _, body in received] == [Do(n=1), None]
+    assert [when for when, _ in received] == pytest.approx([10, 90])

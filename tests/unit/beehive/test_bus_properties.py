@@ -43,7 +43,7 @@ class Talk(RuleBasedStateMachine):
         self.asked: dict[int, asyncio.Future[Any]] = {}
         self.in_order: dict[str, deque[int]] = {name: deque() for name in SENDERS}
         self.taken: set[int] = set()
-        self.heard_events, self.told_missed = 0, 0
+        self.received_events, self.reported_missed = 0, 0
         self.open: list[Envelope] = []
         self.answered: dict[int, int] = {}
 
@@ -65,7 +65,7 @@ class Talk(RuleBasedStateMachine):
             assert self._end_of(task) in ENDS
         assert len(self.bus.pending_requests) == 0
         assert self.owner.inbox.statistics().waiting == 0
-        assert self.heard_events + self.told_missed == self.published
+        assert self.received_events + self.reported_missed == self.published
 
     async def _bind(self) -> None:
         self.senders = {name: end.sender(Do) for name, end in self.ends.items()}
@@ -84,12 +84,12 @@ class Talk(RuleBasedStateMachine):
 
     @rule(name=st.sampled_from(SENDERS), many=st.integers(1, 4), bound=st.booleans(), timeout=TIMEOUTS)
     def send(self, name: str, many: int, bound: bool, timeout: float) -> None:
-        async def say(n: int) -> None:
+        async def produce(n: int) -> None:
             await (self.senders[name] if bound else self.ends[name].send)(Do(n=n), timeout)
 
         for _ in range(many):
             self._begins(name, timeout)
-            self.sent[self.last] = self.loop.create_task(say(self.last), name=name)
+            self.sent[self.last] = self.loop.create_task(produce(self.last), name=name)
         self.settle()
 
     def _begins(self, name: str, timeout: float) -> None:
@@ -109,20 +109,20 @@ class Talk(RuleBasedStateMachine):
 
     @rule(name=st.sampled_from(SENDERS), many=st.integers(1, 3))
     def publish(self, name: str, many: int) -> None:
-        async def say() -> None:
+        async def produce() -> None:
             for _ in range(many):
                 self.ends[name].publish(Done(n=0))
 
         if not self.owner.inbox.closed:
             self.published += many
-        self.run(say())
+        self.run(produce())
 
     @precondition(lambda self: not self.owner.inbox.closed)
     @rule(name=st.sampled_from(SENDERS), many=st.integers(1, 3), asks=st.booleans())
     def think_better_of_it(self, name: str, many: int, asks: bool) -> None:
         """Start operations and cancel them in the same loop iteration, before their first step."""
 
-        async def say() -> None:
+        async def produce() -> None:
             for _ in range(many):
                 self._begins(name, 1.0)
                 end, n = self.ends[name], self.last
@@ -130,7 +130,7 @@ class Talk(RuleBasedStateMachine):
                 (self.asked if asks else self.sent)[n] = begun
                 begun.cancel()
 
-        self.run(say())
+        self.run(produce())
         self.settle()
 
     @precondition(lambda self: self.sent or self.asked)
@@ -175,9 +175,9 @@ class Talk(RuleBasedStateMachine):
         body = envelope.body
         if isinstance(body, Lagged):
             assert body.missed > 0
-            self.told_missed += body.missed
+            self.reported_missed += body.missed
         elif isinstance(body, Done):
-            self.heard_events += 1
+            self.received_events += 1
         else:
             assert body.n not in self.taken, "delivered twice"
             assert not self._task(body.n).cancelled(), "withdrawn and delivered"

@@ -47,10 +47,10 @@ def test_empty_config_uses_defaults(text: str) -> None:
 
 
 def test_values_are_converted_to_their_types() -> None:
-    said = read("hub:\n  websocket: {port: 1, idleAfter: 5m}\n  names: [a, b]\ntasks: {flush: 250ms}\n")
-    assert said["hub"] == Hub(websocket=Websocket(port=1, idle_after=Duration(300)), names=("a", "b"))
-    assert said["tasks"].flush == 0.25
-    assert isinstance(said["tasks"].flush, Duration)
+    errors = read("hub:\n  websocket: {port: 1, idleAfter: 5m}\n  names: [a, b]\ntasks: {flush: 250ms}\n")
+    assert errors["hub"] == Hub(websocket=Websocket(port=1, idle_after=Duration(300)), names=("a", "b"))
+    assert errors["tasks"].flush == 0.25
+    assert isinstance(errors["tasks"].flush, Duration)
 
 
 def test_all_problems_are_reported_with_line_and_path() -> None:
@@ -87,7 +87,7 @@ def test_error_text_lists_problems_in_file_order() -> None:
 
 
 @pytest.mark.parametrize(
-    ("text", "where", "said"),
+    ("text", "where", "expected"),
     [
         ("hub: [1, 2", "line 1", "not YAML: "),
         ("a: b: c", "line 1", "not YAML: mapping values are not allowed"),
@@ -103,10 +103,10 @@ def test_error_text_lists_problems_in_file_order() -> None:
         ("hub: \x00", "file", "not YAML: "),
     ],
 )
-def test_malformed_document_is_rejected(text: str, where: str, said: str) -> None:
+def test_malformed_document_is_rejected(text: str, where: str, expected: str) -> None:
     found = problems(text)
     assert found[0][0] == where
-    assert found[0][2].startswith(said)
+    assert found[0][2].startswith(expected)
 
 
 def test_unquoted_numeric_version_is_rejected() -> None:
@@ -161,8 +161,8 @@ def test_source_of_setting_is_reported(text: str, more: dict[str, Any], expected
 def test_precedence_is_flags_then_environment_then_file() -> None:
     text = "hub: {websocket: {port: 1}}\ntasks: {flush: 1s}"
     environment = {"BEEHIVE_HUB_WEBSOCKET_PORT": "2", "BEEHIVE_TASKS_FLUSH": "2s", "BEEHIVE_PORT_10000_TCP": "tcp://1"}
-    said = read(text, environment, {"tasks.flush": "3s"})
-    assert (said["hub"].websocket.port, said["tasks"].flush) == (2, 3)
+    errors = read(text, environment, {"tasks.flush": "3s"})
+    assert (errors["hub"].websocket.port, errors["tasks"].flush) == (2, 3)
 
 
 def test_invalid_value_names_variable_or_flag() -> None:
@@ -183,7 +183,7 @@ def test_every_setting_has_a_variable() -> None:
 
 
 @pytest.mark.parametrize(
-    ("text", "said"),
+    ("text", "expected"),
     [
         ("? [a, b]\n: 1", ("line 1", "", "not YAML: a list or a mapping cannot be a name")),
         ("tasks: {version: caf\ufffd}", ("line 1", "tasks.version", "is not UTF-8 text")),
@@ -191,10 +191,10 @@ def test_every_setting_has_a_variable() -> None:
         ("[" * 3000, ("line 1", "", "not YAML: it is nested too deeply")),
     ],
 )
-def test_yaml_construction_errors_are_reported(text: str, said: tuple[str, str, str]) -> None:
+def test_yaml_construction_errors_are_reported(text: str, expected: tuple[str, str, str]) -> None:
     where, path, sentence = problems(text)[0]
-    assert (where, path) == said[:2]
-    assert sentence.startswith(said[2])
+    assert (where, path) == expected[:2]
+    assert sentence.startswith(expected[2])
 
 
 @pytest.mark.parametrize("value", ["{", "[x", "2026-13-45", "&a *b", "\t", "!!binary x"])
@@ -252,11 +252,11 @@ def test_duration_parsing(number: float, unit: str) -> None:
 
 
 @pytest.mark.parametrize(
-    ("seconds", "said"), [(90, "90s"), (120, "2m"), (3600, "1h"), (7 * 86400, "7d"), (0.25, "0.25s"), (0, "0s")]
+    ("seconds", "expected"), [(90, "90s"), (120, "2m"), (3600, "1h"), (7 * 86400, "7d"), (0.25, "0.25s"), (0, "0s")]
 )
-def test_duration_format_round_trips(seconds: float, said: str) -> None:
-    assert Duration(seconds).formatted() == said
-    assert Duration.parse(said) == seconds
+def test_duration_format_round_trips(seconds: float, expected: str) -> None:
+    assert Duration(seconds).formatted() == expected
+    assert Duration.parse(expected) == seconds
 
 
 @pytest.mark.parametrize("wrong", ["", "s", "1 s", "-1s", "1sec", "1S", "1e3s", None, True, [], "٣s"])

@@ -39,16 +39,16 @@ def test_file_outranks_its_drop_ins_setting_by_setting(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize(
-    ("text", "said"),
+    ("text", "message"),
     [
         ("upgrader:\n  saok: 1s", "edge.yaml.d/a.yaml line 2 upgrader.saok: no such setting; did you mean soak?"),
         ("upgrader:\n\tsoak: 1s", "edge.yaml.d/a.yaml line 2 not YAML"),
     ],
 )
-def test_problem_names_the_drop_in(tmp_path: Path, text: str, said: str) -> None:
+def test_problem_names_the_drop_in(tmp_path: Path, text: str, message: str) -> None:
     with pytest.raises(ConfigError) as caught:
         load(sections(MODULES), read_source(written(tmp_path, "upgrader: {soak: 1s}", a=text)))
-    assert said in str(caught.value)
+    assert message in str(caught.value)
 
 
 def test_commands_and_keadm_read_drop_ins(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:

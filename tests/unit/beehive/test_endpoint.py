@@ -55,9 +55,9 @@ async def test_sender_for_undeclared_type_is_rejected() -> None:
 async def test_excluded_receiver_has_its_own_error() -> None:
     bus = Bus((Declaration("caller", sends=(Do,), asks=(Double,)),), {"caller": 4})
     caller = Endpoint("caller", bus)
-    for say in (lambda: caller.sender(Do), lambda: caller.send(Do(n=1)), lambda: caller.ask(Double(n=1))):
+    for operation in (lambda: caller.sender(Do), lambda: caller.send(Do(n=1)), lambda: caller.ask(Double(n=1))):
         with pytest.raises(UndeliverableError, match=r"the module that accepts .* was left out of this process"):
-            say()
+            operation()
 
 
 async def test_may_hear_reports_whether_publisher_exists() -> None:
@@ -177,15 +177,15 @@ async def test_inbox_works_after_waiting_receiver_is_cancelled() -> None:
     assert await drain(owner) == [Do(n=1), Do(n=2)]
 
 
-@pytest.mark.parametrize("say", ["send", "sender", "ask"])
-async def test_cancellation_before_first_step_withdraws_message(say: str) -> None:
+@pytest.mark.parametrize("operation", ["send", "sender", "ask"])
+async def test_cancellation_before_first_step_withdraws_message(operation: str) -> None:
     """This happens to a task group's tasks when its first task fails in the iteration in which all were created."""
     caller, owner, _ = pair(capacity=1)
     await caller.send(Do(n=0))
-    if say == "ask":
+    if operation == "ask":
         asyncio.ensure_future(caller.ask(Double(n=1))).cancel()
     else:
-        asyncio.ensure_future((caller.send if say == "send" else caller.sender(Do))(Do(n=1))).cancel()
+        asyncio.ensure_future((caller.send if operation == "send" else caller.sender(Do))(Do(n=1))).cancel()
     await settle()
     assert owner.inbox.statistics().waiting == 0
     owner.inbox.close()
@@ -201,19 +201,19 @@ async def test_cancelled_sender_is_not_admitted_to_freed_space() -> None:
     assert await drain(owner) == []
 
 
-@pytest.mark.parametrize("say", ["send", "sender", "publish", "ask"])
-async def test_receiver_wakes_after_tracing_is_toggled(say: str) -> None:
+@pytest.mark.parametrize("operation", ["send", "sender", "publish", "ask"])
+async def test_receiver_wakes_after_tracing_is_toggled(operation: str) -> None:
     caller, owner, bus = pair()
     taking = asyncio.create_task(drain(owner))
     await settle()
     bus.trace(TraceBuffer())
     bus.trace(None)
-    if say == "publish":
+    if operation == "publish":
         caller.publish(Done(n=1))
-    elif say == "ask":
+    elif operation == "ask":
         assert await caller.ask(Double(n=1), timeout=1) == 2
     else:
-        await (caller.send if say == "send" else caller.sender(Do))(Do(n=1))
+        await (caller.send if operation == "send" else caller.sender(Do))(Do(n=1))
     await settle()
     assert owner.inbox.taken == 1
     owner.inbox.close()
@@ -221,7 +221,7 @@ async def test_receiver_wakes_after_tracing_is_toggled(say: str) -> None:
 
 
 @pytest.mark.parametrize(
-    "say",
+    "operation",
     [
         lambda caller, n: caller.send(Do(n=n), timeout=1000),
         lambda caller, n: caller.ask(Double(n=n), timeout=1000),
@@ -229,7 +229,7 @@ async def test_receiver_wakes_after_tracing_is_toggled(say: str) -> None:
     ids=["send", "ask"],
 )
 async def test_cost_per_waiting_sender_is_constant(
-    say: Callable[[Endpoint, int], Awaitable[object]],
+    operation: Callable[[Endpoint, int], Awaitable[object]],
 ) -> None:
     """Thousands of nodes may send to one module at once.
 
@@ -240,7 +240,7 @@ async def test_cost_per_waiting_sender_is_constant(
     async def cost(many: int) -> float:
         caller, owner, _ = pair(capacity=4)
         begun = time.process_time()
-        tasks = [asyncio.ensure_future(say(caller, n)) for n in range(many)]
+        tasks = [asyncio.ensure_future(operation(caller, n)) for n in range(many)]
         await settle()
         assert owner.inbox.statistics().waiting == many - 4
         taking = asyncio.create_task(drain(owner))

@@ -17,7 +17,7 @@ from beehive.router import Declaration
 from tests.support.core.process import running
 
 
-class Word(Command, frozen=True, kw_only=True, gc=False, tag="test.word"):
+class Filler(Command, frozen=True, kw_only=True, gc=False, tag="test.word"):
     """A message that keeps an inbox non-empty."""
 
 
@@ -49,7 +49,7 @@ class Knot:
 @pytest.fixture
 def bus(monkeypatch: pytest.MonkeyPatch) -> Bus:
     monkeypatch.setattr(gc_scheduler, "_TICK", 0.01)
-    return Bus([Declaration("a", (Word,), (Word,), ())], {"a": 10})
+    return Bus([Declaration("a", (Filler,), (Filler,), ())], {"a": 10})
 
 
 @pytest.fixture
@@ -87,12 +87,12 @@ async def test_collects_when_idle_and_freezes_survivors(bus: Bus, closing: conte
 async def test_no_collection_while_message_is_queued(bus: Bus, closing: contextlib.ExitStack) -> None:
     gc.collect()
     inbox = bus.inboxes["a"]
-    inbox.accept(Envelope("b", Word()))
+    inbox.accept(Envelope("b", Filler()))
     closing.callback(GcScheduler(bus, asyncio.get_running_loop()).close)
     knot = an_old_knot()
     await asyncio.sleep(0.2)
     assert knot() is not None
-    assert [type(one.body) for one in inbox.take()] == [Word]
+    assert [type(one.body) for one in inbox.take()] == [Filler]
     await until(lambda: knot() is None)
 
 
@@ -105,7 +105,7 @@ async def test_short_pause_is_not_idle(bus: Bus, closing: contextlib.ExitStack) 
         return 0.0
 
     inbox = bus.inboxes["a"]
-    inbox.accept(Envelope("b", Word()))
+    inbox.accept(Envelope("b", Filler()))
     closing.callback(GcScheduler(bus, asyncio.get_running_loop(), clock).close)
     knot = an_old_knot()
     await until(lambda: len(ticks) > 2)
@@ -138,7 +138,7 @@ async def until(condition: Callable[[], bool]) -> None:
 @pytest.mark.parametrize(("mode", "ours"), [("cloud", True), ("edge", False)])
 async def test_only_cloud_mode_schedules_collections(mode: str, ours: bool, tmp_path: Path) -> None:
     async with running("making", mode, tmp_path) as one:
-        await one.says("ready")
-        await one.says(f"threshold {ours}")
+        await one.expect_line("ready")
+        await one.expect_line(f"threshold {ours}")
         if ours:
-            await one.says("found, set aside: True")
+            await one.expect_line("found, set aside: True")

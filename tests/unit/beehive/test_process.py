@@ -14,9 +14,9 @@ MODES = pytest.mark.parametrize("mode", ["cloud", "edge"])
 @MODES
 async def test_sigterm_drains_and_exits_0(mode: str, tmp_path: Path) -> None:
     async with running("good", mode, tmp_path) as one:
-        await one.says("ready")
+        await one.expect_line("ready")
         one.tell()
-        await one.says("ended")
+        await one.expect_line("ended")
         assert await one.ends() == 0
         assert await one.log() == ""
 
@@ -24,7 +24,7 @@ async def test_sigterm_drains_and_exits_0(mode: str, tmp_path: Path) -> None:
 @MODES
 async def test_second_signal_exits_70_immediately(mode: str, tmp_path: Path) -> None:
     async with running("deaf", mode, tmp_path) as one:
-        await one.says("ready")
+        await one.expect_line("ready")
         one.tell(signal.SIGINT)
         with pytest.raises(TimeoutError):
             await one.ends(within=0.3)
@@ -36,7 +36,7 @@ async def test_second_signal_exits_70_immediately(mode: str, tmp_path: Path) -> 
 @MODES
 async def test_blocked_loop_is_logged_and_second_signal_exits(mode: str, tmp_path: Path) -> None:
     async with running("blocking", mode, tmp_path) as one:
-        await one.says("ready")
+        await one.expect_line("ready")
         await one.logs("event loop is blocked    by=worker")
         one.tell(signal.SIGINT)
         with pytest.raises(TimeoutError):
@@ -48,7 +48,7 @@ async def test_blocked_loop_is_logged_and_second_signal_exits(mode: str, tmp_pat
 
 async def test_uncancellable_module_is_abandoned(tmp_path: Path) -> None:
     async with running("stubborn", "edge", tmp_path) as one:
-        await one.says("ready")
+        await one.expect_line("ready")
         one.tell()
         assert await one.ends() == 70
         log = await one.log()
@@ -58,9 +58,9 @@ async def test_uncancellable_module_is_abandoned(tmp_path: Path) -> None:
 
 async def test_stuck_thread_is_abandoned(tmp_path: Path) -> None:
     async with running("threaded", "edge", tmp_path) as one:
-        await one.says("ready")
+        await one.expect_line("ready")
         one.tell()
-        await one.says("ended")
+        await one.expect_line("ended")
         assert await one.ends() == 70
         assert 'left="a thread"' in await one.log()
 

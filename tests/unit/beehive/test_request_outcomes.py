@@ -76,10 +76,10 @@ async def test_stalled_receiver_bounds_sender_memory() -> None:
     caller, owner, bus = pair(capacity=8)
     few, loop, ended = 16, asyncio.get_running_loop(), Counter[str]()
 
-    async def speak(say: Callable[[], Awaitable[object]]) -> None:
+    async def speak(operation: Callable[[], Awaitable[object]]) -> None:
         while loop.time() < 3600:
             try:
-                await say()
+                await operation()
             except (InboxFullError, RequestTimeoutError) as error:
                 ended[type(error).__name__] += 1
             assert len(owner.inbox.queue) <= 9

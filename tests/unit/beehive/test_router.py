@@ -27,7 +27,7 @@ class Ask3(Request[int], frozen=True, kw_only=True, tag="router.ask3"):
 
 
 @pytest.mark.parametrize(
-    ("declarations", "said"),
+    ("declarations", "expected"),
     [
         pytest.param(
             [Declaration("a", accepts=(Do,)), Declaration("b", accepts=(Do,))],
@@ -85,8 +85,8 @@ class Ask3(Request[int], frozen=True, kw_only=True, tag="router.ask3"):
         ),
     ],
 )
-def test_invalid_declarations_are_rejected(declarations: list[Declaration], said: list[str]) -> None:
-    assert routing_errors(declarations) == said
+def test_invalid_declarations_are_rejected(declarations: list[Declaration], expected: list[str]) -> None:
+    assert routing_errors(declarations) == expected
 
 
 @pytest.mark.parametrize(

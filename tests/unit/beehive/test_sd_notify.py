@@ -23,7 +23,7 @@ def channel(tmp_path: Path) -> Iterator[socket.socket]:
         yield listening
 
 
-async def word(channel: socket.socket, within: float = 20.0) -> str:
+async def next_notification(channel: socket.socket, within: float = 20.0) -> str:
     async with asyncio.timeout(within):
         return (await asyncio.get_running_loop().sock_recv(channel, 100)).decode()
 
@@ -47,26 +47,26 @@ async def process(
 
 async def test_sends_ready_then_watchdog(channel: socket.socket, tmp_path: Path) -> None:
     async with process("good", channel, tmp_path):
-        words = [await word(channel) for _ in range(4)]
+        words = [await next_notification(channel) for _ in range(4)]
     assert words.count("READY=1") == 1
     assert words.count("WATCHDOG=1") == 3
 
 
 async def test_no_watchdog_messages_unless_requested(channel: socket.socket, tmp_path: Path) -> None:
     async with process("good", channel, tmp_path, watchdog=""):
-        assert await word(channel) == "READY=1"
+        assert await next_notification(channel) == "READY=1"
         with pytest.raises(TimeoutError):
-            await word(channel, within=0.5)
+            await next_notification(channel, within=0.5)
 
 
 async def test_blocked_loop_stops_watchdog_messages(channel: socket.socket, tmp_path: Path) -> None:
     async with process("blocking", channel, tmp_path):
-        heard = await word(channel)
+        notification = await next_notification(channel)
         deadline = time.monotonic() + 20
         with contextlib.suppress(TimeoutError):
             while time.monotonic() < deadline:
-                heard = await word(channel, within=1.0)
-        assert time.monotonic() < deadline, f"it still says {heard}"
+                notification = await next_notification(channel, within=1.0)
+        assert time.monotonic() < deadline, f"it still says {notification}"
 
 
 async def test_failed_start_sends_no_ready(channel: socket.socket, tmp_path: Path) -> None:

@@ -84,7 +84,7 @@ async def test_poison_message_fails_once_and_inbox_is_kept() -> None:
     assert Plain.diary.count("one takes Do") == 3
     assert Plain.diary.count("one starts") == 2
     assert Plain.diary.count("watcher takes ModuleFailed") == 1
-    assert harness.heard.failures == [("one", "thirteen", Do(n=13))]
+    assert harness.observer.failures == [("one", "thirteen", Do(n=13))]
 
 
 async def test_poison_request_fails_immediately() -> None:
@@ -109,7 +109,7 @@ async def test_backoff_grows_until_supervisor_gives_up() -> None:
         RuntimeFailedError, match="one is no longer restarted: it failed 4 times within 60 s; last error: Zero"
     ):
         await running
-    assert harness.heard.pauses == [0.5, 1.0, 2.0]
+    assert harness.observer.pauses == [0.5, 1.0, 2.0]
 
 
 async def test_infrequent_failures_are_tolerated() -> None:
@@ -122,7 +122,7 @@ async def test_infrequent_failures_are_tolerated() -> None:
     assert not running.done()
     harness.stop.set()
     await running
-    assert len(harness.heard.failures) == 20
+    assert len(harness.observer.failures) == 20
 
 
 async def test_failure_before_ready_stops_process() -> None:
@@ -169,7 +169,7 @@ async def test_start_timeout_reports_wait_reason() -> None:
     harness = Harness(("one", lambda: Never("one"), ()))
     with pytest.raises(RuntimeFailedError, match="one was not ready after 30 s; it waits for a miracle"):
         await harness.start()
-    assert harness.heard.stuck_ones == ["one"]
+    assert harness.observer.stuck_ones == ["one"]
 
 
 async def test_reporting_wait_reason_extends_start_timeout() -> None:
@@ -214,7 +214,7 @@ async def test_module_is_cancelled_after_stop_timeout() -> None:
     asked = harness.caller.ask(Double(n=1), timeout=1000)
     harness.stop.set()
     await running
-    assert harness.heard.stuck_ones == ["deaf"]
+    assert harness.observer.stuck_ones == ["deaf"]
     assert Plain.diary == ["one starts", "one ends"]
     assert asyncio.get_running_loop().time() == pytest.approx(10, abs=1)
     with pytest.raises(PeerFailedError, match="deaf has stopped"):
@@ -234,4 +234,4 @@ async def test_module_that_returns_early_is_restarted() -> None:
     harness.stop.set()
     await running
     assert Plain.diary == ["lives", "lives"]
-    assert harness.heard.failures[0][1] == "it returned although it was not stopped"
+    assert harness.observer.failures[0][1] == "it returned although it was not stopped"

@@ -38,8 +38,8 @@ async def test_failure_during_stop_is_reported_without_restart() -> None:
     await settle()
     harness.stop.set()
     await running
-    assert harness.heard.failures == [("bad", "cannot flush", None)]
-    assert harness.heard.pauses == []
+    assert harness.observer.failures == [("bad", "cannot flush", None)]
+    assert harness.observer.pauses == []
     assert Plain.diary == [
         "first starts", "bad starts", "last starts", "last ends", "bad ends", "first takes ModuleFailed", "first ends",
     ]  # fmt: skip
@@ -54,7 +54,7 @@ async def test_fatal_error_during_stop_is_only_reported() -> None:
     await settle()
     harness.stop.set()
     await running
-    assert [text for _, text, _ in harness.heard.failures] == ["the port is gone"]
+    assert [text for _, text, _ in harness.observer.failures] == ["the port is gone"]
 
 
 async def test_failure_during_stop_fails_pending_requests() -> None:
@@ -171,7 +171,7 @@ async def test_module_timeout_error_is_not_mistaken_for_start_timeout() -> None:
         await asyncio.sleep(5)
     harness.stop.set()
     await running
-    assert [text for _, text, _ in harness.heard.failures] == ["", ""]
+    assert [text for _, text, _ in harness.observer.failures] == ["", ""]
 
 
 async def test_uncancellable_module_does_not_block_shutdown() -> None:
@@ -192,7 +192,7 @@ async def test_uncancellable_module_does_not_block_shutdown() -> None:
     harness.stop.set()
     await running
     assert Plain.diary == ["one starts", "no", "one ends"]
-    assert (harness.heard.stuck_ones, harness.heard.left) == (["stubborn"], ["stubborn"])
+    assert (harness.observer.stuck_ones, harness.observer.left) == (["stubborn"], ["stubborn"])
     assert harness.supervisor.left_behind == ["stubborn"]
     assert asyncio.get_running_loop().time() == pytest.approx(15, abs=0.1)
     release.set()
@@ -225,7 +225,7 @@ class Gone(Plain):
 
 
 async def test_request_to_failed_module_does_not_delay_shutdown() -> None:
-    told: list[str] = []
+    errors: list[str] = []
 
     class Asks(Plain):
         async def run(self, endpoint: Endpoint) -> None:
@@ -235,7 +235,7 @@ async def test_request_to_failed_module_does_not_delay_shutdown() -> None:
             try:
                 await harness.caller.ask(Double(n=1), timeout=1000)
             except PeerFailedError as error:
-                told.append(str(error))
+                errors.append(str(error))
 
     harness = Harness(("gone", lambda: Gone("gone"), (Do, Double)), ("asks", lambda: Asks("asks"), ()))
     running = harness.start()
@@ -246,7 +246,7 @@ async def test_request_to_failed_module_does_not_delay_shutdown() -> None:
         await running
     with pytest.raises(PeerFailedError, match="gone has stopped"):
         await before
-    assert told == ["gone has stopped"]
+    assert errors == ["gone has stopped"]
     assert asyncio.get_running_loop().time() < 1
 
 

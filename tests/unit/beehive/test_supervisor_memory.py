@@ -46,7 +46,7 @@ async def test_failed_instance_is_freed_after_restart(asked: bool) -> None:
         await asyncio.sleep(100)
     gc.collect()
     alive = [number for number, one in enumerate(made) if one()]
-    harness.heard.failures.clear()
+    harness.observer.failures.clear()
     harness.stop.set()
     await running
     assert alive == [20]

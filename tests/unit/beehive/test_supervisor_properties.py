@@ -75,8 +75,8 @@ module that exceeds it must be deadlocked.
 class Floor:
     """A module that forwards each request to the one below it. The lowest sends a command to the highest."""
 
-    def __init__(self, name: str, heard: Callable[[str, str, int], None]) -> None:
-        self.name, self._heard = name, heard
+    def __init__(self, name: str, on_message: Callable[[str, str, int], None]) -> None:
+        self.name, self._on_message = name, on_message
         below = BELOW.get(name)
         self.accepts: Kinds = (TO[name], ASK[name])
         self.asks: Kinds = (ASK[below],) if below else ()
@@ -86,7 +86,7 @@ class Floor:
         endpoint.ready()
         async for envelope in endpoint.messages():
             body: Any = envelope.body
-            self._heard(self.name, envelope.source, body.n)
+            self._on_message(self.name, envelope.source, body.n)
             if body.poison:
                 raise RuntimeFailedError("it cannot go on") if body.poison == "fatal" else Poisoned
             if envelope.answer_to is None:
@@ -115,28 +115,28 @@ class Lifecycle(RuleBasedStateMachine):
     def begin(self, capacity: int) -> None:
         self.loop = VirtualLoop()
         self.handled: dict[str, list[int]] = {name: [] for name in NAMES}
-        self.said: dict[str, list[int]] = {name: [] for name in NAMES}
+        self.sent: dict[str, list[int]] = {name: [] for name in NAMES}
         self.poisoned, self.last = 0, 0
         self.sending: dict[int, asyncio.Task[None]] = {}
         self.asking: dict[int, asyncio.Task[int]] = {}
-        floors = {name: Floor(name, self._hears) for name in NAMES}
-        said: Kinds = tuple(TO.values())
+        floors = {name: Floor(name, self._record) for name in NAMES}
+        sent_kinds: Kinds = tuple(TO.values())
         asked: Kinds = tuple(ASK.values())
         declared = [Declaration(name, one.accepts, one.sends, one.asks) for name, one in floors.items()]
-        declared.append(Declaration("caller", sends=said, asks=asked))
+        declared.append(Declaration("caller", sends=sent_kinds, asks=asked))
         assert routing_errors(declared) == []
         self.bus = Bus(declared, {**dict.fromkeys(NAMES, capacity), "caller": 1})
         self.observer = RecordingObserver()
         policy = Policy(most=3, period=60)
         self.supervisor = Supervisor(self.bus, virtual_environment(), policy, self.observer)
         for name in NAMES:
-            self.supervisor.add(name, lambda name=name: Floor(name, self._hears))  # type: ignore[misc]
+            self.supervisor.add(name, lambda name=name: Floor(name, self._record))  # type: ignore[misc]
         self.caller = Endpoint("caller", self.bus)
         self.stop = asyncio.Event()
         self.running = self.loop.create_task(self.supervisor.run(self.stop))
         self.passes(0.01)
 
-    def _hears(self, name: str, source: str, n: int) -> None:
+    def _record(self, name: str, source: str, n: int) -> None:
         if source == "caller":
             self.handled[name].append(n)
 
@@ -174,11 +174,11 @@ class Lifecycle(RuleBasedStateMachine):
 
     @rule(name=st.sampled_from(NAMES), poison=POISON)
     def send(self, name: str, poison: str) -> None:
-        async def say(message: Command) -> None:
+        async def send(message: Command) -> None:
             await self.caller.send(message, timeout=20)
 
-        self._say(name, poison)
-        self.sending[self.last] = self.loop.create_task(say(TO[name](n=self.last, poison=poison)))
+        self._start_sending(name, poison)
+        self.sending[self.last] = self.loop.create_task(send(TO[name](n=self.last, poison=poison)))
         self.passes(0.001)
 
     @rule(name=st.sampled_from(NAMES), poison=POISON, timeout=st.sampled_from([1.0, 50.0]))
@@ -186,7 +186,7 @@ class Lifecycle(RuleBasedStateMachine):
         async def ask(request: Request[int]) -> int:
             return await self.caller.ask(request, timeout)
 
-        self._say(name, poison)
+        self._start_sending(name, poison)
         self.asking[self.last] = self.loop.create_task(ask(ASK[name](n=self.last, poison=poison)))
         self.passes(0.001)
 
@@ -200,10 +200,10 @@ class Lifecycle(RuleBasedStateMachine):
                 self.ask(other, "", 50.0)
         self.send(name, "fatal")
 
-    def _say(self, name: str, poison: str) -> None:
+    def _start_sending(self, name: str, poison: str) -> None:
         self.last += 1
         self.poisoned += bool(poison)
-        self.said[name].append(self.last)
+        self.sent[name].append(self.last)
 
     @rule(seconds=st.sampled_from([0.1, 1.0, 7.0, 90.0]))
     def time_passes(self, seconds: float) -> None:
@@ -211,7 +211,7 @@ class Lifecycle(RuleBasedStateMachine):
 
     @precondition(lambda self: not self.stop.is_set())
     @rule()
-    def told_to_stop(self) -> None:
+    def request_stop(self) -> None:
         self.stop.set()
         self.passes(0.001)
 
@@ -234,7 +234,7 @@ class Lifecycle(RuleBasedStateMachine):
         if hasattr(self, "handled"):
             for name, many in self.handled.items():
                 assert many == sorted(set(many)), f"{name} took {many}"
-                assert set(many) <= set(self.said[name])
+                assert set(many) <= set(self.sent[name])
 
     @invariant()
     def each_poison_fails_once(self) -> None:

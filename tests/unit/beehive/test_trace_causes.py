@@ -45,8 +45,8 @@ async def test_task_inherits_cause_from_its_creation() -> None:
         middle.inbox.close()
         async for envelope in middle.messages():
             group.create_task(work(envelope.body.n))
-    said = [(entry.cause, entry.text) for entry in record.entries if entry.text.startswith("Done")]
-    assert said == [(2, 'Done {"type":"talk.done","n":2}'), (1, 'Done {"type":"talk.done","n":1}')]
+    causes = [(entry.cause, entry.text) for entry in record.entries if entry.text.startswith("Done")]
+    assert causes == [(2, 'Done {"type":"talk.done","n":2}'), (1, 'Done {"type":"talk.done","n":1}')]
 
 
 async def test_background_task_does_not_inherit_current_message() -> None:
@@ -96,15 +96,15 @@ async def test_timer_has_no_current_message_or_cause() -> None:
     record = TraceBuffer()
     bus.trace(record)
     asked = [caller.ask(Double(n=n), timeout=10) for n in (1, 2)]
-    heard: list[object] = []
-    async for envelope in owner.messages(until=lambda: 0.0 if len(heard) == 1 else None):
-        heard.append(envelope and envelope.body)
+    received: list[object] = []
+    async for envelope in owner.messages(until=lambda: 0.0 if len(received) == 1 else None):
+        received.append(envelope and envelope.body)
         if envelope is None:
             owner.publish(Done(n=1))
             assert owner.inbox.drop_current("the alarm's work failed") is None
-        if len(heard) == 3:
+        if len(received) == 3:
             break
-    assert heard == [Double(n=1), None, Double(n=2)]
+    assert received == [Double(n=1), None, Double(n=2)]
     assert causes(record)["Done"] == 0
     assert [type(error) for error in await asyncio.gather(*asked, return_exceptions=True)] == [
         RequestTimeoutError,

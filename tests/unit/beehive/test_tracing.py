@@ -31,7 +31,7 @@ class House:
     async def request(self, method: str, path: str, **headers: str) -> tuple[int, str]:
         return await asyncio.to_thread(self.fetch, method, path, headers)
 
-    async def say(self, n: int) -> None:
+    async def send(self, n: int) -> None:
         await self.caller.send(Do(n=n))
 
 
@@ -51,11 +51,11 @@ async def test_trace_can_be_toggled_and_stays_readable(harness: House) -> None:
         200,
         "tracing is off, and nothing was recorded; POST /trace?on starts it\n",
     )
-    await harness.say(1)
+    await harness.send(1)
     assert await harness.request("POST", "/trace?on") == (200, "tracing is on\n")
-    await harness.say(2)
+    await harness.send(2)
     assert await harness.request("POST", "/trace?off") == (200, "tracing is off\n")
-    await harness.say(3)
+    await harness.send(3)
     assert await harness.request("GET", "/trace") == (
         200,
         'tracing is off; the last messages:\n#1 caller -> owner  Do {"type":"talk.do","n":2}\n',
@@ -76,7 +76,7 @@ async def test_trace_includes_reply(harness: House) -> None:
 
 async def test_enabling_twice_keeps_buffer(harness: House) -> None:
     await harness.request("POST", "/trace?on")
-    await harness.say(1)
+    await harness.send(1)
     await harness.request("POST", "/trace?on")
     _, text = await harness.request("GET", "/trace")
     assert "#1 caller" in text

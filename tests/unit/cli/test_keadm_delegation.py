@@ -39,7 +39,7 @@ def path(tmp_path):
 )
 def test_unknown_subcommand_goes_to_next_keadm(path, arguments):
     done = keadm(path, *arguments)
-    assert (done.returncode, done.stdout) == (7, "".join(f"<{word}>" for word in arguments))
+    assert (done.returncode, done.stdout) == (7, "".join(f"<{argument}>" for argument in arguments))
 
 
 @pytest.mark.parametrize(

@@ -23,7 +23,7 @@ from tests import TOP
 
 
 @pytest.mark.parametrize(
-    ("arguments", "said"),
+    ("arguments", "message"),
     [
         (["--mode", "clod"], '"clod" is not a mode. Did you mean cloud?'),
         (["--mode", "both"], '"both" is not a mode. Choose from cloud, hub, edge.'),
@@ -42,10 +42,12 @@ from tests import TOP
         (["edge", "join"], "--cloud"),
     ],
 )
-def test_usage_errors_suggest_correction(arguments: list[str], said: str, capsys: pytest.CaptureFixture[str]) -> None:
+def test_usage_errors_suggest_correction(
+    arguments: list[str], message: str, capsys: pytest.CaptureFixture[str]
+) -> None:
     assert run(arguments) == EXIT_USAGE
     shown = capsys.readouterr().err
-    assert said in shown
+    assert message in shown
     assert "Traceback" not in shown
 
 
@@ -74,8 +76,8 @@ def test_internal_error_is_one_line_with_location(
 def test_help_lists_commands_and_exit_codes(capsys: pytest.CaptureFixture[str]) -> None:
     assert run(["--help"]) == EXIT_OK
     shown = capsys.readouterr().out
-    for word in ("demo", "token", "edge", "routes", "crd", "config", "keadm", "78"):
-        assert word in shown
+    for command in ("demo", "token", "edge", "routes", "crd", "config", "keadm", "78"):
+        assert command in shown
     assert max(len(line) for line in shown.splitlines()) <= 100
 
 
@@ -161,11 +163,13 @@ def test_join_needs_token_file_or_variable(capsys: pytest.CaptureFixture[str], m
 OWNER = "runtime: {{data: {0}}}\nupgrader: {{root: {0}, serviceManager: process}}\n"
 
 
-@pytest.mark.parametrize("word", ["confirm", "reject"])
-def test_decision_without_waiting_upgrade_fails(word: str, tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+@pytest.mark.parametrize("command", ["confirm", "reject"])
+def test_decision_without_waiting_upgrade_fails(
+    command: str, tmp_path: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
     file = tmp_path / "edge.yaml"
     file.write_text(OWNER.format(tmp_path))
-    assert run(["edge", word, "--config", str(file)]) == EXIT_FAILED
+    assert run(["edge", command, "--config", str(file)]) == EXIT_FAILED
     assert "there are no valid upgrade tasks to execute" in capsys.readouterr().err
 
 
@@ -181,25 +185,25 @@ def waiting(tmp_path: Path) -> tuple[Path, Host]:
 UID = "0a1b2c3d-0000-4000-8000-000000000001"
 
 
-@pytest.mark.parametrize(("word", "confirmed"), [("confirm", True), ("reject", False)])
+@pytest.mark.parametrize(("command", "confirmed"), [("confirm", True), ("reject", False)])
 @pytest.mark.parametrize("how", ["beehive", "beehive by name", "keadm", "keadm with ="])
 def test_decision_is_stored_without_agent(
-    word: str, confirmed: bool, how: str, tmp_path: Path, capsys: pytest.CaptureFixture[str]
+    command: str, confirmed: bool, how: str, tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
     file, host = waiting(tmp_path)
     arguments = {
-        "beehive": ["edge", word, "--config", str(file)],
-        "beehive by name": ["edge", word, "north", "--config", str(file)],
-        "keadm": ["ctl", word, "--settings", str(file)],
-        "keadm with =": ["ctl", word, "--reason=shift", f"--settings={file}"],
+        "beehive": ["edge", command, "--config", str(file)],
+        "beehive by name": ["edge", command, "north", "--config", str(file)],
+        "keadm": ["ctl", command, "--settings", str(file)],
+        "keadm with =": ["ctl", command, "--reason=shift", f"--settings={file}"],
     }[how]
     assert (keadm if how.startswith("keadm") else run)(arguments) == EXIT_OK
     shown = capsys.readouterr().out
     assert "job north, to v1.23.0" in shown
     assert "The agent is not running" in shown
-    word_said = load_decision(host.layout, UID, 1)
-    assert word_said is not None
-    assert word_said.confirmed is confirmed
+    decision = load_decision(host.layout, UID, 1)
+    assert decision is not None
+    assert decision.confirmed is confirmed
 
 
 def test_decision_for_other_job_or_reversal_is_rejected(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
@@ -265,12 +269,12 @@ def test_port_in_use_fails_without_api_server(which: str, tmp_path: Path) -> Non
     settings |= {f"{one}.port": "0" for one in ("cloudhub.websocket", "cloudhub.https", "admission")}
     with socket.create_server(("127.0.0.1", 0)) as taken:
         settings |= {f"{which}.port": str(taken.getsockname()[1]), f"{which}.address": "127.0.0.1"}
-        flags = [word for path, value in settings.items() for word in ("--set", f"{path}={value}")]
+        flags = [argument for path, value in settings.items() for argument in ("--set", f"{path}={value}")]
         done = call("cloudcore", *flags, directory=tmp_path)
         assert done.returncode == EXIT_RUNTIME
-        said = done.stderr.splitlines()[-1].lower()
-        assert f"port {taken.getsockname()[1]}" in said
-        assert f"set {which}.port" in said
+        last_line = done.stderr.splitlines()[-1].lower()
+        assert f"port {taken.getsockname()[1]}" in last_line
+        assert f"set {which}.port" in last_line
     assert "Traceback" not in done.stderr
 
 

@@ -57,8 +57,8 @@ def test_children_do_not_inherit_bootloader_variables(before: dict[str, str], af
     assert before == after
 
 
-def package(name: str, told: str = "", *classifiers: str, text: str = "") -> dict[str, Any]:
-    return {"name": name, "version": "1", "license": told, "classifiers": list(classifiers), "texts": [text]}
+def package(name: str, notices: str = "", *classifiers: str, text: str = "") -> dict[str, Any]:
+    return {"name": name, "version": "1", "license": notices, "classifiers": list(classifiers), "texts": [text]}
 
 
 @pytest.mark.parametrize(
@@ -145,8 +145,8 @@ def test_system_libraries_are_identified_or_fail_the_build(tmp_path: Path) -> No
     (tmp_path / "conda-meta/openssl.json").write_text('{"version": "3.6.5", "files": ["lib/libcrypto.so.3"]}')
     found = libraries(tmp_path, tmp_path)
     assert {one["name"]: one["version"] for one in found if one["version"]} == {"openssl": "3.6.5"}
-    told = {one["name"]: one["license"] for one in found}
-    assert told == {
+    licences = {one["name"]: one["license"] for one in found}
+    assert licences == {
         "bzip2": "bzip2-1.0.6", "openssl": "Apache-2.0", "gcc-runtime": "GPL-3.0-or-later WITH GCC-exception-3.1",
         "zlib": "Zlib", "python": "PSF-2.0",
     }  # fmt: skip

@@ -72,10 +72,10 @@ def test_v1alpha1_client_reads_later_controller_writes(item: dict[str, Any], sta
     stored = up(item)
     kept = {key: one for key, one in stored.get("status", {}).items() if key == "v1alpha1"}
     later = stored | {"status": {**status, **kept}}
-    told = {key: one for key, one in down(later)["status"].items() if key != "v1alpha2"}
+    old_status = {key: one for key, one in down(later)["status"].items() if key != "v1alpha2"}
     plain = {key: one for key, one in down(stored | {"status": status})["status"].items() if key != "v1alpha2"}
     written = item.get("status", {})
-    assert told in (plain, written)
+    assert old_status in (plain, written)
     assert up(down(later)) == later
 
 
@@ -147,8 +147,8 @@ def test_kubeedge_rollback_shows_as_rolled_back_in_v1alpha1() -> None:
             "actionFlow": [*flow[:1], {"action": "RollBack", "status": "False"}],
         },
     ]
-    told = down(job2({"phase": "InProgress", "nodeStatus": entries}))["status"]["status"]
-    assert [one["history"]["result"] for one in told] == [
+    old_status = down(job2({"phase": "InProgress", "nodeStatus": entries}))["status"]["status"]
+    assert [one["history"]["result"] for one in old_status] == [
         "upgrade_failed_rollback_success", "upgrade_failed_rollback_failed",
     ]  # fmt: skip
 
@@ -205,10 +205,10 @@ ENTRIES: list[tuple[dict[str, Any], dict[str, Any]]] = [
 ]  # fmt: skip
 
 
-@pytest.mark.parametrize(("entry", "told"), ENTRIES, ids=lambda one: str(one)[:40])
-def test_entry_converts_to_v1alpha1(entry: dict[str, Any], told: dict[str, Any]) -> None:
+@pytest.mark.parametrize(("entry", "expected"), ENTRIES, ids=lambda one: str(one)[:40])
+def test_entry_converts_to_v1alpha1(entry: dict[str, Any], expected: dict[str, Any]) -> None:
     item = job2({"phase": "InProgress", "nodeStatus": [{"nodeName": "edge-a", **entry}]})
-    assert down(item)["status"]["status"] == [{"nodeName": "edge-a", **told}]
+    assert down(item)["status"]["status"] == [{"nodeName": "edge-a", **expected}]
 
 
 @pytest.mark.parametrize(
@@ -240,17 +240,17 @@ def test_v1alpha1_pin_applies_to_amd64_and_arm64() -> None:
 
 def test_differing_pins_are_kept_in_the_annotation() -> None:
     item = job2(imageDigestGatter={"amd64": A, "arm64": B, "registryAPI": {"host": "r.io", "token": "t"}})
-    told = down(item)
-    assert told["spec"]["imageDigestGatter"] == {"registryAPI": {"host": "r.io", "token": "t"}}
-    assert json.loads(told["metadata"]["annotations"][ONLY_V1ALPHA2])["imageDigestGatter"]["arm64"] == B
+    old_job = down(item)
+    assert old_job["spec"]["imageDigestGatter"] == {"registryAPI": {"host": "r.io", "token": "t"}}
+    assert json.loads(old_job["metadata"]["annotations"][ONLY_V1ALPHA2])["imageDigestGatter"]["arm64"] == B
 
 
 def test_v1alpha1_pin_edit_overrides_the_annotation() -> None:
-    told = down(job2(imageDigestGatter={"amd64": A, "arm64": B}))
-    told["spec"]["imageDigestGatter"] = {"value": B}
-    assert up(told)["spec"]["imageDigestGatter"] == {"amd64": B, "arm64": B}, "the webhook refuses it: pins stay"
-    del told["spec"]["imageDigestGatter"]
-    assert "imageDigestGatter" not in up(told)["spec"]
+    old_job = down(job2(imageDigestGatter={"amd64": A, "arm64": B}))
+    old_job["spec"]["imageDigestGatter"] = {"value": B}
+    assert up(old_job)["spec"]["imageDigestGatter"] == {"amd64": B, "arm64": B}, "the webhook refuses it: pins stay"
+    del old_job["spec"]["imageDigestGatter"]
+    assert "imageDigestGatter" not in up(old_job)["spec"]
 
 
 # ---- edits by a v1alpha1 client -------------------------------------------------------------------------------------
@@ -260,11 +260,11 @@ def test_editing_one_entry_leaves_the_others_unchanged() -> None:
     entries = [
         {"nodeName": f"edge-{i}", "phase": "InProgress", "attempt": 1, "revision": 7, "since": "T"} for i in range(3)
     ]
-    told = down(job2({"phase": "InProgress", "total": 3, "nodeStatus": entries}))
-    told["status"]["status"][1] |= {
+    old_status = down(job2({"phase": "InProgress", "total": 3, "nodeStatus": entries}))
+    old_status["status"]["status"][1] |= {
         "state": "completed", "history": {"result": "upgrade_failed_rollback_success", "reason": "too hot"},
     }  # fmt: skip
-    stored = up(told)["status"]
+    stored = up(old_status)["status"]
     assert stored["nodeStatus"][0::2] == entries[0::2]
     assert stored["nodeStatus"][1] == entries[1] | {
         "phase": "Failure", "reasonCode": "RolledBack", "reason": "too hot",
@@ -274,17 +274,17 @@ def test_editing_one_entry_leaves_the_others_unchanged() -> None:
 
 def test_one_odd_entry_does_not_double_a_large_job() -> None:
     item = largest()
-    told = down(item)
-    told["status"]["status"][17]["state"] = "Checking"
-    stored = up(told)
+    old_job = down(item)
+    old_job["status"]["status"][17]["state"] = "Checking"
+    stored = up(old_job)
     assert len(json.dumps(stored)) < len(json.dumps(item)) + 50_000
-    assert down(stored)["status"]["status"] == told["status"]["status"]
+    assert down(stored)["status"]["status"] == old_job["status"]["status"]
 
 
 def test_v1alpha1_edit_preserves_abort_and_retry() -> None:
-    told = down(job2(abort=True, retry=2, onOffline="Wait"))
-    told["metadata"]["labels"] = {"a": "b"}
-    stored = up(told)
+    old_job = down(job2(abort=True, retry=2, onOffline="Wait"))
+    old_job["metadata"]["labels"] = {"a": "b"}
+    stored = up(old_job)
     assert {key: stored["spec"][key] for key in DEFAULTS} == DEFAULTS | {
         "abort": True, "retry": 2, "onOffline": "Wait",
     }  # fmt: skip
@@ -315,8 +315,10 @@ def test_broken_stored_annotation_does_not_fail_reads(annotation: str) -> None:
 def test_broken_preserved_field_is_ignored(kept: Any) -> None:
     entries = [{"nodeName": "edge-a", "phase": "InProgress", "attempt": 1}]
     plain = down(job2({"phase": "InProgress", "nodeStatus": entries}))["status"]
-    told = down(job2({"phase": "InProgress", "nodeStatus": entries, "v1alpha1": kept}))["status"]
-    assert {k: v for k, v in told.items() if k != "v1alpha2"} == {k: v for k, v in plain.items() if k != "v1alpha2"}
+    old_status = down(job2({"phase": "InProgress", "nodeStatus": entries, "v1alpha1": kept}))["status"]
+    assert {k: v for k, v in old_status.items() if k != "v1alpha2"} == {
+        k: v for k, v in plain.items() if k != "v1alpha2"
+    }
     assert up(job1({"state": "upgrading", "v1alpha2": kept}))["status"]["phase"] == "InProgress"
 
 
@@ -324,13 +326,13 @@ def test_broken_preserved_field_is_ignored(kept: Any) -> None:
 def test_status_carries_the_spec_when_annotations_are_full(status: Any) -> None:
     item = job2(status, abort=True)
     item["metadata"]["annotations"] = {"mine": "x" * (MAX_ANNOTATIONS_SIZE - 10)}
-    told = down(item)
-    assert told["metadata"]["annotations"] == item["metadata"]["annotations"]
-    assert told["status"]["v1alpha2Spec"]["abort"] is True
-    assert up(told) == item
-    told["status"]["v1alpha2Spec"] = {"abort": "no"}
+    old_job = down(item)
+    assert old_job["metadata"]["annotations"] == item["metadata"]["annotations"]
+    assert old_job["status"]["v1alpha2Spec"]["abort"] is True
+    assert up(old_job) == item
+    old_job["status"]["v1alpha2Spec"] = {"abort": "no"}
     with pytest.raises(RejectedError, match=r"v1alpha2Spec was modified and is invalid: .* restore its previous value"):
-        converted(told, V1ALPHA2)
+        converted(old_job, V1ALPHA2)
 
 
 def test_v1alpha1_write_fails_when_annotations_are_full() -> None:
@@ -341,7 +343,7 @@ def test_v1alpha1_write_fails_when_annotations_are_full() -> None:
 
 
 @pytest.mark.parametrize(
-    ("item", "wanted", "said"),
+    ("item", "wanted", "message"),
     [
         ({"kind": "Pod", "apiVersion": V1ALPHA2}, V1ALPHA1, "only NodeUpgradeJob can be converted, not Pod"),
         ({}, V1ALPHA1, "only NodeUpgradeJob can be converted, not None"),
@@ -349,8 +351,8 @@ def test_v1alpha1_write_fails_when_annotations_are_full() -> None:
         (job2(), "operations.kubeedge.io/v1", "cannot be converted from .* to operations.kubeedge.io/v1;"),
     ],
 )
-def test_unknown_kind_or_version_is_rejected(item: dict[str, Any], wanted: str, said: str) -> None:
-    with pytest.raises(RejectedError, match=said):
+def test_unknown_kind_or_version_is_rejected(item: dict[str, Any], wanted: str, message: str) -> None:
+    with pytest.raises(RejectedError, match=message):
         converted(item, wanted)
 
 
@@ -377,17 +379,17 @@ def largest() -> dict[str, Any]:
 def test_largest_job_converts_quickly() -> None:
     """The limit is relative: 50 ms each way on a machine where the reference workload takes 12 ms."""
     item = largest()
-    told = converted(item, V1ALPHA1)
-    edited = copy.deepcopy(told)
+    old_job = converted(item, V1ALPHA1)
+    edited = copy.deepcopy(old_job)
     edited["status"]["status"][3]["history"]["reason"] = "because"
-    for given_, wanted in ((item, V1ALPHA1), (told, V1ALPHA2), (edited, V1ALPHA2)):
+    for given_, wanted in ((item, V1ALPHA1), (old_job, V1ALPHA2), (edited, V1ALPHA2)):
         spent = []
         for _ in range(5):
             began = time.process_time()
             converted(given_, wanted)
             spent.append((time.process_time() - began) / yardstick())
         assert min(spent) < 50 / 12
-    assert converted(told, V1ALPHA2) == item
+    assert converted(old_job, V1ALPHA2) == item
 
 
 @pytest.mark.parametrize("meta", [None, [None], "x", {"annotations": [1]}])

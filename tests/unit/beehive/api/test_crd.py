@@ -66,12 +66,12 @@ def test_spec_defaults_match_the_struct_and_are_documented() -> None:
 
 
 def test_every_immutable_field_has_a_rule() -> None:
-    told = {
+    ruled_fields = {
         rule["message"].partition(" cannot change")[0]
         for rule in OF_OBJECTS[NodeUpgradeJobSpec]["x-kubernetes-validations"]
     }
     fields = {one.encode_name for one in msgspec.structs.fields(NodeUpgradeJobSpec)}
-    assert fields - {"suspend", "abort", "ttlSecondsAfterFinished"} == told & fields
+    assert fields - {"suspend", "abort", "ttlSecondsAfterFinished"} == ruled_fields & fields
 
 
 def test_rules_use_only_keys_that_kubernetes_1_27_knows():

@@ -48,15 +48,15 @@ CHANGES: list[tuple[dict[str, Any], dict[str, Any], list[str]]] = [
 ]  # fmt: skip
 
 
-@pytest.mark.parametrize(("old", "new", "said"), CHANGES, ids=str)
-def test_allowed_and_forbidden_updates(old: dict[str, Any], new: dict[str, Any], said: list[str]) -> None:
-    assert change_problems(spec(**old), spec(**new)) == said
+@pytest.mark.parametrize(("old", "new", "expected"), CHANGES, ids=str)
+def test_allowed_and_forbidden_updates(old: dict[str, Any], new: dict[str, Any], expected: list[str]) -> None:
+    assert change_problems(spec(**old), spec(**new)) == expected
 
 
 def test_5000_nodes_fit_unless_their_names_are_long() -> None:
     assert problems(spec(nodeNames=[f"edge-{i:05}" for i in range(5000)])) == []
-    (said,) = problems(spec(nodeNames=[f"{i:05}-{'x' * 80}" for i in range(5000)]))
-    assert said == (
+    (message,) = problems(spec(nodeNames=[f"{i:05}-{'x' * 80}" for i in range(5000)]))
+    assert message == (
         "spec.nodeNames: the status of 5000 nodes with names of up to 86 characters would not fit into one object; "
         "split it into several jobs"
     )

@@ -64,8 +64,8 @@ BAD: list[tuple[dict[str, Any], str]] = [
     ({"labelSelector": {}}, "both NodeNames and LabelSelector are specified"),
     ({"nodeNames": ["n"] * 5001}, "spec.nodeNames: 5001 nodes; a job has at most 5000; split it into several jobs"),
     *(
-        ({"nodeNames": [name]}, f'spec.nodeNames: "{said}" is not a valid node name')
-        for name, said in (
+        ({"nodeNames": [name]}, f'spec.nodeNames: "{shown_name}" is not a valid node name')
+        for name, shown_name in (
             ("", ""), ("a/b", "a/b"), ("..", ".."), ("a\nb", r"a\nb"), ("A", "A"), ("-a", "-a"), ("a..b", "a..b"),
             ("x" * 254, "x" * 80 + "…"),
         )

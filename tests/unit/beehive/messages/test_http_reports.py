@@ -158,13 +158,13 @@ BODIES = st.binary(max_size=64) | st.dictionaries(st.sampled_from(KEYS), JSON).m
 
 @settings(max_examples=50)
 @given(BODIES, st.text(max_size=12))
-def test_any_body_is_decoded_or_rejected(data: bytes, word: str) -> None:
-    said: list[wire.Post] = []
+def test_any_body_is_decoded_or_rejected(data: bytes, text: str) -> None:
+    posts: list[wire.Post] = []
     with contextlib.suppress(RejectedError):
-        said.append(wire.upgrade_result(data, NOW))
+        posts.append(wire.upgrade_result(data, NOW))
     with contextlib.suppress(RejectedError):
-        said.append(wire.task_status("upgrade", word, word, data, NOW))
-    assert all(wire.is_name(post.report.job) and len(post.report.results) in (1, 2) for post in said)
+        posts.append(wire.task_status("upgrade", text, text, data, NOW))
+    assert all(wire.is_name(post.report.job) and len(post.report.results) in (1, 2) for post in posts)
 
 
 @pytest.mark.parametrize("key", ["UpgradeID", "Status"])

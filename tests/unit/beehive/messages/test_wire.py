@@ -177,11 +177,13 @@ def test_report_for_cloudcore_matches_edgecore_exactly() -> None:
 def test_every_ending_also_ends_the_flow_for_cloudcore(code: str, last: str) -> None:
     """CloudCore frees the node's slot only on a result that ends its own flow."""
     results = (ActionResult(action=last, status="True"),) if last else ()
-    told = wire.legacy_results(msgspec.structs.replace(FULL, results=results, final=code != "Busy", code=code))
-    assert told[: len(results)] == results
-    assert [kubeedge.CODES[one.action][one.status == "True"] is not None for one in told[-1:]] == [True]
+    legacy_results = wire.legacy_results(
+        msgspec.structs.replace(FULL, results=results, final=code != "Busy", code=code)
+    )
+    assert legacy_results[: len(results)] == results
+    assert [kubeedge.CODES[one.action][one.status == "True"] is not None for one in legacy_results[-1:]] == [True]
     if code == "AlreadyAtVersion" and last in ("", "Check"):
-        assert (told[-1].action, told[-1].status) == ("Upgrade", "True")
+        assert (legacy_results[-1].action, legacy_results[-1].status) == ("Upgrade", "True")
 
 
 @pytest.mark.parametrize("operation", ["config", "nonsense", wire.REPORT])
@@ -391,13 +393,13 @@ JSON: st.SearchStrategy[Any] = st.recursive(
 
 
 def refusal_of(data: bytes) -> str:
-    said = ""
+    reason = ""
     for read in (wire.from_edge, wire.from_cloud):
         try:
             read(data)
         except RejectedError as refusal:
-            said += refusal.reason
-    return said
+            reason += refusal.reason
+    return reason
 
 
 @given(REPORTS, NAMES)
@@ -428,9 +430,9 @@ def test_any_json_is_decoded_or_rejected(content: Any, own: Any, operation: str)
 
 @pytest.mark.parametrize(("content", "digest"), [(b'"ab12"', "ab12"), (b"null", ""), (b"{}", ""), (b"7", "")])
 def test_ca_changed_carries_the_digest(content: bytes, digest: str) -> None:
-    said = wire.ca_changed("ab12", "m-1", 1.0)
-    assert said.count(b'"ab12"') == 1
-    news = wire.from_cloud(said.replace(b'"ab12"', content)).body
+    frame = wire.ca_changed("ab12", "m-1", 1.0)
+    assert frame.count(b'"ab12"') == 1
+    news = wire.from_cloud(frame.replace(b'"ab12"', content)).body
     assert isinstance(news, wire.Other)
     assert (news.operation, wire.ca_in(news)) == (wire.CA_CHANGED, digest)
 
@@ -457,16 +459,16 @@ def test_close_reason_is_cut_at_a_character_boundary(ahead: str, letter: str) ->
 
 
 def test_decoder_cache_is_bounded() -> None:
-    def says(job: str) -> None:
+    def round_trip(job: str) -> None:
         report = TaskReport(job=job, uid=UID, attempt=1, revision=1, action="Check")
         wire.from_edge(wire.to_cloud(report, "edge", "m", NOW), "edge")
 
     remembered = decode._resource_before_node
     remembered.cache_clear()
     with pytest.raises(RejectedError):
-        says("j" * 10_000)
+        round_trip("j" * 10_000)
     assert remembered.cache_info().currsize == 0
     for number in range(5000):
-        says(f"job-{number}")
+        round_trip(f"job-{number}")
     assert remembered.cache_info().currsize <= 256
     assert kubeedge.task_of(f"{wire.RESOURCE}/{'j' * 10_000}/node/edge") == kubeedge.Task("j" * 10_000, "edge", False)

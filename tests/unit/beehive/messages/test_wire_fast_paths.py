@@ -27,7 +27,7 @@ REPORT = next(body for body in UP if isinstance(body, TaskReport))
 FRAMES = [wire.to_cloud(body, "edge-a", "m", NOW) for body in UP] + [frame(name) for name in ALL]
 
 
-def said(read: Callable[[bytes], wire.FromEdge], data: bytes) -> wire.FromEdge | str:
+def decoded_or_reason(read: Callable[[bytes], wire.FromEdge], data: bytes) -> wire.FromEdge | str:
     try:
         return read(data)
     except RejectedError as refusal:
@@ -65,7 +65,7 @@ def test_attempt_is_validated_once_for_the_whole_fleet() -> None:
 
 @pytest.mark.parametrize("data", FRAMES)
 def test_both_paths_agree_on_recorded_frames(data: bytes) -> None:
-    assert said(of_edge_a, data) == said(decode.in_parts, data)
+    assert decoded_or_reason(of_edge_a, data) == decoded_or_reason(decode.in_parts, data)
 
 
 @pytest.mark.parametrize("data", FRAMES)
@@ -73,18 +73,18 @@ def test_both_paths_agree_on_damaged_frames(data: bytes) -> None:
     for there in filter(None, PARTS):
         for instead in PARTS if there in data else ():
             damaged = data.replace(there, instead, 1)
-            assert said(of_edge_a, damaged) == said(decode.in_parts, damaged), damaged
+            assert decoded_or_reason(of_edge_a, damaged) == decoded_or_reason(decode.in_parts, damaged), damaged
 
 
 @given(REPORTS, NAMES | st.just("edge-a"))
 def test_both_paths_agree_on_any_report(body: TaskReport, node: str) -> None:
     data = wire.to_cloud(body, node, "m", NOW)
-    assert said(of_edge_a, data) == said(decode.in_parts, data)
+    assert decoded_or_reason(of_edge_a, data) == decoded_or_reason(decode.in_parts, data)
 
 
 def test_fast_path_rejects_frames_over_1_mib() -> None:
     data = FRAMES[0].replace(b'"action":"Check"', b'"action":"' + b"x" * wire.MAX_BYTES + b'"')
-    assert said(of_edge_a, data) == f"a frame of {len(data)} bytes is larger than {wire.MAX_BYTES}"
+    assert decoded_or_reason(of_edge_a, data) == f"a frame of {len(data)} bytes is larger than {wire.MAX_BYTES}"
 
 
 TASKS = st.builds(
@@ -98,7 +98,7 @@ def test_encoded_task_cache_never_mixes_tasks(tasks: list[StartTask], order: lis
     """The cached encoding of the last task must not be sent for a different one."""
     for index in order:
         task = tasks[index % len(tasks)]
-        told = wire.from_cloud(wire.to_edge(task, "n", "m", NOW))
-        assert told.body == task
+        decoded = wire.from_cloud(wire.to_edge(task, "n", "m", NOW))
+        assert decoded.body == task
         content = msgspec.json.decode(wire.to_legacy_edge(task, "n", "m", NOW))["content"]
         assert msgspec.json.decode(wire.to_edge(task, "n", "m", NOW))["content"] == content

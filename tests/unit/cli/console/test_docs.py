@@ -127,5 +127,5 @@ def test_documented_settings_exist(name: str) -> None:
 def test_documented_metrics_exist(name: str) -> None:
     metrics = [*CORE_METRICS, *(metric for spec in MODULES for metric in declared(spec))]
     known = {form for metric in metrics for form in (metric.name, *names(metric))}
-    told = set(re.findall(r"\bbeehive_[a-z_]+", TEXTS[name])) - {"beehive_cli"}
-    assert told - known == set()
+    documented = set(re.findall(r"\bbeehive_[a-z_]+", TEXTS[name])) - {"beehive_cli"}
+    assert documented - known == set()

@@ -47,9 +47,9 @@ def test_unhealthy_cluster_output() -> None:
         problems=("nonsense: nonsense is not a client URL of etcd",),
     )  # fmt: skip
     assert not healthy(one, NOW)
-    said = lines(one, NOW)
-    assert said[0].startswith("CLUSTER   4 voters, 1 learner   quorum 3 of 4   leader m-1   term 2   as of 0 s ago")
-    table = [" ".join(line.split()) for line in said[2:8]]
+    output = lines(one, NOW)
+    assert output[0].startswith("CLUSTER   4 voters, 1 learner   quorum 3 of 4   leader m-1   term 2   as of 0 s ago")
+    table = [" ".join(line.split()) for line in output[2:8]]
     assert table == [
         "server-1 m-1 leader True 0 41 MB",
         "server-2 m-2 voter True 0 41 MB",
@@ -58,7 +58,7 @@ def test_unhealthy_cluster_output() -> None:
         "server-5 m-5 - False - - NotAMember: Node is not a member of the etcd cluster",
         "- ghost voter - 0 41 MB orphan: no Node claims this member",
     ]
-    assert said[8:] == [
+    assert output[8:] == [
         "Alarm: NOSPACE of 4d, a removed member; it remains until disarmed",
         "Error: nonsense: nonsense is not a client URL of etcd",
         "May a node go down now?  No: etcd takes no writes while the alarm NOSPACE is raised.",
@@ -72,16 +72,16 @@ def test_observing_is_not_an_error() -> None:
 
 
 def test_selector_that_matches_no_node_is_named() -> None:
-    said = lines(report_of(THREE, WELL, {}, node_selector={"a": "b"}), NOW)
-    assert "Error: no Node has the labels a=b; set etcdmanager.distribution or nodeSelector" in said
+    output = lines(report_of(THREE, WELL, {}, node_selector={"a": "b"}), NOW)
+    assert "Error: no Node has the labels a=b; set etcdmanager.distribution or nodeSelector" in output
 
 
 def test_output_without_leader() -> None:
     one = report_of(THREE, {n: answer(n, leads=0) for n in (1, 2, 3)})
     assert not healthy(one, NOW)
-    said = lines(one, NOW)
-    assert "no leader" in said[0]
-    assert [" ".join(line.split())[:52] for line in said[2:5]] == [
+    output = lines(one, NOW)
+    assert "no leader" in output[0]
+    assert [" ".join(line.split())[:52] for line in output[2:5]] == [
         f"server-{n} m-{n} voter Unknown 0 41 MB LeaderMissing: no" for n in (1, 2, 3)
     ]
 
@@ -99,9 +99,9 @@ def test_old_report_is_stale() -> None:
 
 def test_control_characters_in_member_names_are_replaced() -> None:
     members = (member(1), member(2, name="\x1b[2J\n\u202eevil"))
-    said = lines(report_of(members, {1: answer(1), 2: answer(2)}), NOW)
-    assert all(line.isprintable() for line in said)
-    assert any("?[2J??evil" in line for line in said)
+    output = lines(report_of(members, {1: answer(1), 2: answer(2)}), NOW)
+    assert all(line.isprintable() for line in output)
+    assert any("?[2J??evil" in line for line in output)
 
 
 def test_report_round_trips_through_config_map() -> None:

@@ -22,7 +22,7 @@ SPEC = "spec:\n  version: v1.23.1\n  nodeNames: [edge-a]\n"
 ANY_KIND = "NodeUpgradeJob, ImagePrePullJob, ConfigUpdateJob, NodeRebootJob or NodeRollout"
 
 
-def said(text: str) -> list[tuple[int, str, str]]:
+def problems_in(text: str) -> list[tuple[int, str, str]]:
     return [(line, path, message) for line, path, message in validate_text(text).problems]
 
 
@@ -101,7 +101,7 @@ BAD: list[tuple[str, list[tuple[int, str, str]]]] = [
 
 @pytest.mark.parametrize(("text", "problems"), BAD, ids=range(len(BAD)))
 def test_problems_have_line_and_path(text: str, problems: list[Any]) -> None:
-    assert said(text) == problems
+    assert problems_in(text) == problems
 
 
 def test_multiple_documents_and_lists() -> None:
@@ -156,23 +156,23 @@ def test_valid_but_risky_job_gets_a_warning(spec: str, warning: str) -> None:
 @pytest.mark.parametrize("misspell", [str.upper, str.lower, lambda name: name[:-1]])
 def test_misspelt_kind_is_answered_with_the_nearest_one(kind, misspell):
     text = HEAD.replace("NodeUpgradeJob", misspell(kind)) + SPEC
-    assert said(text) == [(2, "kind", f"expected {kind}, found {misspell(kind)}")]
+    assert problems_in(text) == [(2, "kind", f"expected {kind}, found {misspell(kind)}")]
 
 
 def test_rollout_without_api_version_is_validated_as_a_rollout():
     text = "kind: NodeRollout\nmetadata: {name: a}\nspec: {selector: {}, template: {version: v1.2.3}}\n"
-    assert said(text) == [(1, "apiVersion", "write beehive.kubeedge.io/v1alpha1")]
+    assert problems_in(text) == [(1, "apiVersion", "write beehive.kubeedge.io/v1alpha1")]
 
 
 def test_rollout_of_another_project_is_skipped():
-    assert said(f"apiVersion: argoproj.io/v1alpha1\nkind: Rollout\n---\n{HEAD}{SPEC}") == []
+    assert problems_in(f"apiVersion: argoproj.io/v1alpha1\nkind: Rollout\n---\n{HEAD}{SPEC}") == []
 
 
 @pytest.mark.parametrize(("character", "name"), [("\xa0", "no-break space"), ("\u200b", "zero width space")])
 def test_pasted_space_is_named_wherever_it_replaces_a_space(character, name):
     text = HEAD + SPEC + "  checkItems:\n  - cpu\n  verify:\n    node: None\n"
     for at in (at for at, one in enumerate(text) if one == " "):
-        ((line, _, message),) = said(text[:at] + character + text[at + 1 :])
+        ((line, _, message),) = problems_in(text[:at] + character + text[at + 1 :])
         assert (line, name in message) == (text.count("\n", 0, at) + 1, True), (at, message)
 
 
@@ -189,7 +189,7 @@ def test_pasted_space_is_named_wherever_it_replaces_a_space(character, name):
     ],
 )
 def test_other_remains_of_a_web_page_are_named(text, line, cause):
-    assert [(found, cause in message) for found, _, message in said(text)] == [(line, True)]
+    assert [(found, cause in message) for found, _, message in problems_in(text)] == [(line, True)]
 
 
 @pytest.mark.parametrize(
@@ -197,5 +197,5 @@ def test_other_remains_of_a_web_page_are_named(text, line, cause):
 )
 def test_such_characters_are_allowed_in_text_and_not_blamed_for_another_error(value):
     text = HEAD.replace(" {name: north}", f"\n  name: north\n  annotations:\n    note: {value}") + SPEC
-    assert said(text) == []
-    assert [message for _, _, message in said(text + "a: [")] == ["did not find expected node content"]
+    assert problems_in(text) == []
+    assert [message for _, _, message in problems_in(text + "a: [")] == ["did not find expected node content"]

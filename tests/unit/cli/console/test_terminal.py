@@ -98,7 +98,7 @@ def test_demo_progress_bar_fits(width: int) -> None:
 
 
 @pytest.mark.parametrize(
-    ("text", "said"),
+    ("text", "expected"),
     [
         (f"no session since {rfc3339(START)}", "no session for 4m"),
         (f"a: x since {rfc3339(START)}; b: y since {rfc3339(START + 200)}", "a: x for 4m; b: y for 40s"),
@@ -108,8 +108,8 @@ def test_demo_progress_bar_fits(width: int) -> None:
         ("since 2026-13-45T99:00:00Z", "for -"),
     ],
 )
-def test_timestamps_become_durations(text: str, said: str) -> None:
-    assert relative(text, NOW) == said
+def test_timestamps_become_durations(text: str, expected: str) -> None:
+    assert relative(text, NOW) == expected
 
 
 def test_node_message_duration_is_relative_to_entry() -> None:

@@ -48,13 +48,13 @@ async def test_token_is_valid_until_revoked_and_is_not_stored() -> None:
 
 
 @pytest.mark.parametrize(
-    ("node", "lifetime", "said"),
+    ("node", "lifetime", "message"),
     [("Bad Name", 60.0, "is not a valid node name"), ("a" * 254, 60.0, "at most 253"),
      ("edge-a", 0.0, "at least one second"), ("", -5.0, "at least one second")],
 )  # fmt: skip
-async def test_unusable_token_is_rejected(node: str, lifetime: float, said: str) -> None:
+async def test_unusable_token_is_rejected(node: str, lifetime: float, message: str) -> None:
     secrets = Secrets()
-    with pytest.raises(RejectedError, match=said):
+    with pytest.raises(RejectedError, match=message):
         await admin(secrets).create(node, 1, lifetime)
     assert secrets.stored == {}
 

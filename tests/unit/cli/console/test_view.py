@@ -16,7 +16,7 @@ def entry(phase: str, code: str = "", reason: str = "", *actions: str) -> NodeEn
 
 
 @pytest.mark.parametrize(
-    ("shown", "said"),
+    ("shown", "expected"),
     [
         (entry("Successful"), "upgraded from v1.22.0"),
         (entry("InProgress"), "checking"),
@@ -33,8 +33,8 @@ def entry(phase: str, code: str = "", reason: str = "", *actions: str) -> NodeEn
         (entry("Pending"), ""),
     ],
 )
-def test_message_for_each_entry_state(shown: NodeEntry, said: str) -> None:
-    assert message_of(shown) == said
+def test_message_for_each_entry_state(shown: NodeEntry, expected: str) -> None:
+    assert message_of(shown) == expected
 
 
 def test_table_is_aligned_and_fits() -> None:
@@ -44,7 +44,9 @@ def test_table_is_aligned_and_fits() -> None:
     ]
     drawn = lines(rows, width=100)
     assert drawn[0].split() == ["NODE", "PHASE", "STEP", "FROM", "RUNNING", "WHY"]
-    assert {line.index(word) for line, word in zip(drawn, ("PHASE", "Successful", "Failure"), strict=True)} == {21}
+    assert {line.index(heading) for line, heading in zip(drawn, ("PHASE", "Successful", "Failure"), strict=True)} == {
+        21
+    }
     assert [len(line) <= 100 for line in drawn] == [True] * 3
     assert drawn[2].endswith("…")
 

@@ -67,9 +67,9 @@ def test_invalid_crd_file_is_named(text: str, why: str, tmp_path: Path, capsys: 
     file = tmp_path / "crd.yaml"
     file.write_text(text)
     assert main([f"--crd={file}"]) == 78
-    said = capsys.readouterr().err
-    assert said.startswith(f"The embedded API server cannot start: {file}: {why}")
-    assert said.count("\n") == 1
+    stderr = capsys.readouterr().err
+    assert stderr.startswith(f"The embedded API server cannot start: {file}: {why}")
+    assert stderr.count("\n") == 1
 
 
 def test_tls_and_token_authentication(tmp_path: Path) -> None:
@@ -93,13 +93,13 @@ def test_port_in_use_is_reported(tmp_path: Path, capsys: pytest.CaptureFixture[s
     with embedded(Config(crds=[CRD])) as running:
         port = running.server.address.rpartition(":")[2]
         assert main([f"--crd={tmp_path / 'crd.json'}", f"--port={port}"]) == 70
-    said = capsys.readouterr()
-    assert said.out == ""
-    assert said.err == f"The embedded API server cannot listen on 127.0.0.1:{port}: Address already in use.\n"
+    captured = capsys.readouterr()
+    assert captured.out == ""
+    assert captured.err == f"The embedded API server cannot listen on 127.0.0.1:{port}: Address already in use.\n"
 
 
 @pytest.mark.parametrize(
-    ("text", "told"),
+    ("text", "message"),
     [
         (None, "No such file or directory"),
         ("{", "crd.json: not YAML or JSON: line 1"),
@@ -109,17 +109,17 @@ def test_port_in_use_is_reported(tmp_path: Path, capsys: pytest.CaptureFixture[s
     ],
 )
 def test_unsupported_crd_is_reported(
-    tmp_path: Path, capsys: pytest.CaptureFixture[str], text: str | None, told: str
+    tmp_path: Path, capsys: pytest.CaptureFixture[str], text: str | None, message: str
 ) -> None:
     path = tmp_path / "crd.json"
     if text is not None:
         path.write_text(text)
     assert main([f"--crd={path}"]) == 78
-    said = capsys.readouterr()
-    assert said.out == ""
-    assert said.err.startswith("The embedded API server cannot start: ")
-    assert told in said.err
-    assert len(said.err.splitlines()) == 1
+    captured = capsys.readouterr()
+    assert captured.out == ""
+    assert captured.err.startswith("The embedded API server cannot start: ")
+    assert message in captured.err
+    assert len(captured.err.splitlines()) == 1
 
 
 def test_malformed_bodies_get_4xx() -> None:

@@ -124,7 +124,7 @@ def test_old_list_item_is_matched_by_key() -> None:
 
 
 @pytest.mark.parametrize(
-    ("seconds", "told"),
+    ("seconds", "expected"),
     [
         (0, "0s"), (119, "119s"), (120, "2m"), (125, "2m5s"), (599, "9m59s"), (600, "10m"), (659, "10m"),
         (10799, "179m"), (10800, "3h"),
@@ -133,9 +133,9 @@ def test_old_list_item_is_matched_by_key() -> None:
         (63072000, "2y"), (63158400, "2y1d"), (252288000, "8y"),
     ],
 )  # fmt: skip
-def test_ages(seconds: int, told: str) -> None:
+def test_ages(seconds: int, expected: str) -> None:
     now = datetime(2026, 1, 2, tzinfo=UTC)
-    assert cells.age((now - timedelta(seconds=seconds)).isoformat(), now) == told
+    assert cells.age((now - timedelta(seconds=seconds)).isoformat(), now) == expected
 
 
 def test_invalid_and_future_ages() -> None:

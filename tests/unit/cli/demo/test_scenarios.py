@@ -27,12 +27,12 @@ class Answering:
 
 
 def played(scenario: Scenario, phase: str = "", hosts: dict[str, Any] | None = None, **ends: str) -> Outcome:
-    told = {plan.name: ends.get(plan.name.replace("-", "_"), plan.ends[0]) for plan in scenario.hosts}
+    outcomes = {plan.name: ends.get(plan.name.replace("-", "_"), plan.ends[0]) for plan in scenario.hosts}
     entries = tuple(
         NodeEntry(node_name=name, phase=end.partition("/")[0], reason_code=end.partition("/")[2])
-        for name, end in told.items()
+        for name, end in outcomes.items()
     )
-    found = {name: Answering(name, NEW if end == "Successful" else OLD) for name, end in told.items()}
+    found = {name: Answering(name, NEW if end == "Successful" else OLD) for name, end in outcomes.items()}
     job = with_status(a_job(), JobStatus(phase=phase or scenario.phase, node_status=entries))
     return Outcome(job, 1.0, tuple({**found, **(hosts or {})}.values()), scenario)
 

@@ -182,7 +182,9 @@ def test_uninstall_changes_nothing_while_an_upgrade_is_running_or_unfinished(tmp
 
     def systemctl(verb, *arguments, **_):
         if verb == "list-units":
-            return "".join(f"{name} loaded\n" for name in units if any(fnmatch(name, word) for word in arguments))
+            return "".join(
+                f"{name} loaded\n" for name in units if any(fnmatch(name, argument) for argument in arguments)
+            )
         return units[arguments[-1]] if verb == "show" else ""
 
     monkeypatch.setattr(installer_host, "has_running_systemd", lambda _: True)

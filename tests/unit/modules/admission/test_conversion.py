@@ -75,7 +75,7 @@ def test_review_without_objects_is_accepted() -> None:
 
 
 @pytest.mark.parametrize(
-    ("item", "said"),
+    ("item", "message"),
     [
         (b"7", "an object is expected, not 7"),
         (b"null", "an object is expected, not None"),
@@ -86,10 +86,10 @@ def test_review_without_objects_is_accepted() -> None:
     ],
     ids=lambda one: str(one)[:40],
 )
-def test_invalid_object_is_rejected_with_a_reason(item: bytes, said: str) -> None:
+def test_invalid_object_is_rejected_with_a_reason(item: bytes, message: str) -> None:
     with pytest.raises(RejectedError) as caught:
         convert_object(Raw(item), V1ALPHA2)
-    assert caught.value.reason.startswith(said)
+    assert caught.value.reason.startswith(message)
 
 
 def test_failure_response_format() -> None:

@@ -221,7 +221,7 @@ async def test_registrations_and_certificate_use_service() -> None:
         peers.answer(PatchObject, lambda _: answers.pop(0))
         kept: dict[str, Any] = {}
         while len(kept) < 3:
-            patch = await peers.heard(PatchObject)
+            patch = await peers.receive(PatchObject)
             kept[patch.path] = patch.patch
         assert list(kept) == [VALIDATING, MUTATING, CRD]
     clients = {
@@ -245,23 +245,25 @@ async def test_registrations_and_certificate_use_service() -> None:
 
 
 @pytest.mark.parametrize(
-    ("answer", "told"),
+    ("answer", "message"),
     [
         (NotFound(), f"{CRD} does not exist, so the API server does not call"),
         (Rejected("forbidden"), "cannot be updated: forbidden"),
     ],
 )
-async def test_registration_error_is_logged_once(answer: object, told: str, caplog: pytest.LogCaptureFixture) -> None:
+async def test_registration_error_is_logged_once(
+    answer: object, message: str, caplog: pytest.LogCaptureFixture
+) -> None:
     module = Admission(
         config(register=Register(url="https://127.0.0.1:9443/"), resync_interval=Duration(0.01)), ENVIRONMENT
     )
     async with alone(module, name="admission", environment=ENVIRONMENT) as peers:
         answering(peers, Secrets())
         peers.answer(PatchObject, lambda _: answer)
-        patch = await peers.heard(PatchObject)
+        patch = await peers.receive(PatchObject)
         assert patch.patch["webhooks"][0]["clientConfig"]["url"] == "https://127.0.0.1:9443/validate"
         await until(lambda: len(peers.all_of(PatchObject)) > 9)
-    assert told in caplog.text
+    assert message in caplog.text
     assert len([one for one in caplog.records if one.levelname == "WARNING"]) == 3
 
 

@@ -61,9 +61,9 @@ SAID: list[tuple[dict[str, Any], list[str]]] = [
 ]  # fmt: skip
 
 
-@pytest.mark.parametrize(("fields", "said"), SAID, ids=str)
-def test_warnings_for_each_spec(fields: dict[str, Any], said: list[str]) -> None:
-    assert list(warnings_for(spec(**fields), CLUSTER)) == said
+@pytest.mark.parametrize(("fields", "expected"), SAID, ids=str)
+def test_warnings_for_each_spec(fields: dict[str, Any], expected: list[str]) -> None:
+    assert list(warnings_for(spec(**fields), CLUSTER)) == expected
 
 
 def test_only_spec_warnings_without_cluster_data() -> None:
@@ -73,8 +73,8 @@ def test_only_spec_warnings_without_cluster_data() -> None:
 
 
 def test_v1alpha1_gets_a_warning() -> None:
-    (said,) = warnings_for(spec(), EMPTY_VIEW, "v1alpha1")
-    assert said == (
+    (warning,) = warnings_for(spec(), EMPTY_VIEW, "v1alpha1")
+    assert warning == (
         "operations.kubeedge.io/v1alpha1 is for older clients and has fewer fields; use operations.kubeedge.io/v1alpha2"
     )
 

@@ -34,7 +34,7 @@ async def test_standby_is_ready_although_a_read_failed_just_as_its_lease_ended(t
 
         peers.answer(GetSecret, lose_lease)
         cloud.grant(600)
-        await peers.heard(GetSecret)
+        await peers.receive(GetSecret)
         await asyncio.sleep(60)
         assert peers.module.waits_for == ""
 
@@ -47,16 +47,16 @@ async def test_hub_stays_open_if_its_link_returns_just_as_the_last_node_has_left
         peers.answer(GetSecret, secrets.get)
         peers.answer(PutSecret, secrets.put)
         await peers.send(SendSessions(link=1))
-        await peers.heard(SessionsListed)
+        await peers.receive(SessionsListed)
         node = await cloud.join("edge-a", tmp_path / "edge-a")
         first = await raw(cloud.server, node)
         await peers.send(HandOverNodes())
-        await peers.heard(NodeOffline)
+        await peers.receive(NodeOffline)
         time.sleep(node_registry._HANDOVER_STEP)
         await iterations(count)
         await peers.send(SendSessions(link=2))
         await closed(first)
-        await peers.heard(SessionsListed)
+        await peers.receive(SessionsListed)
         assert peers.module.waits_for == ""
         async with await raw(cloud.server, node) as second:
             await echo(second)

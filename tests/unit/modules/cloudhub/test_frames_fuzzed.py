@@ -20,20 +20,20 @@ FRAMES.append(wire.to_cloud(report(1), "edge-a", "m-1", 1.0))
 @settings(max_examples=150)
 @given(st.sampled_from(FRAMES), FAULTS, st.booleans())
 def test_no_frame_causes_an_internal_error(data: bytes, faults: list[tuple[int, int, bytes]], legacy: bool) -> None:
-    async def say() -> None:
+    async def send_frames() -> None:
         made, node = fleet(), Connected("edge-a", legacy=legacy)
         made.frame(node, corrupted(data, faults))  # type: ignore[arg-type]
         assert made.counters["failed"] == 0
-        assert {heard.node for heard in node.heard} <= {"edge-a"}
-        assert len(node.heard) + len(node.told) <= 1
+        assert {message.node for message in node.received} <= {"edge-a"}
+        assert len(node.received) + len(node.written) <= 1
         if legacy:
-            assert all(b'"ack"' in told for told in node.told)
+            assert all(b'"ack"' in frame for frame in node.written)
 
-    asyncio.run(say())
+    asyncio.run(send_frames())
 
 
 def test_bad_frames_leak_no_memory() -> None:
-    async def say() -> None:
+    async def send_frames() -> None:
         made, node = fleet(), Connected("edge-a", legacy=True)
         numbers = itertools.count()
 
@@ -44,8 +44,8 @@ def test_bad_frames_leak_no_memory() -> None:
                     data.replace(b"edge-a", b"edge-%d" % number),
                 ):
                     made.frame(node, bad)  # type: ignore[arg-type]
-            node.heard.clear()
-            node.told.clear()
+            node.received.clear()
+            node.written.clear()
             node.refused, node.closed = 0, ""
             return tracemalloc.get_traced_memory()[0]
 
@@ -58,4 +58,4 @@ def test_bad_frames_leak_no_memory() -> None:
         assert made.counters["failed"] == 0
         assert len(made.counters) < 20
 
-    asyncio.run(say())
+    asyncio.run(send_frames())

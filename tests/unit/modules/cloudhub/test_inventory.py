@@ -21,11 +21,11 @@ async def test_agent_reports_its_host_and_its_ca(tmp_path):
     async with hub(tmp_path) as cloud:
         await cloud.lead()
         async with edge(await cloud.join("edge-a", tmp_path / "a"), cloud.server) as (_, peers):
-            await peers.heard(CloudReached)
+            await peers.receive(CloudReached)
             peers.publish(
                 HostDescribed(architecture="arm64", os="Debian", targets=(KUBELET,), default_target="kubelet")
             )
-            reported = await cloud.peers.heard(InventoryReported)
+            reported = await cloud.peers.receive(InventoryReported)
             assert [one.inventory for one in (await cloud.online()).sessions] == [reported.inventory]
         found = msgspec.json.decode(reported.inventory, type=Inventory)
         assert (reported.node, found.architecture, found.target(None)) == ("edge-a", "arm64", KUBELET)

@@ -19,13 +19,13 @@ from modules.cloudhub.metrics import REASONS, REFUSED, connected, refused
     ],
 )  # fmt: skip
 def test_counter_maps_to_its_reason_label(counter: str, reason: str) -> None:
-    told = refused({counter: 3, "handshakes_failed": 3, "frames_in": 9}, full=0)
-    assert {labels: count for labels, count in told.items() if count} == {(reason,): 3}
+    samples = refused({counter: 3, "handshakes_failed": 3, "frames_in": 9}, full=0)
+    assert {labels: count for labels, count in samples.items() if count} == {(reason,): 3}
 
 
 def test_every_reason_is_preset_and_documented() -> None:
-    told = refused({}, full=0)
-    assert {reason for (reason,) in told} == REASONS
+    samples = refused({}, full=0)
+    assert {reason for (reason,) in samples} == REASONS
     assert [reason for reason in REASONS if f"`{reason}`" not in REFUSED.text] == []
     assert refused({}, full=2)["full",] == 2
 

@@ -29,12 +29,14 @@ def legacys(node: str) -> bytes:
 async def test_message_about_another_node_is_dropped(frame: Any, legacy: bool) -> None:
     one, peer = fleet(), Connected("edge-a", legacy=legacy)
     one.frame(peer, frame("edge-b"))  # type: ignore[arg-type]
-    assert peer.heard == []
+    assert peer.received == []
     assert one.counters["about_another_node"] == 1
     if not legacy:  # an upstream EdgeCore does not read responses
-        assert b"edge-a may not report for edge-b" in peer.told[0]
+        assert b"edge-a may not report for edge-b" in peer.written[0]
     one.frame(peer, frame("edge-a"))  # type: ignore[arg-type]
-    assert [(heard.node, heard.epoch, type(heard.body)) for heard in peer.heard] == [("edge-a", 7, TaskReport)]
+    assert [(message.node, message.epoch, type(message.body)) for message in peer.received] == [
+        ("edge-a", 7, TaskReport)
+    ]
     assert not peer.closed
 
 

@@ -33,9 +33,9 @@ async def test_response_reflects_the_outcome_of_the_report(tmp_path: Path) -> No
                 ("not-yet", 503, "send it again"),
             ):
                 asked = asyncio.create_task(http.post("/nodeupgrade", json=VERDICT))
-                heard = await cloud.peers.heard(NodeMessage)
-                assert (heard.node, heard.body.uid, heard.body.attempt) == ("edge-a", UID, 1)
-                await cloud.peers.send(PostResult(ticket=heard.ticket, outcome=outcome))
+                received = await cloud.peers.receive(NodeMessage)
+                assert (received.node, received.body.uid, received.body.attempt) == ("edge-a", UID, 1)
+                await cloud.peers.send(PostResult(ticket=received.ticket, outcome=outcome))
                 answer = await asked
                 assert answer.status_code == status
                 assert text in answer.text
@@ -57,9 +57,9 @@ async def test_recorded_kubeedge_requests_get_the_same_responses(tmp_path: Path)
                 if path.stem.endswith("anything-else"):
                     assert (await asked).status_code == 400
                     continue
-                heard = await cloud.peers.heard(NodeMessage)
-                assert (heard.body.job, heard.node) == ("job-1", "edge-a")
-                await cloud.peers.send(PostResult(ticket=heard.ticket, outcome="seen"))
+                received = await cloud.peers.receive(NodeMessage)
+                assert (received.body.job, received.node) == ("job-1", "edge-a")
+                await cloud.peers.send(PostResult(ticket=received.ticket, outcome="seen"))
                 answer = await asked
                 theirs = recorded["response"]
                 assert (answer.status_code, answer.text) == (theirs["status"], theirs["body"])
@@ -131,7 +131,7 @@ async def test_unanswered_posts_time_out_and_block_nothing(tmp_path: Path, monke
         async with client(cloud, tmp_path / "a") as http:
             answers = await asyncio.gather(*(http.post("/nodeupgrade", json=VERDICT) for _ in range(66)))
             assert {answer.status_code for answer in answers} == {503}
-            last = [heard.ticket for heard in cloud.peers.all_of(NodeMessage)][-1]
+            last = [message.ticket for message in cloud.peers.all_of(NodeMessage)][-1]
             await cloud.peers.send(PostResult(ticket=last, outcome="seen"))
             await until(lambda: cloud.counted("answers_too_late") == 1, "an answer to nobody is counted")
             asked = asyncio.create_task(http.post("/nodeupgrade", json=VERDICT))
@@ -147,7 +147,7 @@ async def test_pending_post_gets_503_when_leadership_ends(tmp_path: Path) -> Non
         await cloud.join("edge-a", tmp_path / "a")
         async with client(cloud, tmp_path / "a") as http:
             asked = asyncio.create_task(http.post("/nodeupgrade", json=VERDICT))
-            await cloud.peers.heard(NodeMessage)
+            await cloud.peers.receive(NodeMessage)
             cloud.grant(0)
             assert (await asked).status_code == 503
 
@@ -170,16 +170,16 @@ async def test_concurrent_posts_are_limited_per_node(tmp_path: Path) -> None:
     async with hub(tmp_path) as cloud:
         await cloud.lead()
         _, context = identity.load(await cloud.join("edge-a", tmp_path / "a"))
-        writers, said = [], []
+        writers, statuses = [], []
         for _ in range(6):
             reader, writer = await asyncio.open_connection("127.0.0.1", cloud.module.https_port, ssl=context)
             writer.write(b"POST /nodeupgrade HTTP/1.1\r\nHost: x\r\nExpect: 100-continue\r\nContent-Length: 99\r\n\r\n")
             writers.append(writer)
-            said.append(int((await reader.readline()).split()[1]))
+            statuses.append(int((await reader.readline()).split()[1]))
         async with client(cloud, await cloud.join("edge-b", tmp_path / "b")) as http:
             assert (await http.post("/nodeupgrade", content=b"{")).status_code == 400, "another node is read"
         for writer in writers:
             abort(writer.transport)
-        assert said == [100] * 4 + [503] * 2
+        assert statuses == [100] * 4 + [503] * 2
         async with client(cloud, tmp_path / "a") as http:
             assert (await http.post("/nodeupgrade", content=b"{")).status_code == 400, "its places are free again"

@@ -124,7 +124,7 @@ async def test_hosts_of_a_lost_ca_are_named_and_return_with_its_backup(tmp_path,
     async with hub(tmp_path) as cloud:
         cloud.peers.answer(ListNodes, lambda _: nodes)
         await cloud.lead()
-        event = await cloud.peers.heard(RecordEvent)
+        event = await cloud.peers.receive(RecordEvent)
         assert event.reason == "HostsLockedOut"
         assert event.note.endswith("that they trust: good. Remedy: beehive ca restore BACKUP.yaml")
         assert REVOKED not in cloud.secrets.stored

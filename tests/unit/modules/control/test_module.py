@@ -73,7 +73,7 @@ async def answer(place: Path, question: ControlRequest) -> dict[str, object]:
     return shown
 
 
-async def said(place: Path, data: bytes, *, then_end: bool = False) -> str:
+async def response_to(place: Path, data: bytes, *, then_end: bool = False) -> str:
     """Send raw bytes and return the response."""
     reader, writer = await asyncio.open_unix_connection(place)
     with contextlib.suppress(ConnectionError):
@@ -151,17 +151,20 @@ async def test_hello_returns_nonce_version_and_peer_pid(place: Path) -> None:
 )
 async def test_invalid_request_gets_an_error_and_has_no_effect(place: Path, data: bytes) -> None:
     async with serving(place) as peers:
-        found = json.loads(await said(place, data))
+        found = json.loads(await response_to(place, data))
         assert list(found) == ["problem"]
         assert "Traceback" not in found["problem"]
-        assert peers.said == []
+        assert peers.sent == []
         assert "node" in await answer(place, Status()), "and the next one is answered"
 
 
 async def test_oversized_request_is_not_buffered(place: Path) -> None:
     async with serving(place):
         before = Path("/proc/self/statm").read_text().split()[1]
-        assert await said(place, b"x" * 10_000_000) in ("", '{"problem":"a request may have at most 8192 bytes"}\n')
+        assert await response_to(place, b"x" * 10_000_000) in (
+            "",
+            '{"problem":"a request may have at most 8192 bytes"}\n',
+        )
         grown = (int(Path("/proc/self/statm").read_text().split()[1]) - int(before)) * os.sysconf("SC_PAGE_SIZE")
         assert grown < 30_000_000, "the test's own 10 MB, and what asyncio copies of them to send"
         assert "node" in await answer(place, Status())
@@ -169,9 +172,9 @@ async def test_oversized_request_is_not_buffered(place: Path) -> None:
 
 async def test_incomplete_request_times_out_or_is_dropped(place: Path) -> None:
     async with serving(place):
-        assert await said(place, b'{"ask": "sta') == '{"problem":"no request arrived within 1 s"}\n'
-        assert await said(place, b'{"ask": "sta', then_end=True) == ""
-        assert await said(place, b"", then_end=True) == ""
+        assert await response_to(place, b'{"ask": "sta') == '{"problem":"no request arrived within 1 s"}\n'
+        assert await response_to(place, b'{"ask": "sta', then_end=True) == ""
+        assert await response_to(place, b"", then_end=True) == ""
         assert "node" in await answer(place, Status())
 
 
@@ -183,7 +186,7 @@ async def test_connection_limit_is_enforced_and_recovers(place: Path) -> None:
             with contextlib.suppress(BlockingIOError):
                 one.connect(str(place))
             await asyncio.sleep(0)
-        assert "try again in a moment" in await said(place, b'{"ask": "status"}\n')
+        assert "try again in a moment" in await response_to(place, b'{"ask": "status"}\n')
         for one in silent:
             one.close()
         await until(lambda: len(serving_tasks()) <= 8, "the end of those who left")
@@ -243,7 +246,7 @@ async def test_unauthorised_user_gets_an_error() -> None:
             assert json.loads(await asked_by(4711, place)) == {
                 "problem": "only root may use the control socket; you are user 4711"
             }
-            assert peers.said == []
+            assert peers.sent == []
 
 
 @pytest.mark.system(reason="only root can become somebody else")

@@ -76,7 +76,7 @@ async def test_other_requests_confirm_nothing(tmp_path: Path, text: str, status:
         except ConnectionError:
             answer = ""
         assert answer[9:12] == status
-        assert peers.said == []
+        assert peers.sent == []
 
 
 async def test_endpoint_is_disabled_by_default(tmp_path: Path) -> None:

@@ -72,7 +72,7 @@ class Registry:
         writer.close()
 
 
-def says(status: str, body: bytes = b"", **headers: str) -> Serve:
+def reply(status: str, body: bytes = b"", **headers: str) -> Serve:
     named = "".join(f"{key.replace('_', '-')}: {value}\r\n" for key, value in headers.items())
     head = f"HTTP/1.1 {status}\r\n{named}content-length: {len(body)}\r\nconnection: close\r\n\r\n"
 
@@ -93,7 +93,7 @@ async def looked_up(
 
 
 async def test_index_pins_each_linux_platform(tmp_path: Path) -> None:
-    registry = Registry(says("200 OK", INDEX, content_type=INDEX_TYPES[0], docker_content_digest=sha(INDEX)))
+    registry = Registry(reply("200 OK", INDEX, content_type=INDEX_TYPES[0], docker_content_digest=sha(INDEX)))
     async with registry.running() as host:
         found = await looked_up(host, tmp_path)
     assert found == Digests(dict.fromkeys(("amd64", "arm/v7", "arm64", "riscv64"), sha(INDEX)))
@@ -104,7 +104,7 @@ async def test_index_pins_each_linux_platform(tmp_path: Path) -> None:
 
 
 async def test_single_manifest_pins_amd64_and_arm64(tmp_path: Path) -> None:
-    registry = Registry(says("200 OK", MANIFEST, content_type=f"{MANIFEST_TYPES[1]}; charset=utf-8"))
+    registry = Registry(reply("200 OK", MANIFEST, content_type=f"{MANIFEST_TYPES[1]}; charset=utf-8"))
     async with registry.running() as host:
         assert await looked_up(host, tmp_path, token="") == Digests(dict.fromkeys(("amd64", "arm64"), sha(MANIFEST)))
     assert "uthorization" not in registry.requests[0]
@@ -113,22 +113,23 @@ async def test_single_manifest_pins_amd64_and_arm64(tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     ("serve", "sentence", "may_pass"),
     [
-        (says("307 Temporary Redirect", location="http://127.0.0.1:9/v2/"), "without TLS", False),
-        (says("401 Unauthorized", www_authenticate='Bearer realm="http://127.0.0.1:9/token"'), "without TLS", False),
-        (says("401 Unauthorized"), "(HTTP 401); check spec.imageDigestGatter.registryAPI.token", False),
-        (says("403 Forbidden"), "(HTTP 403); check spec.imageDigestGatter.registryAPI.token", False),
-        (says("404 Not Found", b"no"), "has no k/pack:v1.30.4-k3s1", False),
-        (says("418 Teapot"), "returned HTTP 418", False),
-        (says("429 Too Many", retry_after="9"), "is temporarily unavailable (HTTP 429)", True),
-        (says("503 Away"), "is temporarily unavailable (HTTP 503)", True),
-        (says("200 OK", INDEX, content_type=INDEX_TYPES[0], docker_content_digest=sha(b"other")),
+        (reply("307 Temporary Redirect", location="http://127.0.0.1:9/v2/"), "without TLS", False),
+        (reply("401 Unauthorized", www_authenticate='Bearer realm="http://127.0.0.1:9/token"'), "without TLS", False),
+        (reply("401 Unauthorized"), "(HTTP 401); check spec.imageDigestGatter.registryAPI.token", False),
+        (reply("403 Forbidden"), "(HTTP 403); check spec.imageDigestGatter.registryAPI.token", False),
+        (reply("404 Not Found", b"no"), "has no k/pack:v1.30.4-k3s1", False),
+        (reply("418 Teapot"), "returned HTTP 418", False),
+        (reply("429 Too Many", retry_after="9"), "is temporarily unavailable (HTTP 429)", True),
+        (reply("503 Away"), "is temporarily unavailable (HTTP 503)", True),
+        (reply("200 OK", INDEX, content_type=INDEX_TYPES[0], docker_content_digest=sha(b"other")),
          "does not match its Docker-Content-Digest", False),
-        (says("200 OK", b"<html>login</html>", content_type="text/html"), "did not return an image manifest", False),
-        (says("200 OK", b"\xff\xfe", content_type=INDEX_TYPES[0]), "did not return an image manifest", False),
-        (says("200 OK", b"[" * 100_000, content_type=INDEX_TYPES[0]), "did not return an image manifest", False),
-        (says("200 OK", b'{"layers": []}', content_type="application/json"), "did not return an image manifest", False),
-        (says("200 OK", b'{"manifests": []}', content_type=INDEX_TYPES[0]), "not built for any Linux", False),
-        (says("200 OK", json.dumps({"manifests": [platform(f"a{n}") for n in range(99)]}).encode(),
+        (reply("200 OK", b"<html>login</html>", content_type="text/html"), "did not return an image manifest", False),
+        (reply("200 OK", b"\xff\xfe", content_type=INDEX_TYPES[0]), "did not return an image manifest", False),
+        (reply("200 OK", b"[" * 100_000, content_type=INDEX_TYPES[0]), "did not return an image manifest", False),
+        (reply("200 OK", b'{"layers": []}', content_type="application/json"),
+         "did not return an image manifest", False),
+        (reply("200 OK", b'{"manifests": []}', content_type=INDEX_TYPES[0]), "not built for any Linux", False),
+        (reply("200 OK", json.dumps({"manifests": [platform(f"a{n}") for n in range(99)]}).encode(),
               content_type=INDEX_TYPES[0]), "more than 16 platforms", False),
     ],
 )  # fmt: skip
@@ -145,9 +146,9 @@ async def test_bad_response_yields_a_reason(tmp_path: Path, serve: Serve, senten
 
 
 async def test_redirect_is_followed_without_the_token(tmp_path: Path) -> None:
-    elsewhere = Registry(says("200 OK", INDEX, content_type=INDEX_TYPES[0]))
+    elsewhere = Registry(reply("200 OK", INDEX, content_type=INDEX_TYPES[0]))
     async with elsewhere.running() as other:
-        registry = Registry(says("302 Found", location=f"https://{other}/v2/k/pack/manifests/v1"))
+        registry = Registry(reply("302 Found", location=f"https://{other}/v2/k/pack/manifests/v1"))
         async with registry.running() as host:
             assert isinstance(await looked_up(host, tmp_path), Digests)
     assert TOKEN in registry.requests[0]
@@ -215,7 +216,7 @@ async def test_truncated_response_is_transient(tmp_path: Path) -> None:
 
 
 async def test_refused_connection_is_transient(tmp_path: Path) -> None:
-    async with Registry(says("200 OK")).running() as host:
+    async with Registry(reply("200 OK")).running() as host:
         pass
     found = await looked_up(host, tmp_path)
     assert isinstance(found, NoDigests)
@@ -223,7 +224,7 @@ async def test_refused_connection_is_transient(tmp_path: Path) -> None:
 
 
 async def test_untrusted_registry_gets_no_token(tmp_path: Path) -> None:
-    registry = Registry(says("200 OK", INDEX, content_type=INDEX_TYPES[0]))
+    registry = Registry(reply("200 OK", INDEX, content_type=INDEX_TYPES[0]))
     async with registry.running(trustme.CA()) as host:
         found = await looked_up(host, tmp_path)
     assert isinstance(found, NoDigests)
@@ -233,7 +234,7 @@ async def test_untrusted_registry_gets_no_token(tmp_path: Path) -> None:
 
 
 async def test_unlisted_registry_is_not_contacted(tmp_path: Path) -> None:
-    registry = Registry(says("200 OK", INDEX, content_type=INDEX_TYPES[0]))
+    registry = Registry(reply("200 OK", INDEX, content_type=INDEX_TYPES[0]))
     async with registry.running() as host:
         for hosts in ((), ("registry.example.org",), (host.partition(":")[0],), (f"x{host}",)):
             found = await looked_up(host, tmp_path, hosts=hosts)
@@ -244,22 +245,22 @@ async def test_unlisted_registry_is_not_contacted(tmp_path: Path) -> None:
 
 
 async def test_plain_http_is_never_used(tmp_path: Path) -> None:
-    heard = bytearray()
+    received = bytearray()
 
     async def talk(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        heard.extend(await reader.read(4096))
+        received.extend(await reader.read(4096))
         writer.write(b"HTTP/1.1 200 OK\r\ncontent-length: 0\r\n\r\n")
         writer.close()
 
     async with listening(talk) as host:
         found = await looked_up(host, tmp_path)
     assert isinstance(found, NoDigests)
-    assert heard[:1] == b"\x16", "a TLS handshake and nothing else"
-    assert TOKEN.encode() not in heard
+    assert received[:1] == b"\x16", "a TLS handshake and nothing else"
+    assert TOKEN.encode() not in received
 
 
 async def test_non_ascii_token_is_rejected(tmp_path: Path) -> None:
-    async with Registry(says("200 OK")).running() as host:
+    async with Registry(reply("200 OK")).running() as host:
         found = await looked_up(host, tmp_path, token="ü\u2603")
     assert found == NoDigests(f"The token for registry {host} has invalid characters.")
 
@@ -271,7 +272,7 @@ async def test_hanging_lookup_does_not_block_others(tmp_path: Path) -> None:
     async def hang(writer: asyncio.StreamWriter) -> None:
         await asyncio.sleep(30)
 
-    good = Registry(says("200 OK", INDEX, content_type=INDEX_TYPES[0]))
+    good = Registry(reply("200 OK", INDEX, content_type=INDEX_TYPES[0]))
     registry = Registry(hang)
     async with registry.running() as slow, good.running() as quick:
         config = Config(hosts=(slow, quick), ca_file=str(ca))

@@ -27,7 +27,7 @@ async def test_handler_exception_drops_only_that_message(
         await cloud.lead()
         await cloud.join("edge-a", tmp_path / "a")
         async with edge(tmp_path / "a", cloud.server) as (uplink, host):
-            await host.heard(CloudReached)
+            await host.receive(CloudReached)
             fleet = cloud.module.fleet
             assert fleet
             peer = fleet.peer("edge-a")
@@ -35,7 +35,7 @@ async def test_handler_exception_drops_only_that_message(
             peer.write(b'{"header": {"msg_id": "1"}, "route": {"operation": "strange"}}')
             await until(lambda: uplink.counters["failed"] == 1, "it was set aside")
             await cloud.peers.send(SendToNode(node="edge-a", body=TASK))
-            assert (await host.heard(StartTask)).uid == TASK.uid
+            assert (await host.receive(StartTask)).uid == TASK.uid
             assert (await host.ask(LinkState())).connected
             assert fleet.peer("edge-a") is peer, "over the same link"
     assert any("internal error while handling a message from the cloud" in one.message for one in caplog.records)
@@ -46,14 +46,14 @@ async def test_unencodable_message_keeps_the_connection(tmp_path: Path) -> None:
         await cloud.lead()
         await cloud.join("edge-a", tmp_path / "a")
         async with edge(tmp_path / "a", cloud.server) as (uplink, host):
-            await host.heard(CloudReached)
+            await host.receive(CloudReached)
             await cloud.peers.send(SendToNode(node="edge-a", body=replace(TASK, lease_seconds=Duration(1))))
             await cloud.peers.send(SendToNode(node="edge-a", body=TASK))
-            assert await host.heard(StartTask) == TASK
+            assert await host.receive(StartTask) == TASK
             report = TaskReport(job=TASK.job, uid=TASK.uid, attempt=TASK.attempt, revision=1, action="Check")
             await host.send(SendToCloud(body=replace(report, wait_seconds=Duration(1))))
             await host.send(SendToCloud(body=report))
-            assert (await cloud.peers.heard(NodeMessage)).body == report
+            assert (await cloud.peers.receive(NodeMessage)).body == report
             assert (cloud.counted("unencodable"), uplink.counters["unencodable"], cloud.counted("sessions")) == (
                 1,
                 1,

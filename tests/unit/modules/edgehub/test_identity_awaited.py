@@ -23,6 +23,6 @@ async def test_missing_identity_is_logged_once(
     async with alone(made) as peers:
         await asyncio.sleep(600)
         assert "beehive edge join" in peers.module.waits_for
-    told = [one for one in caplog.records if one.message == "this host cannot connect to the cloud"]
-    assert len(told) == 1
-    assert "beehive edge join" in told[0].reason  # type: ignore[attr-defined]
+    warnings = [one for one in caplog.records if one.message == "this host cannot connect to the cloud"]
+    assert len(warnings) == 1
+    assert "beehive edge join" in warnings[0].reason  # type: ignore[attr-defined]

@@ -48,11 +48,11 @@ async def start(link: Wire, job: str) -> None:
     """Send a CloudCore Check request. The edge uses its message ID as the attempt's UID."""
     frame = json.loads(wire.to_legacy_edge(TASK, "edge-a", job, 1.0))
     frame["route"]["resource"] = frame["route"]["resource"].replace(TASK.job, job)
-    link.say(json.dumps(frame).encode())
+    link.deliver(json.dumps(frame).encode())
     await asyncio.sleep(1)
 
 
-def told(link: Wire) -> list[str]:
+def sent_reports(link: Wire) -> list[str]:
     """Return the job, action and outcome of each report sent."""
     assert all(b'"beehive"' not in data for data in link.reports())
     frames = [json.loads(data) for data in link.reports()]
@@ -68,13 +68,13 @@ async def test_each_result_is_sent_once_in_order_across_reconnects(tmp_path: Pat
     async with edge(tmp_path, environment, *links) as host:
         await start(links[0], "job-1")
         await ends(host, "Check", "BackUp")
-        links[0].say(None)
+        links[0].deliver(None)
         await ends(host, "Upgrade")
-        assert await host.has_told_all()
+        assert await host.has_reported_all()
         for link in links[1:3]:
-            link.say(None)
+            link.deliver(None)
             await asyncio.sleep(60)
-        assert [told(link) for link in links] == [
+        assert [sent_reports(link) for link in links] == [
             ["job-1 Check True", "job-1 BackUp True"], ["job-1 Upgrade True"], [], [],
         ]  # fmt: skip
 
@@ -90,11 +90,11 @@ async def test_skipped_node_sends_a_final_result(
     async with edge(tmp_path, environment, link) as host:
         await start(link, "job-1")
         await ends(host, "Check", code=code)
-        assert told(link)[-1] == last
+        assert sent_reports(link)[-1] == last
         assert json.loads(link.reports()[-1])["content"]["reason"] == (
             "" if "True" in last else f"the host says {code}"
         )
-        assert await host.has_told_all()
+        assert await host.has_reported_all()
 
 
 async def test_second_job_gets_only_a_busy_result(tmp_path: Path, environment: Environment) -> None:
@@ -102,11 +102,11 @@ async def test_second_job_gets_only_a_busy_result(tmp_path: Path, environment: E
     async with edge(tmp_path, environment, link) as host:
         await start(link, "job-1")
         await start(link, "job-2")
-        assert told(link) == ["job-2 Check False"]
+        assert sent_reports(link) == ["job-2 Check False"]
         assert "busy with job job-1" in json.loads(link.reports()[0])["content"]["reason"]
         await ends(host, "Check", "BackUp", "Upgrade")
-        assert told(link)[1:] == ["job-1 Check True", "job-1 BackUp True", "job-1 Upgrade True"]
-        assert await host.has_told_all()
+        assert sent_reports(link)[1:] == ["job-1 Check True", "job-1 BackUp True", "job-1 Upgrade True"]
+        assert await host.has_reported_all()
 
 
 async def test_reports_are_half_a_second_apart(tmp_path: Path, environment: Environment) -> None:
@@ -118,7 +118,7 @@ async def test_reports_are_half_a_second_apart(tmp_path: Path, environment: Envi
     async with alone(hub_with(tmp_path, environment, link), environment=environment) as host:
         await host.send(SendToCloud(body=report(3, results=done, final=True)))
         await host.send(SendToCloud(body=report(3, results=done, final=True, attempt=1)))
-        await host.heard(CloudReached)
+        await host.receive(CloudReached)
         await asyncio.sleep(10)
     times = [when for when, data in link.up if b'"UpdateNodeActionStatus"' in data]
     assert len(times) == 6
@@ -132,7 +132,7 @@ async def test_cloudcore_warning_is_logged_once_and_cleared(tmp_path, environmen
         await asyncio.sleep(1)
         for link in links[:2]:
             assert all(part in agent.warning for part in ("CloudCore", "EdgeCore", "docs/beside-kubeedge.md"))
-            link.say(None)
+            link.deliver(None)
             await asyncio.sleep(10)
         assert agent.warning == ""
     assert [one.levelname for one in caplog.records if "beside-kubeedge.md" in one.getMessage()] == ["WARNING"]
@@ -153,7 +153,7 @@ async def test_task_that_cannot_be_understood_fails_at_once(tmp_path, environmen
     frame["content"] = frame["content"] if legacy else frame["beehive"]["spec"]
     change(frame)
     async with edge(tmp_path, environment, link):
-        link.say(json.dumps(frame).encode())
+        link.deliver(json.dumps(frame).encode())
         await asyncio.sleep(2)
         failure = wire.from_edge(link.reports()[0]).body
     assert (failure.job, failure.final, failure.code) == (TASK.job, True, "CheckFailed")

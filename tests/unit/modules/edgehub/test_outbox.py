@@ -57,11 +57,11 @@ def test_journal_key_format() -> None:
 
 def tell_all(box: Outbox, attempt: int = 0) -> list[str]:
     """Send all unsent results as to an upstream CloudCore, which acknowledges nothing, and return them."""
-    told = []
+    sent = []
     while unsent := box.unsent(("u", attempt)):
-        told.append(f"{unsent[1].action} {unsent[1].status}")
+        sent.append(f"{unsent[1].action} {unsent[1].status}")
         box.mark_sent(("u", attempt))
-    return told
+    return sent
 
 
 def after(revision: int, *results: str, **changed: Any) -> TaskReport:

@@ -32,7 +32,7 @@ pytestmark = pytest.mark.virtual_time
 async def test_keepalive_is_sent_at_once_and_every_15_seconds(tmp_path: Path, environment: Environment) -> None:
     link = Wire()
     async with alone(hub_with(tmp_path, environment, link), environment=environment) as host:
-        await host.heard(CloudReached)
+        await host.receive(CloudReached)
         await asyncio.sleep(61)
         times = [when for when, data in link.up if b'"keepalive"' in data]
         assert times == [0.0, 15.0, 30.0, 45.0, 60.0]
@@ -41,20 +41,20 @@ async def test_keepalive_is_sent_at_once_and_every_15_seconds(tmp_path: Path, en
 async def test_silent_cloud_is_detected_within_45_seconds(tmp_path: Path, environment: Environment) -> None:
     link, next_link = Wire(), Wire()
     async with alone(hub_with(tmp_path, environment, link, next_link), environment=environment) as host:
-        await host.heard(CloudReached)
+        await host.receive(CloudReached)
         await asyncio.sleep(20)
         link.answers_pings = False
         began = asyncio.get_running_loop().time()
-        await host.heard(CloudLost, timeout=60)
+        await host.receive(CloudLost, timeout=60)
         assert asyncio.get_running_loop().time() - began <= 45
-        await host.heard(CloudReached)
+        await host.receive(CloudReached)
 
 
 async def test_state_reports_the_last_ping_latency(tmp_path: Path, environment: Environment) -> None:
     link, next_link = Wire(), Wire()
     link.takes = 0.012
     async with alone(hub_with(tmp_path, environment, link, next_link), environment=environment) as host:
-        await host.heard(CloudReached)
+        await host.receive(CloudReached)
         assert (await host.ask(LinkState())).latency == 0.0, "none was answered yet"
         await asyncio.sleep(1)
         assert (await host.ask(LinkState())).latency == pytest.approx(0.012)
@@ -65,8 +65,8 @@ async def test_state_reports_the_last_ping_latency(tmp_path: Path, environment: 
         await asyncio.sleep(20)
         assert (await host.ask(LinkState())).latency == pytest.approx(0.5), "silence is no latency"
         next_link.answers_pings = False
-        await host.heard(CloudLost, timeout=60)
-        await host.heard(CloudReached)
+        await host.receive(CloudLost, timeout=60)
+        await host.receive(CloudReached)
         assert (await host.ask(LinkState())).latency == 0.0, "another link, another way"
 
 
@@ -78,7 +78,7 @@ async def test_backoff_grows_and_state_reports_the_error(tmp_path: Path, environ
         assert not state.connected
         assert state.trouble == "the cloud cannot be reached: 127.0.0.1:10000: connection refused"
         assert "connection refused" in host.module.waits_for
-        await host.heard(CloudReached, timeout=120)
+        await host.receive(CloudReached, timeout=120)
         gaps = [round(later - earlier, 3) for earlier, later in itertools.pairwise(ScriptedNetwork.last.dials)]
         assert gaps == [0.25, 0.5, 1.0, 2.0, 4.0, 8.0]  # The test's random source returns 0.5.
         assert host.module.waits_for == ""
@@ -105,19 +105,19 @@ async def test_route_change_checks_the_connection(tmp_path: Path, environment: E
     alive, dead = Wire(), Wire()
     module = hub_with(tmp_path, environment, alive, dead, Wire())
     async with alone(module, name="edgehub", environment=environment) as host:
-        await host.heard(CloudReached)
+        await host.receive(CloudReached)
         await asyncio.sleep(1)
         module.nudge()
         await asyncio.sleep(1)
         assert alive.operations() == ["keepalive", "keepalive"]
-        alive.say(None)
-        await host.heard(CloudReached)
+        alive.deliver(None)
+        await host.receive(CloudReached)
         await asyncio.sleep(1)
         dead.answers_pings = False
         began = asyncio.get_running_loop().time()
         module.nudge()
-        await host.heard(CloudLost)
-        await host.heard(CloudLost)
+        await host.receive(CloudLost)
+        await host.receive(CloudLost)
         assert asyncio.get_running_loop().time() - began == pytest.approx(5, abs=0.1)
 
 
@@ -125,7 +125,7 @@ async def test_route_change_shortens_a_pending_ping_timeout(tmp_path: Path, envi
     link = Wire()
     module = hub_with(tmp_path, environment, link, Wire())
     async with alone(module, name="edgehub", environment=environment) as host:
-        await host.heard(CloudReached)
+        await host.receive(CloudReached)
         await asyncio.sleep(14)
         link.answers_pings = False
         await asyncio.sleep(2)  # The ping sent at 15 s would time out at 40 s.
@@ -133,7 +133,7 @@ async def test_route_change_shortens_a_pending_ping_timeout(tmp_path: Path, envi
         module.nudge()
         await asyncio.sleep(3)
         module.nudge()  # A second change must not extend the timeout.
-        await host.heard(CloudLost, timeout=60)
+        await host.receive(CloudLost, timeout=60)
         assert asyncio.get_running_loop().time() - began == pytest.approx(5, abs=0.1)
 
 
@@ -143,13 +143,13 @@ async def test_route_change_while_connected_keeps_the_reconnect_window(
     first = Wire()
     module = hub_with(tmp_path, environment, first, Wire())
     async with alone(module, name="edgehub", environment=environment) as host:
-        await host.heard(CloudReached)
+        await host.receive(CloudReached)
         module.nudge()
         await asyncio.sleep(1)
         first.spread = 100.0
         began = asyncio.get_running_loop().time()
-        first.say(None)
-        await host.heard(CloudReached, timeout=200)
+        first.deliver(None)
+        await host.receive(CloudReached, timeout=200)
         assert ScriptedNetwork.last.dials[-1] - began == pytest.approx(100 * environment.random(), abs=0.1)
 
 
@@ -163,11 +163,11 @@ async def test_route_change_while_connecting_keeps_the_reconnect_window(
     async with alone(module, name="edgehub", environment=environment) as host:
         await asyncio.sleep(0.2)
         module.nudge()
-        await host.heard(CloudReached)
+        await host.receive(CloudReached)
         await asyncio.sleep(3600)
         first.spread = 100.0
-        first.say(None)
-        await host.heard(CloudReached, timeout=200)
+        first.deliver(None)
+        await host.receive(CloudReached, timeout=200)
         assert ScriptedNetwork.last.dials == pytest.approx([0.0, 3600.5 + 100 * environment.random()])
 
 
@@ -175,31 +175,31 @@ async def test_reconnect_window_is_respected(tmp_path: Path, environment: Enviro
     link = Wire()
     link.spread = 40.0
     async with alone(hub_with(tmp_path, environment, link, Wire()), environment=environment) as host:
-        await host.heard(CloudReached)
-        link.say(None)
-        await host.heard(CloudLost)
-        await host.heard(CloudReached, timeout=60)
+        await host.receive(CloudReached)
+        link.deliver(None)
+        await host.receive(CloudLost)
+        await host.receive(CloudReached, timeout=60)
         assert ScriptedNetwork.last.dials == [0.0, 20.0]
 
 
 async def test_report_is_resent_every_20_seconds_and_on_reconnect(tmp_path: Path, environment: Environment) -> None:
     first, second = Wire(), Wire()
     async with alone(hub_with(tmp_path, environment, first, second), environment=environment) as host:
-        await host.heard(CloudReached)
+        await host.receive(CloudReached)
         await asyncio.sleep(1)
         await host.send(SendToCloud(body=report(1)))
         await host.send(SendToCloud(body=report(2)))
         await asyncio.sleep(44)
-        said = [wire.from_edge(data).body for data in first.reports()]
-        assert said == [report(1), report(2), report(2), report(2)]
-        first.say(None)
-        await host.heard(CloudLost)
-        await host.heard(CloudReached)
+        sent_reports = [wire.from_edge(data).body for data in first.reports()]
+        assert sent_reports == [report(1), report(2), report(2), report(2)]
+        first.deliver(None)
+        await host.receive(CloudLost)
+        await host.receive(CloudReached)
         await asyncio.sleep(0.1)
         assert [wire.from_edge(data).body for data in second.reports()] == [report(2)]
         seen = ReportAck(job="job-1", uid=UID, attempt=0, revision=2)
-        second.say(wire.to_edge(seen, "edge-a", "m", 1.0))
-        assert await host.heard(ReportAck) == seen
+        second.deliver(wire.to_edge(seen, "edge-a", "m", 1.0))
+        assert await host.receive(ReportAck) == seen
         await asyncio.sleep(100)
         assert len(second.reports()) == 1
 
@@ -217,7 +217,7 @@ async def test_report_is_sent_after_a_month_offline(tmp_path: Path, environment:
     link = Wire()
     ScriptedNetwork.script = [700, link]
     async with alone(EdgeHub(config, environment, Journal(tmp_path), ScriptedNetwork), environment=environment) as host:
-        await host.heard(CloudReached, timeout=30 * 86400)
+        await host.receive(CloudReached, timeout=30 * 86400)
         assert asyncio.get_running_loop().time() > 25 * 86400
         await asyncio.sleep(1)
         assert [wire.from_edge(data).body for data in link.reports()] == [done]
@@ -228,7 +228,7 @@ async def test_lease_request_is_not_queued_or_resent(tmp_path: Path, environment
     asking = LeaseRequest(job="job-1", uid=UID, attempt=0, action="Upgrade")
     async with alone(hub_with(tmp_path, environment, 1, link), environment=environment) as host:
         await host.send(SendToCloud(body=asking))
-        await host.heard(CloudReached)
+        await host.receive(CloudReached)
         await asyncio.sleep(60)
         assert "Hello" not in link.operations()
         await host.send(SendToCloud(body=asking))
@@ -247,7 +247,7 @@ async def test_report_is_sent_despite_a_journal_error(tmp_path: Path, environmen
     ScriptedNetwork.script = [link]
     hub = EdgeHub(Config(), environment, Journal(tmp_path / "file" / "journal"), ScriptedNetwork)
     async with alone(hub, environment=environment) as host:
-        await host.heard(CloudReached)
+        await host.receive(CloudReached)
         await host.send(SendToCloud(body=report(1)))
         await asyncio.sleep(1)
         assert len(link.reports()) == 1
@@ -258,14 +258,14 @@ async def test_backpressure_pauses_reading_without_disconnecting(tmp_path: Path,
     link = Wire()
     link.takes = 0.012
     async with alone(hub_with(tmp_path, environment, link), environment=environment) as host:
-        await host.heard(CloudReached)
+        await host.receive(CloudReached)
         await asyncio.sleep(1)
         inbox = host.endpoint.inbox
         capacity, inbox.capacity = inbox.capacity, 0
         inbox.enable_fast_path()
         for attempt in range(3):
             task = StartTask(job="job-1", uid=UID, attempt=attempt, spec=TASK.spec, lease_seconds=1.0)
-            link.say(wire.to_edge(task, "edge-a", f"m-{attempt}", 1.0))
+            link.deliver(wire.to_edge(task, "edge-a", f"m-{attempt}", 1.0))
         link.answers_pings = False  # Pongs are not received while the socket is not read.
         await asyncio.sleep(120)
         assert host.all_of(CloudLost) == []
@@ -276,7 +276,7 @@ async def test_backpressure_pauses_reading_without_disconnecting(tmp_path: Path,
         link.closes_before_pong = False
         inbox.capacity = capacity
         inbox._admit_waiters()
-        assert [(await host.heard(StartTask)).attempt for _ in range(3)] == [0, 1, 2]
+        assert [(await host.receive(StartTask)).attempt for _ in range(3)] == [0, 1, 2]
 
 
 def test_import_loads_no_cloud_libraries() -> None:

@@ -28,10 +28,10 @@ def answered(name: str) -> dict[str, Any]:
 
 @pytest.mark.parametrize("kind", ["imageprepulljob", "configupdatejob"])
 def test_v1alpha2_task_gets_a_failure_report(kind: str) -> None:
-    said = answered(f"v1alpha2_{kind}_check")
-    assert said["route"]["resource"] == f"operations.kubeedge.io/v1alpha2/{kind}/job-1/node/edge-a"
-    assert said["route"]["operation"] == "UpdateNodeActionStatus"
-    assert said["content"] == {
+    response = answered(f"v1alpha2_{kind}_check")
+    assert response["route"]["resource"] == f"operations.kubeedge.io/v1alpha2/{kind}/job-1/node/edge-a"
+    assert response["route"]["operation"] == "UpdateNodeActionStatus"
+    assert response["content"] == {
         "action": "Check", "succ": False, "finishTime": "2026-01-01T00:00:00Z", "reason": REASON, "extend": ""
     }  # fmt: skip
 
@@ -47,13 +47,13 @@ def test_v1alpha2_task_gets_a_failure_report(kind: str) -> None:
     ],
 )
 def test_v1alpha1_task_gets_a_failure_in_edgecore_format(name: str, event: str) -> None:
-    said = answered(f"v1alpha1_{name}")
+    response = answered(f"v1alpha1_{name}")
     recorded = json.loads((KUBEEDGE / "ws_upstream_v1alpha1_task_response.json").read_bytes())
-    assert said["route"] == recorded["route"]
-    assert list(said["content"]) == list(recorded["content"])
-    assert said["content"]["NodeName"] == "edge-a"
-    assert (said["content"]["Event"], said["content"]["Action"]) == (event, "Failure")
-    assert said["content"]["Reason"] == REASON
+    assert response["route"] == recorded["route"]
+    assert list(response["content"]) == list(recorded["content"])
+    assert response["content"]["NodeName"] == "edge-a"
+    assert (response["content"]["Event"], response["content"]["Action"]) == (event, "Failure")
+    assert response["content"]["Reason"] == REASON
 
 
 @pytest.mark.parametrize("name", ["v1alpha2_configupdatejob_check", "v1alpha1_upgrade_stage_init"])

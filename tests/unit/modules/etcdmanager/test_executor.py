@@ -205,10 +205,10 @@ class TestRemoval:
             side = await begin(peers, *FOUR[:2], asked)
             await asyncio.sleep(15)
             assert cluster.actions == [Remove(3, "m-3", "server-3")]
-            said = {name.rpartition("/")[2]: value for name, value in side.annotations("server-3").items()}
-            assert said == {"removed-node-name": "m-3", "etcd-observer": "true"}
+            annotations = {name.rpartition("/")[2]: value for name, value in side.annotations("server-3").items()}
+            assert annotations == {"removed-node-name": "m-3", "etcd-observer": "true"}
             assert side.reasons()["server-3"] == "NotAMember"
-            assert (await peers.heard(RecordEvent)).note == "etcd member m-3 was removed"
+            assert (await peers.receive(RecordEvent)).note == "etcd member m-3 was removed"
             await asyncio.sleep(1_000)
             assert len(cluster.actions) == 1
             assert len(peers.all_of(RecordEvent)) == 1
@@ -228,7 +228,7 @@ class TestRemoval:
             side = await begin(peers, *FOUR[:2], node("server-3", "m-3", remove="true"))
             why = "1 of the 2 remaining voters would be healthy, and 2 are needed"
             assert side.annotations("server-3")[REFUSED] == why
-            assert (await peers.heard(RecordEvent)).note == f"etcd member not removed: {why}"
+            assert (await peers.receive(RecordEvent)).note == f"etcd member not removed: {why}"
             await asyncio.sleep(60)
             assert len(peers.all_of(RecordEvent)) == 1
             del cluster.probes[2]

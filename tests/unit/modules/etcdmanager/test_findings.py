@@ -70,10 +70,10 @@ def test_check_without_a_result_holds_every_running_member():
 
 
 def test_heartbeats_overrule_gauges_that_stay_at_zero():
-    heard = {
+    observations = {
         one: replace(GOOD, connected=frozenset(), links=Links(frozenset({1, 2, 3} - {one}), True)) for one in (1, 2, 3)
     }
-    assert evaluated(observed(inspections=heard)).quorum.spare
+    assert evaluated(observed(inspections=observations)).quorum.spare
 
 
 @pytest.mark.parametrize("peers", [2, 4, 6])

@@ -62,8 +62,8 @@ def test_grpc_is_not_imported_without_endpoints() -> None:
         "from modules import etcdmanager as e; e.make(e.Config(), Environment(), Journal(Path('/nonexistent')));"
         "print([one for one in ('grpc', 'aetcd') if one in sys.modules])"
     )
-    told = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=True, timeout=60)
-    assert told.stdout == "[]\n"
+    process = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=True, timeout=60)
+    assert process.stdout == "[]\n"
 
 
 def test_reading_and_probing_module_declare_same_messages() -> None:

@@ -197,7 +197,9 @@ def test_unchanged_cluster_gives_a_stable_report(look: ClusterSnapshot) -> None:
     third = evaluated(look, second.memory, NOW + 30)
     assert second.states == third.states
     evaluation = first
-    told = report(look, evaluation, ReportContext(NOW, "me"))
-    assert {one.node for one in told.members} - {"-"} >= {node for node, name in look.nodes.items() if not name}
-    assert sum(bool(one.id) for one in told.members) == len(look.members)
-    assert not told.healthy or evaluation.facts.has_quorum
+    status_report = report(look, evaluation, ReportContext(NOW, "me"))
+    assert {one.node for one in status_report.members} - {"-"} >= {
+        node for node, name in look.nodes.items() if not name
+    }
+    assert sum(bool(one.id) for one in status_report.members) == len(look.members)
+    assert not status_report.healthy or evaluation.facts.has_quorum

@@ -55,7 +55,7 @@ async def test_standby_probes_and_exports_but_writes_nothing(
         cluster.leader = 0
         await asyncio.sleep(15)
         assert module.gauges["etcd_has_quorum"] == 0
-        assert ({type(one) for one in peers.said}, cluster.actions) == ({ListNodes, QuorumEvaluated}, [])
+        assert ({type(one) for one in peers.sent}, cluster.actions) == ({ListNodes, QuorumEvaluated}, [])
 
 
 @pytest.mark.parametrize("observe_only", [False, True])
@@ -171,7 +171,7 @@ async def test_etcd_outage_marks_conditions_stale_after_three_periods(
         side = FakeInformer(*NODES)
         side.behind(peers)
         lead(peers)
-        await peers.heard(QuorumEvaluated)
+        await peers.receive(QuorumEvaluated)
         await asyncio.sleep(1)
         cluster.problem = "https://127.0.0.1:1: did not respond in 2 s"
         await asyncio.sleep(40)

@@ -54,8 +54,8 @@ class TestBesideK3s:
             await asyncio.sleep(590)
             assert peers.all_of(PatchNodeCondition) == []
             assert cluster.actions == []
-            said = [one.message for one in caplog.records if "only observing" in one.message]
-            assert said == ["only observing: another manager writes the condition of server-1"]
+            messages = [one.message for one in caplog.records if "only observing" in one.message]
+            assert messages == ["only observing: another manager writes the condition of server-1"]
             assert side.report is not None
             assert side.report.problems == ()
             await asyncio.sleep(30)

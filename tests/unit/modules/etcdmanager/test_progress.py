@@ -74,8 +74,12 @@ clock = st.builds(
 @given(st.integers(1, 2**64 - 1), clock)
 def test_record_round_trip(member: int, one: LearnerClock) -> None:
     assert read_own({key(member): write_own(one)}, NOW) == ({member: one}, "")
-    told = json.loads(write_k3s(member, one))
-    assert (told.get("id"), told.get("name", ""), told["lastProgress"]) == (member, one.name, rfc3339(one.since))
+    document = json.loads(write_k3s(member, one))
+    assert (document.get("id"), document.get("name", ""), document["lastProgress"]) == (
+        member,
+        one.name,
+        rfc3339(one.since),
+    )
 
 
 @settings(max_examples=50, deadline=None)

@@ -34,7 +34,7 @@ def test_settings_are_read_from_yaml() -> None:
 
 
 @pytest.mark.parametrize(
-    ("config", "said"),
+    ("config", "message"),
     [
         (Config(lease=Lease(renew_deadline=Duration(15))), "retryPeriod must be less than renewDeadline"),
         (Config(lease=Lease(retry_period=Duration(0))), "retryPeriod"),
@@ -46,8 +46,8 @@ def test_settings_are_read_from_yaml() -> None:
         (Config(watch_timeout=Duration(0)), "informer.watchTimeout"),
     ],
 )
-def test_inconsistent_settings_are_rejected(config: Config, said: str) -> None:
-    with pytest.raises(ConfigError, match=said):
+def test_inconsistent_settings_are_rejected(config: Config, message: str) -> None:
+    with pytest.raises(ConfigError, match=message):
         checked(config)
 
 

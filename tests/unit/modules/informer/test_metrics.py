@@ -32,8 +32,8 @@ def test_jobs_are_counted_by_phase() -> None:
     running = with_status(a_job("a"), JobStatus(phase="InProgress"))
     ended = with_spec(with_status(a_job("a"), JobStatus(phase="Completed")), suspend=True)
     jobs = [running, with_spec(running, suspend=True), ended, a_job("b"), with_status(a_job(), JobStatus(phase="Odd"))]
-    told = metrics.by_phase(jobs)
-    assert {phase: count for (phase,), count in told.items() if count} == {"InProgress": 2, "Completed": 1, "New": 2}
+    samples = metrics.by_phase(jobs)
+    assert {phase: count for (phase,), count in samples.items() if count} == {"InProgress": 2, "Completed": 1, "New": 2}
     assert metrics.suspended(jobs) == 1
 
 
@@ -41,8 +41,8 @@ def test_nodes_are_counted_by_phase_and_known_reason() -> None:
     entries = (entry("a", "Failure", "RolledBack"), entry("b", "Failure", "RolledBack"), entry("c", "Successful"),
                entry("d", "Failure", "SomebodysOwnWord"), entry("e", "Nonsense"))  # fmt: skip
     job = with_status(a_job(), JobStatus(phase="InProgress", node_status=entries))
-    told = metrics.NodeCount()([job, with_status(a_job(uid="2"), job.status)])
-    assert {labels: count for labels, count in told.items() if count} == {
+    samples = metrics.NodeCount()([job, with_status(a_job(uid="2"), job.status)])
+    assert {labels: count for labels, count in samples.items() if count} == {
         ("Failure", "RolledBack"): 4, ("Successful", "none"): 2, ("Failure", "Other"): 2, ("Other", "none"): 2,
     }  # fmt: skip
 
@@ -51,8 +51,8 @@ def test_node_counts_follow_job_changes() -> None:
     count, status = metrics.NodeCount(), JobStatus(phase="InProgress", node_status=(entry("a", "Pending"),))
     assert count([with_status(a_job(), status)])["Pending", "none"] == 1
     changed = JobStatus(phase="InProgress", node_status=(entry("a", "Successful"),))
-    told = count([with_status(a_job(), changed)])
-    assert (told["Pending", "none"], told["Successful", "none"]) == (0, 1)
+    samples = count([with_status(a_job(), changed)])
+    assert (samples["Pending", "none"], samples["Successful", "none"]) == (0, 1)
     assert count([])["Successful", "none"] == 0
 
 
@@ -61,10 +61,10 @@ def test_budget_covers_twenty_oldest_open_jobs() -> None:
     jobs = [with_status(a_job(name=f"j-{n:02}", created=START + n, failure_tolerate="30%"), status) for n in range(25)]
     ended = with_status(a_job(name="old", created=START - 9), JobStatus(phase="Failure", total=10))
     unread = with_status(a_job(name="new", created=START - 9), JobStatus(phase=""))
-    told = metrics.budgets([ended, unread, *reversed(jobs)])
-    assert list(told) == [(f"j-{n:02}",) for n in range(20)]
-    assert set(told.values()) == {1}
-    assert metrics.spent([ended, unread, *jobs]) == dict.fromkeys(told, 2)
+    samples = metrics.budgets([ended, unread, *reversed(jobs)])
+    assert list(samples) == [(f"j-{n:02}",) for n in range(20)]
+    assert set(samples.values()) == {1}
+    assert metrics.spent([ended, unread, *jobs]) == dict.fromkeys(samples, 2)
     over = with_status(a_job(failure_tolerate="0"), JobStatus(phase="InProgress", total=4, failed=2))
     assert metrics.budgets([over]) == {("north",): -2}
 
@@ -93,10 +93,10 @@ def test_drain_and_closed_window_do_not_look_like_a_stuck_job() -> None:
 
 async def test_no_job_metrics_before_first_list() -> None:
     """A jump from 0 to the failures of old jobs would trigger an alert."""
-    told = ModuleMetrics(*metrics.ALL)
+    exposition = ModuleMetrics(*metrics.ALL)
     client = Client(Connection(Config(server="http://127.0.0.1:1")), 1)
     monitor = JobMonitor(
-        told,
+        exposition,
         ForeignWriters(),
         Recorder(client, Environment(), lambda: 0.0, lambda: False),
         Environment(),
@@ -104,10 +104,10 @@ async def test_no_job_metrics_before_first_list() -> None:
     )
     monitor.derive(client)
     of_jobs = (metrics.JOBS, metrics.SUSPENDED, metrics.NODES, metrics.BUDGET, metrics.SPENT, metrics.UNANSWERED)
-    assert [told.numbers(one) for one in of_jobs] == [{}] * 6
+    assert [exposition.numbers(one) for one in of_jobs] == [{}] * 6
     monitor.jobs_changed((with_status(a_job(), JobStatus(phase="Failure")),), ())
-    assert told.numbers(metrics.JOBS)["Failure",] == 1
-    assert told.numbers(metrics.SUSPENDED) == {(): 0}
+    assert exposition.numbers(metrics.JOBS)["Failure",] == 1
+    assert exposition.numbers(metrics.SUSPENDED) == {(): 0}
 
 
 # ---- other status writers -------------------------------------------------------------------------------------------
@@ -144,9 +144,9 @@ def test_foreign_writer_is_reported_for_ten_minutes() -> None:
 
 def test_foreign_writer_warning_names_manager_and_docs() -> None:
     assert warning({}) == ""
-    said = warning({"south": "b", "north": "cloudcore", "east-9": "c"})
-    assert said.startswith("c also writes the status of job east-9 and 2 more; ")
-    assert "docs/beside-kubeedge.md" in said
+    message = warning({"south": "b", "north": "cloudcore", "east-9": "c"})
+    assert message.startswith("c also writes the status of job east-9 and 2 more; ")
+    assert "docs/beside-kubeedge.md" in message
 
 
 def test_versions_are_counted_in_a_bounded_number_of_series() -> None:

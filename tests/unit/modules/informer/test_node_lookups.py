@@ -51,6 +51,6 @@ async def test_outage_and_recovery_are_published(kube, proxy):
     async with leading(kube) as peers:
         assert peers.all_of(ApiReachabilityChanged) == []
         proxy.fail(lambda _: True, breaks)
-        assert not (await peers.heard(ApiReachabilityChanged)).reachable
+        assert not (await peers.receive(ApiReachabilityChanged)).reachable
         proxy.heal()
-        assert (await peers.heard(ApiReachabilityChanged)).reachable
+        assert (await peers.receive(ApiReachabilityChanged)).reachable

@@ -43,7 +43,7 @@ BROKEN = '{"type":"ERROR","object":{"kind":"Status","code":500,"reason":"Interna
 async def sees(peers: Peers, kube: ApiFixture, name: str, value: str) -> None:
     """Label the Node and wait until the change is published on the bus."""
     await kube.label(name, value)
-    await receive(peers, NodeChanged, lambda said: (said.node.metadata.labels or {}).get("step") == value)
+    await receive(peers, NodeChanged, lambda event: (event.node.metadata.labels or {}).get("step") == value)
 
 
 @pytest.mark.parametrize(
@@ -89,7 +89,7 @@ async def test_failed_watch_recovers(kube: ApiFixture, proxy: Proxy, act: Act, l
         before = proxy.count("GET /api/v1/nodes?limit")
         await kube.delete(f"{NODES}/{doomed}")
         await sees(peers, kube, name, "after")
-        await receive(peers, NodeGone, lambda said: said.name == doomed)
+        await receive(peers, NodeGone, lambda expected: expected.name == doomed)
         assert {one.metadata.name for one in (await peers.ask(ListNodes())).items} == {name}
         if lists_anew:
             assert proxy.count("GET /api/v1/nodes?limit") > min(before, 1)
@@ -153,8 +153,8 @@ async def test_unreachable_server_is_shown_as_wait_reason(kube: ApiFixture, prox
     async with gone:
         pass
     async with ApiFixture(Config(server=gone.address)) as nowhere, alone(nowhere.informer(), ready=False) as peers:
-        said = f"the API server at {gone.address}: connection refused"
-        await until(lambda: peers.module.waits_for == said, f"it says {said!r}")
+        message = f"the API server at {gone.address}: connection refused"
+        await until(lambda: peers.module.waits_for == message, f"it says {message!r}")
         assert not peers.module.is_ready.is_set()
 
 
@@ -163,7 +163,7 @@ async def test_ready_only_after_all_lists(kube: ApiFixture, proxy: Proxy) -> Non
     proxy.fail(lists("/nodeupgradejobs"), refuses(503, "ServiceUnavailable", "etcd is away"))
     async with alone(kube.informer(), ready=False) as peers:
         await until(lambda: "etcd is away" in peers.module.waits_for, "it says why")
-        await peers.heard(NodeChanged)
+        await peers.receive(NodeChanged)
         assert not peers.module.is_ready.is_set()
         early = asyncio.ensure_future(peers.ask(ListJobs(), timeout=20))
         job = await kube.job()
@@ -176,7 +176,7 @@ async def test_ready_only_after_all_lists(kube: ApiFixture, proxy: Proxy) -> Non
 
 
 @pytest.mark.parametrize(
-    ("act", "said"),
+    ("act", "expected"),
     [
         (answers(404, "404 page not found"), "kubectl apply -f configs/crd, or beehive crd | kubectl apply -f -"),
         (refuses(403, "Forbidden", "nodeupgradejobs is forbidden"), "permission to list NodeUpgradeJobs"),
@@ -187,10 +187,10 @@ async def test_ready_only_after_all_lists(kube: ApiFixture, proxy: Proxy) -> Non
     ],
     ids=["no definition", "no right", "no identity", "no JSON", "no version", "breaks"],
 )
-async def test_list_error_is_shown_as_wait_reason(kube: ApiFixture, proxy: Proxy, act: Act, said: str) -> None:
+async def test_list_error_is_shown_as_wait_reason(kube: ApiFixture, proxy: Proxy, act: Act, expected: str) -> None:
     proxy.fail(lists("/nodeupgradejobs"), act)
     async with alone(kube.informer(), ready=False) as peers:
-        await until(lambda: said in peers.module.waits_for, f"it says {said!r}")
+        await until(lambda: expected in peers.module.waits_for, f"it says {expected!r}")
         proxy.heal()
         await asyncio.wait_for(peers.module.is_ready.wait(), 20)
 
@@ -243,10 +243,12 @@ async def test_delayed_watch_does_not_revert_write(kube: ApiFixture, proxy: Prox
         assert isinstance(answer, Patched)
         proxy.held.set()
         await kube.node("witness")
-        await receive(peers, NodeChanged, lambda said: said.node.metadata.name == "witness")
-        told = [said.node for said in peers.all_of(NodeChanged) if said.node.metadata.name == name]
-        assert told[-1] == answer.object
-        assert [(one.metadata.labels or {}).get("step") for one in told] == [None, "two"]
+        await receive(peers, NodeChanged, lambda expected: expected.node.metadata.name == "witness")
+        published_nodes = [
+            expected.node for expected in peers.all_of(NodeChanged) if expected.node.metadata.name == name
+        ]
+        assert published_nodes[-1] == answer.object
+        assert [(one.metadata.labels or {}).get("step") for one in published_nodes] == [None, "two"]
         kept = {one.metadata.name: one for one in (await peers.ask(ListNodes())).items}
         assert kept[name] == answer.object
 
@@ -256,7 +258,7 @@ async def test_fresh_list_sees_changes_before_watch(kube: ApiFixture, proxy: Pro
         proxy.held.clear()
         doomed = await kube.job()
         proxy.held.set()
-        await receive(peers, JobChanged, lambda said: said.job.metadata.uid == doomed["metadata"]["uid"])
+        await receive(peers, JobChanged, lambda expected: expected.job.metadata.uid == doomed["metadata"]["uid"])
         proxy.held.clear()
         await kube.delete(f"{JOBS}/{doomed['metadata']['name']}")
         made = await kube.job()
@@ -265,9 +267,9 @@ async def test_fresh_list_sees_changes_before_watch(kube: ApiFixture, proxy: Pro
         assert [one.metadata.uid for one in fresh.items] == [made["metadata"]["uid"]]
         proxy.held.set()
         witness = await kube.job()
-        await receive(peers, JobChanged, lambda said: said.job.metadata.uid == witness["metadata"]["uid"])
-        told = [said.job.metadata.uid for said in peers.all_of(JobChanged)]
-        assert told.count(made["metadata"]["uid"]) == 1
+        await receive(peers, JobChanged, lambda expected: expected.job.metadata.uid == witness["metadata"]["uid"])
+        published_uids = [expected.job.metadata.uid for expected in peers.all_of(JobChanged)]
+        assert published_uids.count(made["metadata"]["uid"]) == 1
         listed = {one.metadata.uid for one in (await peers.ask(ListJobs())).items}
         assert listed == {made["metadata"]["uid"], witness["metadata"]["uid"]}
 
@@ -292,7 +294,7 @@ async def test_overtaken_list_is_discarded(kube: ApiFixture, proxy: Proxy) -> No
         assert [one.metadata.uid for one in fresh.items] == [job["metadata"]["uid"]]
         arrive.set()
         witness = await kube.job()
-        await receive(peers, JobChanged, lambda said: said.job.metadata.uid == witness["metadata"]["uid"])
+        await receive(peers, JobChanged, lambda expected: expected.job.metadata.uid == witness["metadata"]["uid"])
         assert not peers.all_of(JobGone)
         assert len((await peers.ask(ListJobs())).items) == 2
 

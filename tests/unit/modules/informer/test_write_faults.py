@@ -36,7 +36,7 @@ SLOW = Lease(duration=Duration(15), renew_deadline=Duration(10), retry_period=Du
 
 
 @pytest.mark.parametrize(
-    ("act", "kind", "said"),
+    ("act", "kind", "message"),
     [
         (refuses(500, "InternalError", "etcd is full"), Unreachable, "etcd is full"),
         (refuses(503, "ServiceUnavailable", "starting"), Unreachable, "starting"),
@@ -54,14 +54,14 @@ SLOW = Lease(duration=Duration(15), renew_deadline=Duration(10), retry_period=Du
     ids=["500", "503", "504", "401", "429", "302", "403", "400", "413", "no object", "breaks", "hangs"],
 )
 async def test_write_result_by_fault(
-    kube: ApiFixture, proxy: Proxy, act: Act, kind: type[Unreachable | Rejected], said: str
+    kube: ApiFixture, proxy: Proxy, act: Act, kind: type[Unreachable | Rejected], message: str
 ) -> None:
     node = await kube.node()
     async with leading(kube, request_timeout=Duration(1)) as peers:
         proxy.fail(calls("PATCH", NODES), act)
         answer = await peers.ask(cordon(node))
         assert isinstance(answer, kind), answer
-        assert said in answer.reason
+        assert message in answer.reason
         proxy.heal()
         again = await peers.ask(cordon(node))
         assert isinstance(again, Patched)
@@ -227,8 +227,8 @@ async def test_event_flood_does_not_block_writes(kube: ApiFixture, proxy: Proxy)
     async with leading(kube, lease=SLOW) as peers:
         proxy.fail(calls("POST", "/events"), hangs)
         for number in range(4000):
-            said = RecordEvent(kind="Node", name=name, uid=f"{uid}{number}", reason="Started", note="x")
-            await peers.send(said)
+            event = RecordEvent(kind="Node", name=name, uid=f"{uid}{number}", reason="Started", note="x")
+            await peers.send(event)
         answer = await peers.ask(cordon(node))
         assert isinstance(answer, Patched)
         assert proxy.count("/events") <= 16, "one batch"
@@ -260,7 +260,7 @@ async def test_task_exception_fails_module_unwrapped(kube: ApiFixture) -> None:
     environment = Environment(random=broken)
     with pytest.raises(ExceptionGroup) as failed:
         async with alone(Informer(kube.config(), environment), ready=False) as peers:
-            await asyncio.wait_for(peers.heard(LeadershipChanged), 20)
+            await asyncio.wait_for(peers.receive(LeadershipChanged), 20)
     assert failed.group_contains(ZeroDivisionError, match="chance is out of order", depth=1)
 
 

@@ -74,7 +74,7 @@ class Harness:
 
     async def answer_health(self):
         """Wait for the request at the end of a soak, and answer it as the host does."""
-        while not (command := await self.peers.heard(SendToNode, 600)).body.needs_answer:
+        while not (command := await self.peers.receive(SendToNode, 600)).body.needs_answer:
             pass
         inventory = encoded(self.sim.hosts[command.node].inventory(command.body.sent_at))
         self.peers.publish(InventoryReported(node=command.node, epoch=1, inventory=inventory))
@@ -113,15 +113,15 @@ async def test_only_the_leader_acts_and_each_term_begins_with_fresh_lists():
         peers = harness.peers
         peers.publish(RolloutsChanged())
         await asyncio.sleep(60)
-        assert peers.said == []
+        assert peers.sent == []
         await harness.lead(10)
         assert [one.fresh for one in peers.all_of(ListJobs)][:2] == [True, False]
         assert harness.module.metrics.numbers(metrics.ROLLOUTS)["Progressing",] == 1
         await asyncio.sleep(60)
-        peers.said.clear()
+        peers.sent.clear()
         peers.publish(RolloutsChanged())
         await asyncio.sleep(1)
-        assert (peers.said, harness.module.metrics.numbers(metrics.ROLLOUTS)["Progressing",]) == ([], 0)
+        assert (peers.sent, harness.module.metrics.numbers(metrics.ROLLOUTS)["Progressing",]) == ([], 0)
         await harness.lead()
         assert [one.fresh for one in (*peers.all_of(ListRollouts), *peers.all_of(ListJobs))] == [True, True]
 
@@ -182,7 +182,7 @@ async def test_own_progress_causes_no_urgent_pass_but_an_edit_does():
         await harness.lead()
         await asyncio.sleep(5)
         peers, sim = harness.peers, harness.sim
-        peers.said.clear()
+        peers.sent.clear()
         sim.add_node("late")
         peers.publish(NodeChanged(node=sim.nodes["late"]))
         await asyncio.sleep(0.4)
@@ -200,7 +200,7 @@ async def test_fleet_is_followed_from_events_and_listed_only_after_some_were_mis
         peers.answer(PatchJob, lambda _: Patched())
 
         async def lists_after(*events):
-            peers.said.clear()
+            peers.sent.clear()
             for event in events:
                 peers.publish(event)
             await asyncio.sleep(5)
@@ -225,7 +225,7 @@ async def test_many_node_events_cause_one_pass_and_none_without_rollouts():
         await harness.lead()
         await asyncio.sleep(5)
         for expected in (1, 0):
-            harness.peers.said.clear()
+            harness.peers.sent.clear()
             for _ in range(100):
                 harness.peers.publish(NodeChanged(node=harness.sim.nodes["edge-00"]))
                 await asyncio.sleep(0.001)
@@ -270,7 +270,7 @@ async def test_status_that_is_stored_at_shutdown_leaves_no_check_running(count):
         harness.sim.add_node("done", NEW, canary="true")
         harness.peers.answer(PutRolloutStatus, stop)
         await harness.lead()
-        await harness.peers.heard(PutRolloutStatus)
+        await harness.peers.receive(PutRolloutStatus)
         query.reset_mock()
         await asyncio.sleep(600)
         query.assert_not_called()
@@ -295,7 +295,7 @@ async def test_completed_job_causes_an_urgent_pass_only_if_no_other_has_nodes_le
 
         async def passes_after(uid, phase, pending):
             await asyncio.sleep(5)
-            harness.peers.said.clear()
+            harness.peers.sent.clear()
             status = replace(job.status, phase=phase, pending=pending)
             harness.peers.publish(JobChanged(job=replace(job, metadata=replace(job.metadata, uid=uid), status=status)))
             await asyncio.sleep(0.06)

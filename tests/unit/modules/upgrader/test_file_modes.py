@@ -98,6 +98,6 @@ async def test_step_with_malicious_version_or_uid_writes_nothing(edge: Make) -> 
         for name in HOSTILE:
             for task in (run_step("Check", version=name), run_step("BackUp", uid=name), run_step("Upgrade", uid=name)):
                 await peers.send(task)
-                ended = await peers.heard(StepDone, 30)
+                ended = await peers.receive(StepDone, 30)
                 assert (ended.ok, "Traceback" in ended.reason) == (False, False), (task, ended)
     assert set(host.root.rglob("*")) == before

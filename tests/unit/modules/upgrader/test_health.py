@@ -53,7 +53,7 @@ async def upgraded(peers, **spec):
 
 async def reverted(peers, **spec):
     await peers.send(replace(run_step("RollBack", **spec), revert=True))
-    return await peers.heard(StepDone, 60)
+    return await peers.receive(StepDone, 60)
 
 
 # ---- Probes ---------------------------------------------------------------------------------------------------------

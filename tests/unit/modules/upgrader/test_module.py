@@ -144,7 +144,7 @@ async def test_check_reports_exceeded_resource_limits(
 @pytest.mark.parametrize(
     ("new", "reason"),
     [
-        (program(NEW, says="v9.9.9"), "reports version v9.9.9, not v1.23.0"),
+        (program(NEW, reported_version="v9.9.9"), "reports version v9.9.9, not v1.23.0"),
         (b"#!/bin/sh\nexit 4\n", "exited with code 4 and printed no version"),
         (b"just words", "Exec format error"),
     ],
@@ -193,8 +193,8 @@ async def test_check_waits_for_a_finished_keadm_to_exit(edge: Make) -> None:
         with take_lock(host.layout.lock, Holder(job="north", uid=UID, attempt=0, pid=4021, step="Upgrade")):
             await peers.send(run_step("Check", attempt=1))
             with pytest.raises(AssertionError):
-                await peers.heard(StepDone, 0.5)
-        assert (await peers.heard(StepDone, 60)).code == "AlreadyAtVersion"
+                await peers.receive(StepDone, 0.5)
+        assert (await peers.receive(StepDone, 60)).code == "AlreadyAtVersion"
 
 
 async def test_malicious_names_are_rejected_and_write_nothing(edge: Make) -> None:

@@ -35,7 +35,7 @@ async def test_restarted_agent_waits_for_the_running_keadm(edge: Make) -> None:
         assert evidence.verdict is None
         assert evidence.busy_with == "", "it is this attempt itself that holds the host"
         await peers.send(WatchStep(job="north", uid=UID, attempt=0, step="Upgrade", spec=run_step("Upgrade").spec))
-        assert (await peers.heard(StepDone, 60)).ok
+        assert (await peers.receive(StepDone, 60)).ok
     assert host.starts() == [OLD, NEW]
 
 
@@ -50,7 +50,7 @@ async def test_agent_restarts_keadm_if_its_supervisor_died_too(edge: Make) -> No
         parent = int(Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[1])
         for one in (parent, pid):
             os.kill(one, signal.SIGKILL)
-        assert (await peers.heard(StepDone, 60)).ok
+        assert (await peers.receive(StepDone, 60)).ok
     assert host.starts() == [OLD, NEW], "somebody is left to act, and nothing is doubled"
 
 
@@ -74,7 +74,7 @@ async def test_repeatedly_killed_keadm_triggers_a_rollback(edge: Make) -> None:
         await anyio.to_thread.run_sync(until, lambda: host.starts() == [OLD, NEW], "the new version's start", 30)
         for _ in range(3):
             await anyio.to_thread.run_sync(kill_with_its_keeper, host)
-        ended = await peers.heard(StepDone, 60)
+        ended = await peers.receive(StepDone, 60)
         assert (ended.ok, ended.code, ended.to_version) == (False, "RolledBack", OLD)
     assert host.layout.executable.read_bytes() == program(OLD)
     assert host.runs() == OLD
@@ -90,7 +90,7 @@ async def test_keadm_that_cannot_roll_back_suggests_recover(edge: Make, tmp_path
     tool = ("/bin/sh", "-c", f'cat "$5" >> {asked}; echo >> {asked}; exit 1', "tool")
     async with alone(upgrader(host, tool=tool)) as peers:
         await peers.send(run_step("Upgrade"))
-        ended = await peers.heard(StepDone, 60)
+        ended = await peers.receive(StepDone, 60)
     assert (ended.ok, ended.code) == (False, "RollbackFailed")
     assert "keadm exited with code 1" in ended.reason
     assert ended.reason.endswith(f"runs: {OLD}; on disk: {OLD}; to fix: beehive keadm recover edge")
@@ -109,8 +109,8 @@ async def test_agent_waits_for_recovery_of_the_same_attempt(edge: Make) -> None:
             turned_away = lambda: host.host.services.status(unit).exit_code == 3  # noqa: E731
             await anyio.to_thread.run_sync(until, turned_away, "the tool is turned away")
             with pytest.raises(AssertionError):
-                await peers.heard(StepDone, 1.5)
-        assert (await peers.heard(StepDone, 60)).ok
+                await peers.receive(StepDone, 1.5)
+        assert (await peers.receive(StepDone, 60)).ok
     assert host.starts() == [OLD, NEW]
 
 
@@ -191,8 +191,8 @@ async def test_one_step_runs_at_a_time_and_requests_are_answered(edge: Make) -> 
         waiting = confirmation.load_waiting(host.layout)
         assert waiting
         confirmation.save_decision(host.host.files, host.layout, waiting, confirmed=True)
-        assert (await peers.heard(ConfirmationGiven)).confirmed
-        assert (await peers.heard(StepDone)).ok
+        assert (await peers.receive(ConfirmationGiven)).confirmed
+        assert (await peers.receive(StepDone)).ok
         assert len(peers.all_of(StepDone)) == 2, "the same step said twice is one step"
 
 
@@ -207,9 +207,9 @@ async def test_rejection_is_final(edge: Make) -> None:
             host.host.files, host.layout, waiting, confirmed=False, reason="shift \x1b[31mhas begun"
         )
         confirmation.save_decision(host.host.files, host.layout, waiting, confirmed=True)
-        said = await peers.heard(ConfirmationGiven)
-        assert (said.confirmed, said.reason) == (False, "shift has begun")
-        ended = await peers.heard(StepDone)
+        given = await peers.receive(ConfirmationGiven)
+        assert (given.confirmed, given.reason) == (False, "shift has begun")
+        ended = await peers.receive(StepDone)
         assert (ended.ok, ended.code, ended.reason) == (False, "Rejected", "shift has begun")
     assert confirmation.load_waiting(host.layout) is None
 
@@ -227,7 +227,7 @@ async def test_confirmation_wait_survives_a_restart(edge: Make) -> None:
         await look(peers)
         assert confirmation.load_waiting(host.layout) == first
         confirmation.save_decision(host.host.files, host.layout, first, confirmed=True)
-        assert (await peers.heard(StepDone)).ok
+        assert (await peers.receive(StepDone)).ok
     assert confirmation.load_waiting(host.layout) is None
 
 
@@ -239,12 +239,12 @@ async def test_stop_cancels_a_wait_but_not_an_upgrade(edge: Make) -> None:
         await look(peers)
         assert peers.all_of(StepDone) == [], "another attempt's cancel is not ours"
         await peers.send(StopStep(uid=UID, attempt=0))
-        assert (await peers.heard(StepDone)).code == "Aborted"
+        assert (await peers.receive(StepDone)).code == "Aborted"
         assert confirmation.load_waiting(host.layout) is None, "nobody is asked for a yes to what was called off"
         assert (await done(peers, "Check")).ok
         await peers.send(run_step("Upgrade"))
         await peers.send(StopStep(uid=UID, attempt=0))
-        assert (await peers.heard(StepDone, 60)).ok
+        assert (await peers.receive(StepDone, 60)).ok
     assert host.starts() == [OLD, NEW]
 
 
@@ -254,7 +254,7 @@ async def test_rollback_waits_for_the_running_upgrade(edge: Make) -> None:
         assert (await done(peers, "Check")).ok
         await peers.send(run_step("Upgrade"))
         await peers.send(run_step("RollBack"))
-        first, second = await peers.heard(StepDone, 60), await peers.heard(StepDone, 60)
+        first, second = await peers.receive(StepDone, 60), await peers.receive(StepDone, 60)
         assert (first.step, first.ok) == ("Upgrade", True)
         assert (second.step, second.ok, second.to_version) == ("RollBack", True, NEW), "what the tool said stands"
     assert host.starts() == [OLD, NEW]
@@ -272,8 +272,8 @@ async def test_started_upgrade_waits_for_the_lock(edge: Make) -> None:
             turned_away = lambda: host.host.services.status(host.host.tool_unit(UID, 0)).exit_code == 3  # noqa: E731
             await anyio.to_thread.run_sync(until, turned_away, "the tool is turned away", 30)
             with pytest.raises(AssertionError):
-                await peers.heard(StepDone, 1.5)
-        assert (await peers.heard(StepDone, 60)).ok
+                await peers.receive(StepDone, 1.5)
+        assert (await peers.receive(StepDone, 60)).ok
     assert host.starts() == [OLD, NEW]
 
 
@@ -284,6 +284,6 @@ async def test_rollback_waits_for_the_lock(edge: Make) -> None:
             await peers.send(run_step("RollBack"))
             await look(peers)
             assert peers.all_of(StepDone) == [], "busy is no failed rollback"
-        back = await peers.heard(StepDone)
+        back = await peers.receive(StepDone)
         assert (back.ok, back.code, back.reason) == (True, "RolledBack", "nothing was changed")
     assert host.starts() == [OLD]

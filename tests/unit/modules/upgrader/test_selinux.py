@@ -58,6 +58,6 @@ def test_self_upgrade_labels_the_program(lib, tmp_path):
 
 def test_doctor_names_each_recent_denial_of_beehive_once(lib, tmp_path):
     (tmp_path / "var/log/audit/audit.log").write_text("\n".join((DENIAL, DENIAL, DENIAL.replace("beehive", "other"))))
-    said = "SELinux denied beehive (init_t) the access name_connect to tcp_socket 10000 (port_t)"
-    assert doctor(tmp_path) == [("warning", said)]
+    message = "SELinux denied beehive (init_t) the access name_connect to tcp_socket 10000 (port_t)"
+    assert doctor(tmp_path) == [("warning", message)]
     assert doctor(tmp_path, now=20000)[0][0] == "ok"

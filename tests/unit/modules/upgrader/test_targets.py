@@ -82,7 +82,7 @@ def host(edge):
 async def test_job_upgrades_only_its_target_and_reports_the_inventory(host):
     async with alone(upgrader(host.edge)) as peers:
         peers.publish(CloudReached(url="wss://cloud"))
-        first = await peers.heard(HostDescribed)
+        first = await peers.receive(HostDescribed)
         assert first.default_target == "edgecore"
         assert first.targets == (
             TargetInfo(name="edgecore", version=OLD, shown_by_node=True, backups=(), health=WELL),
@@ -154,10 +154,10 @@ def test_failed_snapshot_prevents_the_upgrade(edge, capsys):
     host.offer(k3s(NEW))
     (host.root / DATA / "server/db/etcd/member").mkdir(parents=True)
     assert host.upgrade() == 1
-    said = capsys.readouterr().err
-    assert "the snapshot of the datastore failed" in said
-    assert "no space left" in said
-    assert "nothing was changed" in said
+    stderr = capsys.readouterr().err
+    assert "the snapshot of the datastore failed" in stderr
+    assert "no space left" in stderr
+    assert "nothing was changed" in stderr
     assert host.starts() == [OLD]
 
 

@@ -69,7 +69,7 @@ def test_options_map_to_spec_fields() -> None:
 
 
 @pytest.mark.parametrize(
-    ("text", "said"),
+    ("text", "message"),
     [
         ("", "it contains no job"),
         ("- a", "expected NodeUpgradeJob, ImagePrePullJob, "),
@@ -83,8 +83,8 @@ def test_options_map_to_spec_fields() -> None:
         ("a: &a [*a]", "an alias has no anchor"),
     ],
 )
-def test_invalid_file_is_rejected_with_reason(text: str, said: str) -> None:
-    with pytest.raises(RejectedError, match=said.replace("[", r"\[")):
+def test_invalid_file_is_rejected_with_reason(text: str, message: str) -> None:
+    with pytest.raises(RejectedError, match=message.replace("[", r"\[")):
         from_text(text, "f.yaml")
 
 
@@ -96,7 +96,7 @@ def test_valid_file_is_parsed() -> None:
 
 
 @pytest.mark.parametrize(
-    ("wrong", "said"),
+    ("wrong", "message"),
     [
         ({"version": "latest", "nodeNames": ["a"]}, "* invalid version latest"),
         ({"version": "v1.2.3"}, "give --nodes or --selector"),
@@ -105,15 +105,15 @@ def test_valid_file_is_parsed() -> None:
         ({"version": "v1.2.3", "nodeNames": ["a"], "concurrency": 0}, "spec.concurrency: 0 is out of range"),
     ],
 )
-def test_invalid_spec_is_rejected_locally(wrong: dict[str, Any], said: str) -> None:
+def test_invalid_spec_is_rejected_locally(wrong: dict[str, Any], message: str) -> None:
     with pytest.raises(RejectedError) as caught:
         job_of({"metadata": {"name": "north"}, "spec": wrong})
     assert caught.value.reason.startswith("Job north is invalid:\n")
-    assert said in caught.value.reason
+    assert message in caught.value.reason
 
 
 @pytest.mark.parametrize(
-    ("reply", "verb", "said"),
+    ("reply", "verb", "message"),
     [
         (Reply(401), "list", "rejected these credentials"),
         (Reply(403, b'{"message":"jobs is forbidden: User \\"eve\\" cannot list"}'), "list",
@@ -128,10 +128,10 @@ def test_invalid_spec_is_rejected_locally(wrong: dict[str, Any], said: str) -> N
         (Reply(500, b'{"message":"webhook failed"}'), "patch", "refused to patch north: webhook failed"),
     ],
 )  # fmt: skip
-def test_api_error_messages(reply: Reply, verb: str, said: str) -> None:
+def test_api_error_messages(reply: Reply, verb: str, message: str) -> None:
     error = error_for(reply, verb, "north", "The API server at https://x")
     assert isinstance(error, RejectedError)
-    assert said in str(error)
+    assert message in str(error)
 
 
 def test_429_is_transient() -> None:

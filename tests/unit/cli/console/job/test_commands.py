@@ -101,8 +101,8 @@ def beehive(capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch)
     def typed(*words: str, stdin: str = "") -> tuple[int, str, str]:
         monkeypatch.setattr("sys.stdin", io.TextIOWrapper(io.BytesIO(stdin.encode())))
         code = run(["job", *words])
-        said = capsys.readouterr()
-        return code, said.out, said.err
+        captured = capsys.readouterr()
+        return code, captured.out, captured.err
 
     return typed
 
@@ -245,8 +245,8 @@ def test_create_from_file_or_stdin(api: Embedded, beehive: Run, tmp_path: Path) 
     code, _, err = beehive("create", "-f", "-", "--yes", stdin=wrong)
     assert (code, "both NodeNames and LabelSelector are NOT specified" in err) == (1, True)
     code, _, err = beehive("create", "-f", "-", "--yes", stdin=text.replace("filed", "typo") + "  concurency: 2\n")
-    said = "* line 9: spec.concurency: no such field; did you mean concurrency?"
-    assert (code, err) == (1, f"stdin is invalid:\n{said}\n")
+    expected = "* line 9: spec.concurency: no such field; did you mean concurrency?"
+    assert (code, err) == (1, f"stdin is invalid:\n{expected}\n")
 
 
 def test_create_passes_explicit_zero_values(api: Embedded, beehive: Run) -> None:
@@ -272,8 +272,8 @@ def test_output_formats(api: Embedded, beehive: Run) -> None:
 
 def test_unknown_context_is_named(api: Embedded, beehive: Run, tmp_path: Path) -> None:
     code, _, err = beehive("list", "--context", "nope")
-    said = f"{tmp_path / 'kubeconfig'} has no context nope; kubectl config view lists its entries"
-    assert (code, said in err) == (78, True), err
+    expected = f"{tmp_path / 'kubeconfig'} has no context nope; kubectl config view lists its entries"
+    assert (code, expected in err) == (78, True), err
 
 
 @pytest.mark.parametrize("verb", ["get", "describe", "logs", "watch", "suspend", "resume", "abort", "retry"])

@@ -29,7 +29,7 @@ def test_summary_line() -> None:
 
 
 @pytest.mark.parametrize(
-    ("job", "said"),
+    ("job", "expected"),
     [
         (job_with(in_progress("a", "Check", "BackUp"), in_progress("b", ago=3), an_entry("c", "Pending"),
                   spec={"concurrency": 2}),
@@ -63,8 +63,8 @@ def test_summary_line() -> None:
         (job_with(in_progress("a"), spec={"failure_tolerate": "NaN"}), 'failureTolerate "NaN" cannot be read.'),
     ],
 )  # fmt: skip
-def test_explanation_for_each_state(job: NodeUpgradeJob, said: str) -> None:
-    assert said in reasons(job, NOW)
+def test_explanation_for_each_state(job: NodeUpgradeJob, expected: str) -> None:
+    assert expected in reasons(job, NOW)
 
 
 def test_deleting_job_is_explained() -> None:
@@ -177,10 +177,10 @@ def test_large_job_shows_failures_and_slowest_nodes() -> None:
 def test_remedy_for_each_failure_reason() -> None:
     rolled = [an_entry(f"r-{n}", "Failure", reason_code="RolledBack") for n in range(3)]
     lost = an_entry("lost", "Unknown", reason_code="TimedOut")
-    told = reasons(job_with(*rolled, lost, *done(3), phase="Failure"), NOW)
-    assert told[-2].startswith("RolledBack (3): ")
-    assert told[-1].startswith("TimedOut (1): ")
-    assert all("{" not in line for line in told)
+    explanation = reasons(job_with(*rolled, lost, *done(3), phase="Failure"), NOW)
+    assert explanation[-2].startswith("RolledBack (3): ")
+    assert explanation[-1].startswith("TimedOut (1): ")
+    assert all("{" not in line for line in explanation)
 
 
 @pytest.mark.parametrize("width", [60, 80, 100, 160])

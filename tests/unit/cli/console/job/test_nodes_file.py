@@ -47,7 +47,7 @@ def test_skipped_lines_are_named():
 
 
 @pytest.mark.parametrize(
-    ("text", "line", "word"),
+    ("text", "line", "name"),
     [
         ("edge-1,lab\nedge-2,berlin\n", 1, "lab"),
         ("# name site\nedge-1\nedge-2 berlin\n", 3, "berlin"),
@@ -56,9 +56,9 @@ def test_skipped_lines_are_named():
         ("name,cpus\nedge-1,4\ntotal,4\n", 3, "total"),
     ],
 )
-def test_a_word_that_may_not_be_a_node_raises_a_doubt(text, line, word):
+def test_a_word_that_may_not_be_a_node_raises_a_doubt(text, line, name):
     doubt = read(text).doubt
-    assert (doubt.line, str(doubt).startswith(f'"{word}" may be a node')) == (line, True)
+    assert (doubt.line, str(doubt).startswith(f'"{name}" may be a node')) == (line, True)
 
 
 @pytest.mark.parametrize(

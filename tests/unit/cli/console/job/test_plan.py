@@ -46,17 +46,20 @@ def test_preview_covers_nodes_assigned_in_several_writes() -> None:
 
 
 def test_missing_node_can_exhaust_failure_budget() -> None:
-    told = planned(a_job("a", "gone"), a={})
-    assert (told.upgraded, told.selected) == (0, 2)
-    assert {(group.phase, group.nodes) for group in told.groups} == {("Failure", ("gone",)), ("Skipped", ("a",))}
-    assert any("failure budget was exceeded" in line for line in lines(told))
+    preview_text = planned(a_job("a", "gone"), a={})
+    assert (preview_text.upgraded, preview_text.selected) == (0, 2)
+    assert {(group.phase, group.nodes) for group in preview_text.groups} == {
+        ("Failure", ("gone",)),
+        ("Skipped", ("a",)),
+    }
+    assert any("failure budget was exceeded" in line for line in lines(preview_text))
 
 
 def test_node_in_another_job_waits() -> None:
     other = job_with(an_entry("a", "InProgress"), an_entry("b", "Pending"), begun=START - 60)
-    told = planned(a_job("a", "b", "c", name="south"), other, a={}, b={}, c={})
-    assert told.upgraded == 1
-    assert [(group.phase, group.why, group.nodes) for group in told.groups] == [
+    preview_text = planned(a_job("a", "b", "c", name="south"), other, a={}, b={}, c={})
+    assert preview_text.upgraded == 1
+    assert [(group.phase, group.why, group.nodes) for group in preview_text.groups] == [
         ("InProgress", "", ("c",)),
         ("Pending", "job north comes first", ("a", "b")),
     ]
@@ -79,9 +82,13 @@ def test_registry_lookup_is_assumed_to_succeed() -> None:
 
 
 def test_suspended_job_is_previewed_as_running() -> None:
-    told = planned(a_job("a", suspend=True), a={})
-    assert told.upgraded == 1
-    assert plain(told)["remarks"] == lines(told)[-1:] == ["It is suspended: no node starts before it is resumed."]
+    preview_text = planned(a_job("a", suspend=True), a={})
+    assert preview_text.upgraded == 1
+    assert (
+        plain(preview_text)["remarks"]
+        == lines(preview_text)[-1:]
+        == ["It is suspended: no node starts before it is resumed."]
+    )
 
 
 def test_aborted_job_upgrades_nothing() -> None:
@@ -102,20 +109,22 @@ def test_selector_over_node_limit_is_rejected() -> None:
 
 def test_all_etcd_nodes_are_planned() -> None:
     member = {"labels": {ETCD_LABEL: "true"}}
-    told = planned(a_job(label_selector=LabelSelector(match_labels=member["labels"])), a=member, b=member, c=member)
-    assert lines(told)[2] == "      3  will be upgraded   a, b, c"
+    preview_text = planned(
+        a_job(label_selector=LabelSelector(match_labels=member["labels"])), a=member, b=member, c=member
+    )
+    assert lines(preview_text)[2] == "      3  will be upgraded   a, b, c"
 
 
 def test_job_does_not_wait_for_itself() -> None:
-    told = planned(a_job("a"), job_with(an_entry("a", "InProgress"), begun=START - 60), a={})
-    assert told.upgraded == 1
-    assert lines(told)[-1] == "Job north already exists. This is what a new job in its place would do."
+    preview_text = planned(a_job("a"), job_with(an_entry("a", "InProgress"), begun=START - 60), a={})
+    assert preview_text.upgraded == 1
+    assert lines(preview_text)[-1] == "Job north already exists. This is what a new job in its place would do."
 
 
 def test_json_output_names_every_node() -> None:
     fleet: dict[str, Any] = {f"n{number}": {} for number in range(40)}
-    told = plain(planned(a_job(*fleet), **fleet))
-    assert told["groups"] == [{"outcome": "will be upgraded", "reason": "", "nodes": list(fleet)}]
+    preview_text = plain(planned(a_job(*fleet), **fleet))
+    assert preview_text["groups"] == [{"outcome": "will be upgraded", "reason": "", "nodes": list(fleet)}]
 
 
 @pytest.mark.parametrize("on_offline", ["Skip", "Fail"])
@@ -130,20 +139,20 @@ def test_preview_matches_planner(on_offline: str) -> None:
             {"u": real}, nodes, Fleet(dict.fromkeys(nodes, False), open_since=1.0), PendingUpdates(), START
         ).statuses
         real = with_status(real, status[real.metadata.uid])
-    told = {name: group.phase for group in preview(job, [], nodes, START).groups for name in group.nodes}
-    assert told == {name: phase.partition("/")[0] for name, phase in phases(real.status).items()}
+    previewed_phases = {name: group.phase for group in preview(job, [], nodes, START).groups for name in group.nodes}
+    assert previewed_phases == {name: phase.partition("/")[0] for name, phase in phases(real.status).items()}
 
 
 def test_blocking_job_is_named_while_node_is_not_ready() -> None:
     north = job_with(an_entry("a", "InProgress"), begun=START - 60)
-    told = planned(a_job("a", name="south"), north, a={"ready": False})
-    assert [(group.phase, group.why) for group in told.groups] == [("Pending", "job north comes first")]
+    preview_text = planned(a_job("a", name="south"), north, a={"ready": False})
+    assert [(group.phase, group.why) for group in preview_text.groups] == [("Pending", "job north comes first")]
 
 
 def test_unstarted_job_also_blocks() -> None:
     pins = ImageDigests(registry_api=RegistryAPI(host="r.io", token="t"))
-    told = planned(a_job("a", name="south"), a_job("a", image_digest_gatter=pins), a={})
-    assert [(group.phase, group.why) for group in told.groups] == [("Pending", "job north comes first")]
+    preview_text = planned(a_job("a", name="south"), a_job("a", image_digest_gatter=pins), a={})
+    assert [(group.phase, group.why) for group in preview_text.groups] == [("Pending", "job north comes first")]
 
 
 def test_preview_answers_for_a_moment_and_names_what_uses_the_disruption_budget() -> None:

@@ -203,7 +203,7 @@ def test_cache_converges_for_any_order_of_updates(happenings: list[tuple[str, st
     changes match the store.
     """
     store, kept = Store(), cache()
-    told: dict[str, Node] = {}
+    published: dict[str, Node] = {}
     versions: dict[str, int] = {}
     position = 0
     listing: tuple[list[Node], str] | None = None
@@ -212,9 +212,9 @@ def test_cache_converges_for_any_order_of_updates(happenings: list[tuple[str, st
     def tell(changes: list[Change[Node]]) -> None:
         for change in changes:
             if isinstance(change, Gone):
-                assert told.pop(change.name).metadata.uid == change.uid
+                assert published.pop(change.name).metadata.uid == change.uid
             else:
-                told[change.object.metadata.name] = change.object
+                published[change.object.metadata.name] = change.object
         for one in kept.objects():
             version = int(one.metadata.resource_version)
             assert version >= versions.get(one.metadata.uid, 0)
@@ -247,7 +247,10 @@ def test_cache_converges_for_any_order_of_updates(happenings: list[tuple[str, st
                 store.happen(what, name)
     bring(len(store.history))
     assert {one.metadata.name: one for one in kept.objects()} == store.objects
-    assert told.keys() == store.objects.keys()
-    assert all(same_node(told[name], one) for name, one in store.objects.items())
+    assert published.keys() == store.objects.keys()
+    assert all(same_node(published[name], one) for name, one in store.objects.items())
     for name, one in store.objects.items():
-        assert kept.guard(name, one.metadata.uid, told[name].metadata.resource_version) == one.metadata.resource_version
+        assert (
+            kept.guard(name, one.metadata.uid, published[name].metadata.resource_version)
+            == one.metadata.resource_version
+        )

@@ -52,8 +52,8 @@ async def test_loopback_server_is_reached_without_the_proxy(server: Server, prox
 async def test_credential_plugin_may_exceed_request_timeout(server: Server, tmp_path: Path) -> None:
     """A kubeconfig's credential plugin may wait for a browser login."""
     version = "client.authentication.k8s.io/v1beta1"
-    said = json.dumps({"apiVersion": version, "kind": "ExecCredential", "status": {"token": "ours"}})
-    plugin = {"apiVersion": version, "command": "sh", "args": ["-c", 'sleep 2.5; echo "$0"', said]}
+    credential = json.dumps({"apiVersion": version, "kind": "ExecCredential", "status": {"token": "ours"}})
+    plugin = {"apiVersion": version, "command": "sh", "args": ["-c", 'sleep 2.5; echo "$0"', credential]}
     async with Connection(kubeconfig(tmp_path, {"server": server.address}, {"exec": plugin})) as connection:
         assert (await Client(connection, 2).get("/version")).status == 200
         assert connection.headers() == {"Authorization": "Bearer ours"}

@@ -27,9 +27,9 @@ class Reader:
     def __init__(self, kube: ApiFixture) -> None:
         self.read: list[tuple[str, int]] = []
         self.turns = 0
-        self.told: list[Change[NodeUpgradeJob]] = []
+        self.changes: list[Change[NodeUpgradeJob]] = []
         kind = replace(JOBS, read=self._read)
-        self.reflector = Reflector(kind, kube.client, kube.config(), Environment(), self.told.extend)
+        self.reflector = Reflector(kind, kube.client, kube.config(), Environment(), self.changes.extend)
 
     def _read(self, raw: bytes | msgspec.Raw) -> NodeUpgradeJob:
         job = JOBS.read(raw)
@@ -67,7 +67,7 @@ async def test_only_changed_objects_are_decoded(reader: Reader, kube: ApiFixture
     await kube.suspend("b")
     assert [name for name, _ in await reader.list()] == ["b"]
     assert len(reader.reflector.cache) == 3
-    assert len(reader.told) == 4
+    assert len(reader.changes) == 4
 
 
 @pytest.mark.parametrize("body", [b"<html>Log in</html>", b"{}", b'{"metadata": {"resourceVersion": "x"}}'])

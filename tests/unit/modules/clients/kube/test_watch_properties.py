@@ -56,9 +56,9 @@ class Run:
         self.known: set[str] = set()
         """The resource versions that the server has returned so far."""
         self.pending: tuple[Effect, ...] = ()
-        self.say(Begin())
+        self.feed(Begin())
 
-    def say(self, what: Input) -> None:
+    def feed(self, what: Input) -> None:
         if isinstance(what, Page | Progress):
             self.known.add(what.version)
         before = self.state
@@ -90,7 +90,7 @@ class Run:
     def sleep(self) -> None:
         if isinstance(self.state, Waiting):
             self.now = self.state.until
-            self.say(Due())
+            self.feed(Due())
 
     def serve(self, draw: st.DrawFn) -> None:
         """Apply one random input that is possible in this state. Only sleeping and watching take time."""
@@ -98,11 +98,11 @@ class Run:
             self.sleep()
         elif isinstance(self.state, Watching):
             self.now += draw(lives)
-            self.say(draw(st.one_of(errors, st.builds(Progress, versions))))
+            self.feed(draw(st.one_of(errors, st.builds(Progress, versions))))
         elif isinstance(self.state, Listed):
-            self.say(draw(st.one_of(errors, st.just(Opened()))))
+            self.feed(draw(st.one_of(errors, st.just(Opened()))))
         else:
-            self.say(draw(st.one_of(errors, st.builds(Page, versions))))
+            self.feed(draw(st.one_of(errors, st.builds(Page, versions))))
 
 
 @settings(max_examples=60, deadline=None)
@@ -129,7 +129,7 @@ def test_failing_server_causes_exponential_backoff(given_errors: list[Input]) ->
     run = Run()
     pauses = []
     for error in given_errors:
-        run.say(error)
+        run.feed(error)
         assert isinstance(run.state, Waiting)
         pauses.append(run.state.until - run.now)
         run.sleep()
@@ -153,7 +153,7 @@ def test_list_is_applied_once_at_its_first_page_version(pages: list[tuple[str, b
     run = Run()
     swaps = []
     for index, (version, _) in enumerate(pages):
-        run.say(Page(version, "" if index == len(pages) - 1 else "token"))
+        run.feed(Page(version, "" if index == len(pages) - 1 else "token"))
         swaps += [one for one in run.pending if isinstance(one, Swap)]
     assert swaps == [Swap(pages[0][0])]
     assert run.pending[-1] == Watch(pages[0][0])

@@ -34,14 +34,14 @@ def connected(environment: Environment, *nodes: str) -> Cluster:
 @pytest.mark.parametrize("reply", [WEBHOOK, POLICY, Reply(404, b"404 page not found")])
 async def test_report_is_stored_after_a_transient_rejection(environment: Environment, reply: Reply) -> None:
     cluster = connected(environment, "a")
-    async with cluster.planner(SHIPPED):
+    async with cluster.run_controller(SHIPPED):
         cluster.apply("a")
         await cluster.until(cluster.started, "it is told")
-        cluster.tampers = lambda _: write_failure(reply)
-        await cluster.say("a", success(**MINE))
-        await cluster.rest(10)
-        assert (cluster.seen(), cluster.cancelled()) == ([], [])
-        cluster.tampers = None
+        cluster.intercept = lambda _: write_failure(reply)
+        await cluster.deliver("a", success(**MINE))
+        await cluster.advance(10)
+        assert (cluster.acknowledged(), cluster.cancelled()) == ([], [])
+        cluster.intercept = None
         await cluster.until(cluster.seen, "it stands", limit=BACK)
         assert cluster.entry("a").phase == "Successful"
 
@@ -50,34 +50,34 @@ async def test_report_is_stored_after_a_transient_rejection(environment: Environ
 @pytest.mark.parametrize("kind", [PatchJobStatus, PatchNode])
 async def test_writes_resume_soon_after_an_outage(environment: Environment, kind: type[Write], outage: float) -> None:
     cluster = connected(environment, "a")
-    async with cluster.planner(SHIPPED):
+    async with cluster.run_controller(SHIPPED):
         cluster.apply("a")
-        await cluster.rest()
-        cluster.tampers = lambda request: unreachable(request) if isinstance(request, kind) else None
-        await cluster.say("a", success(**MINE))
-        await cluster.rest(outage)
-        cluster.tampers = None
-        await cluster.until(lambda: cluster.seen() and not cluster.is_cordoned("a"), "all stands", limit=BACK)
+        await cluster.advance()
+        cluster.intercept = lambda request: unreachable(request) if isinstance(request, kind) else None
+        await cluster.deliver("a", success(**MINE))
+        await cluster.advance(outage)
+        cluster.intercept = None
+        await cluster.until(lambda: cluster.acknowledged() and not cluster.is_cordoned("a"), "all stands", limit=BACK)
 
 
 def fail_from_the_first_cordon(cluster: Cluster, answer: object) -> None:
     def tamper(request: Write) -> object:
         if not isinstance(request, PatchNode):
             return None
-        cluster.tampers = lambda _: answer
+        cluster.intercept = lambda _: answer
         return answer
 
-    cluster.tampers = tamper
+    cluster.intercept = tamper
 
 
 async def must_have_their_whole_time(cluster: Cluster) -> None:
     """End the outage and check that both nodes get their full timeout. One reports late, and the other never."""
-    cluster.tampers = None
+    cluster.intercept = None
     await cluster.until(lambda: len(cluster.started()) == 2, "both are told", limit=BACK)
-    await cluster.rest(290)
+    await cluster.advance(290)
     assert phases(cluster.status()) == {"a": "InProgress", "b": "InProgress"}
-    await cluster.say("a", success(**MINE))
-    await cluster.rest(15)
+    await cluster.deliver("a", success(**MINE))
+    await cluster.advance(15)
     assert phases(cluster.status()) == {"a": "Successful", "b": "Unknown/TimedOut"}
 
 
@@ -88,9 +88,9 @@ async def must_have_their_whole_time(cluster: Cluster) -> None:
 async def test_outage_before_cordon_fails_no_node(environment: Environment, answer: object, outage: float) -> None:
     cluster = connected(environment, "a", "b")
     fail_from_the_first_cordon(cluster, answer)
-    async with cluster.planner(SHIPPED):
+    async with cluster.run_controller(SHIPPED):
         cluster.apply("a", "b", concurrency=2)
-        await cluster.rest(outage)
+        await cluster.advance(outage)
         await must_have_their_whole_time(cluster)
 
 
@@ -101,22 +101,22 @@ async def test_assignment_found_after_outage_fails_no_node(environment: Environm
         if cluster.status().phase != "Init":
             return None
         cluster.store.patched(request)
-        cluster.tampers = unreachable
+        cluster.intercept = unreachable
         return unreachable(request)
 
-    cluster.tampers = stores_the_marks_and_goes
-    async with cluster.planner(SHIPPED):
+    cluster.intercept = stores_the_marks_and_goes
+    async with cluster.run_controller(SHIPPED):
         cluster.apply("a", "b", concurrency=2)
-        await cluster.rest(400)
+        await cluster.advance(400)
         await must_have_their_whole_time(cluster)
 
 
 async def test_abort_ends_a_job_whose_cordon_hangs(environment: Environment) -> None:
     cluster = connected(environment, "a")
-    cluster.tampers = lambda request: unreachable(request) if isinstance(request, PatchNode) else None
-    async with cluster.planner(SHIPPED):
+    cluster.intercept = lambda request: unreachable(request) if isinstance(request, PatchNode) else None
+    async with cluster.run_controller(SHIPPED):
         cluster.apply("a")
-        await cluster.rest(400)
+        await cluster.advance(400)
         cluster.edit("north", abort=True)
         await cluster.until(lambda: cluster.status().reason == "Aborted", "it ends", limit=BACK)
         assert phases(cluster.status()) == {"a": "Failure/CordonFailed"}, "it was never told, so it is not silent"
@@ -124,28 +124,28 @@ async def test_abort_ends_a_job_whose_cordon_hangs(environment: Environment) -> 
 
 async def test_outage_before_cordon_spares_a_previously_busy_node(environment: Environment) -> None:
     cluster = connected(environment, "a")
-    async with cluster.planner(SHIPPED):
+    async with cluster.run_controller(SHIPPED):
         cluster.apply("a")
-        await cluster.rest()
-        await cluster.say("a", a_report(1, code="Busy", **MINE))
-        await cluster.rest()
+        await cluster.advance()
+        await cluster.deliver("a", a_report(1, code="Busy", **MINE))
+        await cluster.advance()
         fail_from_the_first_cordon(cluster, unreachable(None))
-        await cluster.rest(400)
-        cluster.tampers = None
-        await cluster.rest(BACK)
+        await cluster.advance(400)
+        cluster.intercept = None
+        await cluster.advance(BACK)
         assert (cluster.started(), phases(cluster.status())) == (["a#1", "a#1"], {"a": "InProgress"})
 
 
 @pytest.mark.parametrize("end", ["it passes", "the job is deleted"])
 async def test_node_patch_warning_lasts_only_while_it_applies(environment: Environment, end: str) -> None:
     cluster = connected(environment, "a", "b")
-    cluster.tampers = lambda request: unreachable(request) if isinstance(request, PatchNode) else None
-    async with cluster.planner(SHIPPED):
+    cluster.intercept = lambda request: unreachable(request) if isinstance(request, PatchNode) else None
+    async with cluster.run_controller(SHIPPED):
         cluster.apply("a", "b", concurrency=2)
-        await cluster.rest(60)
+        await cluster.advance(60)
         assert cluster.manager.warning == f"node a cannot be written (and 1 more): {unreachable(None).reason}"
         if end == "it passes":
-            cluster.tampers = None
+            cluster.intercept = None
         else:
             cluster.delete()
         await cluster.until(lambda: not cluster.manager.warning, "it is said no more", limit=BACK)
@@ -157,12 +157,12 @@ async def test_long_outage_does_not_accumulate_statuses(environment: Environment
         return sum(len(one.write.unanswered) for one in gc.get_objects() if type(one) is JobState)
 
     cluster = connected(environment, "a")
-    async with cluster.planner(SHIPPED):
+    async with cluster.run_controller(SHIPPED):
         cluster.apply("a")
-        await cluster.rest()
-        cluster.tampers, before = unreachable, statuses()
-        await cluster.say("a", success(**MINE))
-        await cluster.rest(3600)
+        await cluster.advance()
+        cluster.intercept, before = unreachable, statuses()
+        await cluster.deliver("a", success(**MINE))
+        await cluster.advance(3600)
         assert statuses() - before <= 1
 
 
@@ -171,18 +171,22 @@ async def test_first_of_many_unanswered_writes_is_recognised(environment: Enviro
 
     def stores_and_goes(request: Write) -> object:
         cluster.store.patched(request)
-        cluster.tampers = unreachable
+        cluster.intercept = unreachable
         return unreachable(request)
 
-    async with cluster.planner(SHIPPED):
+    async with cluster.run_controller(SHIPPED):
         cluster.apply("a")
-        await cluster.rest()
-        cluster.tampers = stores_and_goes
-        await cluster.say("a", success(**MINE))
-        await cluster.rest(60)
-        cluster.tampers = None
-        await cluster.rest(BACK)
-        assert (cluster.seen(), cluster.events().count("Completed"), cluster.manager.warning) == (["a#1.4"], 1, "")
+        await cluster.advance()
+        cluster.intercept = stores_and_goes
+        await cluster.deliver("a", success(**MINE))
+        await cluster.advance(60)
+        cluster.intercept = None
+        await cluster.advance(BACK)
+        assert (cluster.acknowledged(), cluster.events().count("Completed"), cluster.manager.warning) == (
+            ["a#1.4"],
+            1,
+            "",
+        )
 
 
 async def test_cordon_still_rejected_after_outage_fails_the_node(
@@ -190,51 +194,53 @@ async def test_cordon_still_rejected_after_outage_fails_the_node(
 ) -> None:
     cluster = connected(environment, "a")
     fail_from_the_first_cordon(cluster, FORBIDDEN)
-    async with cluster.planner(SHIPPED):
+    async with cluster.run_controller(SHIPPED):
         cluster.apply("a")
-        await cluster.rest(400)
-        cluster.tampers = lambda request: FORBIDDEN if isinstance(request, PatchNode) else None
+        await cluster.advance(400)
+        cluster.intercept = lambda request: FORBIDDEN if isinstance(request, PatchNode) else None
         await cluster.until(lambda: phases(cluster.status()) == {"a": "Failure/CordonFailed"}, "it fails", limit=25)
 
 
 async def test_no_uncordon_before_jobs_are_listed(environment: Environment) -> None:
     cluster = connected(environment, "a")
-    async with cluster.planner():
+    async with cluster.run_controller():
         cluster.apply("a", timeout_seconds=600)
         await cluster.until(cluster.started, "it is told")
         cluster.lead(0)
         cluster.peers.answer(ListJobs, lambda _: asyncio.sleep(40))
         cluster.lead()
-        await cluster.rest(1)
+        await cluster.advance(1)
         labels = cluster.store.nodes["a"].metadata.labels or {}
         for rack in "12":
             cluster.change_node("a", labels={**labels, "rack": rack})
-        await cluster.rest(100)
+        await cluster.advance(100)
         assert (cluster.entry("a").phase, cluster.is_cordoned("a")) == ("InProgress", True)
 
 
 @pytest.mark.parametrize("answer", [Unreachable("failed calling webhook"), Rejected("a webhook says no")])
 async def test_status_explains_a_failing_cordon(environment: Environment, answer: Unreachable | Rejected) -> None:
     cluster = connected(environment, "a", "b")
-    cluster.tampers = lambda write: answer if isinstance(write, PatchNode) and write.name == "a" else None
-    async with cluster.planner(SHIPPED):
+    cluster.intercept = lambda write: answer if isinstance(write, PatchNode) and write.name == "a" else None
+    async with cluster.run_controller(SHIPPED):
         cluster.apply("a", "b", concurrency=2)
-        await cluster.rest(BACK)
+        await cluster.advance(BACK)
         assert cluster.status().waiting == f"b (started); a: not cordoned, so not started: {answer.reason}"
         writes = cluster.writes()
-        await cluster.rest(200)
+        await cluster.advance(200)
         assert cluster.writes() == writes, "it is said once"
-        cluster.tampers = None
-        await cluster.rest(BACK)
+        cluster.intercept = None
+        await cluster.advance(BACK)
         assert (cluster.started(), cluster.status().waiting) == (["b#1", "a#1"], "a (started), b (started)")
 
 
 async def test_changing_cordon_error_causes_few_writes(environment: Environment) -> None:
     cluster, ports = connected(environment, "a"), count(40_000)
-    cluster.tampers = lambda write: Unreachable(f"tcp :{next(ports)}: reset") if isinstance(write, PatchNode) else None
-    async with cluster.planner(SHIPPED):
+    cluster.intercept = lambda write: (
+        Unreachable(f"tcp :{next(ports)}: reset") if isinstance(write, PatchNode) else None
+    )
+    async with cluster.run_controller(SHIPPED):
         cluster.apply("a")
-        await cluster.rest(3600)
+        await cluster.advance(3600)
         assert "reset" in cluster.status().waiting
         assert cluster.writes() <= 12
 
@@ -242,9 +248,9 @@ async def test_changing_cordon_error_causes_few_writes(environment: Environment)
 @pytest.mark.parametrize("kind", [PatchJob, PatchJobStatus])
 async def test_older_job_that_cannot_start_does_not_block_others(environment: Environment, kind: type[Write]) -> None:
     cluster = connected(environment, "a")
-    cluster.tampers = lambda write: FORBIDDEN if isinstance(write, kind) and write.name == "north" else None
-    async with cluster.planner(SHIPPED):
+    cluster.intercept = lambda write: FORBIDDEN if isinstance(write, kind) and write.name == "north" else None
+    async with cluster.run_controller(SHIPPED):
         cluster.apply("a")
-        await cluster.rest(2)
+        await cluster.advance(2)
         cluster.apply("a", name="south")
         await cluster.until(cluster.started, "the younger one has the node", limit=BACK)

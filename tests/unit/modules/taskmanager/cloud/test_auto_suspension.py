@@ -46,15 +46,15 @@ def touched(cluster):
 
 
 def suspension(cluster):
-    said = condition(cluster.status().conditions, "Suspended")
-    return said.status, said.reason
+    suspended = condition(cluster.status().conditions, "Suspended")
+    return suspended.status, suspended.reason
 
 
 @both_kinds
 async def test_old_job_is_held_with_an_explanation(environment, begun):
     cluster = left_over(environment, begun)
-    async with cluster.planner():
-        await cluster.rest(1000)
+    async with cluster.run_controller():
+        await cluster.advance(1000)
         assert not touched(cluster)
         assert phases(cluster.status())["edge-a"] == ("InProgress" if begun else "Pending"), "it does not time out"
         assert suspension(cluster) == ("True", "Held")
@@ -70,64 +70,64 @@ async def test_old_job_is_held_with_an_explanation(environment, begun):
 @both_kinds
 async def test_hold_and_release_survive_leader_changes(environment, begun):
     cluster = left_over(environment, begun)
-    async with cluster.planner():
-        await cluster.rest()
-    async with cluster.planner():
-        await cluster.rest(1000)
+    async with cluster.run_controller():
+        await cluster.advance()
+    async with cluster.run_controller():
+        await cluster.advance(1000)
         assert (touched(cluster), cluster.events()) == (False, [])
         cluster.edit("north", **actions.resume(cluster.store.jobs["north"]))
-        await cluster.rest()
+        await cluster.advance()
         assert (cluster.started(), cluster.is_cordoned("edge-a")) == (["edge-a#1"], True)
         assert cluster.events() == ["Released"]
-    async with cluster.planner():
-        await cluster.rest()
+    async with cluster.run_controller():
+        await cluster.advance()
         assert suspension(cluster) == ("False", "Running")
         cluster.edit("north", suspend=True)
-        await cluster.rest()
+        await cluster.advance()
         assert (suspension(cluster), cluster.is_cordoned("edge-a")) == (("True", "Suspended"), True)
 
 
 @both_kinds
 async def test_a_release_before_the_first_status_write_counts(environment, begun):
     cluster = left_over(environment, begun)
-    cluster.tampers = lambda write: None if isinstance(write, PatchJob | PatchNode) else unreachable(write)
-    async with cluster.planner():
-        await cluster.rest()
+    cluster.intercept = lambda write: None if isinstance(write, PatchJob | PatchNode) else unreachable(write)
+    async with cluster.run_controller():
+        await cluster.advance()
         assert (cluster.store.jobs["north"].spec.suspend, touched(cluster)) == (True, False)
         cluster.edit("north", suspend=False)
-    cluster.tampers = None
-    async with cluster.planner():
-        await cluster.rest()
+    cluster.intercept = None
+    async with cluster.run_controller():
+        await cluster.advance()
         assert cluster.started() == ["edge-a#1"]
 
 
 @both_kinds
 async def test_no_node_is_touched_while_the_hold_cannot_be_written(environment, begun):
     cluster = left_over(environment, begun)
-    cluster.tampers = lambda write: unreachable(write) if isinstance(write, PatchJob) else None
-    async with cluster.planner():
-        await cluster.rest(100)
+    cluster.intercept = lambda write: unreachable(write) if isinstance(write, PatchJob) else None
+    async with cluster.run_controller():
+        await cluster.advance(100)
         assert cluster.store.writes == []
-        cluster.tampers = None
-        await cluster.rest(100)
+        cluster.intercept = None
+        await cluster.advance(100)
         assert (suspension(cluster), touched(cluster)) == (("True", "Held"), False)
 
 
 @both_kinds
 async def test_aborting_a_held_job_ends_it_without_touching_a_node(environment, begun):
     cluster = left_over(environment, begun)
-    async with cluster.planner():
-        await cluster.rest()
+    async with cluster.run_controller():
+        await cluster.advance()
         cluster.edit("north", abort=True)
-        await cluster.rest()
+        await cluster.advance()
         assert (cluster.status().phase, cluster.status().reason, touched(cluster)) == ("Failure", "Aborted", False)
 
 
 @both_kinds
 async def test_a_job_just_under_the_limit_starts(environment, begun):
     cluster = left_over(environment, begun, age=DAY - 60)
-    async with cluster.planner():
-        await cluster.rest(120)
+    async with cluster.run_controller():
+        await cluster.advance(120)
         assert (cluster.started(), cluster.store.jobs["north"].spec.suspend) == (["edge-a#1"], False)
 
 
@@ -135,15 +135,15 @@ async def test_a_job_just_under_the_limit_starts(environment, begun):
 async def test_old_job_started_by_beehive_continues(environment, pruned):
     """This also applies if the cache holds the job as KubeEdge's CRD returned it, without observedGeneration."""
     cluster = left_over(environment, begun=False, age=0)
-    async with cluster.planner():
-        await cluster.rest()
+    async with cluster.run_controller():
+        await cluster.advance()
     backdate(cluster, 30 * DAY)
     if pruned:
         job = cluster.store.jobs["north"]
         cached = replace(job, status=replace(job.status, observed_generation=0, conditions=None))
         cluster.lists = lambda _: Jobs((cached,))
-    async with cluster.planner():
-        await cluster.rest()
+    async with cluster.run_controller():
+        await cluster.advance()
         assert not cluster.store.jobs["north"].spec.suspend
         assert (cluster.is_cordoned("edge-a"), cluster.writes(PatchNode)) == (True, 1)
 
@@ -152,8 +152,8 @@ async def test_an_old_job_that_has_ended_is_not_held(environment):
     cluster = left_over(environment, begun=False)
     status = msgspec.convert(vector("cr_v1alpha2_nodeupgradejob_failure")["status"], JobStatus)
     cluster.store.jobs["north"] = replace(cluster.store.jobs["north"], status=status)
-    async with cluster.planner():
-        await cluster.rest()
+    async with cluster.run_controller():
+        await cluster.advance()
         assert cluster.store.writes == []
 
 
@@ -162,9 +162,9 @@ async def test_an_old_job_that_has_ended_is_not_held(environment):
 async def test_restored_copy_is_held_until_it_is_resumed(environment, with_status, by_label):
     original = Cluster(environment, "edge-a")
     original.connect("edge-a")
-    async with original.planner():
+    async with original.run_controller():
         original.apply("edge-a", allow_downgrade=True, retry=2)
-        await original.rest(30)
+        await original.advance(30)
         assert original.started(), "a new job starts whatever its retry is"
     saved = original.store.jobs["north"]
     marks = {"annotations": None, "labels": {"velero.io/restore-name": "nightly"}} if by_label else {}
@@ -177,12 +177,12 @@ async def test_restored_copy_is_held_until_it_is_resumed(environment, with_statu
         status=saved.status if with_status else JobStatus(phase=""),
     )
     cluster.connect("edge-a")
-    async with cluster.planner():
-        await cluster.rest(60)
+    async with cluster.run_controller():
+        await cluster.advance(60)
         assert not touched(cluster)
         assert suspension(cluster) == ("True", "Held")
         assert "restored copy" in cluster.status().waiting
         cluster.edit("north", suspend=False)
-        await cluster.rest()
+        await cluster.advance()
         assert cluster.started()
         assert suspension(cluster) == ("False", "Running")

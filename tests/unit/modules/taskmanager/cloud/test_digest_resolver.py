@@ -24,41 +24,41 @@ def sentence(cluster: Cluster) -> str:
 async def test_one_lookup_and_nodes_get_only_the_digests(environment: Environment) -> None:
     cluster = Cluster(environment, "a", "b")
     cluster.connect("a", "b")
-    async with cluster.planner():
+    async with cluster.run_controller():
         cluster.peers.answer(LookUpDigests, lambda _: Digests(FOUND))
         cluster.apply("a", "b", concurrency=2, image_digest_gatter=PINS, image="x.io/kubeedge/pack")
         await cluster.until(lambda: len(cluster.started()) == 2, "both are told")
         asked = cluster.peers.all_of(LookUpDigests)
         assert asked == [LookUpDigests(host="r.io:5000", token="secret", image="x.io/kubeedge/pack", version="v1.23.0")]
     assert cluster.status().digests == FOUND
-    orders = [body for _, body in cluster.told if isinstance(body, StartTask)]
+    orders = [body for _, body in cluster.sent_to_nodes if isinstance(body, StartTask)]
     assert [one.spec.digests for one in orders] == [FOUND, FOUND]
-    assert not any(word in repr(orders) for word in ("secret", "r.io"))
+    assert not any(secret in repr(orders) for secret in ("secret", "r.io"))
 
 
 async def test_new_leader_keeps_the_stored_digests(environment: Environment) -> None:
     """The tag may have moved meanwhile, but all nodes of a job must get the same image."""
     cluster = Cluster(environment, "a", "b")
     cluster.connect("a", "b")
-    async with cluster.planner():
+    async with cluster.run_controller():
         cluster.peers.answer(LookUpDigests, lambda _: Digests(FOUND))
         cluster.apply("a", "b", image_digest_gatter=PINS)
         await cluster.until(cluster.started, "the first is told")
-    async with cluster.planner():
+    async with cluster.run_controller():
         cluster.peers.answer(LookUpDigests, lambda _: Digests({"amd64": f"sha256:{'b' * 64}"}))
         await cluster.until(lambda: len(cluster.started()) == 2, "it is told again")
         assert cluster.peers.all_of(LookUpDigests) == []
-    assert [one.spec.digests for _, one in cluster.told if isinstance(one, StartTask)] == [FOUND, FOUND]
+    assert [one.spec.digests for _, one in cluster.sent_to_nodes if isinstance(one, StartTask)] == [FOUND, FOUND]
 
 
 async def test_permanent_lookup_error_fails_the_job(environment: Environment) -> None:
     cluster = Cluster(environment, "a")
     cluster.connect("a")
-    async with cluster.planner():
+    async with cluster.run_controller():
         cluster.peers.answer(LookUpDigests, lambda _: NoDigests("registry r.io:5000 may not be asked"))
         cluster.apply("a", image_digest_gatter=PINS)
         await cluster.until(lambda: cluster.status().phase == "Failure", "it is refused", limit=5)
-        await cluster.rest(30)
+        await cluster.advance(30)
         assert len(cluster.peers.all_of(LookUpDigests)) == 1
         assert cluster.events() == ["Invalid"]
     assert sentence(cluster) == "spec.imageDigestGatter.registryAPI: registry r.io:5000 may not be asked"
@@ -69,7 +69,7 @@ async def test_transient_lookup_error_is_reported_and_retried(environment: Envir
     cluster = Cluster(environment, "a", "b")
     cluster.connect("a", "b")
     answers: list[DigestsResult] = [NoDigests("registry r.io did not answer", may_pass=True)] * 2
-    async with cluster.planner():
+    async with cluster.run_controller():
         cluster.peers.answer(LookUpDigests, lambda _: answers.pop() if answers else Digests(FOUND))
         cluster.apply("a", image_digest_gatter=PINS)
         cluster.apply("b", name="south")
@@ -83,7 +83,7 @@ async def test_transient_lookup_error_is_reported_and_retried(environment: Envir
 async def test_job_fails_after_five_transient_errors(environment: Environment) -> None:
     cluster = Cluster(environment, "a")
     cluster.connect("a")
-    async with cluster.planner():
+    async with cluster.run_controller():
         cluster.peers.answer(LookUpDigests, lambda _: NoDigests("registry r.io did not answer", may_pass=True))
         cluster.apply("a", image_digest_gatter=PINS)
         await cluster.until(lambda: cluster.status().phase == "Failure", "it gives up", limit=60)
@@ -95,7 +95,7 @@ async def test_retry_starts_a_job_whose_lookup_failed(environment: Environment) 
     """Such a job has no entries to retry, so it must start as if it were new."""
     cluster = Cluster(environment, "a")
     cluster.connect("a")
-    async with cluster.planner():
+    async with cluster.run_controller():
         cluster.peers.answer(LookUpDigests, lambda _: NoDigests("registry r.io did not answer", may_pass=True))
         cluster.apply("a", image_digest_gatter=PINS)
         await cluster.until(lambda: cluster.status().phase == "Failure", "it gives up", limit=120)
@@ -112,26 +112,26 @@ async def test_retry_starts_a_job_whose_lookup_failed(environment: Environment) 
 async def test_deletion_stops_the_lookup(environment: Environment) -> None:
     cluster = Cluster(environment, "a")
     cluster.connect("a")
-    async with cluster.planner():
+    async with cluster.run_controller():
         cluster.peers.answer(LookUpDigests, lambda _: NoDigests("registry r.io did not answer", may_pass=True))
         cluster.apply("a", image_digest_gatter=PINS)
-        await cluster.rest(2)
+        await cluster.advance(2)
         cluster.delete()
         await cluster.until(lambda: not cluster.store.jobs, "it is gone", limit=5)
         asked = len(cluster.peers.all_of(LookUpDigests))
-        await cluster.rest(60)
+        await cluster.advance(60)
         assert len(cluster.peers.all_of(LookUpDigests)) == asked
 
 
 async def test_older_job_keeps_priority_during_its_lookup(environment: Environment) -> None:
     cluster = Cluster(environment, "a", "b")
     cluster.connect("a", "b")
-    async with cluster.planner():
+    async with cluster.run_controller():
         cluster.peers.answer(LookUpDigests, lambda _: asyncio.sleep(5, Digests(FOUND)))
         cluster.apply("a", image_digest_gatter=PINS)
-        await cluster.rest(1.5)
+        await cluster.advance(1.5)
         cluster.apply("a", "b", name="south", version="v1.24.0")
-        await cluster.rest(2)
+        await cluster.advance(2)
         assert cluster.started() == ["b#1"], "the younger one has what the older does not want"
-        await cluster.rest(10)
+        await cluster.advance(10)
         assert (cluster.entry("a").phase, cluster.entry("a", "south").phase) == ("InProgress", "Pending")

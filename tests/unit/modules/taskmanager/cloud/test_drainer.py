@@ -72,31 +72,31 @@ def test_pods_are_chosen_as_by_kubectl(more, settings, outcome):
 @pytest.mark.virtual_time
 async def test_drain_may_take_longer_than_the_nodes_timeout_and_survives_a_leader_change(cluster):
     cluster.protected = {"web"}
-    async with cluster.planner():
+    async with cluster.run_controller():
         cluster.serve()
         cluster.apply("a", drain=Drain(timeout_seconds=300), timeout_seconds=20)
-        await cluster.rest(100)
+        await cluster.advance(100)
         assert (cluster.state(), cluster.evicted) == (("InProgress", True, []), ["db"])
         assert cluster.status().waiting == f"a: draining: Pod shop/web cannot be evicted: {BUDGET.reason}"
-    async with cluster.planner():
+    async with cluster.run_controller():
         cluster.serve()
-        await cluster.rest(100)
+        await cluster.advance(100)
         assert cluster.state() == ("InProgress", True, [])
         cluster.protected.clear()
-        await cluster.rest(10)
+        await cluster.advance(10)
         assert (cluster.state(), cluster.pods) == (("InProgress", True, ["a#1"]), [])
 
 
 @pytest.mark.virtual_time
 async def test_timeout_is_not_restarted_by_a_new_leader(cluster):
     cluster.protected = {"web"}
-    async with cluster.planner():
+    async with cluster.run_controller():
         cluster.serve()
         cluster.apply("a", drain=Drain(timeout_seconds=200))
-        await cluster.rest(100)
-    async with cluster.planner():
+        await cluster.advance(100)
+    async with cluster.run_controller():
         cluster.serve()
-        await cluster.rest(110)
+        await cluster.advance(110)
         assert cluster.state() == ("Failure/DrainFailed", False, [])
         assert cluster.entry("a").reason == f"not drained within 200 s: Pod shop/web cannot be evicted: {BUDGET.reason}"
         cluster.protected.clear()
@@ -107,21 +107,21 @@ async def test_timeout_is_not_restarted_by_a_new_leader(cluster):
 @pytest.mark.virtual_time
 async def test_nothing_is_evicted_while_one_pod_may_not_be(cluster):
     cluster.pods.append(pod("bare", controller=""))
-    async with cluster.planner():
+    async with cluster.run_controller():
         cluster.serve()
         cluster.apply("a", drain=Drain(timeout_seconds=30))
-        await cluster.rest(40)
+        await cluster.advance(40)
         assert (cluster.state(), cluster.evicted) == (("Failure/DrainFailed", False, []), [])
         assert "Pod shop/bare has no controller" in cluster.entry("a").reason
 
 
 @pytest.mark.virtual_time
 async def test_drain_does_not_time_out_while_the_api_server_is_away(cluster):
-    async with cluster.planner():
+    async with cluster.run_controller():
         cluster.serve()
         cluster.peers.answer(ListNodePods, unreachable)
         cluster.apply("a", drain=Drain(timeout_seconds=30))
-        await cluster.rest(100)
+        await cluster.advance(100)
         cluster.serve()
         await cluster.until(cluster.started, "the start", limit=20)
 
@@ -131,14 +131,14 @@ async def test_drain_does_not_time_out_while_the_api_server_is_away(cluster):
 async def test_evictions_stop(cluster, environment, cause):
     cluster.protected = {"web"}
     window = Window(start=rfc3339(environment.now())[11:16], end=rfc3339(environment.now() + 120)[11:16])
-    async with cluster.planner():
+    async with cluster.run_controller():
         cluster.serve()
         cluster.apply("a", drain=Drain(), windows=(window,) if cause == "window" else None, timeout_seconds=100)
-        await cluster.rest(30)
+        await cluster.advance(30)
         if cause == "abort":
             cluster.edit("north", abort=True)
-        await cluster.rest(100)
+        await cluster.advance(100)
         cluster.protected.clear()
-        await cluster.rest(30)
+        await cluster.advance(30)
         expected = "Pending" if cause == "window" else "Skipped/Aborted"
         assert (cluster.state(), cluster.evicted) == ((expected, False, []), ["db"])

@@ -72,37 +72,37 @@ async def test_later_step_delays_the_start_and_is_released(cluster):
         cordoned_at_start.setdefault(request.node, cluster.is_cordoned(request.node))
         return Unreachable("the load balancer does not respond")
 
-    async with cluster.planner():
+    async with cluster.run_controller():
         cluster.peers.answer(StopTraffic, hold_up)
         cluster.apply("a", timeout_seconds=20)
-        await cluster.rest(5)
+        await cluster.advance(5)
         feature = find_feature(LoadBalancer, cluster.manager._reconciler._features)
         assert (cordoned_at_start, feature.nodes) == ({"a": True}, {"a"})
-        await cluster.rest(60)
+        await cluster.advance(60)
         assert (cluster.started(), cluster.entry("a").phase) == ([], "InProgress"), "the timeout has not begun"
         assert cluster.status().waiting == "a: the load balancer does not respond"
         cluster.peers.answer(StopTraffic, lambda _: None)
         await cluster.until(cluster.started, "the node is started", limit=30)
-        await cluster.say("a", success(uid="uid-of-north"))
+        await cluster.deliver("a", success(uid="uid-of-north"))
         await cluster.until(lambda: not cluster.is_cordoned("a"), "the node is uncordoned", limit=10)
         assert feature.nodes == set()
 
 
 async def test_step_can_end_a_node(cluster):
-    async with cluster.planner():
+    async with cluster.run_controller():
         cluster.peers.answer(StopTraffic, lambda request: request.node and Rejected("it is the last backend"))
         cluster.apply("a")
-        await cluster.rest()
+        await cluster.advance()
         assert (cluster.entry("a").phase, cluster.entry("a").reason) == ("Failure", "it is the last backend")
         assert (cluster.started(), cluster.is_cordoned("a")) == ([], False)
 
 
 async def test_new_job_waits_for_a_precheck_and_fails_with_it(cluster):
-    async with cluster.planner():
+    async with cluster.run_controller():
         cluster.peers.answer(StopTraffic, lambda _: Unreachable("no response"))
         cluster.apply("a")
-        await cluster.rest(60)
+        await cluster.advance(60)
         assert cluster.writes() == 0
         cluster.peers.answer(StopTraffic, lambda _: Rejected("no permission"))
-        await cluster.rest(10)
+        await cluster.advance(10)
         assert (cluster.status().reason, cluster.status().conditions[0].message) == ("Invalid", "no permission")

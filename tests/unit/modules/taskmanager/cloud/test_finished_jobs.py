@@ -24,12 +24,12 @@ async def test_only_the_latest_status_stays_in_memory(environment: Environment) 
     """The previous status is just as large: 3 MB for 5,000 nodes."""
     cluster = Cluster(environment, "only-here")
     cluster.connect("only-here")
-    async with cluster.planner():
+    async with cluster.run_controller():
         cluster.apply("only-here")
         await cluster.until(cluster.started, "it is told")
-        await cluster.rest()
+        await cluster.advance()
         assert phases_in_memory() == ["InProgress"]
-        await cluster.say("only-here", success(**MINE))
+        await cluster.deliver("only-here", success(**MINE))
         await cluster.until(lambda: cluster.status().phase == "Completed", "it ends")
-        await cluster.rest()
+        await cluster.advance()
         assert phases_in_memory() == ["Completed"]

@@ -22,7 +22,7 @@ class OtherDefinition:
 
     def __init__(self, cluster: Cluster, installed: bool = True) -> None:
         self.cluster, self.installed, self.writes = cluster, installed, 0
-        cluster.tampers, cluster.lists = self.refuse, self.read
+        cluster.intercept, cluster.lists = self.refuse, self.read
 
     def refuse(self, request: object) -> Rejected | None:
         if not self.installed or not isinstance(request, PatchJobStatus | PatchJob):
@@ -48,9 +48,9 @@ async def test_foreign_crd_is_reported_and_job_resumes_after_fix(environment: En
     cluster = Cluster(environment, "a", "b")
     cluster.connect("a", "b")
     definition = OtherDefinition(cluster)
-    async with cluster.planner():
+    async with cluster.run_controller():
         cluster.apply("a", "b")
-        await cluster.rest(600)
+        await cluster.advance(600)
         assert cluster.events().count("StatusRefused") == 1
         assert "job north cannot be written: the installed CustomResourceDefinition" in cluster.manager.warning
         assert "beehive crd | kubectl apply" in cluster.manager.warning
@@ -66,21 +66,21 @@ async def test_crd_replaced_during_a_job_loses_nothing(environment: Environment)
     cluster = Cluster(environment, "a", "b")
     cluster.connect("a", "b")
     definition = OtherDefinition(cluster, installed=False)
-    async with cluster.planner():
+    async with cluster.run_controller():
         cluster.apply("a", "b", timeout_seconds=3600)
         await cluster.until(lambda: cluster.started() == ["a#1"], "the first is told")
         definition.installed = True
-        await cluster.say("a", success(**MINE))
-        await cluster.rest(300)
+        await cluster.deliver("a", success(**MINE))
+        await cluster.advance(300)
         assert definition.writes > 1
         assert (set(cluster.started()), cluster.cancelled()) == ({"a#1"}, [])
-        assert cluster.seen() == [], "its word stands nowhere"
+        assert cluster.acknowledged() == [], "its word stands nowhere"
         definition.installed = False
         await cluster.until(lambda: cluster.started()[-1] == "b#1", "the second is told", limit=35)
-        await cluster.say("b", success(**MINE))
+        await cluster.deliver("b", success(**MINE))
         await cluster.until(lambda: cluster.status().phase == "Completed", "it ends")
-        await cluster.rest()
-        assert sorted(cluster.seen()) == ["a#1.4", "b#1.4"]
+        await cluster.advance()
+        assert sorted(cluster.acknowledged()) == ["a#1.4", "b#1.4"]
         assert {one.attempt for one in cluster.status().node_status or ()} == {1}
 
 
@@ -89,26 +89,26 @@ async def test_restart_under_foreign_crd_cancels_and_loses_nothing(environment: 
     cluster = Cluster(environment, "a", "b", "c")
     cluster.connect("a", "b", "c")
     definition = OtherDefinition(cluster, installed=False)
-    async with cluster.planner():
+    async with cluster.run_controller():
         cluster.apply("a", "b", "c", timeout_seconds=3600, concurrency=2)
         await cluster.until(lambda: cluster.started() == ["a#1", "b#1"], "two are told")
         cluster.edit("north", suspend=True)
-        await cluster.say("a", success(**MINE))
-        await cluster.until(lambda: cluster.seen() == ["a#1.4"], "one is done, so the third could be told")
+        await cluster.deliver("a", success(**MINE))
+        await cluster.until(lambda: cluster.acknowledged() == ["a#1.4"], "one is done, so the third could be told")
     definition.installed = True
-    async with cluster.planner():
-        await cluster.rest()
-        await cluster.say("b", a_report(2, action="Upgrade", **MINE))
-        await cluster.say("b", LeaseRequest(job="north", attempt=1, action="Upgrade", **MINE))
-        await cluster.say("b", success(**MINE), ticket=7)
-        await cluster.rest(60)
-        assert (cluster.cancelled(), cluster.seen()) == ([], ["a#1.4"])
+    async with cluster.run_controller():
+        await cluster.advance()
+        await cluster.deliver("b", a_report(2, action="Upgrade", **MINE))
+        await cluster.deliver("b", LeaseRequest(job="north", attempt=1, action="Upgrade", **MINE))
+        await cluster.deliver("b", success(**MINE), ticket=7)
+        await cluster.advance(60)
+        assert (cluster.cancelled(), cluster.acknowledged()) == ([], ["a#1.4"])
         assert cluster.answers() == [(7, "not-yet")]
         definition.installed = False
-        await cluster.rest(60)
-        await cluster.say("b", success(**MINE))
-        await cluster.until(lambda: cluster.seen() == ["a#1.4", "b#1.4"], "its word stands")
-        await cluster.rest(60)
+        await cluster.advance(60)
+        await cluster.deliver("b", success(**MINE))
+        await cluster.until(lambda: cluster.acknowledged() == ["a#1.4", "b#1.4"], "its word stands")
+        await cluster.advance(60)
         assert (set(cluster.started()), cluster.cancelled()) == ({"a#1", "b#1"}, [])
         assert cluster.entry("c").phase == "Pending", "the job is suspended"
 
@@ -116,29 +116,29 @@ async def test_restart_under_foreign_crd_cancels_and_loses_nothing(environment: 
 async def test_late_report_under_foreign_crd_is_not_acked(environment: Environment) -> None:
     cluster = Cluster(environment, "a")
     cluster.connect("a")
-    async with cluster.planner():
+    async with cluster.run_controller():
         cluster.apply("a")
-        await cluster.rest(320)
+        await cluster.advance(320)
     definition = OtherDefinition(cluster)
-    async with cluster.planner():
-        await cluster.say("a", success(**MINE))
-        await cluster.rest()
-        assert (cluster.seen(), cluster.entry("a").phase) == ([], "Unknown")
+    async with cluster.run_controller():
+        await cluster.deliver("a", success(**MINE))
+        await cluster.advance()
+        assert (cluster.acknowledged(), cluster.entry("a").phase) == ([], "Unknown")
     definition.installed = False
-    async with cluster.planner():
-        await cluster.say("a", success(**MINE))
-        await cluster.rest()
-        assert (cluster.seen(), cluster.entry("a").phase) == (["a#1.4"], "Successful")
+    async with cluster.run_controller():
+        await cluster.deliver("a", success(**MINE))
+        await cluster.advance()
+        assert (cluster.acknowledged(), cluster.entry("a").phase) == (["a#1.4"], "Successful")
 
 
 async def test_deletion_under_foreign_crd_cancels_the_attempt(environment: Environment) -> None:
     cluster = Cluster(environment, "a")
     cluster.connect("a")
-    async with cluster.planner():
+    async with cluster.run_controller():
         cluster.apply("a")
-        await cluster.rest()
+        await cluster.advance()
     OtherDefinition(cluster)
     cluster.delete_quietly(cluster.store.jobs["north"])
-    async with cluster.planner():
-        await cluster.rest()
+    async with cluster.run_controller():
+        await cluster.advance()
         assert cluster.cancelled()[0] == "a#1"

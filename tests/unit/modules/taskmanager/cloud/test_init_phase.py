@@ -12,7 +12,7 @@ pytestmark = pytest.mark.virtual_time
 def recording_phases(cluster):
     """Return a list that gets the job's stored phase before each write."""
     seen = []
-    cluster.tampers = lambda _: seen.append(cluster.status().phase)
+    cluster.intercept = lambda _: seen.append(cluster.status().phase)
     return seen
 
 
@@ -29,13 +29,13 @@ def recording_phases(cluster):
 async def test_init_is_stored_unless_cloudcore_is_present(environment, setting, detections, has_init):
     cluster = Cluster(environment, "edge-a")
     cluster.connect("edge-a")
-    async with cluster.planner(replace(CONFIG, init_phase=setting), leads=False):
+    async with cluster.run_controller(replace(CONFIG, init_phase=setting), leads=False):
         for present in detections:
             cluster.peers.publish(CloudCoreDetected(present=present))
         cluster.lead()
         seen = recording_phases(cluster)
         cluster.apply("edge-a")
-        await cluster.rest(5)
+        await cluster.advance(5)
         assert ("Init" in seen, cluster.started()) == (has_init, ["edge-a#1"])
         assert cluster.events().count("Started") == 1
 
@@ -51,9 +51,9 @@ async def test_init_is_stored_unless_cloudcore_is_present(environment, setting, 
 )
 async def test_job_that_starts_no_node_skips_init_too(environment, nodes, spec, end):
     cluster = Cluster(environment, "edge-a")
-    async with cluster.planner(replace(CONFIG, init_phase="never")):
+    async with cluster.run_controller(replace(CONFIG, init_phase="never")):
         seen = recording_phases(cluster)
         cluster.apply(*nodes, **spec)
-        await cluster.rest(30)
+        await cluster.advance(30)
         assert "Init" not in seen
         assert (cluster.status().phase, cluster.started()) == (end, [])

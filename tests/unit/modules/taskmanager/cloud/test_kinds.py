@@ -33,9 +33,9 @@ def apply(cluster, spec):
     cluster.peers.publish(OtherJobChanged(job=cluster.store.add_job("north", spec)))
 
 
-def told(cluster, kind):
-    cluster.hear()
-    return [body for _, body in cluster.told if isinstance(body, kind)]
+def sent_of_type(cluster, kind):
+    cluster.collect_sent()
+    return [body for _, body in cluster.sent_to_nodes if isinstance(body, kind)]
 
 
 def updated(**more):
@@ -47,19 +47,19 @@ async def test_pull_leaves_the_node_schedulable_and_keeps_each_images_result(env
     cluster = Cluster(environment, "a", "b", "old")
     cluster.connect("a", "b", features=FEATURES)
     cluster.connect("old", features=RELEASED_FEATURES)
-    async with cluster.planner():
+    async with cluster.run_controller():
         apply(cluster, pull("a", "b", "old", concurrency=3, failureTolerate="1"))
         await cluster.until(lambda: cluster.started() == ["a#1", "b#1"], "the starts")
         assert not cluster.is_cordoned("a")
-        task = told(cluster, StartTask)[0].spec
+        task = sent_of_type(cluster, StartTask)[0].spec
         assert (task.work.images, task.version, task.check_items) == (tuple(IMAGES), "", ("disk",))
         good = tuple(ImageResult(image=name, status="True") for name in IMAGES)
         bad = (good[0], ImageResult(image=IMAGES[1], status="False", reason="not\nfound"), ImageResult(image="other"))
         flow = (result("Check"), result(PULL))
-        await cluster.say("a", a_report(3, uid="uid-of-north", final=True, results=flow, images=good))
-        await cluster.say("b", a_report(3, uid="uid-of-north", final=True, code="PullFailed", images=bad))
+        await cluster.deliver("a", a_report(3, uid="uid-of-north", final=True, results=flow, images=good))
+        await cluster.deliver("b", a_report(3, uid="uid-of-north", final=True, code="PullFailed", images=bad))
         await cluster.until(lambda: cluster.status().phase == "Completed", "the end")
-        await cluster.rest()
+        await cluster.advance()
         assert phases(cluster.status()) == {"a": "Successful", "b": "Failure/PullFailed", "old": "Skipped/AgentTooOld"}
         assert (cluster.entry("a").image_status, cluster.entry("a").action_flow) == (good, flow)
         assert [(one.image, one.reason) for one in cluster.entry("b").image_status] == [
@@ -76,14 +76,14 @@ async def test_pull_leaves_the_node_schedulable_and_keeps_each_images_result(env
 async def test_update_succeeds_only_once_the_nodes_lease_is_renewed(environment):
     cluster, renewal = Cluster(environment, "a"), ["version 1"]
     cluster.connect("a", features=FEATURES)
-    async with cluster.planner():
+    async with cluster.run_controller():
         cluster.peers.answer(GetLeaseRenewal, lambda _: renewal[0])
         apply(cluster, update("a"))
         await cluster.until(cluster.started, "the start")
         assert cluster.is_cordoned("a")
         assert cluster.store.jobs["north"].metadata.finalizers == ("kubeedge.io/configupdatejob-controller",)
-        await cluster.say("a", updated(changes=("modules.edgeHub.heartbeat: 15 -> 30",)))
-        await cluster.rest(60)
+        await cluster.deliver("a", updated(changes=("modules.edgeHub.heartbeat: 15 -> 30",)))
+        await cluster.advance(60)
         assert cluster.status().waiting == "a: verifying: the Node's Lease has not been renewed"
         renewal[0] = "version 2"
         await cluster.until(lambda: cluster.status().phase == "Completed" and not cluster.is_cordoned("a"), "the end")
@@ -97,13 +97,13 @@ async def test_update_succeeds_only_once_the_nodes_lease_is_renewed(environment)
 async def test_update_whose_kubelet_stays_silent_is_rolled_back_although_the_node_is_ready(environment):
     cluster = Cluster(environment, "a", "b")
     cluster.connect("a", "b", features=FEATURES)
-    async with cluster.planner():
+    async with cluster.run_controller():
         cluster.peers.answer(GetLeaseRenewal, lambda _: "version 1")
         apply(cluster, update("a", "b", verify={"timeoutSeconds": 30}))
         await cluster.until(cluster.started, "the start")
-        await cluster.say("a", updated())
-        await cluster.until(lambda: told(cluster, RollBackTask), "the rollback")
-        assert told(cluster, RollBackTask)[0].spec.work == ConfigUpdate(update_fields=FIELDS)
+        await cluster.deliver("a", updated())
+        await cluster.until(lambda: sent_of_type(cluster, RollBackTask), "the rollback")
+        assert sent_of_type(cluster, RollBackTask)[0].spec.work == ConfigUpdate(update_fields=FIELDS)
         assert cluster.started() == ["a#1"]
 
 
@@ -111,12 +111,12 @@ async def test_update_whose_kubelet_stays_silent_is_rolled_back_although_the_nod
 async def test_agent_that_was_downgraded_in_mid_task_is_not_sent_the_task(environment):
     cluster = Cluster(environment, "a")
     cluster.connect("a", features=FEATURES)
-    async with cluster.planner():
+    async with cluster.run_controller():
         apply(cluster, update("a", rollback={"job": "earlier"}))
         await cluster.until(cluster.started, "the start")
-        assert told(cluster, StartTask)[0].spec.work.restores == "earlier"
+        assert sent_of_type(cluster, StartTask)[0].spec.work.restores == "earlier"
         cluster.connect("a", features=RELEASED_FEATURES)
-        await cluster.rest()
+        await cluster.advance()
         assert cluster.started() == ["a#1"]
 
 
@@ -203,16 +203,16 @@ def test_upgrade_of_the_agent_that_may_reboot_waits_for_etcd():
 async def test_rebooting_node_keeps_its_slot_up_to_its_limit_and_then_stops_the_rest(environment):
     cluster = Cluster(environment, "a", "b")
     cluster.connect("a", "b", features=FEATURES)
-    async with cluster.planner():
+    async with cluster.run_controller():
         for name in ("a", "b"):
             cluster.change_node(name, annotations=inventory(allows_reboot=True))
         apply(cluster, decode_spec(REBOOTS, {"nodeNames": ["a", "b"], "timeoutSeconds": 10}))
         await cluster.until(cluster.started, "the start")
-        await cluster.say("a", a_report(2, uid="uid-of-north", results=(result("Check"),), wait_seconds=100.0))
+        await cluster.deliver("a", a_report(2, uid="uid-of-north", results=(result("Check"),), wait_seconds=100.0))
         cluster.disconnect("a")
-        await cluster.rest(105)
+        await cluster.advance(105)
         assert (cluster.status().waiting, cluster.is_cordoned("a")) == ("a (Reboot)", True)
-        await cluster.rest(10)
+        await cluster.advance(10)
         assert phases(cluster.status()) == {"a": "Unknown/TimedOut", "b": "Skipped/BudgetExceeded"}
         assert cluster.entry("a").reason == "The node task has timed out: no report for 110 s"
 
@@ -221,15 +221,15 @@ async def test_rebooting_node_keeps_its_slot_up_to_its_limit_and_then_stops_the_
 async def test_deferred_node_gives_up_its_slot_and_cordon_and_is_asked_again(environment):
     cluster = Cluster(environment, "a", "b")
     cluster.connect("a", "b", features=FEATURES)
-    async with cluster.planner():
+    async with cluster.run_controller():
         cluster.apply("a", "b", failure_tolerate="0")
         await cluster.until(cluster.started, "the start")
         later = a_report(4, uid="uid-of-north", action="", code="Busy", reason="arm is moving", wait_seconds=120.0)
-        await cluster.say("a", later)
-        await cluster.rest()
+        await cluster.deliver("a", later)
+        await cluster.advance()
         assert (cluster.started(), cluster.is_cordoned("a")) == (["a#1", "b#1"], False)
         assert (cluster.entry("a").reason_code, cluster.entry("a").reason) == ("Deferred", "arm is moving")
-        await cluster.say("b", success(uid="uid-of-north"))
-        await cluster.rest(100)
+        await cluster.deliver("b", success(uid="uid-of-north"))
+        await cluster.advance(100)
         assert cluster.status().waiting == "a: arm is moving"
         await cluster.until(lambda: cluster.started() == ["a#1", "b#1", "a#1"], "the second start", 30)

@@ -62,21 +62,21 @@ async def play(cluster: Cluster, seconds: float, counted: list[float]) -> None:
     """Connect the whole fleet and run one job on it, with the final reports spread over `seconds`."""
     nodes = tuple(cluster.store.nodes)
     cluster.connect(*nodes)
-    await cluster.rest(1)
+    await cluster.advance(1)
     counted.clear()
     job = cluster.apply(*nodes, concurrency=len(nodes), failure_tolerate="100%", timeout_seconds=1800)
     await cluster.until(lambda: len(cluster.started()) == len(nodes), "all are told")
-    assert sum(isinstance(body, StartTask) for _, body in cluster.told) == len(nodes)
+    assert sum(isinstance(body, StartTask) for _, body in cluster.sent_to_nodes) == len(nodes)
     for node in nodes:
-        await cluster.say(node, success(uid=job.metadata.uid))
+        await cluster.deliver(node, success(uid=job.metadata.uid))
         await asyncio.sleep(seconds / len(nodes))
     await cluster.until(lambda: cluster.status().phase == "Completed", "the job has ended")
-    await cluster.until(lambda: len(cluster.seen()) == len(nodes), "every word is acknowledged")
+    await cluster.until(lambda: len(cluster.acknowledged()) == len(nodes), "every word is acknowledged")
 
 
 async def test_reconciles_scale_with_writes_not_reports(environment: Environment, looks: list[float]) -> None:
     cluster = Cluster(environment, *names(200))
-    async with cluster.planner():
+    async with cluster.run_controller():
         await play(cluster, 20, looks)
     assert cluster.writes() <= 30, "a write a second"
     assert len(looks) <= 2 * cluster.writes() + 10, f"{len(looks)} looks, {cluster.writes()} writes"
@@ -96,10 +96,10 @@ async def test_dispatch_log_follows_cordons_and_survives_lease_loss(
             logged.append(caplog.messages.count("node dispatched"))
             cluster.lead(0)
 
-    cluster.tampers = deposed_at_the_first_cordon
-    async with cluster.planner():
+    cluster.intercept = deposed_at_the_first_cordon
+    async with cluster.run_controller():
         cluster.apply(*nodes, concurrency=len(nodes))
-        await cluster.rest()
+        await cluster.advance()
     assert logged[0] == 0
     assert caplog.messages.count("node dispatched") == marked
 
@@ -114,8 +114,8 @@ async def test_cordon_window_grows_up_to_the_limit(environment: Environment) -> 
             begun[round(10 * environment.now())] += 1
             await asyncio.sleep(0.1)
 
-    cluster.tampers = takes_a_while
-    async with cluster.planner():
+    cluster.intercept = takes_a_while
+    async with cluster.run_controller():
         cluster.apply(*nodes, concurrency=len(nodes))
         await cluster.until(lambda: len(cluster.started()) == len(nodes), "all are told")
     assert list(begun.values()) == [2, 4, 8, 14, 24, 32, 32]
@@ -124,13 +124,13 @@ async def test_cordon_window_grows_up_to_the_limit(environment: Environment) -> 
 async def test_batch_gets_identical_starts_with_rounded_down_lease(environment: Environment) -> None:
     cluster = Cluster(environment, "a")
     cluster.connect("a")
-    async with cluster.planner():
+    async with cluster.run_controller():
         cluster.apply("a")
         await cluster.until(cluster.started, "it is told")
     job, entry = cluster.store.jobs["north"], cluster.entry("a")
-    told = {now: start_task(job, entry, now) for now in (environment.now() + nth / 1000 for nth in range(1000))}
-    assert len(set(told.values())) <= 11
-    assert all(-1e-6 < lease(job, entry, now) - one.lease_seconds < 0.101 for now, one in told.items())
+    commands = {now: start_task(job, entry, now) for now in (environment.now() + nth / 1000 for nth in range(1000))}
+    assert len(set(commands.values())) <= 11
+    assert all(-1e-6 < lease(job, entry, now) - one.lease_seconds < 0.101 for now, one in commands.items())
 
 
 async def test_status_write_volume_for_600_nodes(environment: Environment, looks: list[float]) -> None:
@@ -147,8 +147,8 @@ async def test_status_write_volume_for_600_nodes(environment: Environment, looks
         stored += len(msgspec.json.encode(cluster.store.jobs[request.name]))
         return answer
 
-    cluster.tampers = measure
-    async with cluster.planner(inbox=20_000):
+    cluster.intercept = measure
+    async with cluster.run_controller(inbox=20_000):
         await play(cluster, 20, looks)
     assert sent <= 2_000 * 600, f"{sent / 600:.0f} bytes sent for each node"
     assert stored <= 20_000 * 600, f"{stored / 600:.0f} bytes rewritten for each node"
@@ -162,7 +162,7 @@ async def test_event_loop_is_not_blocked_with_5000_nodes(environment: Environmen
         cluster = Cluster(environment, *names(5000))
         gc.disable()
         try:
-            async with cluster.planner(inbox=100_000):
+            async with cluster.run_controller(inbox=100_000):
                 await play(cluster, 3, turns)
         finally:
             gc.enable()
@@ -194,10 +194,10 @@ async def test_free_report_counts_while_waiting_job_is_written(
     cluster = Cluster(environment, "a", "b")
     cluster.connect("a", "b")
     mine: dict[str, Any] = {"uid": "uid-of-north"}
-    async with cluster.planner():
+    async with cluster.run_controller():
         cluster.apply("a", "b", concurrency=2, timeout_seconds=3600)
         await cluster.until(lambda: len(cluster.started()) == 2, "they are told")
-        await cluster.say("a", a_report(1, code="Busy", reason="busy with job south, attempt 1", **mine))
+        await cluster.deliver("a", a_report(1, code="Busy", reason="busy with job south, attempt 1", **mine))
         await cluster.until(lambda: phases(cluster.status())["a"] == "Pending/Busy", "it is set back")
         writing: list[PatchJobStatus] = []
 
@@ -206,10 +206,10 @@ async def test_free_report_counts_while_waiting_job_is_written(
             await asyncio.sleep(0.5)
             return cluster.commit(request)
 
-        cluster.tampers = lambda request: late(request) if isinstance(request, PatchJobStatus) else None
-        await cluster.say("b", a_report(2, action="BackUp", **mine))
+        cluster.intercept = lambda request: late(request) if isinstance(request, PatchJobStatus) else None
+        await cluster.deliver("b", a_report(2, action="BackUp", **mine))
         await cluster.until(lambda: writing, "the write with b's progress is under way")
-        await cluster.say("a", success(job="south", uid="uid-of-south"))
+        await cluster.deliver("a", success(job="south", uid="uid-of-south"))
         await cluster.until(lambda: cluster.started().count("a#1") == 2, "it is told again", limit=15)
 
 
@@ -217,11 +217,11 @@ async def test_free_report_counts_while_waiting_job_is_written(
 async def test_disruption_budget_follows_nodes_without_a_scan_of_the_fleet(environment: Environment) -> None:
     cluster = Cluster(environment, "a", "b", "c")
     cluster.connect("a")
-    async with cluster.planner():
+    async with cluster.run_controller():
         cluster.report_node("b", OLD, ready=False)
         cluster.change_node("c", unschedulable=True)
         cluster.apply("a", disruption_budget=DisruptionBudget(max_unavailable=1))
-        await cluster.rest(5)
+        await cluster.advance(5)
         assert "used by b (not Ready), c (cordoned)" in cluster.status().waiting
         cluster.report_node("b", OLD)
         cluster.peers.publish(NodeGone(name="c", uid=cluster.store.nodes.pop("c").metadata.uid))
@@ -232,12 +232,12 @@ async def test_disruption_budget_follows_nodes_without_a_scan_of_the_fleet(envir
 async def test_finished_job_is_not_planned_with_the_next_one(environment, monkeypatch):
     cluster, planned, plain = Cluster(environment, "a"), [], planner.next_status
     cluster.connect("a")
-    async with cluster.planner():
+    async with cluster.run_controller():
         await play(cluster, 1, [])
-        await cluster.rest(5)
+        await cluster.advance(5)
         monkeypatch.setattr(planner, "next_status", lambda job, context: planned.append(job) or plain(job, context))
         cluster.apply("a", name="south")
-        await cluster.rest(5)
+        await cluster.advance(5)
     assert {job.metadata.name for job in planned} == {"south"}
 
 
@@ -245,17 +245,17 @@ async def test_finished_job_is_not_planned_with_the_next_one(environment, monkey
 async def test_sessions_of_nodes_outside_the_open_jobs_cause_no_reconcile(environment, monkeypatch):
     cluster, planned, plain = Cluster(environment, "a", "b"), [], planner.next_status
     cluster.connect("a", "b")
-    async with cluster.planner():
+    async with cluster.run_controller():
         cluster.apply("a")
         await cluster.until(cluster.started, "the first job starts")
-        await cluster.say("a", success(uid="uid-of-north"))
+        await cluster.deliver("a", success(uid="uid-of-north"))
         cluster.apply("b", name="south")
-        await cluster.rest(30)
+        await cluster.advance(30)
         monkeypatch.setattr(planner, "next_status", lambda *arguments: planned.append(1) or plain(*arguments))
         for node, expected in (("a", False), ("b", True)):
             cluster.disconnect(node)
             cluster.connect(node)
-            await cluster.rest(1)
+            await cluster.advance(1)
             assert bool(planned) == expected
 
 
@@ -263,13 +263,13 @@ async def test_sessions_of_nodes_outside_the_open_jobs_cause_no_reconcile(enviro
 async def test_changes_of_nodes_that_no_job_waits_for_share_their_reconciles(environment, looks, node, fewest, most):
     cluster = Cluster(environment, "done", "next", "pending", "outside")
     cluster.connect("done", "next", "pending")
-    async with cluster.planner():
+    async with cluster.run_controller():
         cluster.apply("done", "next", "pending", concurrency=1)
         await cluster.until(cluster.started, "the first node starts")
-        await cluster.say("done", success(uid="uid-of-north"))
-        await cluster.rest(30)
+        await cluster.deliver("done", success(uid="uid-of-north"))
+        await cluster.advance(30)
         looks.clear()
         for patch in range(50):
             cluster.report_node(node, f"v1.22.{patch}")
-            await cluster.rest(0.1)
+            await cluster.advance(0.1)
         assert fewest <= len(looks) <= most

@@ -22,11 +22,11 @@ async def upgrade(cluster: Cluster, *, bad: int) -> None:
     ended = 0
     while ended < len(NODES):
         await cluster.until(lambda: len(cluster.started()) > ended, "more are told")  # noqa: B023
-        told = cluster.started()[ended:]
-        for started in told:
+        new_commands = cluster.started()[ended:]
+        for started in new_commands:
             ended += 1
-            word = rolled_back if ended <= bad else success
-            await cluster.say(started.partition("#")[0], word(uid="uid-of-north"))
+            make_report = rolled_back if ended <= bad else success
+            await cluster.deliver(started.partition("#")[0], make_report(uid="uid-of-north"))
     await cluster.until(lambda: cluster.status().phase == "Completed", "the job ends")
 
 
@@ -35,7 +35,7 @@ async def test_large_job_logs_at_most_three_lines_per_node(
 ) -> None:
     caplog.set_level(logging.INFO)
     cluster = Cluster(environment, *NODES)
-    async with cluster.planner():
+    async with cluster.run_controller():
         await upgrade(cluster, bad=7)
     lines = Counter(record.message for record in caplog.records)
     assert lines["node dispatched"] == 1000
@@ -53,19 +53,24 @@ async def test_failure_is_logged_as_a_warning_with_its_reason(
 ) -> None:
     caplog.set_level(logging.INFO)
     cluster = Cluster(environment, "a")
-    async with cluster.planner():
+    async with cluster.run_controller():
         cluster.connect("a")
         cluster.apply("a", failure_tolerate="100%")
         await cluster.until(lambda: len(cluster.started()) == 1, "it is told")
-        await cluster.say("a", rolled_back(uid="uid-of-north"))
+        await cluster.deliver("a", rolled_back(uid="uid-of-north"))
         await cluster.until(lambda: cluster.status().phase == "Completed", "it ends")
     (failed,) = [record for record in caplog.records if record.message == "node failed"]
     assert failed.levelno == logging.WARNING
     text = beehive_log.TextFormatter().format(failed)
     reason = cluster.entry("a").reason
     assert f'job=north node=a attempt=1 code=RolledBack reason="{reason}"' in text
-    told = msgspec.json.decode(beehive_log.JsonFormatter().format(failed))
-    assert (told["level"], told["module"], told["node"], told["reason"]) == ("warning", "taskmanager", "a", reason)
+    log_entry = msgspec.json.decode(beehive_log.JsonFormatter().format(failed))
+    assert (log_entry["level"], log_entry["module"], log_entry["node"], log_entry["reason"]) == (
+        "warning",
+        "taskmanager",
+        "a",
+        reason,
+    )
 
 
 async def test_ineligible_nodes_are_counted_but_not_logged(
@@ -73,12 +78,12 @@ async def test_ineligible_nodes_are_counted_but_not_logged(
 ) -> None:
     caplog.set_level(logging.INFO)
     cluster = Cluster(environment, "a")
-    async with cluster.planner():
+    async with cluster.run_controller():
         cluster.connect("a")
         cluster.apply("a", *(f"nowhere-{number}" for number in range(50)), failure_tolerate="100%")
         await cluster.until(lambda: len(cluster.started()) == 1, "it is told")
-        await cluster.say("a", success(uid="uid-of-north"))
+        await cluster.deliver("a", success(uid="uid-of-north"))
         await cluster.until(lambda: cluster.status().phase == "Completed", "it ends")
-    told = [record.message for record in caplog.records]
-    assert told == ["job began", "node dispatched", "node upgraded", "job ended"]
+    messages = [record.message for record in caplog.records]
+    assert messages == ["job began", "node dispatched", "node upgraded", "job ended"]
     assert getattr(caplog.records[-1], "failed", None) == 50

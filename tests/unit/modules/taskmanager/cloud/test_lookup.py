@@ -19,8 +19,8 @@ pytestmark = pytest.mark.virtual_time
 @contextlib.asynccontextmanager
 async def leading(environment):
     cluster = Cluster(environment)
-    async with cluster.planner():
-        await cluster.rest()
+    async with cluster.run_controller():
+        await cluster.advance()
         yield cluster, cluster.manager._term
 
 
@@ -45,7 +45,7 @@ async def test_lookup_wakes_the_reconciler_when_it_is_due(environment, answer, s
 
         term.cleanups.append(lambda: lookup.get("a", fetch))
         assert lookup.get("a", fetch) == Pending()
-        await cluster.rest(60)
+        await cluster.advance(60)
         assert (fetched, lookup.peek("a")) == (times, result)
 
 
@@ -56,13 +56,13 @@ async def test_forgotten_keys_get_no_result_and_leave_the_queue(environment):
 
         async def fetch(key):
             fetched.append(key)
-            await cluster.rest(10)
+            await cluster.advance(10)
             return OK
 
         for key in "aabcc":
             lookup.get(key, partial(fetch, key))
         cluster.apply("missing")  # It causes a reconcile.
-        await cluster.rest(60)
+        await cluster.advance(60)
         assert (fetched, results, list(lookup.results())) == (["a", "c"], ["c"], [("c", OK)])
 
 

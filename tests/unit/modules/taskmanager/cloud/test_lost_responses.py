@@ -46,17 +46,17 @@ async def must_go_well(environment: Environment, first: int, watched: bool) -> i
     """Run the job, dropping the responses to write `first` and the next one. Return how many of those were stored."""
     cluster = Cluster(environment, "a", "b")
     cluster.connect("a", "b")
-    cluster.tampers = deaf = Deaf(cluster, first, first + 1, watched=watched)
-    async with cluster.planner():
+    cluster.intercept = deaf = Deaf(cluster, first, first + 1, watched=watched)
+    async with cluster.run_controller():
         cluster.apply("a", "b", timeout_seconds=60)
         await cluster.until(lambda: cluster.started() == ["a#1"], "the first is told", limit=20)
-        await cluster.say("a", success(**MINE))
+        await cluster.deliver("a", success(**MINE))
         await cluster.until(lambda: cluster.started() == ["a#1", "b#1"], "the second is told", limit=20)
-        await cluster.say("b", success(**MINE))
+        await cluster.deliver("b", success(**MINE))
         await cluster.until(lambda: cluster.status().phase == "Completed", "it ends", limit=20)
-        await cluster.rest(60)
+        await cluster.advance(60)
         assert cluster.started() == ["a#1", "b#1"]
-        assert sorted(cluster.seen()) == ["a#1.4", "b#1.4"]
+        assert sorted(cluster.acknowledged()) == ["a#1.4", "b#1.4"]
         assert cluster.events().count("Completed") == 1
         assert cluster.manager.warning == ""
         assert [cluster.history(node) for node in "ab"] == [f"{OLD}->{NEW}"] * 2
@@ -75,16 +75,16 @@ async def test_unanswered_final_write_releases_the_nodes(environment: Environmen
     """An earlier write was never applied, and its claims on the nodes must not remain."""
     cluster = Cluster(environment, "a", "b")
     cluster.connect("a", "b")
-    async with cluster.planner():
+    async with cluster.run_controller():
         cluster.apply("a", "b", concurrency=2, timeout_seconds=3600)
         await cluster.until(lambda: len(cluster.started()) == 2, "both are told")
-        cluster.tampers = deaf = Deaf(cluster)
+        cluster.intercept = deaf = Deaf(cluster)
         deaf.refuses = True
-        await cluster.say("a", success(**MINE))
-        await cluster.rest(3)
+        await cluster.deliver("a", success(**MINE))
+        await cluster.advance(3)
         deaf.refuses = False
         deaf.next()
-        await cluster.say("b", success(**MINE))
+        await cluster.deliver("b", success(**MINE))
         await cluster.until(lambda: cluster.status().phase == "Completed", "it ends")
         cluster.apply("a", "b", name="south", version="v1.24.0", concurrency=2)
         await cluster.until(lambda: len(cluster.started()) == 4, "the younger job has them", limit=10)
@@ -93,13 +93,13 @@ async def test_unanswered_final_write_releases_the_nodes(environment: Environmen
 async def test_late_success_with_lost_response_reaches_history(environment: Environment) -> None:
     cluster = Cluster(environment, "a")
     cluster.connect("a")
-    async with cluster.planner():
+    async with cluster.run_controller():
         cluster.apply("a", timeout_seconds=60)
         await cluster.until(lambda: phases(cluster.status()) == {"a": "Unknown/TimedOut"}, "the deadline has passed")
-        await cluster.rest()
-        cluster.tampers = deaf = Deaf(cluster)
+        await cluster.advance()
+        cluster.intercept = deaf = Deaf(cluster)
         deaf.next()
-        await cluster.say("a", success(**MINE))
+        await cluster.deliver("a", success(**MINE))
         await cluster.until(lambda: cluster.history("a") == f"{OLD}->{NEW}", "its history tells it", limit=60)
         assert phases(cluster.status()) == {"a": "Successful"}
 
@@ -108,11 +108,11 @@ async def test_stored_reports_are_acked_without_another_write(environment: Envir
     """With 5,000 nodes on a slow server, the next write may be a minute away, and the ack does not need it."""
     cluster = Cluster(environment, "a", "b")
     cluster.connect("a", "b")
-    async with cluster.planner(CloudConfig(burst=3, flush=Duration(300))):
+    async with cluster.run_controller(CloudConfig(burst=3, flush=Duration(300))):
         cluster.apply("a", "b", concurrency=2)
         await cluster.until(lambda: len(cluster.started()) == 2, "both are told")
-        cluster.tampers = Deaf(cluster, 1)
-        await cluster.say("a", success(**MINE))
+        cluster.intercept = Deaf(cluster, 1)
+        await cluster.deliver("a", success(**MINE))
         await cluster.until(lambda: phases(cluster.status())["a"] == "Successful", "its word stands")
-        await cluster.rest(5)
-        assert cluster.seen() == ["a#1.4"]
+        await cluster.advance(5)
+        assert cluster.acknowledged() == ["a#1.4"]

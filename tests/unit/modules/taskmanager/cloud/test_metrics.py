@@ -31,21 +31,21 @@ def test_clock_jumps_give_zero_and_unknown_steps_are_skipped() -> None:
 
 async def test_steps_are_observed_once_per_finished_attempt(environment: Environment) -> None:
     cluster = Cluster(environment, "a", "b")
-    async with cluster.planner():
+    async with cluster.run_controller():
         cluster.connect("a", "b")
         cluster.apply("a", "b", concurrency=2, failure_tolerate="100%")
         await cluster.until(lambda: len(cluster.started()) == 2, "both are told")
-        await cluster.say(
+        await cluster.deliver(
             "a", a_report(2, uid="uid-of-north", action="Upgrade", results=(result("Check"), result("BackUp")))
         )
         await cluster.until(lambda: cluster.entry("a").revision == 2, "a word on the way is written")
-        await cluster.say("a", success(0, uid="uid-of-north", results=(result("Upgrade"),)))
-        await cluster.say("a", success(uid="uid-of-north"))
-        await cluster.say("a", success(5, uid="uid-of-north"))
-        await cluster.say("b", rolled_back(uid="uid-of-north"))
-        await cluster.until(lambda: len(cluster.seen()) >= 2, "both are written")
-        await cluster.say("a", success(uid="uid-of-north"))
-        await cluster.rest(60)
+        await cluster.deliver("a", success(0, uid="uid-of-north", results=(result("Upgrade"),)))
+        await cluster.deliver("a", success(uid="uid-of-north"))
+        await cluster.deliver("a", success(5, uid="uid-of-north"))
+        await cluster.deliver("b", rolled_back(uid="uid-of-north"))
+        await cluster.until(lambda: len(cluster.acknowledged()) >= 2, "both are written")
+        await cluster.deliver("a", success(uid="uid-of-north"))
+        await cluster.advance(60)
         spreads = cluster.manager.metrics.histograms(metrics.STEP)
         assert len(spreads) == 10
         counts = {labels: spread.buckets[-1][1] for labels, spread in spreads.items()}
@@ -57,17 +57,17 @@ async def test_steps_are_observed_once_per_finished_attempt(environment: Environ
 
 async def test_pending_reports_and_write_errors_are_counted(environment: Environment) -> None:
     cluster = Cluster(environment, "a")
-    async with cluster.planner():
+    async with cluster.run_controller():
         cluster.connect("a")
         cluster.apply("a", timeout_seconds=3600)
         await cluster.until(lambda: len(cluster.started()) == 1, "it is told")
         read = cluster.manager.metrics
         assert read.numbers(metrics.ERRORS) == {("plan",): 0, ("refused",): 0, ("unanswered",): 0, ("unread",): 0}
-        cluster.tampers = lambda request: unreachable(request) if isinstance(request, PatchJobStatus) else None
-        await cluster.say("a", success(uid="uid-of-north"))
-        await cluster.rest(60)
+        cluster.intercept = lambda request: unreachable(request) if isinstance(request, PatchJobStatus) else None
+        await cluster.deliver("a", success(uid="uid-of-north"))
+        await cluster.advance(60)
         assert read.numbers(metrics.PENDING_REPORTS) == {(): 1}
         assert read.numbers(metrics.ERRORS)["unanswered",] > 1
-        cluster.tampers = lambda request: Rejected("no") if isinstance(request, PatchJobStatus) else None
+        cluster.intercept = lambda request: Rejected("no") if isinstance(request, PatchJobStatus) else None
         await cluster.until(lambda: read.numbers(metrics.ERRORS)["refused",] > 0, "it is refused", limit=120)
-        cluster.tampers = None
+        cluster.intercept = None

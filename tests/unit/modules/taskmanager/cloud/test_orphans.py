@@ -27,7 +27,7 @@ async def cluster(environment, caplog):
 async def start(cluster):
     cluster.apply("a")
     await cluster.until(cluster.started, "a is started")
-    await cluster.rest()
+    await cluster.advance()
 
 
 def outcomes(cluster):
@@ -41,67 +41,75 @@ def logged(caplog):
 
 @pytest.mark.parametrize("when", ["verifying", "unwritten", "deleting", "gone"])
 async def test_success_is_recorded_once(cluster, caplog, when):
-    async with cluster.planner():
+    async with cluster.run_controller():
         await start(cluster)
         if when in ("verifying", "unwritten"):
-            await cluster.say("a", success(uid=UID))
-            await cluster.rest(2 if when == "verifying" else 0)
-        cluster.tampers = unreachable if when == "deleting" else None
+            await cluster.deliver("a", success(uid=UID))
+            await cluster.advance(2 if when == "verifying" else 0)
+        cluster.intercept = unreachable if when == "deleting" else None
         cluster.delete()
-        await cluster.rest()
+        await cluster.advance()
         if when in ("deleting", "gone"):
-            await cluster.say("a", success(uid=UID))
-        cluster.tampers = None
-        await cluster.rest(20)
-        assert (outcomes(cluster), cluster.history("a"), cluster.seen()) == ([UPGRADED], f"{OLD}->{NEW}", ["a#1.4"])
-        await cluster.say("a", success(0, uid=UID), ticket=1)
-        await cluster.rest(20)
+            await cluster.deliver("a", success(uid=UID))
+        cluster.intercept = None
+        await cluster.advance(20)
+        assert (outcomes(cluster), cluster.history("a"), cluster.acknowledged()) == (
+            [UPGRADED],
+            f"{OLD}->{NEW}",
+            ["a#1.4"],
+        )
+        await cluster.deliver("a", success(0, uid=UID), ticket=1)
+        await cluster.advance(20)
         assert (outcomes(cluster), cluster.history("a")) == ([UPGRADED], f"{OLD}->{NEW}")
         assert (logged(caplog), cluster.is_cordoned("a")) == ([("a", "north", "Successful")], False)
 
 
 async def test_failure_is_recorded_by_a_leader_that_never_saw_the_job(cluster, caplog):
-    async with cluster.planner():
-        await cluster.say("a", rolled_back(uid=UID, reason="exited\x1b[2J"))
-        await cluster.rest()
+    async with cluster.run_controller():
+        await cluster.deliver("a", rolled_back(uid=UID, reason="exited\x1b[2J"))
+        await cluster.advance()
         assert outcomes(cluster) == [("UpgradeFailed", "job north (deleted): RolledBack: exited [2J")]
-        assert (logged(caplog), cluster.history("a"), cluster.seen()) == ([("a", "north", "Failure")], "", ["a#1.5"])
+        assert (logged(caplog), cluster.history("a"), cluster.acknowledged()) == (
+            [("a", "north", "Failure")],
+            "",
+            ["a#1.5"],
+        )
 
 
 async def test_success_is_acknowledged_only_once_the_history_is_written(cluster):
-    async with cluster.planner():
-        cluster.tampers = lambda write: unreachable(write) if isinstance(write, PatchNode) else None
-        await cluster.say("a", success(uid=UID))
-        await cluster.rest(30)
-        assert cluster.seen() == []
-        cluster.tampers = None
+    async with cluster.run_controller():
+        cluster.intercept = lambda write: unreachable(write) if isinstance(write, PatchNode) else None
+        await cluster.deliver("a", success(uid=UID))
+        await cluster.advance(30)
+        assert cluster.acknowledged() == []
+        cluster.intercept = None
         await cluster.until(cluster.seen, "the report is acknowledged", limit=15)
         assert cluster.history("a") == f"{OLD}->{NEW}"
 
 
 async def test_text_that_is_no_version_stays_out_of_the_history(cluster):
-    async with cluster.planner():
-        await cluster.say("a", success(uid=UID, to_version="v1;v2->v3"))
-        await cluster.rest()
-        assert (cluster.history("a"), cluster.seen()) == ("", ["a#1.4"])
+    async with cluster.run_controller():
+        await cluster.deliver("a", success(uid=UID, to_version="v1;v2->v3"))
+        await cluster.advance()
+        assert (cluster.history("a"), cluster.acknowledged()) == ("", ["a#1.4"])
 
 
 @pytest.mark.parametrize("knows_job", [True, False], ids=["an older agent", "a leader that never saw the job"])
 async def test_success_of_a_named_target_is_recorded_in_that_target_s_history(cluster, knows_job):
-    async with cluster.planner():
+    async with cluster.run_controller():
         if knows_job:
             cluster.apply("a", target="broker", suspend=True)
-            await cluster.rest()
+            await cluster.advance()
             cluster.delete()
-            await cluster.rest()
-        await cluster.say("a", success(uid=UID, **({} if knows_job else {"target": "broker"})))
-        await cluster.rest()
+            await cluster.advance()
+        await cluster.deliver("a", success(uid=UID, **({} if knows_job else {"target": "broker"})))
+        await cluster.advance()
         annotations = cluster.store.nodes["a"].metadata.annotations
         assert (cluster.history("a"), annotations.get("history.beehive/broker")) == ("", f"{OLD}->{NEW}")
 
 
 async def test_return_to_an_older_version_is_not_called_an_upgrade(cluster):
-    async with cluster.planner():
-        await cluster.say("a", replace(success(uid=UID), from_version=NEW, to_version=OLD))
-        await cluster.rest()
+    async with cluster.run_controller():
+        await cluster.deliver("a", replace(success(uid=UID), from_version=NEW, to_version=OLD))
+        await cluster.advance()
         assert outcomes(cluster) == [("Upgraded", UPGRADED[1].replace(f"upgraded to {NEW}", f"went back to {OLD}"))]

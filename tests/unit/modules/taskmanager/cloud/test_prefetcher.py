@@ -25,16 +25,16 @@ async def cluster(environment):
 
 async def asked(cluster, seconds=5):
     """Return the nodes that were told to prefetch since the last call, and with a minus those told to stop."""
-    await cluster.rest(seconds)
-    cluster.hear()
-    tasks = [(node, body) for node, body in cluster.told if isinstance(body, PrefetchTask)]
-    cluster.told[:] = [one for one in cluster.told if one not in tasks]
+    await cluster.advance(seconds)
+    cluster.collect_sent()
+    tasks = [(node, body) for node, body in cluster.sent_to_nodes if isinstance(body, PrefetchTask)]
+    cluster.sent_to_nodes[:] = [one for one in cluster.sent_to_nodes if one not in tasks]
     return [node if body.spec else f"-{node}" for node, body in tasks]
 
 
 async def report(cluster, node, result="Done", reason="", job="north"):
     uid = cluster.store.jobs[job].metadata.uid
-    await cluster.say(node, PrefetchReport(job=job, uid=uid, result=result, reason=reason))
+    await cluster.deliver(node, PrefetchReport(job=job, uid=uid, result=result, reason=reason))
 
 
 def label(cluster, name, labels):
@@ -47,7 +47,7 @@ def label(cluster, name, labels):
 async def test_nodes_prefetch_within_the_limit_while_none_may_start(cluster, environment, held_by):
     start, end = (rfc3339(environment.now() + seconds)[11:16] for seconds in (7200, 7800))
     spec = {"suspend": True} if held_by == "suspend" else {"windows": (Window(start=start, end=end),)}
-    async with cluster.planner():
+    async with cluster.run_controller():
         cluster.apply(*"abc", prefetch=TWO, **spec)
         assert await asked(cluster) == ["a", "b"]
         await report(cluster, "b")
@@ -62,17 +62,17 @@ async def test_nodes_prefetch_within_the_limit_while_none_may_start(cluster, env
 
 
 async def test_node_starts_only_once_it_has_the_image(cluster):
-    async with cluster.planner():
+    async with cluster.run_controller():
         cluster.apply(*"ab", prefetch=TWO)
         assert await asked(cluster) == ["a", "b"]
         assert (cluster.started(), cluster.status().waiting) == ([], "a, b: the image is being prefetched")
         await report(cluster, "b")
-        await cluster.rest()
+        await cluster.advance()
         assert (cluster.started(), cluster.is_cordoned("a"), cluster.status().prefetched) == (["b#1"], False, 1)
 
 
 async def test_failed_prefetch_is_shown_is_retried_with_backoff_and_costs_no_budget(cluster):
-    async with cluster.planner():
+    async with cluster.run_controller():
         cluster.apply("a", prefetch=ONE, suspend=True, failure_tolerate="0")
         for backoff in (60, 240):
             assert await asked(cluster, 10) == ["a"]
@@ -82,12 +82,12 @@ async def test_failed_prefetch_is_shown_is_retried_with_backoff_and_costs_no_bud
         assert (cluster.status().failed, cluster.entry("a").prefetch) == (0, "Failed")
         assert await asked(cluster, 10) == ["a"]
         await report(cluster, "a")
-        await cluster.rest()
+        await cluster.advance()
         assert (cluster.entry("a").prefetch, cluster.entry("a").reason) == ("Done", "")
 
 
 async def test_node_whose_prefetch_failed_starts_in_its_turn(cluster):
-    async with cluster.planner():
+    async with cluster.run_controller():
         cluster.apply("a", prefetch=ONE)
         await asked(cluster)
         await report(cluster, "a", "Failed", "no such image")
@@ -97,19 +97,19 @@ async def test_node_whose_prefetch_failed_starts_in_its_turn(cluster):
 
 async def test_agent_without_the_feature_is_upgraded_without_a_prefetch(cluster):
     cluster.connect("a")
-    async with cluster.planner():
+    async with cluster.run_controller():
         cluster.apply("a", prefetch=ONE)
         assert (await asked(cluster), cluster.started()) == ([], ["a#1"])
 
 
 async def test_rollback_prefetches_nothing(cluster):
-    async with cluster.planner():
+    async with cluster.run_controller():
         cluster.apply("a", prefetch=ONE, rollback=Rollback())
         assert (await asked(cluster), cluster.started(), cluster.status().prefetched) == ([], ["a#1"], None)
 
 
 async def test_disconnected_node_gives_up_its_slot_and_is_asked_again(cluster):
-    async with cluster.planner():
+    async with cluster.run_controller():
         cluster.apply(*"ab", prefetch=ONE, suspend=True)
         assert await asked(cluster) == ["a"]
         cluster.disconnect("a")
@@ -123,7 +123,7 @@ async def test_disconnected_node_gives_up_its_slot_and_is_asked_again(cluster):
 
 
 async def test_slow_node_keeps_its_slot_and_a_silent_one_loses_it(cluster):
-    async with cluster.planner():
+    async with cluster.run_controller():
         cluster.apply(*"ab", prefetch=ONE, suspend=True)
         assert await asked(cluster) == ["a"]
         for _ in range(20):
@@ -135,7 +135,7 @@ async def test_slow_node_keeps_its_slot_and_a_silent_one_loses_it(cluster):
 
 @pytest.mark.parametrize("end", ["abort", "delete"])
 async def test_downloads_stop_with_their_job(cluster, end):
-    async with cluster.planner():
+    async with cluster.run_controller():
         cluster.apply(*"abc", prefetch=TWO)
         await asked(cluster)
         cluster.edit("north", abort=True) if end == "abort" else cluster.delete()
@@ -143,20 +143,20 @@ async def test_downloads_stop_with_their_job(cluster, end):
 
 
 async def test_new_leader_asks_only_the_remaining_nodes(cluster):
-    async with cluster.planner():
+    async with cluster.run_controller():
         cluster.apply(*"abc", prefetch=ONE, suspend=True)
         await asked(cluster)
         await report(cluster, "a")
         assert await asked(cluster) == ["b"]
-    async with cluster.planner():
+    async with cluster.run_controller():
         assert await asked(cluster) == ["b"]
         await report(cluster, "c")  # It was not asked, so its report does not count.
-        await cluster.rest()
+        await cluster.advance()
         assert cluster.status().prefetched == 1
 
 
 async def test_node_in_progress_for_another_job_does_not_prefetch(cluster):
-    async with cluster.planner():
+    async with cluster.run_controller():
         cluster.apply(*"ab", prefetch=ONE, suspend=True, version="v1.24.0")
         assert await asked(cluster) == ["a"]
         cluster.apply("a", name="urgent", version=NEW)
@@ -164,7 +164,7 @@ async def test_node_in_progress_for_another_job_does_not_prefetch(cluster):
 
 
 async def test_jobs_of_one_rollout_share_the_limit(cluster):
-    async with cluster.planner():
+    async with cluster.run_controller():
         for name, node in (("north", "a"), ("south", "b"), ("alone", "c")):
             cluster.apply(node, name=name, prefetch=ONE, suspend=True)
             label(cluster, name, {} if name == "alone" else {UID_LABEL: "one"})
@@ -175,11 +175,11 @@ async def test_jobs_of_one_rollout_share_the_limit(cluster):
 
 
 async def test_prefetch_job_of_a_rollout_starts_no_node_even_if_it_is_resumed(cluster):
-    async with cluster.planner():
+    async with cluster.run_controller():
         cluster.apply("a", prefetch=ONE, suspend=True)
         label(cluster, "north", {PREFETCH_LABEL: "rest"})
         await asked(cluster)
         await report(cluster, "a")
         cluster.edit("north", suspend=False)
-        await cluster.rest(60)
+        await cluster.advance(60)
         assert (phases(cluster.status()), cluster.status().prefetched) == ({"a": "Pending"}, 1)

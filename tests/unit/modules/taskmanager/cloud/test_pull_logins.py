@@ -26,21 +26,21 @@ def create(cluster, *nodes):
 
 
 def starts(cluster):
-    cluster.hear()
-    return [body for _, body in cluster.told if isinstance(body, StartTask)]
+    cluster.collect_sent()
+    return [body for _, body in cluster.sent_to_nodes if isinstance(body, StartTask)]
 
 
 async def finish(cluster, node):
-    await cluster.rest(REFRESH_SECONDS + 1)
-    await cluster.say(node, a_report(3, uid="uid-of-north", final=True))
+    await cluster.advance(REFRESH_SECONDS + 1)
+    await cluster.deliver(node, a_report(3, uid="uid-of-north", final=True))
 
 
 async def test_changed_secret_reaches_later_nodes_and_a_withdrawn_one_does_not(environment):
     cluster, answer = Cluster(environment, "a", "b", "c"), DOWN
-    async with cluster.planner():
+    async with cluster.run_controller():
         cluster.peers.answer(ReadLogins, lambda _: answer)
         cluster.peers.publish(create(cluster, "a", "b", "c"))
-        await cluster.rest()
+        await cluster.advance()
         assert (cluster.entry("a").phase, starts(cluster)) == ("Pending", [])
         assert cluster.peers.all_of(ReadLogins)[0].secrets == ("a/b", "c/d")
         answer = logins("first-word")
@@ -52,24 +52,24 @@ async def test_changed_secret_reaches_later_nodes_and_a_withdrawn_one_does_not(e
         await finish(cluster, "b")
         await cluster.until(lambda: cluster.status().phase == "Failure", "the end")
         assert (cluster.entry("c").reason_code, cluster.entry("c").reason) == ("PullSecretUnusable", answer.problem)
-        await cluster.rest()
+        await cluster.advance()
         reads = len(cluster.peers.all_of(ReadLogins))
-        await cluster.rest(2 * REFRESH_SECONDS)
+        await cluster.advance(2 * REFRESH_SECONDS)
         assert len(cluster.peers.all_of(ReadLogins)) == reads
-        assert not any("-word" in f"{said!r} {format_body(said)}" for said in cluster.peers.said)
+        assert not any("-word" in f"{message!r} {format_body(message)}" for message in cluster.peers.sent)
     assert [one.logins[0].password for one in starts(cluster)] == ["first-word", "second-word"]
 
 
 async def test_new_leader_repeats_a_start_only_with_its_logins(environment):
     cluster, answer = Cluster(environment, "a"), logins("first")
-    async with cluster.planner():
+    async with cluster.run_controller():
         cluster.peers.answer(ReadLogins, lambda _: answer)
         cluster.peers.publish(create(cluster, "a"))
         await cluster.until(cluster.started, "the start")
-    async with cluster.planner():
+    async with cluster.run_controller():
         answer = DOWN
         cluster.peers.answer(ReadLogins, lambda _: answer)
-        await cluster.rest()
+        await cluster.advance()
         assert len(starts(cluster)) == 1
         answer = logins("second")
         await cluster.until(lambda: len(starts(cluster)) == 2, "the repeated start")

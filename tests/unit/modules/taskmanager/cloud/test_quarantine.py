@@ -27,13 +27,15 @@ def trip(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("modules.taskmanager.cloud.plan.planner.next_status", trips)
 
 
-def trip_on(monkeypatch: pytest.MonkeyPatch, rule: str, word: str) -> None:
-    """Make the task manager's function `rule` raise whenever `word` appears in its arguments."""
+def trip_on(monkeypatch: pytest.MonkeyPatch, rule: str, trigger: str) -> None:
+    """Make the task manager's function `rule` raise whenever `trigger` appears in its arguments."""
     sound = pkgutil.resolve_name(f"modules.taskmanager.{rule}")
-    monkeypatch.setattr(f"modules.taskmanager.{rule}", lambda *given: 1 / 0 if word in repr(given) else sound(*given))
+    monkeypatch.setattr(
+        f"modules.taskmanager.{rule}", lambda *given: 1 / 0 if trigger in repr(given) else sound(*given)
+    )
 
 
-def said(cluster: Cluster) -> str:
+def progressing_reason(cluster: Cluster) -> str:
     """Return the reason of the Progressing condition of the job `north`."""
     return next((one.reason for one in cluster.status().conditions or () if one.type == "Progressing"), "")
 
@@ -44,16 +46,16 @@ async def test_planning_error_quarantines_only_its_job(
     trip(monkeypatch)
     cluster = Cluster(environment, "a", "b")
     cluster.connect("a", "b")
-    async with cluster.planner():
+    async with cluster.run_controller():
         cluster.apply("a")
         cluster.apply("b", name="south")
         await cluster.until(lambda: cluster.started() == ["b#1"], "the other goes on")
-        said = {one.type: one for one in cluster.status().conditions or ()}
-        assert (said["Progressing"].status, said["Progressing"].reason) == ("False", "SetAside")
-        assert cluster.status().waiting == said["Progressing"].message
-        assert "incident" in said["Progressing"].message
+        conditions = {one.type: one for one in cluster.status().conditions or ()}
+        assert (conditions["Progressing"].status, conditions["Progressing"].reason) == ("False", "SetAside")
+        assert cluster.status().waiting == conditions["Progressing"].message
+        assert "incident" in conditions["Progressing"].message
         before = cluster.writes()
-        await cluster.rest(600)
+        await cluster.advance(600)
         assert cluster.writes() - before <= 2, "it is not tried over and over"
         cluster.edit("north", suspend=False)
         await cluster.until(lambda: "a#1" in cluster.started(), "a change of its spec takes it up again")
@@ -64,14 +66,14 @@ async def test_quarantined_job_releases_its_pending_nodes(
 ) -> None:
     cluster = Cluster(environment, "a", "b")
     cluster.connect("a", "b")
-    async with cluster.planner():
+    async with cluster.run_controller():
         cluster.apply("a", "b")
         await cluster.until(cluster.started, "it is told")
         trip(monkeypatch)
-        await cluster.until(lambda: said(cluster) == "SetAside", "it is set aside", limit=400)
+        await cluster.until(lambda: progressing_reason(cluster) == "SetAside", "it is set aside", limit=400)
         cluster.apply("b", "a", name="south", version="v1.24.0")
         await cluster.until(lambda: cluster.started() == ["a#1", "b#1"], "the younger job has it", limit=10)
-        await cluster.rest(600)
+        await cluster.advance(600)
         assert "b#1" in cluster.started()
         assert cluster.started().count("a#1") == 1, "what may be at work is nobody else's"
 
@@ -89,16 +91,16 @@ async def test_quarantine_condition_is_retried_until_stored(
         lost.append(request)
         return unreachable(request)
 
-    async with cluster.planner():
+    async with cluster.run_controller():
         cluster.apply("a")
         await cluster.until(cluster.started, "it is told")
-        await cluster.rest()
+        await cluster.advance()
         trip(monkeypatch)
-        cluster.tampers = loses_three
+        cluster.intercept = loses_three
         cluster.connect("a")
-        await cluster.until(lambda: said(cluster) == "SetAside", "it is said", limit=30)
+        await cluster.until(lambda: progressing_reason(cluster) == "SetAside", "it is said", limit=30)
         before = len(cluster.peers.all_of(PatchJobStatus))
-        await cluster.rest(600)
+        await cluster.advance(600)
         assert len(cluster.peers.all_of(PatchJobStatus)) == before, "once is enough"
 
 
@@ -110,8 +112,8 @@ async def test_permanently_rejected_job_releases_its_nodes(environment: Environm
         is_status = isinstance(request, PatchJobStatus) and request.name == "north"
         return Rejected("status.nodeStatus: Invalid value") if is_status and cluster.status().phase == "Init" else None
 
-    cluster.tampers = refuses
-    async with cluster.planner():
+    cluster.intercept = refuses
+    async with cluster.run_controller():
         cluster.apply("a", "b")
         await cluster.until(lambda: "StatusRefused" in cluster.events(), "its first mark is refused")
         cluster.apply("a", name="south", version="v1.24.0")
@@ -121,10 +123,10 @@ async def test_permanently_rejected_job_releases_its_nodes(environment: Environm
 async def test_deleted_job_with_foreign_finalizer_releases_its_nodes(environment: Environment) -> None:
     cluster = Cluster(environment, "a")
     cluster.connect("a")
-    async with cluster.planner():
+    async with cluster.run_controller():
         job = cluster.apply("a")
         await cluster.until(cluster.started, "it is told")
-        await cluster.rest()
+        await cluster.advance()
         job = cluster.store.jobs["north"]
         kept = (*(job.metadata.finalizers or ()), "example.com/keep")
         meta = msgspec.structs.replace(job.metadata, finalizers=kept, resource_version=cluster.store.next())
@@ -151,12 +153,12 @@ async def test_error_in_report_handling_spares_other_jobs(
     trip_on(monkeypatch, rule, "poison")
     cluster = Cluster(environment, "a", "b")
     cluster.connect("a", "b")
-    async with cluster.planner():
+    async with cluster.run_controller():
         cluster.apply("a")
         for _ in range(5):
-            await cluster.rest()
-            await cluster.say("a", msgspec.structs.replace(success(uid="uid-of-north"), reason="poison"))
-        assert (bool(cluster.seen()), said(cluster) != "SetAside") == (stored, stored)
+            await cluster.advance()
+            await cluster.deliver("a", msgspec.structs.replace(success(uid="uid-of-north"), reason="poison"))
+        assert (bool(cluster.acknowledged()), progressing_reason(cluster) != "SetAside") == (stored, stored)
         assert cluster.writes() == 3, "Init, the mark, and what came of the word, however often it is said"
         cluster.apply("b", name="south")
         await cluster.until(lambda: "b#1" in cluster.started(), "the other goes on", limit=10)
@@ -169,14 +171,14 @@ async def test_error_in_cordon_or_start_spares_other_jobs(
     trip_on(monkeypatch, rule, "north")
     cluster = Cluster(environment, "a", "b")
     cluster.connect("a", "b")
-    async with cluster.planner():
+    async with cluster.run_controller():
         cluster.apply("a", timeout_seconds=60)
-        await cluster.rest()
+        await cluster.advance()
         cluster.apply("b", name="south")
         await cluster.until(lambda: cluster.started() == ["b#1"], "the other goes on", limit=10)
-        await cluster.rest(120)
-        told = [cluster.entry("a").reason, *(one.message for one in cluster.status().conditions or ())]
-        assert any("incident" in one for one in told), "the job says so"
+        await cluster.advance(120)
+        texts = [cluster.entry("a").reason, *(one.message for one in cluster.status().conditions or ())]
+        assert any("incident" in one for one in texts), "the job says so"
         assert 0 < sum("internal error while handling" in one for one in caplog.messages) < 15
 
 
@@ -188,11 +190,11 @@ async def test_error_in_a_planner_step_spares_other_jobs(
     monkeypatch.setattr(Planner, rule, lambda one, job: 1 / 0 if job.metadata.name == "north" else sound(one, job))
     cluster = Cluster(environment, "a", "b")
     cluster.connect("a", "b")
-    async with cluster.planner():
+    async with cluster.run_controller():
         cluster.apply("a")
         cluster.apply("b", name="south")
-        await cluster.until(lambda: said(cluster) == "SetAside", "it is set aside", limit=10)
-        await cluster.rest(60)
+        await cluster.until(lambda: progressing_reason(cluster) == "SetAside", "it is set aside", limit=10)
+        await cluster.advance(60)
         assert cluster.started() == ["b#1"]
 
 
@@ -201,13 +203,13 @@ async def test_quarantined_job_keeps_its_running_nodes(
 ) -> None:
     cluster = Cluster(environment, "a")
     cluster.connect("a")
-    async with cluster.planner():
+    async with cluster.run_controller():
         cluster.apply("a")
         await cluster.until(cluster.started, "it is told")
         trip_on(monkeypatch, "cloud.plan.planner.begins", "north")
         cluster.apply("a", name="south", version="v1.24.0")
-        await cluster.rest(30)
-        assert (said(cluster), cluster.entry("a", "south").phase) == ("SetAside", "Pending")
+        await cluster.advance(30)
+        assert (progressing_reason(cluster), cluster.entry("a", "south").phase) == ("SetAside", "Pending")
 
 
 async def test_report_that_fails_to_merge_is_not_acked(
@@ -216,12 +218,12 @@ async def test_report_that_fails_to_merge_is_not_acked(
     trip_on(monkeypatch, "cloud.plan.reports.merge", "Upgrade")
     cluster = Cluster(environment, "a")
     cluster.connect("a")
-    async with cluster.planner():
+    async with cluster.run_controller():
         cluster.apply("a")
         await cluster.until(cluster.started, "it is told")
-        await cluster.say("a", success(uid="uid-of-north"))
-        await cluster.rest(60)
-        assert (said(cluster), cluster.seen()) == ("SetAside", [])
+        await cluster.deliver("a", success(uid="uid-of-north"))
+        await cluster.advance(60)
+        assert (progressing_reason(cluster), cluster.acknowledged()) == ("SetAside", [])
 
 
 async def test_error_before_digest_lookup_spares_other_jobs(
@@ -230,23 +232,23 @@ async def test_error_before_digest_lookup_spares_other_jobs(
     trip_on(monkeypatch, "cloud.features.images.rules.problems", "r.io")
     cluster = Cluster(environment, "a")
     cluster.connect("a")
-    async with cluster.planner():
+    async with cluster.run_controller():
         cluster.apply("a", image_digest_gatter=ImageDigests(registry_api=RegistryAPI(host="r.io", token="t")))
         cluster.apply("a", name="south")
         await cluster.until(cluster.started, "the other goes on", limit=10)
-        assert said(cluster) == "SetAside"
+        assert progressing_reason(cluster) == "SetAside"
 
 
 async def test_deletion_retries_a_rejected_finalizer_removal(environment: Environment) -> None:
     cluster = Cluster(environment, "a")
     cluster.connect("a")
-    async with cluster.planner():
+    async with cluster.run_controller():
         cluster.apply("a")
         await cluster.until(cluster.started, "it is told")
-        cluster.tampers = lambda write: Rejected("a policy says no") if isinstance(write, PatchJob) else None
+        cluster.intercept = lambda write: Rejected("a policy says no") if isinstance(write, PatchJob) else None
         cluster.delete()
-        await cluster.rest(300)
+        await cluster.advance(300)
         assert (cluster.cancelled(), cluster.is_cordoned("a")) == (["a#1"], False)
         assert "a policy says no" in cluster.manager.warning
-        cluster.tampers = None
+        cluster.intercept = None
         await cluster.until(lambda: not cluster.store.jobs, "it is gone", limit=60)

@@ -34,7 +34,7 @@ async def held_back(cluster: Cluster) -> None:
 
 
 async def still_held_back_until_judged(cluster: Cluster) -> None:
-    await cluster.rest(60)
+    await cluster.advance(60)
     assert phases(cluster.status()) == {"a": "Pending/QuorumAtRisk"}
     assert cluster.started() == []
     judge(cluster)
@@ -43,18 +43,18 @@ async def still_held_back_until_judged(cluster: Cluster) -> None:
 
 async def test_etcd_node_stays_blocked_under_a_new_leader(environment: Environment) -> None:
     cluster = with_member(environment)
-    async with cluster.planner():
+    async with cluster.run_controller():
         await held_back(cluster)
-    async with cluster.planner():
+    async with cluster.run_controller():
         await still_held_back_until_judged(cluster)
 
 
 async def test_etcd_node_stays_blocked_after_brief_lease_loss(environment: Environment) -> None:
     cluster = with_member(environment)
-    async with cluster.planner():
+    async with cluster.run_controller():
         await held_back(cluster)
         cluster.lead(0)
-        await cluster.rest(2)
+        await cluster.advance(2)
         cluster.lead()
         await still_held_back_until_judged(cluster)
 
@@ -63,9 +63,9 @@ async def test_only_etcd_nodes_wait_for_the_first_quorum_result(
     environment: Environment,
 ) -> None:
     cluster = with_member(environment)
-    async with cluster.planner():
+    async with cluster.run_controller():
         cluster.apply("a", "b", concurrency=2)
-        await cluster.rest(60)
+        await cluster.advance(60)
         assert phases(cluster.status()) == {"a": "Pending", "b": "InProgress"}
         assert cluster.started() == ["b#1"]
         assert "a: it is not known whether etcd needs it for its quorum" in cluster.status().waiting
@@ -75,9 +75,9 @@ async def test_only_etcd_nodes_wait_for_the_first_quorum_result(
 
 async def test_etcd_node_waits_without_etcdmanager(environment: Environment) -> None:
     cluster = with_member(environment)
-    async with cluster.planner(left_out=(QuorumEvaluated,)):
+    async with cluster.run_controller(left_out=(QuorumEvaluated,)):
         cluster.apply("a")
-        await cluster.rest(60)
+        await cluster.advance(60)
         assert cluster.started() == []
         assert "this process runs without the module etcdmanager" in cluster.status().waiting
 
@@ -91,18 +91,18 @@ async def test_next_etcd_node_needs_a_probe_after_the_previous_one_has_ended(env
         verdict = QuorumEvaluated(critical_nodes=(), nodes=("a", "b"), voters=3, observed_at=now, valid_until=now + 900)
         cluster.peers.publish(verdict)
 
-    async with cluster.planner():
+    async with cluster.run_controller():
         probed()
         cluster.apply("a", "b", concurrency=2)
-        await cluster.rest(5)
+        await cluster.advance(5)
         assert cluster.started() == []
         probed()
         await cluster.until(cluster.started, "the first one starts")
-        await cluster.rest(5)
+        await cluster.advance(5)
         probed()
-        await cluster.rest(5)
-        await cluster.say("a", success(uid=cluster.store.jobs["north"].metadata.uid))
-        await cluster.rest(60)
+        await cluster.advance(5)
+        await cluster.deliver("a", success(uid=cluster.store.jobs["north"].metadata.uid))
+        await cluster.advance(60)
         assert phases(cluster.status()) == {"a": "Successful", "b": "Pending"}
         assert cluster.status().waiting == "b: waiting for the next probe of the etcd members"
         probed()
@@ -112,16 +112,16 @@ async def test_next_etcd_node_needs_a_probe_after_the_previous_one_has_ended(env
 @pytest.mark.parametrize("allowed", [False, True])
 async def test_started_node_is_cancelled_when_etcd_comes_to_need_it(environment: Environment, allowed: bool) -> None:
     cluster = with_member(environment)
-    async with cluster.planner():
+    async with cluster.run_controller():
         judge(cluster)
         job = cluster.apply("a", allow_quorum_loss=allowed)
         await cluster.until(cluster.started, "it starts")
         judge(cluster, "a")
-        await cluster.rest(5)
+        await cluster.advance(5)
         assert cluster.cancelled() == ([] if allowed else ["a#1"])
         assert phases(cluster.status()) == {"a": "InProgress"}, "it keeps its slot, in case the cancel came too late"
         if not allowed:
-            await cluster.say("a", TaskReport(job="north", uid=job.metadata.uid, attempt=1, revision=2, action=""))
+            await cluster.deliver("a", TaskReport(job="north", uid=job.metadata.uid, attempt=1, revision=2, action=""))
             await cluster.until(lambda: phases(cluster.status()) == {"a": "Pending/QuorumAtRisk"}, "it is requeued")
             judge(cluster)
             await cluster.until(lambda: cluster.started() == ["a#1", "a#1"], "it starts again")

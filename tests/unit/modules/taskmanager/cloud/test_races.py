@@ -34,25 +34,25 @@ async def test_no_start_after_abort_or_deletion(cluster: Cluster, how: str, gap:
         if isinstance(write, PatchJobStatus) and cluster.started():
             await asyncio.sleep(8)
 
-    cluster.tampers = slow
-    async with cluster.planner():
+    cluster.intercept = slow
+    async with cluster.run_controller():
         cluster.apply("a", "b", concurrency=2)
-        await cluster.rest(1.5)
-        await cluster.say("a", a_report(1, uid=UID))
-        await cluster.rest(4)
+        await cluster.advance(1.5)
+        await cluster.deliver("a", a_report(1, uid=UID))
+        await cluster.advance(4)
         assert cluster.started() == ["a#1"]
         assert "a#1" in cluster.cancelled()
 
 
 async def test_retry_ignores_a_node_that_fails_in_the_same_write(cluster: Cluster) -> None:
-    async with cluster.planner(CloudConfig()):
+    async with cluster.run_controller(CloudConfig()):
         cluster.apply("a", "b", failure_tolerate="0")
         await cluster.until(cluster.started, "it is told")
-        await cluster.say("a", a_report(1, uid=UID))
-        await cluster.rest(0.2)
+        await cluster.deliver("a", a_report(1, uid=UID))
+        await cluster.advance(0.2)
         cluster.edit("north", retry=1)
-        await cluster.say("a", rolled_back(uid=UID))
-        await cluster.rest(20)
+        await cluster.deliver("a", rolled_back(uid=UID))
+        await cluster.advance(20)
         assert cluster.started() == ["a#1"]
         assert phases(cluster.status()) == {"a": "Failure/RolledBack", "b": "Skipped/BudgetExceeded"}
 
@@ -71,62 +71,62 @@ async def test_success_during_uncordon_is_recorded_once(cluster: Cluster, fate: 
         answer = cluster.commit(write)
         return unreachable(write) if fate == "answers lost" else answer
 
-    async with cluster.planner():
+    async with cluster.run_controller():
         cluster.apply("a", timeout_seconds=10)
         await cluster.until(cluster.started, "it is told")
-        cluster.tampers = slow
+        cluster.intercept = slow
         await cluster.until(lambda: patches, "the deadline has passed")
-        await cluster.say("a", success(uid=UID))
-        await cluster.rest(120)
+        await cluster.deliver("a", success(uid=UID))
+        await cluster.advance(120)
         assert cluster.history("a") == f"{OLD}->{NEW}"
 
 
 async def test_administrator_cordon_after_manual_uncordon_stays(cluster: Cluster) -> None:
-    async with cluster.planner():
+    async with cluster.run_controller():
         cluster.apply("a")
         for flag in (False, True):
-            await cluster.rest()
+            await cluster.advance()
             cluster.change_node("a", unschedulable=flag)
-    async with cluster.planner():
-        await cluster.say("a", success(uid=UID))
-        await cluster.rest()
+    async with cluster.run_controller():
+        await cluster.deliver("a", success(uid=UID))
+        await cluster.advance()
         assert (cluster.is_cordoned("a"), cluster.holds_annotation("a")) == (True, False)
 
 
 async def test_unnoticed_node_restore_causes_backoff(cluster: Cluster) -> None:
-    cluster.tampers = lambda _: asyncio.sleep(0.05)
-    async with cluster.planner():
+    cluster.intercept = lambda _: asyncio.sleep(0.05)
+    async with cluster.run_controller():
         backup = cluster.store.nodes["a"]
         cluster.change_node("a", annotations={"x": "y"})
-        await cluster.rest()
+        await cluster.advance()
         cluster.store.nodes["a"] = backup
         cluster.apply("a")
-        await cluster.rest(20)
+        await cluster.advance(20)
         assert len(cluster.peers.all_of(PatchNode)) < 20
         assert "restored" in cluster.manager.warning
 
 
 async def test_unnoticed_job_restore_raises_a_warning(cluster: Cluster) -> None:
-    async with cluster.planner():
+    async with cluster.run_controller():
         backup = cluster.apply("a")
-        await cluster.rest()
+        await cluster.advance()
         cluster.store.jobs["north"] = backup
-        await cluster.say("a", success(uid=UID))
-        await cluster.rest(20)
+        await cluster.deliver("a", success(uid=UID))
+        await cluster.advance(20)
         assert "restored" in cluster.manager.warning
 
 
 @pytest.mark.parametrize("lapsed", [False, True])
 async def test_etcd_restore_restarts_agents_but_not_edgecore(cluster: Cluster, lapsed: bool) -> None:
     cluster.connect("b", legacy=True)
-    async with cluster.planner():
+    async with cluster.run_controller():
         backup = cluster.apply("a", "b", concurrency=2)
-        await cluster.rest()
+        await cluster.advance()
         if lapsed:
             cluster.lead(0)
-            await cluster.rest(20)
+            await cluster.advance(20)
         cluster.store.jobs["north"] = backup
         cluster.peers.publish(StoreRestored())
         cluster.lead()
-        await cluster.rest()
+        await cluster.advance()
         assert (cluster.status().in_progress, cluster.started()) == (2, ["a#1", "b#1", "a#1"])

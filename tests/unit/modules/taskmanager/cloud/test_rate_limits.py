@@ -40,8 +40,8 @@ def looks(monkeypatch: pytest.MonkeyPatch) -> list[float]:
 async def test_first_node_starts_without_reconcile_pauses(environment: Environment, looks: list[float]) -> None:
     cluster = Cluster(environment, "a")
     cluster.connect("a")
-    async with cluster.planner():
-        await cluster.rest()
+    async with cluster.run_controller():
+        await cluster.advance()
         looks.clear()
         cluster.apply("a")
         await cluster.until(cluster.started, "it is told")
@@ -52,15 +52,15 @@ async def test_busy_jobs_use_under_a_fifth_of_the_time(environment: Environment,
     nodes = names(40)
     cluster = Cluster(environment, *nodes)
     cluster.connect(*nodes)
-    cluster.tampers = lambda write: asyncio.sleep(0.02 * nodes.index(write.name))  # staggers the responses
-    async with cluster.planner():
+    cluster.intercept = lambda write: asyncio.sleep(0.02 * nodes.index(write.name))  # staggers the responses
+    async with cluster.run_controller():
         uids = {node: cluster.apply(node, name=node).metadata.uid for node in nodes}
         await cluster.until(lambda: len(cluster.started()) == len(nodes), "all are told")
         looks.clear()
         for revision in range(1, 21):
             for node, uid in uids.items():
-                await cluster.say(node, a_report(revision, action="Check", job=node, uid=uid))
-            await cluster.rest(1)
+                await cluster.deliver(node, a_report(revision, action="Check", job=node, uid=uid))
+            await cluster.advance(1)
         assert cluster.writes() > 10 * len(nodes)
         assert len(looks) * COST < (looks[-1] - looks[0]) / 5
 
@@ -80,10 +80,10 @@ async def test_hanging_cordons_delay_others_only_briefly(environment: Environmen
     nodes = names(300)
     cluster = Cluster(environment, *nodes)
     cluster.connect(*nodes)
-    cluster.tampers = lambda write: asyncio.sleep(10 if write.name in nodes[hanging] else 0.01)
-    async with cluster.planner():
+    cluster.intercept = lambda write: asyncio.sleep(10 if write.name in nodes[hanging] else 0.01)
+    async with cluster.run_controller():
         cluster.apply(*nodes, concurrency=len(nodes))
-        await cluster.rest(2)
+        await cluster.advance(2)
         assert len(cluster.started()) == len(nodes) - len(nodes[hanging])
 
 
@@ -92,13 +92,13 @@ async def test_final_events_do_not_wait_for_the_log(environment: Environment) ->
     nodes = names(300)
     cluster = Cluster(environment, *nodes)
     cluster.connect(*nodes)
-    async with cluster.planner(inbox=10_000):
+    async with cluster.run_controller(inbox=10_000):
         uid = cluster.apply(*nodes, concurrency=len(nodes)).metadata.uid
-        await cluster.rest()
+        await cluster.advance()
         for node in nodes:
-            await cluster.say(node, success(uid=uid))
+            await cluster.deliver(node, success(uid=uid))
         await cluster.until(lambda: cluster.status().phase == "Completed", "it ends")
-        await cluster.rest(0.001)
+        await cluster.advance(0.001)
     assert (cluster.events()[-1], cluster.events("Node").count("Upgraded")) == ("Completed", len(nodes))
 
 
@@ -106,11 +106,11 @@ async def test_first_cordons_precede_node_events(environment: Environment) -> No
     nodes = names(20)
     cluster = Cluster(environment, *nodes)
     cluster.connect(*nodes)
-    async with cluster.planner():
+    async with cluster.run_controller():
         cluster.apply(*nodes, concurrency=len(nodes))
         await cluster.until(cluster.started, "the first is told")
         assert not cluster.events("Node")
-        await cluster.rest(0.1)
+        await cluster.advance(0.1)
         assert len(cluster.events("Node")) == len(nodes)
 
 
@@ -127,10 +127,10 @@ async def test_an_eighth_of_a_large_batch_starts_first(
         if isinstance(write, PatchJobStatus):
             found.append((cluster.status().in_progress, len(cluster.started())))
 
-    cluster.tampers = note
-    async with cluster.planner(CloudConfig(), inbox=10_000):
+    cluster.intercept = note
+    async with cluster.run_controller(CloudConfig(), inbox=10_000):
         cluster.apply(*nodes, concurrency=concurrency)
-        await cluster.rest(0.2)
+        await cluster.advance(0.2)
         assert (found, len(cluster.started())) == (writes, concurrency)
 
 
@@ -138,14 +138,14 @@ async def test_queued_cordons_and_lease_renewals_cause_few_reconciles(environmen
     nodes = names(400)
     cluster = Cluster(environment, *nodes)
     cluster.connect(*nodes)
-    cluster.tampers = lambda write: asyncio.sleep(0.9) if write.name in nodes else None
-    async with cluster.planner():
+    cluster.intercept = lambda write: asyncio.sleep(0.9) if write.name in nodes else None
+    async with cluster.run_controller():
         cluster.apply(*nodes, concurrency=len(nodes))
-        await cluster.rest(2)
+        await cluster.advance(2)
         looks.clear()
         for _ in range(10):
             cluster.lead()
-            await cluster.rest(1)
+            await cluster.advance(1)
         assert 100 < len(cluster.started()) < len(nodes)
         assert 1 <= len(looks) <= 3
 
@@ -154,7 +154,7 @@ async def test_responses_wait_for_space_in_the_inbox(environment):
     nodes = names(100)
     cluster = Cluster(environment, *nodes)
     cluster.connect(*nodes)
-    async with cluster.planner(inbox=4):
+    async with cluster.run_controller(inbox=4):
         cluster.apply(*nodes, concurrency=len(nodes))
         await cluster.until(lambda: len(cluster.started()) == len(nodes), "all are started", limit=20)
 
@@ -163,32 +163,32 @@ async def test_responses_wait_for_space_in_the_inbox(environment):
 async def test_only_the_write_that_ends_a_job_is_ahead_of_the_rate_limit(environment, conflicts):
     cluster = Cluster(environment, "a", "b")
     cluster.connect("a", "b")
-    async with cluster.planner(CloudConfig(flush=Duration(60), burst=2)):
+    async with cluster.run_controller(CloudConfig(flush=Duration(60), burst=2)):
         cluster.report_node("b", OLD)
         uid = cluster.apply("a", "b", concurrency=2).metadata.uid
-        await cluster.rest()
+        await cluster.advance()
         for node in "ab":
-            await cluster.say(node, success(uid=uid))
-            await cluster.rest()
-        assert (cluster.writes(), cluster.seen()) == (2, []), "b does not show the new version yet"
+            await cluster.deliver(node, success(uid=uid))
+            await cluster.advance()
+        assert (cluster.writes(), cluster.acknowledged()) == (2, []), "b does not show the new version yet"
         if conflicts:
-            cluster.tampers = lambda write: cluster.edit("north") if isinstance(write, PatchJobStatus) else None
+            cluster.intercept = lambda write: cluster.edit("north") if isinstance(write, PatchJobStatus) else None
         cluster.report_node("b", NEW)
-        await cluster.rest()
+        await cluster.advance()
         assert len(cluster.peers.all_of(PatchJobStatus)) == 3
         assert cluster.status().phase == ("InProgress" if conflicts else "Completed")
-        cluster.tampers = None
-        await cluster.until(lambda: len(cluster.seen()) == 2, "both reports are stored", limit=120)
+        cluster.intercept = None
+        await cluster.until(lambda: len(cluster.acknowledged()) == 2, "both reports are stored", limit=120)
 
 
 async def test_slow_failure_does_not_lower_the_rate_limit(environment):
     cluster = Cluster(environment, "a")
     cluster.connect("a")
-    async with cluster.planner(CloudConfig(burst=1)):
+    async with cluster.run_controller(CloudConfig(burst=1)):
         uid = cluster.apply("a").metadata.uid
-        await cluster.rest()
-        cluster.tampers = lambda _: asyncio.sleep(0.9, Unreachable("no response"))
-        await cluster.say("a", a_report(action="Check", uid=uid))
-        await cluster.rest(0.5)
-        cluster.tampers = None
+        await cluster.advance()
+        cluster.intercept = lambda _: asyncio.sleep(0.9, Unreachable("no response"))
+        await cluster.deliver("a", a_report(action="Check", uid=uid))
+        await cluster.advance(0.5)
+        cluster.intercept = None
         await cluster.until(cluster.seen, "the write is repeated after its backoff", limit=2)

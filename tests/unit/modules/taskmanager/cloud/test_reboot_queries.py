@@ -31,25 +31,25 @@ class Rebooting(Cluster):
             self.change_node(name, annotations=self.inventory)
         spec = decode_spec(REBOOTS, {"nodeNames": ["a", "b"], "ifRequired": True, "drain": {}, "timeoutSeconds": 20})
         self.peers.publish(OtherJobChanged(job=self.store.add_job("north", spec)))
-        await self.rest(5)
+        await self.advance(5)
 
     def asked(self):
-        self.hear()
-        return [node for node, body in self.told if isinstance(body, PrefetchTask)]
+        self.collect_sent()
+        return [node for node, body in self.sent_to_nodes if isinstance(body, PrefetchTask)]
 
     async def answer(self, node, result, **more):
-        await self.say(node, PrefetchReport(job="north", uid="uid-of-north", result=result, **more))
-        await self.rest(5)
+        await self.deliver(node, PrefetchReport(job="north", uid="uid-of-north", result=result, **more))
+        await self.advance(5)
 
 
 async def test_only_the_host_that_needs_a_reboot_is_drained_also_after_a_leader_change(environment):
     cluster = Rebooting(environment)
-    async with cluster.planner():
+    async with cluster.run_controller():
         await cluster.begin()
         assert (cluster.asked(), cluster.is_cordoned("a")) == (["a"], False)
-    async with cluster.planner():
+    async with cluster.run_controller():
         cluster.serve()
-        await cluster.rest(5)
+        await cluster.advance(5)
         await cluster.answer("a", "Failed", code="RebootNotRequired")
         await cluster.answer("b", "Done")
         assert phases(cluster.status()) == {"a": "Skipped/RebootNotRequired", "b": "InProgress"}
@@ -59,14 +59,14 @@ async def test_only_the_host_that_needs_a_reboot_is_drained_also_after_a_leader_
 @pytest.mark.parametrize("is_silent", [False, True])
 async def test_host_that_cannot_tell_is_started(environment, is_silent):
     cluster = Rebooting(environment)
-    async with cluster.planner():
+    async with cluster.run_controller():
         await cluster.begin()
-        await (cluster.rest(TIMEOUT_SECONDS) if is_silent else cluster.answer("a", "Failed", code="CheckFailed"))
+        await (cluster.advance(TIMEOUT_SECONDS) if is_silent else cluster.answer("a", "Failed", code="CheckFailed"))
         assert (cluster.drained, cluster.started()) == (["a"], ["a#1"])
 
 
 async def test_released_agent_is_neither_asked_nor_drained_for_nothing(environment):
     cluster = Rebooting(environment, tuple(one for one in FEATURES if one != REBOOT_QUERY_FEATURE))
-    async with cluster.planner():
+    async with cluster.run_controller():
         await cluster.begin()
         assert (set(phases(cluster.status()).values()), cluster.asked()) == ({"Skipped/RebootNotRequired"}, [])

@@ -20,20 +20,20 @@ MINE: dict[str, Any] = {"uid": "uid-of-north"}
 async def test_job_completes_with_success_rollback_and_skip(environment: Environment) -> None:
     cluster = Cluster(environment, "a", "b", "c")
     cluster.connect("a", "b")
-    async with cluster.planner():
+    async with cluster.run_controller():
         cluster.apply("a", "b", "c", concurrency=2, failure_tolerate="0.5")
         await cluster.until(lambda: len(cluster.started()) == 2, "two nodes are told")
         assert cluster.is_cordoned("a")
-        await cluster.say("a", success(**MINE))
-        await cluster.say("b", rolled_back(**MINE))
+        await cluster.deliver("a", success(**MINE))
+        await cluster.deliver("b", rolled_back(**MINE))
         await cluster.until(lambda: cluster.status().phase == "Completed", "the job ends")
-        await cluster.rest()
+        await cluster.advance()
         assert phases(cluster.status()) == {
             "a": "Successful",
             "b": "Failure/RolledBack",
             "c": "Skipped/NotConnected",
         }
-        assert sorted(cluster.seen()) == ["a#1.4", "b#1.5"]
+        assert sorted(cluster.acknowledged()) == ["a#1.4", "b#1.5"]
         assert [cluster.is_cordoned(node) for node in "abc"] == [False, False, False]
         assert [cluster.history(node) for node in "abc"] == [f"{OLD}->{NEW}", "", ""]
         assert cluster.started() == ["a#1", "b#1"], "nobody was told twice"
@@ -50,25 +50,25 @@ async def test_job_completes_with_success_rollback_and_skip(environment: Environ
 async def test_job_fails_when_failure_budget_is_exceeded(environment: Environment) -> None:
     cluster = Cluster(environment, "a", "b", "c")
     cluster.connect("a", "b", "c")
-    async with cluster.planner():
+    async with cluster.run_controller():
         cluster.apply("a", "b", "c", failure_tolerate="0")
         await cluster.until(lambda: cluster.started() == ["a#1"], "the first is told")
-        await cluster.say("a", rolled_back(**MINE))
+        await cluster.deliver("a", rolled_back(**MINE))
         await cluster.until(lambda: cluster.status().phase == "Failure", "the job ends")
         assert cluster.status().reason == "BudgetExceeded"
-        await cluster.rest()
+        await cluster.advance()
         assert cluster.started() == ["a#1"]
 
 
 async def test_order_is_finalizer_init_assign_cordon_start(environment: Environment) -> None:
     cluster = Cluster(environment, "a")
     cluster.connect("a")
-    async with cluster.planner():
+    async with cluster.run_controller():
         cluster.apply("a")
         await cluster.until(cluster.started, "it is told")
         kinds = [
             type(one)
-            for one in cluster.peers.said
+            for one in cluster.peers.sent
             if isinstance(one, PatchJob | PatchJobStatus | PatchNode | SendToNode)
         ]
         assert kinds == [PatchJob, PatchJobStatus, PatchJobStatus, PatchNode, SendToNode]
@@ -85,10 +85,10 @@ async def test_no_start_before_assignment_is_stored(environment: Environment) ->
             await gate.wait()
         return cluster.commit(request)  # type: ignore[arg-type]
 
-    cluster.tampers = slow
-    async with cluster.planner():
+    cluster.intercept = slow
+    async with cluster.run_controller():
         cluster.apply("a")
-        await cluster.rest(20)
+        await cluster.advance(20)
         assert cluster.started() == []
         assert not cluster.is_cordoned("a")
         gate.set()
@@ -105,15 +105,15 @@ async def test_no_start_before_cordon_is_applied(environment: Environment) -> No
             await gate.wait()
         return cluster.commit(request)  # type: ignore[arg-type]
 
-    cluster.tampers = slow
-    async with cluster.planner():
+    cluster.intercept = slow
+    async with cluster.run_controller():
         cluster.apply("a", "b", concurrency=2)
         await cluster.until(cluster.started, "one is told")
-        await cluster.say("a", LeaseRequest(job="north", attempt=1, action="Upgrade", **MINE))
-        await cluster.rest(20)
+        await cluster.deliver("a", LeaseRequest(job="north", attempt=1, action="Upgrade", **MINE))
+        await cluster.advance(20)
         cluster.disconnect("a")
         cluster.connect("a")
-        await cluster.rest(1)
+        await cluster.advance(1)
         assert cluster.started() == ["b#1"], "each as soon as its own cordon stands, and not before"
         gate.set()
         await cluster.until(lambda: cluster.started() == ["b#1", "a#1"], "then the other")
@@ -128,8 +128,8 @@ async def test_slow_write_does_not_block_other_jobs(environment: Environment) ->
             await asyncio.sleep(3600)
         return cluster.commit(request)  # type: ignore[arg-type]
 
-    cluster.tampers = hangs
-    async with cluster.planner():
+    cluster.intercept = hangs
+    async with cluster.run_controller():
         cluster.apply("a")
         cluster.apply("b", name="south")
         await cluster.until(lambda: cluster.started() == ["b#1"], "the other is told", limit=5)
@@ -139,36 +139,36 @@ async def test_reports_share_a_write_and_are_acked_after_it(environment: Environ
     names = [f"n{number}" for number in range(50)]
     cluster = Cluster(environment, *names)
     cluster.connect(*names)
-    async with cluster.planner():
+    async with cluster.run_controller():
         cluster.apply(*names, concurrency=50)
         await cluster.until(lambda: len(cluster.started()) == 50, "all are told")
         before = cluster.writes()
         for name in names:
-            await cluster.say(name, a_report(1, **MINE))
-        assert cluster.seen() == []
-        await cluster.until(lambda: len(cluster.seen()) == 50, "all are acknowledged")
+            await cluster.deliver(name, a_report(1, **MINE))
+        assert cluster.acknowledged() == []
+        await cluster.until(lambda: len(cluster.acknowledged()) == 50, "all are acknowledged")
         assert cluster.writes() - before <= 2
         for name in names:
-            await cluster.say(name, success(4, **MINE))
+            await cluster.deliver(name, success(4, **MINE))
         await cluster.until(lambda: cluster.status().phase == "Completed", "the job ends")
         assert cluster.writes() <= 7
-        await cluster.rest()
+        await cluster.advance()
         assert cluster.writes(PatchNode) == 100
 
 
 async def test_status_writes_are_rate_limited(environment: Environment) -> None:
     cluster = Cluster(environment, "a")
     cluster.connect("a")
-    async with cluster.planner():
+    async with cluster.run_controller():
         cluster.apply("a", timeout_seconds=3600)
         await cluster.until(cluster.started, "it is told")
         begin, before = environment.now(), cluster.writes()
         for revision in range(1, 101):
-            await cluster.say("a", a_report(revision, **MINE))
+            await cluster.deliver("a", a_report(revision, **MINE))
             await asyncio.sleep(0.1)
-        await cluster.until(lambda: "a#1.100" in cluster.seen(), "the last is acknowledged")
+        await cluster.until(lambda: "a#1.100" in cluster.acknowledged(), "the last is acknowledged")
         assert cluster.writes() - before <= 3 + (environment.now() - begin) + 1
-        assert len(cluster.seen()) == 100, "every one is acknowledged"
+        assert len(cluster.acknowledged()) == 100, "every one is acknowledged"
 
 
 async def test_failed_slow_writes_do_not_lower_the_write_rate(
@@ -182,36 +182,36 @@ async def test_failed_slow_writes_do_not_lower_the_write_rate(
         await asyncio.sleep(20)
         return unreachable(None)
 
-    async with cluster.planner():
+    async with cluster.run_controller():
         cluster.apply("a", timeout_seconds=3600)
         await cluster.until(cluster.started, "it is told")
-        cluster.tampers = lambda request: hang(request) if isinstance(request, PatchJobStatus) else None
+        cluster.intercept = lambda request: hang(request) if isinstance(request, PatchJobStatus) else None
         for revision in range(1, 7):
-            await cluster.say("a", a_report(revision, **MINE))
+            await cluster.deliver("a", a_report(revision, **MINE))
             await asyncio.sleep(20)
-        cluster.tampers = None
-        await cluster.until(lambda: "a#1.6" in cluster.seen(), "it stands soon", limit=55)
+        cluster.intercept = None
+        await cluster.until(lambda: "a#1.6" in cluster.acknowledged(), "it stands soon", limit=55)
 
 
 async def test_lease_is_the_remaining_time_and_renewed_by_acks(environment: Environment) -> None:
     cluster = Cluster(environment, "a")
     cluster.connect("a")
-    async with cluster.planner():
+    async with cluster.run_controller():
         cluster.apply("a", timeout_seconds=100)
         await cluster.until(cluster.started, "it is told")
-        (order,) = [body for _, body in cluster.told if isinstance(body, StartTask)]
+        (order,) = [body for _, body in cluster.sent_to_nodes if isinstance(body, StartTask)]
         assert 98 <= order.lease_seconds <= 100
-        await cluster.rest(50)
+        await cluster.advance(50)
         cluster.disconnect("a")
         cluster.connect("a")
         await cluster.until(lambda: len(cluster.started()) == 2, "it is told again in a new session")
-        again = [body for _, body in cluster.told if isinstance(body, StartTask)][-1]
+        again = [body for _, body in cluster.sent_to_nodes if isinstance(body, StartTask)][-1]
         assert again.attempt == order.attempt
         assert 40 <= again.lease_seconds <= 51
-        await cluster.say("a", a_report(1, **MINE))
-        seen = await cluster.peers.heard(SendToNode)
+        await cluster.deliver("a", a_report(1, **MINE))
+        seen = await cluster.peers.receive(SendToNode)
         while not hasattr(seen.body, "revision"):
-            seen = await cluster.peers.heard(SendToNode)
+            seen = await cluster.peers.receive(SendToNode)
         assert 95 <= seen.body.lease_seconds <= 100  # type: ignore[union-attr]
         assert seen.answers == "m"
 
@@ -219,7 +219,7 @@ async def test_lease_is_the_remaining_time_and_renewed_by_acks(environment: Envi
 async def test_silent_node_times_out_and_is_cancelled_and_uncordoned(environment: Environment) -> None:
     cluster = Cluster(environment, "a", "b")
     cluster.connect("a", "b")
-    async with cluster.planner():
+    async with cluster.run_controller():
         cluster.apply("a", "b", timeout_seconds=30, failure_tolerate="1")
         await cluster.until(lambda: cluster.started() == ["a#1", "b#1"], "the slot is free again", limit=40)
         assert phases(cluster.status()) == {"a": "Unknown/TimedOut", "b": "InProgress"}
@@ -230,12 +230,12 @@ async def test_silent_node_times_out_and_is_cancelled_and_uncordoned(environment
 async def test_suspend_and_resume(environment: Environment) -> None:
     cluster = Cluster(environment, "a", "b")
     cluster.connect("a", "b")
-    async with cluster.planner():
+    async with cluster.run_controller():
         cluster.apply("a", "b")
         await cluster.until(cluster.started, "the first is told")
         cluster.edit("north", suspend=True)
-        await cluster.say("a", success(**MINE))
-        await cluster.rest(30)
+        await cluster.deliver("a", success(**MINE))
+        await cluster.advance(30)
         assert cluster.started() == ["a#1"]
         assert phases(cluster.status()) == {"a": "Successful", "b": "Pending"}
         cluster.edit("north", suspend=False)
@@ -245,14 +245,14 @@ async def test_suspend_and_resume(environment: Environment) -> None:
 async def test_abort_cancels_running_nodes_once_and_ends_job(environment: Environment) -> None:
     cluster = Cluster(environment, "a", "b")
     cluster.connect("a", "b")
-    async with cluster.planner():
+    async with cluster.run_controller():
         cluster.apply("a", "b")
         await cluster.until(cluster.started, "the first is told")
         cluster.edit("north", abort=True)
         await cluster.until(lambda: cluster.cancelled() == ["a#1"], "it is told to stop")
-        await cluster.say("a", a_report(3, final=True, code="Aborted", **MINE))
+        await cluster.deliver("a", a_report(3, final=True, code="Aborted", **MINE))
         await cluster.until(lambda: cluster.status().phase == "Failure", "the job ends")
-        await cluster.rest()
+        await cluster.advance()
         assert (cluster.status().reason, cluster.cancelled()) == ("Aborted", ["a#1"])
         assert phases(cluster.status()) == {"a": "Skipped/Aborted", "b": "Skipped/Aborted"}
         assert not cluster.is_cordoned("a")
@@ -261,33 +261,33 @@ async def test_abort_cancels_running_nodes_once_and_ends_job(environment: Enviro
 async def test_retry_runs_the_next_attempt(environment: Environment) -> None:
     cluster = Cluster(environment, "a")
     cluster.connect("a")
-    async with cluster.planner():
+    async with cluster.run_controller():
         cluster.apply("a")
         await cluster.until(cluster.started, "it is told")
-        await cluster.say("a", rolled_back(**MINE))
+        await cluster.deliver("a", rolled_back(**MINE))
         await cluster.until(lambda: cluster.status().phase == "Failure", "the job ends")
         cluster.edit("north", retry=1)
         await cluster.until(lambda: cluster.started() == ["a#1", "a#2"], "it is told again")
-        await cluster.say("a", success(9, **MINE), "late")
-        await cluster.say("a", success(1, attempt=2, **MINE))
+        await cluster.deliver("a", success(9, **MINE), "late")
+        await cluster.deliver("a", success(1, attempt=2, **MINE))
         await cluster.until(lambda: cluster.status().phase == "Completed", "the job ends")
-        assert cluster.seen() == ["a#1.5", "a#1.9", "a#2.1"]
-        await cluster.rest()
+        assert cluster.acknowledged() == ["a#1.5", "a#1.9", "a#2.1"]
+        await cluster.advance()
         assert cluster.history("a") == f"{OLD}->{NEW}"
 
 
 async def test_busy_node_is_restarted_when_free(environment: Environment) -> None:
     cluster = Cluster(environment, "a")
     cluster.connect("a")
-    async with cluster.planner():
+    async with cluster.run_controller():
         cluster.apply("a", timeout_seconds=3600)
         await cluster.until(cluster.started, "it is told")
-        await cluster.say("a", a_report(1, code="Busy", reason="busy with keadm, pid 7", **MINE))
+        await cluster.deliver("a", a_report(1, code="Busy", reason="busy with keadm, pid 7", **MINE))
         await cluster.until(lambda: phases(cluster.status()) == {"a": "Pending/Busy"}, "it is set back")
         await cluster.until(lambda: not cluster.is_cordoned("a"), "it is uncordoned")
         assert cluster.cancelled() == [], "it does nothing that could be cancelled"
         assert cluster.status().waiting == "a: busy with keadm, pid 7"
-        await cluster.say("a", a_report(2, action="", **MINE))
+        await cluster.deliver("a", a_report(2, action="", **MINE))
         await cluster.until(lambda: cluster.started() == ["a#1", "a#1"], "it is told again", limit=10)
         assert cluster.entry("a").phase == "InProgress"
 
@@ -296,13 +296,13 @@ async def test_briefly_busy_node_is_restarted(environment: Environment) -> None:
     """The Busy and free reports share a write, so no reconcile ever sees the node unassigned."""
     cluster = Cluster(environment, "a")
     cluster.connect("a")
-    async with cluster.planner():
+    async with cluster.run_controller():
         cluster.apply("a")
         await cluster.until(cluster.started, "it is told")
-        await cluster.say("a", a_report(1, action="", code="Busy", **MINE))
-        await cluster.say("a", a_report(2, action="", **MINE))
+        await cluster.deliver("a", a_report(1, action="", code="Busy", **MINE))
+        await cluster.deliver("a", a_report(2, action="", **MINE))
         await cluster.until(lambda: cluster.started() == ["a#1", "a#1"], "it is told again", limit=5)
-        await cluster.rest()
+        await cluster.advance()
         assert cluster.started() == ["a#1", "a#1"]
         assert cluster.cancelled() == [], "it does not work on anything"
 
@@ -323,10 +323,10 @@ async def test_spec_edit_during_a_write_is_respected(environment: Environment) -
             return stale[0]
         return None
 
-    cluster.tampers = edit_first
-    async with cluster.planner():
+    cluster.intercept = edit_first
+    async with cluster.run_controller():
         cluster.apply("a", "b")
-        await cluster.rest(20)
+        await cluster.advance(20)
         assert isinstance(stale[0], Conflict)
         assert cluster.started() == []
         assert cluster.store.jobs["north"].spec.suspend
@@ -345,36 +345,36 @@ async def test_permanently_rejected_write_is_not_repeated(environment: Environme
             return Rejected("status.nodeStatus[0].reasonCode: too long")
         return None
 
-    cluster.tampers = refuse
-    async with cluster.planner():
+    cluster.intercept = refuse
+    async with cluster.run_controller():
         cluster.apply("a", "b", concurrency=2, timeout_seconds=36000, failure_tolerate="1")
         await cluster.until(lambda: len(cluster.started()) == 2, "both are told")
-        await cluster.say("a", rolled_back(**MINE))
-        await cluster.rest(300)
+        await cluster.deliver("a", rolled_back(**MINE))
+        await cluster.advance(300)
         assert len(refused) == 1
-        assert cluster.seen() == [], "what is not stored is not acknowledged"
+        assert cluster.acknowledged() == [], "what is not stored is not acknowledged"
         assert "StatusRefused" in cluster.events()
         refused.extend([refused[0]] * 5)
-        await cluster.say("b", success(**MINE))
+        await cluster.deliver("b", success(**MINE))
         await cluster.until(lambda: cluster.status().phase == "Completed", "something else is tried, with both")
-        await cluster.rest()
-        assert sorted(cluster.seen()) == ["a#1.5", "b#1.4"]
+        await cluster.advance()
+        assert sorted(cluster.acknowledged()) == ["a#1.5", "b#1.4"]
 
 
 async def test_forbidden_write_is_reported_and_retried(environment: Environment) -> None:
     """A 403 ends when permissions are granted, so the report must not have to wait for a spec edit."""
     cluster = Cluster(environment, "a")
     cluster.connect("a")
-    async with cluster.planner():
+    async with cluster.run_controller():
         cluster.apply("a", timeout_seconds=36000)
         await cluster.until(cluster.started, "it is told")
         forbidden = Rejected("cannot patch resource nodeupgradejobs/status", may_pass=True)
-        cluster.tampers = lambda request: forbidden if isinstance(request, PatchJobStatus) else None
-        await cluster.say("a", success(**MINE))
-        await cluster.rest(300)
+        cluster.intercept = lambda request: forbidden if isinstance(request, PatchJobStatus) else None
+        await cluster.deliver("a", success(**MINE))
+        await cluster.advance(300)
         assert cluster.manager.warning == "job north cannot be written: cannot patch resource nodeupgradejobs/status"
         assert cluster.events().count("StatusRefused") == 1
-        assert cluster.seen() == []
-        cluster.tampers = None
-        await cluster.until(lambda: cluster.seen() == ["a#1.4"], "it stands, and is acknowledged", limit=35)
+        assert cluster.acknowledged() == []
+        cluster.intercept = None
+        await cluster.until(lambda: cluster.acknowledged() == ["a#1.4"], "it stands, and is acknowledged", limit=35)
         assert (cluster.status().phase, cluster.manager.warning) == ("Completed", "")

@@ -32,7 +32,7 @@ class Host:
         self._by_hand = False
         self._revision = 0
         """The last revision reported before the current attempt began."""
-        self._words: dict[Key, TaskReport] = {}
+        self._reports: dict[Key, TaskReport] = {}
         """The last report of each attempt."""
         self._unseen: set[Key] = set()
 
@@ -44,41 +44,43 @@ class Host:
             if not self._by_hand:
                 uid, attempt = self.runs[-1]
                 name = uid.removeprefix("uid-of-")
-                word = success(self._revision + 4, job=name, uid=uid, attempt=attempt, to_version=VERSIONS[name])
-                self._say(word)
-            for word in [word for word in self._words.values() if word.code == "Busy"]:
-                self._say(msgspec.structs.replace(word, revision=word.revision + 1, code=""))
+                report = success(self._revision + 4, job=name, uid=uid, attempt=attempt, to_version=VERSIONS[name])
+                self._queue_report(report)
+            for report in [report for report in self._reports.values() if report.code == "Busy"]:
+                self._queue_report(msgspec.structs.replace(report, revision=report.revision + 1, code=""))
         elif not self._ends_at and self.dice.random() < 0.1:
             self._by_hand, self._ends_at = True, now + self.dice.choice([0.5, 2])
         if self.node in self.cluster.sessions:
             for key in sorted(self._unseen):
-                await self.cluster.say(self.node, self._words[key])
+                await self.cluster.deliver(self.node, self._reports[key])
 
     def hear(self, order: object) -> None:
         if isinstance(order, StartTask):
             self._start(order, (order.uid, order.attempt))
         elif isinstance(order, ReportAck):
-            word = self._words.get((order.uid, order.attempt))
-            if word and order.revision >= word.revision:
+            report = self._reports.get((order.uid, order.attempt))
+            if report and order.revision >= report.revision:
                 self._unseen.discard((order.uid, order.attempt))
 
     def _start(self, order: StartTask, key: Key) -> None:
-        former = self._words.get(key)
+        former = self._reports.get(key)
         revision = former.revision if former else 0
         if key in self.runs:
-            self._unseen |= {key} & set(self._words)
+            self._unseen |= {key} & set(self._reports)
         elif self._ends_at:
-            self._say(a_report(revision + 1, job=order.job, uid=key[0], attempt=key[1], action="", code="Busy"))
+            self._queue_report(
+                a_report(revision + 1, job=order.job, uid=key[0], attempt=key[1], action="", code="Busy")
+            )
         else:
             self._by_hand, self._revision = False, revision
             self.runs.append(key)
-            self._words.pop(key, None)
+            self._reports.pop(key, None)
             self._unseen.discard(key)
             self._ends_at = self.cluster.environment.now() + self.dice.choice([0.5, 3, 12])
 
-    def _say(self, word: TaskReport) -> None:
-        self._words[word.uid, word.attempt] = word
-        self._unseen.add((word.uid, word.attempt))
+    def _queue_report(self, report: TaskReport) -> None:
+        self._reports[report.uid, report.attempt] = report
+        self._unseen.add((report.uid, report.attempt))
 
 
 class Play:
@@ -107,10 +109,10 @@ class Play:
             self.cluster.disconnect(node)
 
     async def second(self) -> None:
-        self.cluster.hear()
-        for node, order in self.cluster.told[self._read :]:
+        self.cluster.collect_sent()
+        for node, order in self.cluster.sent_to_nodes[self._read :]:
             self.hosts[node].hear(order)
-        self._read = len(self.cluster.told)
+        self._read = len(self.cluster.sent_to_nodes)
         for host in self.hosts.values():
             await host.live()
         await asyncio.sleep(1)
@@ -123,14 +125,14 @@ class Play:
 async def test_every_assigned_node_starts_and_both_jobs_end(environment: Environment, seed: int) -> None:
     play = Play(environment, seed)
     cluster = play.cluster
-    async with cluster.planner():
-        cluster.tampers = play.tamper
+    async with cluster.run_controller():
+        cluster.intercept = play.tamper
         for name, version in VERSIONS.items():
             cluster.apply(*NODES, name=name, version=version, concurrency=2, timeout_seconds=3600, on_offline="Wait")
         for _ in range(60):
             play.cut()
             await play.second()
-        cluster.tampers = None
+        cluster.intercept = None
         cluster.connect(*[node for node in NODES if node not in cluster.sessions])
         for _ in range(180):
             await play.second()
@@ -138,5 +140,5 @@ async def test_every_assigned_node_starts_and_both_jobs_end(environment: Environ
                 break
         assert play.is_over(), {name: job.status for name, job in cluster.store.jobs.items()}
         assert all(len(host.runs) == len(set(host.runs)) == 2 for host in play.hosts.values())
-        assert [order for _, order in cluster.told if isinstance(order, CancelTask)] == []
+        assert [order for _, order in cluster.sent_to_nodes if isinstance(order, CancelTask)] == []
         assert cluster.manager.warning == ""

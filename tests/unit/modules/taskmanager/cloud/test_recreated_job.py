@@ -39,7 +39,7 @@ async def play(environment: Environment, order: Sequence[str]) -> None:
     at, tickets = 0, 0
     old: NodeUpgradeJob | None = None
     while at < len(order):
-        async with cluster.planner():
+        async with cluster.run_controller():
             if at == 0:
                 old = cluster.apply("a", timeout_seconds=3600)
                 await cluster.until(cluster.started, "the old one is told")
@@ -54,13 +54,13 @@ async def play(environment: Environment, order: Sequence[str]) -> None:
                     assert old is not None
                     make_again(cluster, old)
                 elif step == "progress":
-                    await cluster.say("a", a_report(2, action="BackUp", **OLD_ONE))
+                    await cluster.deliver("a", a_report(2, action="BackUp", **OLD_ONE))
                 elif step == "final":
-                    await cluster.say("a", rolled_back(5, **OLD_ONE))
+                    await cluster.deliver("a", rolled_back(5, **OLD_ONE))
                 else:
                     tickets += 1
-                    await cluster.say("a", rolled_back(5, **OLD_ONE), ticket=tickets)
-                await cluster.rest(0.3)
+                    await cluster.deliver("a", rolled_back(5, **OLD_ONE), ticket=tickets)
+                await cluster.advance(0.3)
             if at < len(order):
                 continue
             await must_be_the_new_ones(cluster, order)
@@ -69,9 +69,9 @@ async def play(environment: Environment, order: Sequence[str]) -> None:
 async def must_be_the_new_ones(cluster: Cluster, order: Sequence[str]) -> None:
     """Check that the new job starts the node, and that only reports for the new job affect it."""
     await cluster.until(lambda: cluster.status().phase == "InProgress", f"{order}: the new one is at work", limit=60)
-    await cluster.rest(5)
+    await cluster.advance(5)
     assert phases(cluster.status()) == {"a": "InProgress"}, order
-    await cluster.say("a", success(4, uid="uid-2"))
+    await cluster.deliver("a", success(4, uid="uid-2"))
     await cluster.until(lambda: cluster.status().phase == "Completed", f"{order}: by its own word", limit=60)
     await cluster.until(lambda: not cluster.is_cordoned("a"), f"{order}: the flag is as it was", limit=60)
     assert cluster.history("a") == "v1.22.0->v1.23.0", order

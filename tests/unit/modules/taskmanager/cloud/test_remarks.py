@@ -14,7 +14,7 @@ DOWN = "broker was down for 0.1 s"
 def succeeded_with(remark, count=1):
     nodes = {f"n{number}": a_node(f"n{number}") for number in range(count)}
     report = success(results=(result("Upgrade", reason=f"{remark}; {DOWN}"),))
-    return settled(settled(a_job(*nodes), nodes=nodes), nodes=nodes, said={"n0": report})
+    return settled(settled(a_job(*nodes), nodes=nodes), nodes=nodes, node_reports={"n0": report})
 
 
 @pytest.mark.parametrize("count", [1, 501])

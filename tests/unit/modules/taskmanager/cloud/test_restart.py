@@ -41,8 +41,8 @@ class Hosts:
 
     def listen(self) -> None:
         """Process the controller's new messages."""
-        self.cluster.hear()
-        for node, body in self.cluster.told[self._read :]:
+        self.cluster.collect_sent()
+        for node, body in self.cluster.sent_to_nodes[self._read :]:
             key = (node, body.uid, body.attempt)  # type: ignore[attr-defined]
             if isinstance(body, StartTask):
                 if key not in self._results:
@@ -52,14 +52,14 @@ class Hosts:
                 self._unseen.add(key)
             elif not isinstance(body, CancelTask):
                 self._unseen.discard(key)
-        self._read = len(self.cluster.told)
+        self._read = len(self.cluster.sent_to_nodes)
 
     async def live(self) -> None:
         """Resend the unacknowledged reports every two seconds."""
         while True:
             self.listen()
             for key in sorted(self._unseen):
-                await self.cluster.say(key[0], self._results[key])
+                await self.cluster.deliver(key[0], self._results[key])
             await asyncio.sleep(2)
 
 
@@ -98,14 +98,14 @@ async def played(environment: Environment, kill_at: int, when: str) -> tuple[Clu
             cluster.commit(request)
         return cluster.kill()
 
-    cluster.tampers = tamper
-    async with cluster.planner():
+    cluster.intercept = tamper
+    async with cluster.run_controller():
         cluster.apply(*NODES, concurrency=2, failure_tolerate="0.25")
         await until_dead_or(cluster, hosts, lambda: is_over(cluster))
-    cluster.tampers = None
-    async with cluster.planner():
+    cluster.intercept = None
+    async with cluster.run_controller():
         await until_dead_or(cluster, hosts, lambda: is_over(cluster))
-        await cluster.rest(10)
+        await cluster.advance(10)
     hosts.listen()
     return cluster, hosts, count
 
@@ -145,21 +145,21 @@ async def test_next_leader_records_a_late_success(environment: Environment) -> N
     """The history line is added once, and existing lines are not repeated."""
     cluster = Cluster(environment, "a", "b")
     cluster.connect("a", "b")
-    async with cluster.planner():
+    async with cluster.run_controller():
         cluster.apply("b", name="south")
         await cluster.until(lambda: cluster.started() == ["b#1"], "it is told")
-        await cluster.say("b", success(job="south", uid="uid-of-south"))
+        await cluster.deliver("b", success(job="south", uid="uid-of-south"))
         cluster.apply("a", timeout_seconds=60)
         await cluster.until(lambda: cluster.status().unknown, "the deadline has passed", limit=100)
-        await cluster.rest()
-        cluster.tampers = lambda request: cluster.kill() if isinstance(request, PatchNode) else None
-        await cluster.say("a", success(**MINE))
+        await cluster.advance()
+        cluster.intercept = lambda request: cluster.kill() if isinstance(request, PatchNode) else None
+        await cluster.deliver("a", success(**MINE))
         await cluster.until(lambda: cluster.dead_at is not None, "the leader is killed")
-    cluster.tampers = None
+    cluster.intercept = None
     for _ in range(2):
-        async with cluster.planner():
+        async with cluster.run_controller():
             await cluster.until(lambda: cluster.history("a") == f"{OLD}->{NEW}", "the next one tells it")
-            await cluster.rest()
+            await cluster.advance()
     assert [cluster.history(node) for node in "ab"] == [f"{OLD}->{NEW}"] * 2
 
 
@@ -169,18 +169,18 @@ async def test_write_with_lost_response_is_not_duplicated(environment: Environme
     cluster.connect("a", "b")
     lost: list[PatchJobStatus] = []
 
-    def stands_but_says_nothing(request: Write) -> object:
+    def commit_and_lose_response(request: Write) -> object:
         if isinstance(request, PatchJobStatus) and cluster.status().phase == "Init" and not lost:
             lost.append(request)
             cluster.commit(request)
             return unreachable(request)
         return None
 
-    cluster.tampers = stands_but_says_nothing
-    async with cluster.planner():
+    cluster.intercept = commit_and_lose_response
+    async with cluster.run_controller():
         cluster.apply("a", "b")
         await cluster.until(cluster.started, "it is told")
-        await cluster.rest(30)
+        await cluster.advance(30)
         assert cluster.started() == ["a#1"]
         assert phases(cluster.status()) == {"a": "InProgress", "b": "Pending"}
 
@@ -190,20 +190,20 @@ async def test_reports_stored_by_an_unanswered_write_are_acked(environment: Envi
     cluster.connect("a")
     lost: list[PatchJobStatus] = []
 
-    def stands_but_says_nothing(request: Write) -> object:
+    def commit_and_lose_response(request: Write) -> object:
         if isinstance(request, PatchJobStatus) and cluster.status().phase == "InProgress" and not lost:
             lost.append(request)
             cluster.commit(request)
             return unreachable(request)
         return None
 
-    cluster.tampers = stands_but_says_nothing
-    async with cluster.planner():
+    cluster.intercept = commit_and_lose_response
+    async with cluster.run_controller():
         cluster.apply("a")
         await cluster.until(cluster.started, "it is told")
-        await cluster.say("a", success(**MINE))
-        await cluster.say("a", success(**MINE), "", ticket=5)
-        await cluster.until(lambda: cluster.seen() == ["a#1.4"], "it is acknowledged when it is seen to stand")
+        await cluster.deliver("a", success(**MINE))
+        await cluster.deliver("a", success(**MINE), "", ticket=5)
+        await cluster.until(lambda: cluster.acknowledged() == ["a#1.4"], "it is acknowledged when it is seen to stand")
         assert cluster.answers() == [(5, "seen")]
         assert cluster.status().phase == "Completed"
         await cluster.until(lambda: cluster.history("a") == f"{OLD}->{NEW}", "and the rest follows")
@@ -212,12 +212,12 @@ async def test_reports_stored_by_an_unanswered_write_are_acked(environment: Envi
 async def test_stale_watch_event_is_ignored(environment: Environment) -> None:
     cluster = Cluster(environment, "a", "b")
     cluster.connect("a", "b")
-    async with cluster.planner():
+    async with cluster.run_controller():
         old = cluster.apply("a", "b")
         await cluster.until(cluster.started, "it is told")
         asked = len(cluster.peers.all_of(PatchJobStatus))
         cluster.peers.publish(JobChanged(job=old))
-        await cluster.rest(10)
+        await cluster.advance(10)
         assert len(cluster.peers.all_of(PatchJobStatus)) == asked, "nothing is planned from the past"
         assert len(cluster.started()) == 1
 
@@ -226,15 +226,15 @@ async def test_job_survives_a_five_minute_api_outage(environment: Environment) -
     cluster = Cluster(environment, *NODES)
     cluster.connect(*NODES)
     hosts = Hosts(cluster)
-    async with cluster.planner():
+    async with cluster.run_controller():
         cluster.apply(*NODES, concurrency=4)
         await cluster.until(lambda: len(cluster.started()) == 4, "all are told")
-        cluster.tampers = unreachable
+        cluster.intercept = unreachable
         running_hosts = asyncio.ensure_future(hosts.live())
-        await cluster.rest(300)
-        assert cluster.seen() == []
+        await cluster.advance(300)
+        assert cluster.acknowledged() == []
         assert cluster.status().in_progress == 4
-        cluster.tampers = None
+        cluster.intercept = None
         await cluster.until(lambda: is_over(cluster), "it ends within seconds", limit=15)
         running_hosts.cancel()
         assert sorted(hosts.runs) == [f"{node}#1" for node in NODES]
@@ -244,13 +244,13 @@ async def test_job_survives_a_five_minute_api_outage(environment: Environment) -
 async def test_writes_back_off_during_an_outage(environment: Environment) -> None:
     cluster = Cluster(environment, "a")
     cluster.connect("a")
-    async with cluster.planner():
+    async with cluster.run_controller():
         cluster.apply("a")
         await cluster.until(cluster.started, "it is told")
-        cluster.tampers = unreachable
+        cluster.intercept = unreachable
         before = len(cluster.peers.all_of(PatchJobStatus))
-        await cluster.say("a", success(**MINE))
-        await cluster.rest(600)
+        await cluster.deliver("a", success(**MINE))
+        await cluster.advance(600)
         tries = len(cluster.peers.all_of(PatchJobStatus)) - before
         assert 55 <= tries <= 65, "one each 10 s"
 
@@ -261,10 +261,10 @@ async def test_writes_back_off_during_an_outage(environment: Environment) -> Non
 async def test_standby_does_nothing(environment: Environment) -> None:
     cluster = Cluster(environment, "a")
     cluster.connect("a")
-    async with cluster.planner(leads=False):
+    async with cluster.run_controller(leads=False):
         cluster.apply("a")
-        await cluster.rest(60)
-        assert cluster.peers.said == []
+        await cluster.advance(60)
+        assert cluster.peers.sent == []
         cluster.lead()
         await cluster.until(cluster.started, "as leader it works")
         assert [one.fresh for one in cluster.peers.all_of(ListJobs)] == [True]
@@ -273,18 +273,18 @@ async def test_standby_does_nothing(environment: Environment) -> None:
 async def test_expired_lease_stops_all_activity(environment: Environment) -> None:
     cluster = Cluster(environment, "a", "b")
     cluster.connect("a", "b")
-    async with cluster.planner(leads=False):
+    async with cluster.run_controller(leads=False):
         cluster.lead(15)
         cluster.apply("a", "b")
         await cluster.until(cluster.started, "it is told")
-        await cluster.rest(15)
-        said = len(cluster.peers.said)
-        await cluster.say("a", success(**MINE))
+        await cluster.advance(15)
+        sent_before = len(cluster.peers.sent)
+        await cluster.deliver("a", success(**MINE))
         cluster.edit("north", suspend=True)
-        await cluster.rest(600)
-        assert len(cluster.peers.said) == said
+        await cluster.advance(600)
+        assert len(cluster.peers.sent) == sent_before
         cluster.lead()
-        await cluster.rest(5)
+        await cluster.advance(5)
         assert [one.fresh for one in cluster.peers.all_of(ListJobs)] == [True, True], "a new term reads afresh"
         assert cluster.started() == ["a#1", "a#1"], "who is in flight is told again"
 
@@ -292,10 +292,10 @@ async def test_expired_lease_stops_all_activity(environment: Environment) -> Non
 async def test_lease_renewal_does_not_list_again(environment: Environment) -> None:
     cluster = Cluster(environment, "a")
     cluster.connect("a")
-    async with cluster.planner(leads=False):
+    async with cluster.run_controller(leads=False):
         for _ in range(20):
             cluster.lead(15)
-            await cluster.rest(5)
+            await cluster.advance(5)
         assert len(cluster.peers.all_of(ListJobs)) == 1
 
 
@@ -310,12 +310,12 @@ async def test_write_from_an_earlier_term_is_abandoned(environment: Environment)
             return Rejected("too late")
         return cluster.commit(request)
 
-    cluster.tampers = slow
-    async with cluster.planner():
+    cluster.intercept = slow
+    async with cluster.run_controller():
         cluster.apply("a")
-        await cluster.rest(3)
+        await cluster.advance(3)
         cluster.lead(0)
-        await cluster.rest(1)
+        await cluster.advance(1)
         gate.set()
         cluster.lead()
         await cluster.until(cluster.started, "the new term works")
@@ -325,7 +325,7 @@ async def test_write_from_an_earlier_term_is_abandoned(environment: Environment)
 async def test_failed_list_is_reported_and_retried(environment: Environment) -> None:
     cluster = Cluster(environment, "a")
     cluster.connect("a")
-    async with cluster.planner(leads=False):
+    async with cluster.run_controller(leads=False):
 
         async def hangs(_: object) -> Nodes:
             await asyncio.sleep(40)
@@ -334,7 +334,7 @@ async def test_failed_list_is_reported_and_retried(environment: Environment) -> 
         cluster.peers.answer(ListJobs, hangs)
         cluster.apply("a")
         cluster.lead()
-        await cluster.rest(35)
+        await cluster.advance(35)
         assert "the list of jobs, nodes and sessions" in cluster.peers.module.waits_for
         cluster.peers.answer(ListJobs, cluster._list_jobs)
         await cluster.until(cluster.started, "it works when it can", limit=60)
@@ -344,10 +344,10 @@ async def test_failed_list_is_reported_and_retried(environment: Environment) -> 
 async def test_report_before_the_first_list_is_not_acked(environment: Environment) -> None:
     cluster = Cluster(environment, "a")
     cluster.connect("a")
-    async with cluster.planner():
+    async with cluster.run_controller():
         cluster.apply("a")
         await cluster.until(cluster.started, "it is told")
-    async with cluster.planner(leads=False):
+    async with cluster.run_controller(leads=False):
 
         async def hangs(_: object) -> object:
             await asyncio.sleep(40)
@@ -355,21 +355,21 @@ async def test_report_before_the_first_list_is_not_acked(environment: Environmen
 
         cluster.peers.answer(ListJobs, hangs)
         cluster.lead()
-        await cluster.say("a", success(**MINE))
-        await cluster.rest(35)
-        assert cluster.seen() == []
+        await cluster.deliver("a", success(**MINE))
+        await cluster.advance(35)
+        assert cluster.acknowledged() == []
         cluster.peers.answer(ListJobs, cluster._list_jobs)
-        await cluster.rest(60)
-        await cluster.say("a", success(**MINE))
-        await cluster.until(lambda: cluster.seen() == ["a#1.4"], "when it repeats itself it is")
+        await cluster.advance(60)
+        await cluster.deliver("a", success(**MINE))
+        await cluster.until(lambda: cluster.acknowledged() == ["a#1.4"], "when it repeats itself it is")
 
 
 async def test_no_node_is_offline_before_the_hub_opens(environment: Environment) -> None:
     cluster = Cluster(environment, "a")
     cluster.open_since = 0.0
-    async with cluster.planner():
+    async with cluster.run_controller():
         cluster.apply("a")
-        await cluster.rest(300)
+        await cluster.advance(300)
         assert phases(cluster.status()) == {"a": "Pending"}
         cluster.open_since = environment.now()
         cluster.connect("a")
@@ -379,9 +379,9 @@ async def test_no_node_is_offline_before_the_hub_opens(environment: Environment)
 async def test_disconnected_node_is_skipped_after_offline_after(environment: Environment) -> None:
     cluster = Cluster(environment, "a")
     cluster.open_since = environment.now()
-    async with cluster.planner():
+    async with cluster.run_controller():
         cluster.apply("a")
-        await cluster.rest(1)
+        await cluster.advance(1)
         assert phases(cluster.status()) == {"a": "Pending"}
         await cluster.until(lambda: cluster.status().phase == "Completed", "the deadline has passed", limit=2)
         assert phases(cluster.status()) == {"a": "Skipped/NotConnected"}
@@ -390,10 +390,10 @@ async def test_disconnected_node_is_skipped_after_offline_after(environment: Env
 async def test_no_node_is_skipped_while_the_fleet_returns(environment: Environment) -> None:
     cluster = Cluster(environment, "a")
     cluster.open_since = environment.now()
-    async with cluster.planner():
+    async with cluster.run_controller():
         cluster.apply("a")
         for _ in range(20):
-            await cluster.rest(1)
+            await cluster.advance(1)
             cluster.peers.publish(PresenceChanged(open_since=environment.now()))
         assert phases(cluster.status()) == {"a": "Pending"}
         await cluster.until(lambda: phases(cluster.status()) == {"a": "Skipped/NotConnected"}, "it is skipped", limit=5)
@@ -403,16 +403,16 @@ async def test_nodes_that_a_full_hub_refuses_are_neither_skipped_nor_failed(envi
     cluster = Cluster(environment, "a", "b", "away")
     cluster.open_since = environment.now()
     cluster.connect("a")
-    async with cluster.planner():
+    async with cluster.run_controller():
         cluster.apply("a", "b", "away", timeout_seconds=60, concurrency=3)
         await cluster.until(cluster.started, "the first one starts")
         cluster.disconnect("a")
         for _ in range(100):
             cluster.peers.publish(NodesRefused(nodes=("a", "b")))
-            await cluster.rest(1)
+            await cluster.advance(1)
         assert phases(cluster.status()) == {"a": "InProgress", "b": "Pending", "away": "Skipped/NotConnected"}
         assert "the hub is full" in cluster.status().waiting
-        await cluster.rest(10)
+        await cluster.advance(10)
         assert set(phases(cluster.status()).values()) == {"Skipped/NotConnected"}, "they have stopped trying"
 
 
@@ -423,29 +423,29 @@ async def test_nodes_that_queue_behind_many_refused_ones_are_neither_skipped_nor
     cluster.open_since = environment.now()
     cluster.connect("a", "silent")
     waiting = {"a": "InProgress", "b": "Pending", "silent": "Unknown/TimedOut", "away": "Pending"}
-    async with cluster.planner():
+    async with cluster.run_controller():
         cluster.peers.publish(NodesRefused(nodes=tuple(others[:200])))
         cluster.apply(*waiting, timeout_seconds=60, concurrency=4, failure_tolerate="1")
-        await cluster.rest(1)
+        await cluster.advance(1)
         cluster.disconnect("a")
         for node in others[200:]:
             cluster.peers.publish(NodesRefused(nodes=(node,)))
-            await cluster.rest(1)
+            await cluster.advance(1)
         assert phases(cluster.status()) == waiting
         assert "the hub is full" in cluster.status().waiting
 
         for node in others[:200]:
             cluster.connect(node)
-            await cluster.rest(1)
+            await cluster.advance(1)
         assert phases(cluster.status()) == waiting, "they are still moving to a hub that has room"
 
         cluster.connect("a", "b", *others[200:])
-        await cluster.rest(1)
-        await cluster.say("a", success(**MINE))
+        await cluster.advance(1)
+        await cluster.deliver("a", success(**MINE))
         cluster.disconnect(others[0])
         for _ in range(20):
             cluster.peers.publish(NodesRefused(nodes=(others[0],)))
-            await cluster.rest(1)
+            await cluster.advance(1)
         assert cluster.entry("a").reason_code != "TimedOut"
         assert (cluster.entry("b").phase, cluster.entry("away").reason_code) == ("InProgress", "NotConnected")
 
@@ -454,12 +454,12 @@ async def test_refused_nodes_that_stopped_trying_do_not_keep_an_offline_node_wai
     others = [f"other-{number}" for number in range(200)]
     cluster = Cluster(environment, "away", "refused", *others)
     cluster.open_since = environment.now()
-    async with cluster.planner():
+    async with cluster.run_controller():
         cluster.peers.publish(NodesRefused(nodes=("refused", *others)))
         cluster.apply("away", "refused", concurrency=2, failure_tolerate="1")
         for _ in range(1000):
             cluster.peers.publish(NodesRefused(nodes=("refused",)))
-            await cluster.rest(1)
+            await cluster.advance(1)
         assert (cluster.entry("refused").phase, cluster.entry("away").reason_code) == ("Pending", "NotConnected")
 
 
@@ -471,28 +471,28 @@ async def test_new_leader_repeats_the_recent_warnings_under_their_ids(environmen
     def warnings() -> set[RecordEvent]:
         return {one for one in cluster.peers.all_of(RecordEvent) if one.warning and one.id}
 
-    async with cluster.planner():
+    async with cluster.run_controller():
         cluster.apply("a")
         await cluster.until(cluster.started, "it starts")
-        await cluster.say("a", rolled_back(**MINE))
-        await cluster.rest(5)
+        await cluster.deliver("a", rolled_back(**MINE))
+        await cluster.advance(5)
         first = warnings()
     assert sorted(one.kind for one in first) == ["Node", "NodeUpgradeJob"]
     for expected in (first, set()):
-        async with cluster.planner():
-            await cluster.rest(3600)
+        async with cluster.run_controller():
+            await cluster.advance(3600)
             assert warnings() == expected
 
 
 async def test_nodes_of_an_unreachable_hub_are_neither_skipped_nor_failed(environment: Environment) -> None:
     cluster = Cluster(environment, "a", "b")
     cluster.connect("a", "b")
-    async with cluster.planner():
+    async with cluster.run_controller():
         cluster.apply("a", "b", timeout_seconds=60)
         await cluster.until(cluster.started, "the first one starts")
         cluster.sessions, cluster.open_since = {}, 0.0
         cluster.peers.publish(PresenceChanged(open_since=0.0, relist=True))
-        await cluster.rest(600)
+        await cluster.advance(600)
         assert phases(cluster.status()) == {"a": "InProgress", "b": "Pending"}
         cluster.sessions = {name: Session(name, 99, environment.now()) for name in "ab"}
         cluster.open_since = environment.now()
@@ -510,15 +510,15 @@ async def test_takeover_from_a_stale_list_starts_no_extra_node(environment: Envi
         if isinstance(request, PatchJobStatus) and cluster.status().phase == "Init":
             old.append(cluster._list_jobs(ListJobs()))
 
-    cluster.tampers = remember
-    async with cluster.planner():
+    cluster.intercept = remember
+    async with cluster.run_controller():
         cluster.apply("a", "b")
         await cluster.until(cluster.started, "it is told")
     assert old[0].items[0].status.phase == "Init"
-    async with cluster.planner(leads=False):
+    async with cluster.run_controller(leads=False):
         cluster.peers.answer(ListJobs, lambda _: old[0])
         cluster.lead()
-        await cluster.rest(10)
+        await cluster.advance(10)
         assert phases(cluster.status()) == {"a": "InProgress", "b": "Pending"}
         assert cluster.started() == ["a#1", "a#1"]
 
@@ -527,8 +527,8 @@ async def test_unresponsive_hub_does_not_block_the_controller(environment: Envir
     cluster = Cluster(environment, "a")
     cluster.open_since = 0.0
     cluster.connect("a")
-    async with cluster.planner():
-        await cluster.rest(1)
+    async with cluster.run_controller():
+        await cluster.advance(1)
 
         async def hangs(_: object) -> Online:
             await asyncio.sleep(60)

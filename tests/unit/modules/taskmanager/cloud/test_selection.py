@@ -16,10 +16,10 @@ NO_TIER = LabelSelector(match_expressions=(SelectorRequirement(key="tier", opera
 async def test_other_nodes_are_not_part_of_the_job(environment):
     cluster = Cluster(environment, "control-plane", "edge-a", "edge-b")
     cluster.connect("edge-a", "edge-b")
-    async with cluster.planner():
+    async with cluster.run_controller():
         cluster.change_node("control-plane", labels={})
         job = cluster.apply(label_selector=NO_TIER, failure_tolerate="0")
-        await cluster.rest()
+        await cluster.advance()
     assert phases(cluster.status()) == {"edge-a": "InProgress", "edge-b": "Pending"}
     every, left_out = selector_warnings(job.spec, cluster.store.nodes)
     assert "every edge node (2 now)" in every
@@ -29,18 +29,18 @@ async def test_other_nodes_are_not_part_of_the_job(environment):
 @pytest.mark.parametrize("labels", [{EDGE_LABEL: "", "tier": "critical"}, {}], ids=["other-label", "no-edge-label"])
 async def test_waiting_node_opts_out_by_label_and_returns_with_a_retry(environment, labels):
     cluster = Cluster(environment, "edge-a")
-    async with cluster.planner():
+    async with cluster.run_controller():
         cluster.apply(label_selector=NO_TIER, on_offline="Wait", failure_tolerate="0")
-        await cluster.rest(60)
+        await cluster.advance(60)
         cluster.change_node("edge-a", labels=labels)
-        await cluster.rest()
+        await cluster.advance()
         assert (cluster.status().phase, cluster.entry("edge-a").reason_code) == ("Completed", "NoLongerSelected")
         assert "No node was upgraded." in reasons(cluster.store.jobs["north"], environment.now())
 
         cluster.change_node("edge-a", labels={EDGE_LABEL: ""})
         cluster.connect("edge-a")
         cluster.edit("north", retry=1)
-        await cluster.rest()
+        await cluster.advance()
         assert cluster.entry("edge-a").phase == "InProgress"
 
 

@@ -17,8 +17,8 @@ MINE: dict[str, Any] = {"uid": "uid-of-north"}
 class Person:
     """A write hook that edits the job just before the status write with this number, causing a conflict."""
 
-    def __init__(self, cluster: Cluster, moment: int, told_after: float, **changes: Any) -> None:
-        self.cluster, self.moment, self.told_after, self.changes = cluster, moment, told_after, changes
+    def __init__(self, cluster: Cluster, moment: int, event_delay: float, **changes: Any) -> None:
+        self.cluster, self.moment, self.event_delay, self.changes = cluster, moment, event_delay, changes
         self.writes = 0
         self.answer: object = None
         """The response to that write, or None if there was no write with this number."""
@@ -29,7 +29,7 @@ class Person:
         self.writes += 1
         if self.writes != self.moment:
             return None
-        self.cluster.edit("north", self.told_after, **self.changes)
+        self.cluster.edit("north", self.event_delay, **self.changes)
         self.answer = self.cluster.commit(request)
         return self.answer
 
@@ -44,17 +44,17 @@ class Nodes:
     async def speak(self) -> None:
         for node in {one.partition("#")[0] for one in self.cluster.started()} - self.spoke:
             self.spoke.add(node)
-            await self.cluster.say(node, rolled_back(**MINE) if node == "b" else success(**MINE))
-        await self.cluster.rest(2)
+            await self.cluster.deliver(node, rolled_back(**MINE) if node == "b" else success(**MINE))
+        await self.cluster.advance(2)
 
 
-async def played(environment: Environment, moment: int, told_after: float, **changes: Any) -> Person:
+async def played(environment: Environment, moment: int, event_delay: float, **changes: Any) -> Person:
     """Run the whole job with an edit before write number `moment`. A suspended job is resumed after 30 s."""
     cluster = Cluster(environment, "a", "b", "c")
     cluster.connect("a", "b", "c")
-    person, nodes = Person(cluster, moment, told_after, **changes), Nodes(cluster)
-    cluster.tampers = person
-    async with cluster.planner():
+    person, nodes = Person(cluster, moment, event_delay, **changes), Nodes(cluster)
+    cluster.intercept = person
+    async with cluster.run_controller():
         cluster.apply("a", "b", "c", concurrency=2, failure_tolerate="1", timeout_seconds=3600)
         for _ in range(15):
             await nodes.speak()
@@ -69,17 +69,17 @@ async def played(environment: Environment, moment: int, told_after: float, **cha
         assert phases(cluster.status()) == {"a": "Successful", "b": "Failure/RolledBack", "c": "Successful"}
         assert cluster.status().phase == "Completed"
         assert sorted(cluster.started()) == ["a#1", "b#1", "c#1"], "each was told once"
-        assert sorted(cluster.seen()) == ["a#1.4", "b#1.5", "c#1.4"], "and each word acknowledged"
+        assert sorted(cluster.acknowledged()) == ["a#1.4", "b#1.5", "c#1.4"], "and each word acknowledged"
     return person
 
 
 @pytest.mark.parametrize("told_after", [0.0, 0.3], ids=["the watch tells it first", "the answer tells it first"])
 @pytest.mark.parametrize("changes", [{"suspend": True}, {"suspend": False}], ids=str)
 async def test_edit_before_each_status_write(
-    environment: Environment, told_after: float, changes: dict[str, Any]
+    environment: Environment, event_delay: float, changes: dict[str, Any]
 ) -> None:
     for moment in itertools.count(1):
-        person = await played(environment, moment, told_after, **changes)
+        person = await played(environment, moment, event_delay, **changes)
         if not person.answer:
             assert moment > 4, "Init, the marks, the words, the last words"
             return
@@ -99,10 +99,10 @@ async def test_conflict_already_seen_by_watch_needs_no_backoff(environment: Envi
         return answered_late(request)
 
     async def answered_late(request: PatchJobStatus) -> object:
-        await cluster.rest(0.02)
+        await cluster.advance(0.02)
         return cluster.commit(request)
 
-    cluster.tampers = edit_first
-    async with cluster.planner():
+    cluster.intercept = edit_first
+    async with cluster.run_controller():
         cluster.apply("a")
         await cluster.until(cluster.started, "it is told", limit=6)

@@ -28,11 +28,11 @@ class Site(Cluster):
     async def report(self, health, node="a"):
         epoch = self.sessions[node].epoch
         self.peers.publish(InventoryReported(node=node, epoch=epoch, inventory=inventory(health)))
-        await self.rest(3)
+        await self.advance(3)
 
     def sent(self, kind):
-        self.hear()
-        return [body for _, body in self.told if isinstance(body, kind)]
+        self.collect_sent()
+        return [body for _, body in self.sent_to_nodes if isinstance(body, kind)]
 
     async def answer(self, health):
         assert self.sent(WatchHealth)[-1].needs_answer
@@ -43,7 +43,7 @@ class Site(Cluster):
 async def changing(environment, **spec):
     site = Site(environment, "a", "b")
     site.connect("a", "b", features=FEATURES)
-    async with site.planner():
+    async with site.run_controller():
         site.apply("a", "b", failure_tolerate="1", **spec)
         await site.until(site.started, "a is started")
         await site.report(CHANGING)
@@ -52,7 +52,9 @@ async def changing(environment, **spec):
 
 async def test_host_whose_rollback_failed_uses_the_budget_until_it_is_healthy(environment):
     async with changing(environment, concurrency=2, disruption_budget=DisruptionBudget()) as site:
-        await site.say("a", replace(rolled_back(uid=UID), code="RollbackFailed"))  # keadm may report before the agent.
+        await site.deliver(
+            "a", replace(rolled_back(uid=UID), code="RollbackFailed")
+        )  # keadm may report before the agent.
         for health in (CHANGING, CRASHED, DEGRADED):
             await site.report(health)
             assert (site.started(), f"a (broker is {health.state}: " in site.status().waiting) == (["a#1"], True)
@@ -63,8 +65,8 @@ async def test_host_whose_rollback_failed_uses_the_budget_until_it_is_healthy(en
 async def test_crash_within_min_ready_seconds_is_rolled_back(environment):
     async with changing(environment, verify=Verification(min_ready_seconds=60)) as site:
         await site.report(WELL)
-        await site.say("a", success(uid=UID))
-        await site.rest(70)
+        await site.deliver("a", success(uid=UID))
+        await site.advance(70)
         assert [one.needs_answer for one in site.sent(WatchHealth)] == [False, True]
         await site.answer(replace(WELL, failure=EXIT))
         assert EXIT in site.sent(RollBackTask)[0].reason
@@ -73,8 +75,8 @@ async def test_crash_within_min_ready_seconds_is_rolled_back(environment):
 async def test_finding_from_before_a_repair_does_not_roll_it_back(environment):
     async with changing(environment) as site:
         await site.report(CRASHED)
-        await site.say("a", success(uid=UID))
-        await site.rest(20)
+        await site.deliver("a", success(uid=UID))
+        await site.advance(20)
         await site.answer(WELL)
         assert (phases(site.status())["a"], site.sent(RollBackTask)) == ("Successful", [])
 
@@ -85,15 +87,15 @@ async def test_host_that_loses_its_power_while_it_is_verified_is_not_rolled_back
         await site.report(WELL)
         site.change_node("a", annotations=site.store.nodes["a"].metadata.annotations | {INVENTORY: inventory()})
         site.report_node("a", NEW, ready=False)
-        await site.say("a", success(uid=UID))
+        await site.deliver("a", success(uid=UID))
         site.disconnect("a")
-        await site.rest(400)
+        await site.advance(400)
         if outcome != "stays away":
             site.connect("a", features=FEATURES)
             await site.report(WELL)
-            await site.rest(30)
+            await site.advance(30)
             site.report_node("a", NEW, ready=outcome == "returns Ready")
-        await site.rest(300)
+        await site.advance(300)
         expected = {"stays away": "Failure/NodeUnhealthy", "returns Ready": "Successful"}
         assert phases(site.status())["a"] == expected.get(outcome, "InProgress/RollbackRequested")
         assert bool(site.sent(RollBackTask)) is (outcome not in expected)
@@ -101,8 +103,8 @@ async def test_host_that_loses_its_power_while_it_is_verified_is_not_rolled_back
 
 async def test_health_that_stays_unknown_fails_the_node_without_a_rollback(environment):
     async with changing(environment) as site:
-        await site.say("a", success(uid=UID))
-        await site.rest(310)
+        await site.deliver("a", success(uid=UID))
+        await site.advance(310)
         assert (phases(site.status())["a"], site.sent(RollBackTask)) == ("Failure/NodeUnhealthy", [])
 
 
@@ -139,7 +141,7 @@ def test_how_many_of_two_nodes_start_beside_a_third(own, other, spec, started):
 def test_probe_or_target_that_was_left_out_is_shown(count, prefix, what):
     nodes = {f"n{number}": a_node(f"n{number}") for number in range(count)}
     report = success(results=(result("Upgrade", reason=f"{prefix}ready; broker was down for 0.1 s"),))
-    job = settled(settled(a_job(*nodes), nodes=nodes), nodes=nodes, said={"n0": report})
+    job = settled(settled(a_job(*nodes), nodes=nodes), nodes=nodes, node_reports={"n0": report})
     warning = f"Warning: {what} on n0: ready."
     assert warning in render.described(job, START)
     assert watch.final_summary(job).endswith(warning)

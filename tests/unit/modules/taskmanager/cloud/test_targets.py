@@ -100,16 +100,16 @@ def test_quorum_does_not_hold_back_the_agents_own_upgrade(target, phase):
 async def test_agent_is_upgraded_without_a_cordon_and_has_its_own_history(environment):
     cluster = Cluster(environment, "a")
     cluster.connect("a", features=FEATURES)
-    async with cluster.planner():
+    async with cluster.run_controller():
         cluster.peers.answer(CheckDrainAccess, lambda _: None)
         cluster.report_node("a", OLD)
         job = cluster.apply("a", target="beehive", drain=Drain())
-        await cluster.rest()
+        await cluster.advance()
         assert cluster.started() == [], "the inventory is not on the Node yet"
         cluster.change_node("a", annotations=annotations(EDGECORE, AGENT), labels={EDGE_LABEL: ""})
         await cluster.until(cluster.started, "the node starts")
-        assert (cluster.told[0][1].spec.target, cluster.is_cordoned("a")) == ("beehive", False)
-        await cluster.say("a", success(uid=job.metadata.uid, from_version=OLD))
+        assert (cluster.sent_to_nodes[0][1].spec.target, cluster.is_cordoned("a")) == ("beehive", False)
+        await cluster.deliver("a", success(uid=job.metadata.uid, from_version=OLD))
         await cluster.until(lambda: not cluster.holds_annotation("a"), "the node is released")
     assert (cluster.entry("a").phase, cluster.history("a")) == ("Successful", "")
     assert cluster.store.nodes["a"].metadata.annotations["history.beehive/beehive"] == f"{OLD}->{NEW}"

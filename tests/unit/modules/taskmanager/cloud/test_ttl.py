@@ -9,32 +9,32 @@ pytestmark = pytest.mark.virtual_time
 
 async def test_job_expires_across_a_leader_change(environment):
     cluster = Cluster(environment)
-    async with cluster.planner():
+    async with cluster.run_controller():
         cluster.apply("missing", ttl_seconds_after_finished=600)
         cluster.apply("missing", name="kept")
-        await cluster.rest(300)
-    async with cluster.planner():
-        await cluster.rest(280)
+        await cluster.advance(300)
+    async with cluster.run_controller():
+        await cluster.advance(280)
         assert "north" in cluster.store.jobs
-        await cluster.rest(40)
+        await cluster.advance(40)
         assert list(cluster.store.jobs) == ["kept"]
 
 
 async def test_retry_restarts_the_ttl(environment):
     cluster = Cluster(environment)
-    async with cluster.planner():
+    async with cluster.run_controller():
         cluster.apply("missing", ttl_seconds_after_finished=600)
-        await cluster.rest(500)
+        await cluster.advance(500)
         cluster.edit("north", retry=1)
-        await cluster.rest(500)
+        await cluster.advance(500)
         assert "north" in cluster.store.jobs
-        await cluster.rest(200)
+        await cluster.advance(200)
         assert not cluster.store.jobs
 
 
 async def test_open_job_does_not_expire(environment):
     cluster = Cluster(environment, "edge-a")
-    async with cluster.planner():
+    async with cluster.run_controller():
         cluster.apply("edge-a", on_offline="Wait", ttl_seconds_after_finished=0)
-        await cluster.rest(1000)
+        await cluster.advance(1000)
         assert cluster.status().phase == "InProgress"

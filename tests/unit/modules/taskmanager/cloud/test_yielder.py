@@ -53,14 +53,14 @@ async def stopped_until_granted_anew(cluster: Cluster, begun: Callable[[], objec
 async def test_lease_loss_stops_dispatching(environment: Environment) -> None:
     cluster = Cluster(environment, *NODES)
     cluster.connect(*NODES)
-    async with cluster.planner(inbox=10_000):
+    async with cluster.run_controller(inbox=10_000):
         cluster.apply(*NODES, **LONG)
         await cluster.until(lambda: len(cluster.started()) == 600, "all are told")
-    cluster.told.clear()
-    async with cluster.planner(leads=False, inbox=10_000):
+    cluster.sent_to_nodes.clear()
+    async with cluster.run_controller(leads=False, inbox=10_000):
         cluster.lead(15)
         await stopped_until_granted_anew(cluster, cluster.started)
-        await cluster.rest(30)
+        await cluster.advance(30)
         assert 0 < len(cluster.started()) < 600, "who was not told before is not told to start what was aborted"
         assert len(cluster.cancelled()) == 600
 
@@ -75,17 +75,17 @@ async def test_lease_loss_stops_renewing_node_leases(environment: Environment) -
         if isinstance(request, PatchJobStatus) and not turns:
             turns.append(asyncio.create_task(stopped_until_granted_anew(cluster, cluster.seen)))
 
-    async with cluster.planner(leads=False, inbox=10_000):
+    async with cluster.run_controller(leads=False, inbox=10_000):
         cluster.lead(60)
         cluster.apply(*NODES, **LONG)
         await cluster.until(lambda: len(cluster.started()) == 600, "all are told")
-        cluster.tampers = stands
+        cluster.intercept = stands
         for node in NODES:
-            await cluster.say(node, a_report(2, action="BackUp", **MINE))
+            await cluster.deliver(node, a_report(2, action="BackUp", **MINE))
         await cluster.until(lambda: turns and turns[0].done(), "others had their turn in the middle")
-        await cluster.rest(30)
-        cluster.hear()
-        renewed = [body for _, body in cluster.told if isinstance(body, ReportAck) and body.lease_seconds]
+        await cluster.advance(30)
+        cluster.collect_sent()
+        renewed = [body for _, body in cluster.sent_to_nodes if isinstance(body, ReportAck) and body.lease_seconds]
         assert 0 < len(renewed) < 600
 
 
@@ -101,27 +101,27 @@ async def test_lease_loss_discards_the_planned_write(environment: Environment, m
             turns.append(asyncio.create_task(stopped_until_granted_anew(cluster, lambda: True)))
         return found
 
-    async with cluster.planner(leads=False):
+    async with cluster.run_controller(leads=False):
         cluster.lead(60)
         cluster.apply("a", timeout_seconds=3600)
         await cluster.until(cluster.started, "it is told")
-        await cluster.rest(10)
+        await cluster.advance(10)
         monkeypatch.setattr(Reconciler, "_plan", plan)
-        await cluster.say("a", rolled_back(**MINE))
-        said = len(cluster.peers.said)
+        await cluster.deliver("a", rolled_back(**MINE))
+        sent_before = len(cluster.peers.sent)
         await cluster.until(lambda: turns and turns[0].done(), "others had their turn in the middle")
-        await cluster.rest(30)
-        assert cluster.peers.said[said] == ListJobs(fresh=True, all_kinds=True), "before anything else"
+        await cluster.advance(30)
+        assert cluster.peers.sent[sent_before] == ListJobs(fresh=True, all_kinds=True), "before anything else"
 
 
 async def test_lease_loss_during_a_blocked_send_stops_the_next(environment: Environment) -> None:
     """A sender waits while the hub's inbox is full, and the lease can expire during that wait."""
-    leads, said = [True], []
+    leads, notified_nodes = [True], []
 
     class Hub:
         async def send(self, tell: SendToNode) -> None:
             await asyncio.sleep(4)
-            said.append(tell.node)
+            notified_nodes.append(tell.node)
             leads.clear()
 
     dispatcher = Dispatcher(
@@ -131,7 +131,7 @@ async def test_lease_loss_during_a_blocked_send_stops_the_next(environment: Envi
     assert await dispatcher.respond(NodeMessage(node="a", epoch=1, body=success()), order)
     with pytest.raises(LeadershipLostError):
         await dispatcher.respond(NodeMessage(node="b", epoch=1, body=success()), order)
-    assert said == ["a"]
+    assert notified_nodes == ["a"]
 
 
 async def test_controller_yields_between_merging_and_planning(
@@ -152,15 +152,15 @@ async def test_controller_yields_between_merging_and_planning(
 
     cluster = Cluster(environment, *NODES)
     cluster.connect(*NODES)
-    async with cluster.planner(inbox=10_000):
+    async with cluster.run_controller(inbox=10_000):
         cluster.apply(*NODES, **LONG)
         await cluster.until(lambda: len(cluster.started()) == 600, "all are told")
-        await cluster.rest(30)
+        await cluster.advance(30)
         for node, revision in product(NODES, (1, 2, 3)):
-            await cluster.say(node, a_report(revision, **MINE))
-        await cluster.rest(0.01)
+            await cluster.deliver(node, a_report(revision, **MINE))
+        await cluster.advance(0.01)
         noted("modules.taskmanager.cloud.plan.reports._in_flight")
         noted("modules.taskmanager.cloud.plan.planner.next_status")
-        await cluster.until(lambda: len(cluster.seen()) == 1800, "all are acknowledged")
+        await cluster.until(lambda: len(cluster.acknowledged()) == 1800, "all are acknowledged")
     assert done[:601] == ["_in_flight"] * 600 + ["turn"]
     assert "next_status" in done

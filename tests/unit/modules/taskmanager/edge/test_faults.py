@@ -41,7 +41,7 @@ def fail(peers, module):
 async def report(peers, **wanted):
     """Wait for the next report with these values, and return it as the cloud decodes it from the wire."""
     while True:
-        body = (await peers.heard(SendToCloud)).body
+        body = (await peers.receive(SendToCloud)).body
         body = wire.from_edge(wire.to_cloud(body, "edge-1", "id", 0.0)).body
         if isinstance(body, TaskReport) and all(getattr(body, key) == value for key, value in wanted.items()):
             return body
@@ -50,10 +50,10 @@ async def report(peers, **wanted):
 async def begin(peers, *finished, **spec):
     task = start()
     await peers.send(msgspec.structs.replace(task, spec=msgspec.structs.replace(task.spec, **spec)))
-    await peers.heard(RunStep)
+    await peers.receive(RunStep)
     for step in finished:
         peers.publish(done(step))
-        await peers.heard(RunStep)
+        await peers.receive(RunStep)
     return task
 
 
@@ -78,10 +78,10 @@ async def test_unencodable_value_fails_the_attempt(edge, environment, version):
         final = await report(peers, final=True)
         assert final.code == "CheckFailed"
         assert "cannot be encoded" in final.reason
-        await peers.heard(StopStep)
-        assert [one.step for one in peers.said if isinstance(one, RunStep)] == ["Check"]
+        await peers.receive(StopStep)
+        assert [one.step for one in peers.sent if isinstance(one, RunStep)] == ["Check"]
         await peers.send(msgspec.structs.replace(task, attempt=task.attempt + 1))
-        assert (await peers.heard(RunStep)).attempt == task.attempt + 1
+        assert (await peers.receive(RunStep)).attempt == task.attempt + 1
 
 
 @pytest.mark.virtual_time
@@ -89,7 +89,7 @@ async def test_rollback_runs_despite_an_unencodable_report(edge, environment):
     async with alone(edge, environment=environment) as peers:
         await begin(peers, "Check", "BackUp")
         peers.publish(msgspec.structs.replace(done("Upgrade"), ok=False, to_version=Unencodable("v1")))
-        assert (await peers.heard(RunStep)).step == "RollBack"
+        assert (await peers.receive(RunStep)).step == "RollBack"
         peers.publish(msgspec.structs.replace(done("RollBack"), code="RolledBack", to_version="v1.22.0"))
         assert (await report(peers, final=True)).code == "RolledBack"
 
@@ -102,7 +102,7 @@ async def test_step_resumes_after_upgrader_restart_at_most_twice(edge, environme
         fail(peers, "control")
         for _ in range(2):
             fail(peers, "upgrader")
-            assert (await peers.heard(RunStep)).step == "BackUp"
+            assert (await peers.receive(RunStep)).step == "BackUp"
         fail(peers, "upgrader")
         assert (await report(peers, final=True)).code == "Interrupted"
 
@@ -113,7 +113,7 @@ async def test_keadm_is_watched_again_after_upgrader_restart(edge, environment):
         peers.answer(Inspect, lambda _: msgspec.structs.replace(IDLE, unit_runs=True))
         await begin(peers, "Check", "BackUp")
         fail(peers, "upgrader")
-        assert (await peers.heard(WatchStep)).step == "Upgrade"
+        assert (await peers.receive(WatchStep)).step == "Upgrade"
 
 
 @asynccontextmanager

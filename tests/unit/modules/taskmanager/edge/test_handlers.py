@@ -52,9 +52,15 @@ def test_repeated_start_after_the_end_gets_the_kept_report() -> None:
 
 def test_competing_start_gets_busy_and_later_free() -> None:
     busy = play(*TO_UPGRADE, start("u2", attempt=3))
-    word = report(busy)
-    assert (word.uid, word.attempt, word.code, word.final, word.revision) == ("u2", 3, "Busy", False, 1)
-    assert word.reason == "busy with job job-u1, attempt 1, in Upgrade"
+    sent_report = report(busy)
+    assert (sent_report.uid, sent_report.attempt, sent_report.code, sent_report.final, sent_report.revision) == (
+        "u2",
+        3,
+        "Busy",
+        False,
+        1,
+    )
+    assert sent_report.reason == "busy with job job-u1, attempt 1, in Upgrade"
     assert attempt(busy).uid == "u1"
     again = report(step(busy.record, start("u2", attempt=3), NOW, POLICY))
     assert again.revision == 2, "revisions grow while it is refused, too"
@@ -77,23 +83,31 @@ def test_competing_start_gets_busy_and_later_free() -> None:
 
 def test_locked_host_is_reported_as_busy() -> None:
     held = play(start(), done(CHECK, ok=False, code="Busy", reason="busy: keadm upgrade edge, pid 4021"))
-    word = report(held)
-    assert (word.code, word.final, word.reason) == ("Busy", False, "busy: keadm upgrade edge, pid 4021")
+    sent_report = report(held)
+    assert (sent_report.code, sent_report.final, sent_report.reason) == (
+        "Busy",
+        False,
+        "busy: keadm upgrade edge, pid 4021",
+    )
     assert held.record.attempt is None
     again = step(held.record, start(), NOW, POLICY)
     assert ran(again) == [CHECK]
-    assert report(again).revision == word.revision + 1
+    assert report(again).revision == sent_report.revision + 1
 
 
 def test_host_locked_before_upgrade_needs_no_rollback() -> None:
     held = play(*TO_UPGRADE, done(UPGRADE, ok=False, code="Busy", reason="somebody on this host, pid 4021"))
-    word = report(held)
-    assert (word.code, word.final, word.reason) == ("Busy", False, "somebody on this host, pid 4021")
+    sent_report = report(held)
+    assert (sent_report.code, sent_report.final, sent_report.reason) == (
+        "Busy",
+        False,
+        "somebody on this host, pid 4021",
+    )
     assert ran(held) == [], "nothing was changed: there is nothing to roll back"
     assert held.record.attempt is None
     again = step(held.record, start(), NOW, POLICY)
     assert ran(again) == [CHECK]
-    assert report(again).revision == word.revision + 1
+    assert report(again).revision == sent_report.revision + 1
 
 
 def test_rollback_on_a_locked_host_stays_pending() -> None:
@@ -131,14 +145,14 @@ def test_cancel_before_upgrade_stops_and_frees_the_node(before: tuple[Message, .
     assert [type(one) for one in alarm.effects] == [RunStep, StopStep], "only what runs can say that it ended"
     for ok in (True, False):
         ended = step(cancelled.record, done(in_hand, ok=ok, reason="stopped"), NOW, POLICY)
-        word = report(ended)
-        assert (word.final, word.code, word.action, word.results) == (False, "", "", ())
-        assert word.revision == attempt(cancelled).revision + 1
+        sent_report = report(ended)
+        assert (sent_report.final, sent_report.code, sent_report.action, sent_report.results) == (False, "", "", ())
+        assert sent_report.revision == attempt(cancelled).revision + 1
         assert ended.record.attempt is None
         assert ran(ended) == []
         again = step(ended.record, start(), NOW, POLICY)
         assert ran(again) == [CHECK], "the cloud may change its mind"
-        assert report(again).revision == word.revision + 1
+        assert report(again).revision == sent_report.revision + 1
 
 
 @pytest.mark.parametrize("more", [(), (done(UPGRADE, ok=False, reason="x"),)])
@@ -192,9 +206,11 @@ def test_lease_counts_from_receipt_and_is_renewed_by_acks() -> None:
 
 
 def test_task_from_cloudcore_needs_no_lease() -> None:
-    told = [msgspec.structs.replace(one, attempt=LEGACY_ATTEMPT) for one in (start(lease=0.0), *TO_UPGRADE[1:])]
-    record = play(*told[:-1]).record
-    assert ran(step(record, told[-1], later(1, boot="boot-2"), POLICY)) == [UPGRADE]
+    legacy_reports = [
+        msgspec.structs.replace(one, attempt=LEGACY_ATTEMPT) for one in (start(lease=0.0), *TO_UPGRADE[1:])
+    ]
+    record = play(*legacy_reports[:-1]).record
+    assert ran(step(record, legacy_reports[-1], later(1, boot="boot-2"), POLICY)) == [UPGRADE]
 
 
 # ---- resending ------------------------------------------------------------------------------------------------------
@@ -229,9 +245,9 @@ def test_unreadable_task_fails_its_attempt_but_never_a_running_one() -> None:
 
 
 def test_reason_is_reduced_to_one_bounded_line() -> None:
-    word = report(play(start(), done(CHECK, ok=False, reason="a\nb\x00" + "c" * 10_000)))
-    assert "\n" not in word.reason
-    assert len(word.reason) <= 256
+    sent_report = report(play(start(), done(CHECK, ok=False, reason="a\nb\x00" + "c" * 10_000)))
+    assert "\n" not in sent_report.reason
+    assert len(sent_report.reason) <= 256
 
 
 def test_progress_is_reported_until_its_action_ends() -> None:

@@ -64,7 +64,7 @@ def on_disk(tmp_path: Path) -> Record:
 async def report(peers: Peers) -> TaskReport:
     """Wait for the next report to the cloud."""
     while True:
-        body = (await peers.heard(SendToCloud)).body
+        body = (await peers.receive(SendToCloud)).body
         if isinstance(body, TaskReport):
             return body
 
@@ -72,9 +72,9 @@ async def report(peers: Peers) -> TaskReport:
 async def to_upgrade(peers: Peers) -> None:
     """Start an attempt and complete the actions before Upgrade."""
     await peers.send(start())
-    assert (await peers.heard(RunStep)).step == CHECK
+    assert (await peers.receive(RunStep)).step == CHECK
     peers.publish(done(CHECK, from_version="v1.22.0"))
-    assert (await peers.heard(RunStep)).step == BACK_UP
+    assert (await peers.receive(RunStep)).step == BACK_UP
     peers.publish(done(BACK_UP))
 
 
@@ -83,16 +83,18 @@ async def test_upgrade_from_start_to_end(
 ) -> None:
     async with alone(edge(), environment=environment) as peers:
         await to_upgrade(peers)
-        step = await peers.heard(RunStep)
+        step = await peers.receive(RunStep)
         assert (step.step, step.uid, step.attempt, step.spec.version) == (UPGRADE, "u1", 1, "v1.23.0")
         peers.publish(done(UPGRADE, to_version="v1.23.0"))
-        said = [await report(peers) for _ in range(4)]
-        assert [one.revision for one in said] == [1, 2, 3, 4]
-        assert said[-1].final
+        sent_reports = [await report(peers) for _ in range(4)]
+        assert [one.revision for one in sent_reports] == [1, 2, 3, 4]
+        assert sent_reports[-1].final
         await peers.send(ReportAck(job="job-u1", uid="u1", attempt=1, revision=4))
         peers.publish(CloudReached(url="x"))
         await peers.send(start())
-        assert await report(peers) == said[-1], "seen: not said again when the cloud is reached, but to a repeated task"
+        assert await report(peers) == sent_reports[-1], (
+            "seen: not said again when the cloud is reached, but to a repeated task"
+        )
     assert on_disk(tmp_path).finished[0].seen
 
 
@@ -101,10 +103,10 @@ async def test_restart_during_upgrade_watches_the_running_unit(
 ) -> None:
     async with alone(edge(), environment=environment) as peers:
         await to_upgrade(peers)
-        await peers.heard(RunStep)
+        await peers.receive(RunStep)
     async with alone(edge(), environment=environment, ready=False) as peers:
         peers.answer(Inspect, lambda _: msgspec.structs.replace(OLD, unit_runs=True))
-        watched = await peers.heard(WatchStep)
+        watched = await peers.receive(WatchStep)
         assert (watched.step, watched.attempt) == (UPGRADE, 1)
         assert peers.all_of(Inspect) == [Inspect(uid="u1", attempt=1, version="v1.23.0")]
         peers.publish(done("RollBack", code="RolledBack", reason="it crashed", to_version="v1.22.0"))
@@ -120,20 +122,20 @@ async def test_reboot_expires_the_lease_and_requests_a_new_one(
     async with alone(edge(), environment=environment) as peers:
         await peers.send(start(lease=3600.0))
         peers.publish(done(CHECK))
-        await peers.heard(RunStep)
+        await peers.receive(RunStep)
     clock.boot = "boot-2"
     async with alone(edge(lease_retry_interval=Duration(30)), environment=environment, ready=False) as peers:
         peers.answer(Inspect, lambda _: OLD)
-        assert (await peers.heard(RunStep)).step == BACK_UP
+        assert (await peers.receive(RunStep)).step == BACK_UP
         peers.publish(done(BACK_UP))
         began = asyncio.get_running_loop().time()
         hellos = 0
         while hellos < 3:
-            hellos += isinstance((await peers.heard(SendToCloud, timeout=100)).body, LeaseRequest)
+            hellos += isinstance((await peers.receive(SendToCloud, timeout=100)).body, LeaseRequest)
         assert asyncio.get_running_loop().time() - began == pytest.approx(60, abs=1)
         assert len(peers.all_of(RunStep)) == 1, "the upgrade was not begun"
         await peers.send(start(lease=60.0))
-        assert (await peers.heard(RunStep)).step == UPGRADE
+        assert (await peers.receive(RunStep)).step == UPGRADE
 
 
 async def test_lease_requests_survive_a_wall_clock_jump(
@@ -152,7 +154,7 @@ async def test_lease_requests_survive_a_wall_clock_jump(
         peers.publish(done(BACK_UP))
         hellos = 0
         while hellos < 5:
-            hellos += isinstance((await peers.heard(SendToCloud, timeout=400)).body, LeaseRequest)
+            hellos += isinstance((await peers.receive(SendToCloud, timeout=400)).body, LeaseRequest)
         assert loop.time() < 300
 
 
@@ -163,11 +165,11 @@ async def test_cancelled_action_is_stopped_until_it_ends(
         await peers.send(start())
         await peers.send(start_task_cancel())
         for _ in range(3):
-            await peers.heard(StopStep)
+            await peers.receive(StopStep)
         peers.publish(done(CHECK, ok=False, reason="stopped"))
-        said = [await report(peers) for _ in range(3)]
-        assert (said[-1].action, said[-1].final) == ("", False)
-        words = [type(one).__name__ for one in peers.said if isinstance(one, RunStep | StopStep)]
+        sent_reports = [await report(peers) for _ in range(3)]
+        assert (sent_reports[-1].action, sent_reports[-1].final) == ("", False)
+        words = [type(one).__name__ for one in peers.sent if isinstance(one, RunStep | StopStep)]
         assert words == ["RunStep", "StopStep", "RunStep", "StopStep", "RunStep", "StopStep"]
 
 
@@ -176,13 +178,13 @@ async def test_missed_events_trigger_an_inspection(
 ) -> None:
     async with alone(edge(), environment=environment, inbox=2) as peers:
         await peers.send(start())
-        await peers.heard(RunStep)
+        await peers.receive(RunStep)
         evidence: list[ObservedState] = [OLD]
         peers.answer(Inspect, lambda _: evidence[0])
         for _ in range(20):
             peers.publish(CloudReached(url="x"))
-        await peers.heard(Inspect)
-        again = await peers.heard(RunStep)
+        await peers.receive(Inspect)
+        again = await peers.receive(RunStep)
         assert again.step == CHECK
         peers.publish(done(CHECK, ok=False, reason="no"))
         while not (await report(peers)).final:
@@ -234,17 +236,17 @@ async def test_attempt_that_failed_for_a_full_disk_does_not_resume_after_a_resta
         assert UPGRADE not in [one.step for one in peers.all_of(RunStep)]
     async with alone(edge(), environment=environment) as peers:
         await asyncio.sleep(60)
-        assert peers.said == []
+        assert peers.sent == []
 
 
 async def test_full_disk_does_not_delay_a_rollback_or_its_report(tmp_path, environment, clock):
     journal = Full(tmp_path / "journal", 0)
     async with alone(EdgeTaskManager(EdgeConfig(), environment, journal, clock), environment=environment) as peers:
         await to_upgrade(peers)
-        await peers.heard(RunStep)
+        await peers.receive(RunStep)
         journal.refusals = 100
         peers.publish(done(UPGRADE, ok=False, reason="No space left on device"))
-        assert (await peers.heard(RunStep)).step == "RollBack"
+        assert (await peers.receive(RunStep)).step == "RollBack"
         peers.publish(done("RollBack", code="RolledBack", to_version="v1.22.0"))
         ended = [await report(peers) for _ in range(5)][-1]
         assert (ended.code, ended.reason) == ("RolledBack", "No space left on device")
@@ -268,8 +270,8 @@ async def test_unusable_record_is_quarantined_and_reported(
         await asyncio.sleep(1)
     async with alone(edge(), environment=environment) as peers:
         await peers.send(start())
-        assert (await peers.heard(RunStep)).step == CHECK
-        said = (await report(peers)).reason
+        assert (await peers.receive(RunStep)).step == CHECK
+        reason = (await report(peers)).reason
         peers.publish(done(CHECK, code="CheckFailed", ok=False))
         ended = await report(peers)
         assert ended.final
@@ -280,8 +282,8 @@ async def test_unusable_record_is_quarantined_and_reported(
     kept = tmp_path / "journal" / f"{RECORD}.bad"
     assert kept.read_bytes() == bad
     assert caplog.text.count(f"it is kept as {kept.name}") == 1
-    assert said.startswith("the agent's journal was damaged: ")
-    assert f"{RECORD}.json" in said
+    assert reason.startswith("the agent's journal was damaged: ")
+    assert f"{RECORD}.json" in reason
 
 
 async def test_record_with_unknown_fields_is_read(
@@ -289,14 +291,14 @@ async def test_record_with_unknown_fields_is_read(
 ) -> None:
     async with alone(edge(), environment=environment) as peers:
         await peers.send(start())
-        await peers.heard(RunStep)
+        await peers.receive(RunStep)
     path = tmp_path / "journal" / f"{RECORD}.json"
     newer = msgspec.json.decode(path.read_bytes())
     newer["attempt"]["novelty"] = newer["novelty"] = {"a": 1}
     path.write_bytes(msgspec.json.encode(newer))
     async with alone(edge(), environment=environment, ready=False) as peers:
         peers.answer(Inspect, lambda _: OLD)
-        assert (await peers.heard(RunStep)).step == CHECK
+        assert (await peers.receive(RunStep)).step == CHECK
 
 
 async def test_unchanged_record_is_not_rewritten(
@@ -304,7 +306,7 @@ async def test_unchanged_record_is_not_rewritten(
 ) -> None:
     async with alone(edge(), environment=environment) as peers:
         await peers.send(start())
-        await peers.heard(RunStep)
+        await peers.receive(RunStep)
         before = (tmp_path / "journal" / f"{RECORD}.json").stat().st_ino
         for _ in range(10):
             peers.publish(CloudReached(url="x"))
@@ -334,7 +336,7 @@ async def test_failed_inspection_fails_the_module(
 ) -> None:
     async with alone(edge(), environment=environment) as peers:
         await peers.send(start())
-        await peers.heard(RunStep)
+        await peers.receive(RunStep)
 
     def gone(_: Message) -> ObservedState:
         raise PeerFailedError("the upgrader failed")

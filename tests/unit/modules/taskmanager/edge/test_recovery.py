@@ -111,9 +111,9 @@ def test_third_interruption_of_upgrade_rolls_back() -> None:
     assert ran(decision) == [ROLL_BACK]
     again = after(decision.record, OLD, restarts=4)
     assert ran(again) == [ROLL_BACK], "a rollback is always finished"
-    word = report(play(done(ROLL_BACK, to_version="v1.22.0"), record=again.record))
-    assert (word.code, word.final, word.to_version) == ("RolledBack", True, "v1.22.0")
-    assert word.reason == "interrupted 3 times in Upgrade"
+    sent_report = report(play(done(ROLL_BACK, to_version="v1.22.0"), record=again.record))
+    assert (sent_report.code, sent_report.final, sent_report.to_version) == ("RolledBack", True, "v1.22.0")
+    assert sent_report.reason == "interrupted 3 times in Upgrade"
 
 
 @pytest.mark.parametrize("played", [(start(),), (start(), done(CHECK))])
@@ -121,18 +121,18 @@ def test_third_interruption_before_upgrade_ends_the_attempt(played: tuple[object
     record = play(*played).record  # type: ignore[arg-type]
     in_hand = attempt(Decision(record)).step
     assert ran(after(record, OLD, restarts=2)) == [in_hand]
-    word = report(after(record, OLD, restarts=3))
-    assert (word.final, word.code) == (True, "Interrupted")
-    assert word.reason == f"interrupted 3 times in {in_hand}; nothing was changed"
+    sent_report = report(after(record, OLD, restarts=3))
+    assert (sent_report.final, sent_report.code) == (True, "Interrupted")
+    assert sent_report.reason == f"interrupted 3 times in {in_hand}; nothing was changed"
 
 
 def test_success_found_during_rollback_is_accepted() -> None:
     """keadm had succeeded before the rollback was saved, and nothing has been undone yet."""
     rolling = after(UPGRADING, OLD, restarts=3).record
     seen = ObservedState("v1.23.0", True, True, False, AttemptResult("Upgrade", True, to_version="v1.23.0"))
-    word = report(after(rolling, seen))
-    assert (word.code, word.to_version) == ("", "v1.23.0")
-    assert [(one.action, one.status) for one in word.results][-1] == (UPGRADE, "True")
+    sent_report = report(after(rolling, seen))
+    assert (sent_report.code, sent_report.to_version) == ("", "v1.23.0")
+    assert [(one.action, one.status) for one in sent_report.results][-1] == (UPGRADE, "True")
 
 
 def test_confirmation_wait_survives_restarts() -> None:
@@ -180,8 +180,8 @@ def test_missed_events_do_not_count_as_interruptions() -> None:
 
 def test_busy_report_is_resent_after_a_restart() -> None:
     busy = play(*TO_UPGRADE, start("u2")).record
-    said = reports(after(busy, _replace(OLD, unit_runs=True)))
-    assert [(one.uid, one.code) for one in said] == [("u2", "Busy"), ("u1", "")]
+    sent_reports = reports(after(busy, _replace(OLD, unit_runs=True)))
+    assert [(one.uid, one.code) for one in sent_reports] == [("u2", "Busy"), ("u1", "")]
 
 
 def test_interrupted_backup_is_repeated() -> None:

@@ -61,7 +61,7 @@ class Host:
         self.in_process: StepDone | None = None
         self.watched = False
         self.record = Record()
-        self.said: list[TaskReport] = []
+        self.sent_reports: list[TaskReport] = []
         self.runs: list[str] = []
 
     # Points of interruption.
@@ -140,7 +140,7 @@ class Host:
 
     def _act(self, effect: object) -> None:
         if isinstance(effect, SendToCloud) and isinstance(effect.body, TaskReport):
-            self.said.append(effect.body)
+            self.sent_reports.append(effect.body)
         elif isinstance(effect, SendToCloud) and isinstance(effect.body, LeaseRequest):
             self.asked = True
         elif isinstance(effect, RunStep):
@@ -166,8 +166,8 @@ class Host:
         """Advance one tick, and return the upgrader's result if it has one."""
         self.tick()
         if self.in_process:
-            word, self.in_process = self.in_process, None
-            return word
+            event, self.in_process = self.in_process, None
+            return event
         if self.watched and self.tool is None and self.verdict:
             self.watched, v = False, self.verdict
             return StepDone(
@@ -191,9 +191,9 @@ def live(host: Host) -> None:
             return
         if not host.record.attempt.begun:
             host.do(step(host.record, start(), host.now(), POLICY))  # the cloud responds to the Hello
-        word = host.work()
-        if word is not None:
-            host.do(step(host.record, word, host.now(), POLICY))
+        event = host.work()
+        if event is not None:
+            host.do(step(host.record, event, host.now(), POLICY))
     raise AssertionError(f"it does not end: {host.record.attempt}, {host.verdict}")
 
 
@@ -212,23 +212,23 @@ def test_final_report_is_true_after_up_to_eight_cuts(how: Ways, when: list[tuple
         except Unplugged:
             continue
     (last,) = host.record.finished
-    word = last.report
-    assert word.final
-    if word.code == "":
+    final_report = last.report
+    assert final_report.final
+    if final_report.code == "":
         assert (host.installed, host.complete) == (NEW, True), "success means that the target is installed"
-        assert word.to_version == NEW
+        assert final_report.to_version == NEW
         assert how.good, "and that it runs"
-    elif word.code in ("RolledBack", "Interrupted"):
+    elif final_report.code in ("RolledBack", "Interrupted"):
         assert (host.installed, host.complete) == (OLD, True), "rolled back means that the source is installed"
     else:
-        assert word.code == "RollbackFailed"
+        assert final_report.code == "RollbackFailed"
         assert not how.undo_works
-    revisions = [one.revision for one in host.said]
+    revisions = [one.revision for one in host.sent_reports]
     assert revisions == sorted(revisions), "revisions never fall"
-    assert word in host.said, "and the end was said"
-    assert len({one.revision: one for one in host.said if one.final}) == 1, "there is one end"
+    assert final_report in host.sent_reports, "and the end was said"
+    assert len({one.revision: one for one in host.sent_reports if one.final}) == 1, "there is one end"
     if not when:
-        assert word.code == ("" if how.good else "RolledBack" if how.undo_works else "RollbackFailed")
+        assert final_report.code == ("" if how.good else "RolledBack" if how.undo_works else "RollbackFailed")
 
 
 @given(ways, cuts)
@@ -240,17 +240,17 @@ def test_each_revision_has_one_content(how: Ways, when: list[tuple[int, bool]]) 
             break
         except Unplugged:
             continue
-    told: dict[int, TaskReport] = {}
-    for one in host.said:
-        assert told.setdefault(one.revision, one) == one
+    final_reports: dict[int, TaskReport] = {}
+    for one in host.sent_reports:
+        assert final_reports.setdefault(one.revision, one) == one
 
 
 def test_three_cuts_without_a_boot_unit_cause_a_rollback() -> None:
     host = Host(Ways(recovers=False), [])
     host.do(step(host.record, start(), host.now(), POLICY))
     while not host.tool:
-        if word := host.work():
-            host.do(step(host.record, word, host.now(), POLICY))
+        if event := host.work():
+            host.do(step(host.record, event, host.now(), POLICY))
     for _ in range(3):
         host.tool, host.in_process, host.boot = None, None, host.boot + 1
         host.do(resume(host.disk, host.evidence(), host.now(), POLICY))

@@ -61,9 +61,9 @@ class Watching:
         elif isinstance(effect, StopStep):
             assert attempt is None or attempt.cancelled, "it stops before it saved that it was cancelled"
         elif isinstance(effect, SendToCloud) and isinstance(effect.body, TaskReport):
-            told = [one.report for one in (*record.finished, *record.refused)]
+            stored_reports = [one.report for one in (*record.finished, *record.refused)]
             in_flight = attempt is not None and attempt.is_of(effect.body.uid, effect.body.attempt)
-            assert effect.body in told or (
+            assert effect.body in stored_reports or (
                 in_flight and attempt is not None and attempt.revision == effect.body.revision
             ), "it says what it could not say again"
 
@@ -79,20 +79,20 @@ evidence = st.builds(
 
 @settings(max_examples=200, deadline=None)
 @given(st.lists(st.one_of(messages, evidence), max_size=30))
-def test_record_is_saved_before_any_action(heard: list[object]) -> None:
+def test_record_is_saved_before_any_action(events: list[object]) -> None:
     journal = Memory()
     module = EdgeTaskManager(EdgeConfig(), virtual_environment(), journal, lambda wall: Moment(wall, "boot", 1.0))
     endpoint: Any = Watching(journal)
 
     async def play() -> None:
-        for word in heard:
+        for event in events:
             record = journal.stands
             now = Moment(0.0, "boot", 1.0)
-            if isinstance(word, ObservedState):
-                known = word if record.attempt else None
+            if isinstance(event, ObservedState):
+                known = event if record.attempt else None
                 await module._apply(endpoint, resume(record, known, now, Policy()))
                 continue
-            message = attempt_endings(record, word == "it goes well") if isinstance(word, str) else word
+            message = attempt_endings(record, event == "it goes well") if isinstance(event, str) else event
             await module._apply(endpoint, step(record, message, now, Policy()))  # type: ignore[arg-type]
 
     asyncio.run(play())

@@ -23,17 +23,17 @@ def test_flow_table_matches_kubeedge() -> None:
 
 
 def test_successful_attempt_reports_after_each_action() -> None:
-    heard: list[TaskReport] = []
+    sent_reports: list[TaskReport] = []
     decision = Decision(Record())
     actions = []
     for message in (*TO_UPGRADE, done(UPGRADE, to_version="v1.23.0")):
         decision = step(decision.record, message, NOW, POLICY)
-        heard.append(report(decision))
+        sent_reports.append(report(decision))
         actions += ran(decision)
     assert actions == [CHECK, BACK_UP, UPGRADE]
-    assert [one.revision for one in heard] == [1, 2, 3, 4]
-    assert [one.action for one in heard] == [CHECK, BACK_UP, UPGRADE, UPGRADE]
-    last = heard[-1]
+    assert [one.revision for one in sent_reports] == [1, 2, 3, 4]
+    assert [one.action for one in sent_reports] == [CHECK, BACK_UP, UPGRADE, UPGRADE]
+    last = sent_reports[-1]
     assert (last.final, last.code, last.from_version, last.to_version) == (True, "", "v1.22.0", "v1.23.0")
     assert [(one.action, one.status) for one in last.results] == [(CHECK, "True"), (BACK_UP, "True"), (UPGRADE, "True")]
     assert last.results[0].time == "2026-01-01T00:00:00Z"
@@ -43,8 +43,8 @@ def test_successful_attempt_reports_after_each_action() -> None:
 def test_confirmation_is_requested_when_required() -> None:
     asked = play(start(require_confirmation=True), done(CHECK))
     assert ran(asked) == [WAITING_CONFIRMATION]
-    word = report(asked)
-    assert (word.code, word.wait_seconds, word.final) == ("WaitingConfirmation", 3600.0, False)
+    sent_report = report(asked)
+    assert (sent_report.code, sent_report.wait_seconds, sent_report.final) == ("WaitingConfirmation", 3600.0, False)
     confirmed = step(asked.record, ConfirmationGiven(uid="u1", attempt=1, confirmed=True), NOW, POLICY)
     assert ran(confirmed) == [BACK_UP]
     twice = step(confirmed.record, ConfirmationGiven(uid="u1", attempt=1, confirmed=False), NOW, POLICY)
@@ -52,10 +52,10 @@ def test_confirmation_is_requested_when_required() -> None:
 
 
 def test_a_rejection_is_final() -> None:
-    said = ConfirmationGiven(uid="u1", attempt=1, confirmed=False, reason="not during the harvest")
-    word = report(play(start(require_confirmation=True), done(CHECK), said))
-    assert (word.final, word.code, word.reason) == (True, "Rejected", "not during the harvest")
-    assert word.results[-1].status == "False"
+    confirmation = ConfirmationGiven(uid="u1", attempt=1, confirmed=False, reason="not during the harvest")
+    sent_report = report(play(start(require_confirmation=True), done(CHECK), confirmation))
+    assert (sent_report.final, sent_report.code, sent_report.reason) == (True, "Rejected", "not during the harvest")
+    assert sent_report.results[-1].status == "False"
 
 
 def test_confirmation_expires_by_the_boot_clock() -> None:
@@ -77,9 +77,9 @@ def test_a_failure_before_the_upgrade_ends_the_attempt(failing: str, code: str) 
         done(one)
         for one in (CHECK, WAITING_CONFIRMATION, BACK_UP)[: (CHECK, WAITING_CONFIRMATION, BACK_UP).index(failing)]
     ]
-    word = report(play(*before, done(failing, ok=False, reason="disk: 1.2 GB free")))
-    assert (word.final, word.code, word.reason) == (True, code, "disk: 1.2 GB free")
-    assert word.results[-1].reason == "disk: 1.2 GB free"
+    sent_report = report(play(*before, done(failing, ok=False, reason="disk: 1.2 GB free")))
+    assert (sent_report.final, sent_report.code, sent_report.reason) == (True, code, "disk: 1.2 GB free")
+    assert sent_report.results[-1].reason == "disk: 1.2 GB free"
     own = report(play(*before, done(failing, ok=False, code="OfTheHost", reason="x")))
     assert own.code == "OfTheHost"
 
@@ -88,37 +88,39 @@ def test_a_failure_before_the_upgrade_ends_the_attempt(failing: str, code: str) 
 @pytest.mark.parametrize("code", ["AlreadyAtVersion", "Newer"])
 def test_already_at_version_or_newer_is_not_a_failure(code: str, ok: bool) -> None:
     decision = play(start(), done(CHECK, ok=ok, code=code, reason="already at v1.23.0", from_version="v1.23.0"))
-    word = report(decision)
-    assert (word.reason, word.to_version) == ("already at v1.23.0", "v1.23.0")
-    assert (word.final, word.code, word.results[-1].status) == (True, code, "True")
+    sent_report = report(decision)
+    assert (sent_report.reason, sent_report.to_version) == ("already at v1.23.0", "v1.23.0")
+    assert (sent_report.final, sent_report.code, sent_report.results[-1].status) == (True, code, "True")
     assert ran(decision) == []
 
 
 @pytest.mark.parametrize("step_", [UPGRADE, ROLL_BACK])
 def test_rollback_by_keadm_is_reported_with_its_reason(step_: str) -> None:
     """keadm rolled back on its own, and its result may name either step."""
-    told = done(step_, ok=step_ == ROLL_BACK, code="RolledBack", reason="exited with code 1", from_version="v1.23.0",
+    ending = done(step_, ok=step_ == ROLL_BACK, code="RolledBack", reason="exited with code 1", from_version="v1.23.0",
                 to_version="v1.22.0")  # fmt: skip
-    word = report(play(*TO_UPGRADE, told))
-    assert (word.final, word.code, word.reason) == (True, "RolledBack", "exited with code 1")
-    assert [(one.action, one.status) for one in word.results[-2:]] == [(UPGRADE, "False"), (ROLL_BACK, "True")]
-    assert (word.from_version, word.to_version) == ("v1.22.0", "v1.22.0"), "from what it was before the job"
+    sent_report = report(play(*TO_UPGRADE, ending))
+    assert (sent_report.final, sent_report.code, sent_report.reason) == (True, "RolledBack", "exited with code 1")
+    assert [(one.action, one.status) for one in sent_report.results[-2:]] == [(UPGRADE, "False"), (ROLL_BACK, "True")]
+    assert (sent_report.from_version, sent_report.to_version) == ("v1.22.0", "v1.22.0"), (
+        "from what it was before the job"
+    )
 
 
 def test_failed_rollback_is_reported() -> None:
-    told = done(ROLL_BACK, ok=False, code="RollbackFailed", reason="mend it: keadm rollback edge", to_version="")
-    word = report(play(*TO_UPGRADE, told))
-    assert (word.code, word.reason) == ("RollbackFailed", "mend it: keadm rollback edge")
-    assert word.results[-1].status == "False"
-    assert word.to_version == ""
+    finished = done(ROLL_BACK, ok=False, code="RollbackFailed", reason="mend it: keadm rollback edge", to_version="")
+    sent_report = report(play(*TO_UPGRADE, finished))
+    assert (sent_report.code, sent_report.reason) == ("RollbackFailed", "mend it: keadm rollback edge")
+    assert sent_report.results[-1].status == "False"
+    assert sent_report.to_version == ""
 
 
 def test_failed_upgrade_without_rollback_starts_one() -> None:
     failed = play(*TO_UPGRADE, done(UPGRADE, ok=False, code="ToolMissing", reason="no tool"))
     assert ran(failed) == [ROLL_BACK]
     assert report(failed).final is False
-    word = report(step(failed.record, done(ROLL_BACK, to_version="v1.22.0"), NOW, POLICY))
-    assert (word.code, word.reason, word.to_version) == ("RolledBack", "no tool", "v1.22.0")
+    sent_report = report(step(failed.record, done(ROLL_BACK, to_version="v1.22.0"), NOW, POLICY))
+    assert (sent_report.code, sent_report.reason, sent_report.to_version) == ("RolledBack", "no tool", "v1.22.0")
     broken = report(step(failed.record, done(ROLL_BACK, ok=False, reason="disk full"), NOW, POLICY))
     assert (broken.code, broken.reason) == ("RollbackFailed", "disk full")
 
@@ -139,9 +141,11 @@ def test_reports_before_the_upgrade_show_the_old_version() -> None:
 def test_rollback_that_finds_a_verified_upgrade_succeeds() -> None:
     """When told to roll back, the upgrader returns the result that keadm had already recorded."""
     failed = play(*TO_UPGRADE, done(UPGRADE, ok=False, reason="the agent lost sight of it"))
-    word = report(step(failed.record, done(ROLL_BACK, to_version="v1.23.0", from_version="v1.22.0"), NOW, POLICY))
-    assert (word.code, word.to_version) == ("", "v1.23.0")
-    assert [(one.action, one.status) for one in word.results[-1:]] == [(UPGRADE, "True")]
+    sent_report = report(
+        step(failed.record, done(ROLL_BACK, to_version="v1.23.0", from_version="v1.22.0"), NOW, POLICY)
+    )
+    assert (sent_report.code, sent_report.to_version) == ("", "v1.23.0")
+    assert [(one.action, one.status) for one in sent_report.results[-1:]] == [(UPGRADE, "True")]
 
 
 def test_leading_v_is_ignored_in_versions() -> None:

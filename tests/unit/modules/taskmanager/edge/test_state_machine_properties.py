@@ -17,15 +17,15 @@ POLICY = Policy()
 
 @settings(max_examples=400, deadline=None)
 @given(st.lists(st.tuples(messages, st.floats(0, 100)), max_size=40))
-def test_invariants_hold_for_any_message_order(heard: list[tuple[object, float]]) -> None:
+def test_invariants_hold_for_any_message_order(events: list[tuple[object, float]]) -> None:
     record, uptime = Record(), 0.0
     revisions: dict[tuple[str, int], int] = {}
     ends: dict[tuple[str, int], TaskReport] = {}
     began: list[tuple[str, int]] = []
-    for word, seconds in heard:
+    for event, seconds in events:
         uptime += seconds
         now = Moment(1e9, "boot", uptime)
-        message = attempt_endings(record, word == "it goes well") if isinstance(word, str) else word
+        message = attempt_endings(record, event == "it goes well") if isinstance(event, str) else event
         decision = step(record, message, now, POLICY)  # type: ignore[arg-type]
         for effect in decision.effects:
             if isinstance(effect, RunStep):

@@ -67,7 +67,7 @@ class Cloud:
                 self.reports.append(envelope.body.body)
             self._news.set()
 
-    async def say(self, command: Command) -> None:
+    async def send(self, command: Command) -> None:
         assert self._endpoint
         await self._endpoint.send(command)
 
@@ -120,18 +120,18 @@ def order(attempt: int = 1, lease: float = 600.0, **spec: object) -> StartTask:
 async def test_successful_upgrade(host: EdgeHost) -> None:
     host.offer(program(NEW))
     async with agent(host) as (cloud, _):
-        await cloud.say(order())
-        word = await cloud.until(final=True)
-        assert (word.code, word.from_version, word.to_version) == ("", OLD, NEW)
-        assert [(one.action, one.status) for one in word.results] == [
+        await cloud.send(order())
+        final_report = await cloud.until(final=True)
+        assert (final_report.code, final_report.from_version, final_report.to_version) == ("", OLD, NEW)
+        assert [(one.action, one.status) for one in final_report.results] == [
             ("Check", "True"), ("BackUp", "True"), ("Upgrade", "True"),
         ]  # fmt: skip
         assert [one.revision for one in cloud.reports] == [1, 2, 3, 4]
-        await cloud.say(order())
-        await cloud.say(order(attempt=2))
+        await cloud.send(order())
+        await cloud.send(order(attempt=2))
         again = await cloud.until(attempt=2, final=True)
         assert (again.code, again.to_version) == ("AlreadyAtVersion", NEW)
-        assert cloud.reports.count(word) == 2
+        assert cloud.reports.count(final_report) == 2
     assert host.runs() == NEW
     assert host.starts() == [OLD, NEW]
 
@@ -139,11 +139,14 @@ async def test_successful_upgrade(host: EdgeHost) -> None:
 async def test_crashing_version_is_rolled_back(host: EdgeHost) -> None:
     host.offer(CRASHING)
     async with agent(host) as (cloud, _):
-        await cloud.say(order())
-        word = await cloud.until(final=True)
-    assert (word.code, word.from_version, word.to_version) == ("RolledBack", OLD, OLD)
-    assert '"cannot open database: schema 7"' in word.reason
-    assert [(one.action, one.status) for one in word.results[-2:]] == [("Upgrade", "False"), ("RollBack", "True")]
+        await cloud.send(order())
+        final_report = await cloud.until(final=True)
+    assert (final_report.code, final_report.from_version, final_report.to_version) == ("RolledBack", OLD, OLD)
+    assert '"cannot open database: schema 7"' in final_report.reason
+    assert [(one.action, one.status) for one in final_report.results[-2:]] == [
+        ("Upgrade", "False"),
+        ("RollBack", "True"),
+    ]
     assert host.runs() == OLD
     assert host.starts() == [OLD, NEW, OLD]
 
@@ -152,12 +155,12 @@ async def test_crashing_version_is_rolled_back(host: EdgeHost) -> None:
 async def test_agent_killed_during_upgrade_reports_after_restart(host: EdgeHost, new: bytes) -> None:
     host.offer(new)
     async with agent(host) as (cloud, _):
-        await cloud.say(order())
+        await cloud.send(order())
         await cloud.until(action="Upgrade")
     async with agent(host) as (cloud, _):
-        word = await cloud.until(final=True)
-        assert word.code == ("" if new != CRASHING else "RolledBack")
-        assert word.to_version == host.runs()
+        final_report = await cloud.until(final=True)
+        assert final_report.code == ("" if new != CRASHING else "RolledBack")
+        assert final_report.to_version == host.runs()
     assert host.starts() == ([OLD, NEW] if new != CRASHING else [OLD, NEW, OLD]), "nothing is done twice"
 
 
@@ -167,15 +170,15 @@ async def test_soak_is_repeated_when_agent_and_keadm_are_killed(host: EdgeHost) 
     late = host.root / "crash-now"
     host.offer(program(NEW, manner=f"(while [ ! -e {late} ]; do sleep 0.05; done; kill -9 $$) &"))
     async with agent(host) as (cloud, _):
-        await cloud.say(order())
+        await cloud.send(order())
         await cloud.until(action="Upgrade")
         await anyio.to_thread.run_sync(until, lambda: host.starts() == [OLD, NEW], "the new version's start", 30)
         await anyio.to_thread.run_sync(kill_tool_and_keeper, host)
     async with agent(host) as (cloud, _):
         await cloud.until(action="Upgrade", reason="was interrupted once")
         late.touch()
-        word = await cloud.until(final=True)
-    assert (word.code, word.to_version) == ("RolledBack", OLD)
+        final_report = await cloud.until(final=True)
+    assert (final_report.code, final_report.to_version) == ("RolledBack", OLD)
     assert host.runs() == OLD
 
 
@@ -194,15 +197,15 @@ async def test_attempt_cancelled_during_confirmation_can_restart(
 ) -> None:
     host.offer(program(NEW))
     async with agent(host) as (cloud, _):
-        await cloud.say(order(require_confirmation=True))
+        await cloud.send(order(require_confirmation=True))
         await cloud.until(code="WaitingConfirmation")
-        await cloud.say(CancelTask(job="north", uid=UID, attempt=1))
+        await cloud.send(CancelTask(job="north", uid=UID, attempt=1))
         free = await cloud.until(action="", code="", final=False)
         assert host.starts() == [OLD]
-        await cloud.say(order())
-        word = await cloud.until(final=True)
-        assert word.code == ""
-        assert word.revision > free.revision
+        await cloud.send(order())
+        final_report = await cloud.until(final=True)
+        assert final_report.code == ""
+        assert final_report.revision > free.revision
     assert host.runs() == NEW
 
 
@@ -214,7 +217,7 @@ async def ask(host: EdgeHost, question: ControlRequest) -> ControlResponse:
 async def test_administrator_can_confirm_after_a_restart(host: EdgeHost) -> None:
     host.offer(program(NEW))
     async with agent(host) as (cloud, _):
-        await cloud.say(order(require_confirmation=True))
+        await cloud.send(order(require_confirmation=True))
         await cloud.until(code="WaitingConfirmation")
     async with agent(host) as (cloud, _):
         await cloud.until(code="WaitingConfirmation")
@@ -245,16 +248,16 @@ async def test_administrator_can_confirm_after_a_restart(host: EdgeHost) -> None
 async def test_rejection_is_final_across_restarts(host: EdgeHost) -> None:
     host.offer(program(NEW))
     async with agent(host) as (cloud, _):
-        await cloud.say(order(require_confirmation=True))
+        await cloud.send(order(require_confirmation=True))
         await cloud.until(code="WaitingConfirmation")
         assert (await ask(host, Decide(confirmed=False, reason="the shift has begun"))).problem == ""
-        word = await cloud.until(final=True)
-        assert (word.code, word.reason) == ("Rejected", "the shift has begun")
+        final_report = await cloud.until(final=True)
+        assert (final_report.code, final_report.reason) == ("Rejected", "the shift has begun")
     async with agent(host) as (cloud, _):
-        await cloud.say(order(require_confirmation=True))
-        assert await cloud.until(final=True) == word
+        await cloud.send(order(require_confirmation=True))
+        assert await cloud.until(final=True) == final_report
         assert (await ask(host, Decide(confirmed=True))).problem == "there are no valid upgrade tasks to execute"
-        await cloud.say(order(attempt=2, require_confirmation=True))
+        await cloud.send(order(attempt=2, require_confirmation=True))
         await cloud.until(attempt=2, code="WaitingConfirmation")
         assert sorted(path.name for path in host.layout.confirmations.iterdir()) == ["waiting.json"], (
             "old words are forgotten"
@@ -265,7 +268,7 @@ async def test_rejection_is_final_across_restarts(host: EdgeHost) -> None:
 async def test_no_upgrade_without_a_lease(host: EdgeHost) -> None:
     host.offer(program(NEW))
     async with agent(host) as (cloud, _):
-        await cloud.say(order(lease=0.0))
+        await cloud.send(order(lease=0.0))
         await cloud.until(action="Upgrade")
         assert cloud.hellos == 1
         assert host.starts() == [OLD]
@@ -273,7 +276,7 @@ async def test_no_upgrade_without_a_lease(host: EdgeHost) -> None:
         await cloud.until(action="Upgrade")
         assert cloud.hellos == 1, "it asks again after a restart"
         assert host.starts() == [OLD]
-        await cloud.say(order(lease=60.0))
+        await cloud.send(order(lease=60.0))
         assert (await cloud.until(final=True)).code == ""
     assert host.runs() == NEW
 
@@ -281,8 +284,8 @@ async def test_no_upgrade_without_a_lease(host: EdgeHost) -> None:
 async def test_missing_image_fails_the_check_with_a_reason(host: EdgeHost) -> None:
     host.offer(program("v1.99.0"), "v1.99.0")
     async with agent(host) as (cloud, _):
-        await cloud.say(order())
-        word = await cloud.until(final=True)
-    assert (word.code, word.from_version, word.to_version) == ("CheckFailed", "", "")
-    assert NEW in word.reason
+        await cloud.send(order())
+        final_report = await cloud.until(final=True)
+    assert (final_report.code, final_report.from_version, final_report.to_version) == ("CheckFailed", "", "")
+    assert NEW in final_report.reason
     assert host.starts() == [OLD]

@@ -126,7 +126,7 @@ async def test_change_is_unknown_while_it_runs_and_clears_the_failure_but_not_a_
     one.broken.touch()
 
     async def reported():
-        return (await peers.heard(HostDescribed, 60)).targets[0].health
+        return (await peers.receive(HostDescribed, 60)).targets[0].health
 
     async with alone(upgrader(one.edge, soak=Duration(1))) as peers:
         peers.publish(CloudReached(url=""))
@@ -163,7 +163,7 @@ async def test_stopping_agent_announces_only_a_shutdown_of_the_host(one, monkeyp
     module = upgrader(one.edge)
     async with alone(module) as peers:
         peers.publish(CloudReached(url=""))
-        await peers.heard(HostDescribed, 60)
+        await peers.receive(HostDescribed, 60)
         await module.drain()
         await anyio.sleep(0.05)
         assert peers.all_of(HostDescribed)[-1].targets[0].health.host == ("ShuttingDown" if is_shutdown else "Up")

@@ -24,7 +24,7 @@ async def ask(peers, *, busy="", stop=False, **spec):
 
 
 async def result(peers):
-    while not (report := (await peers.heard(SendToCloud, 60)).body).result:
+    while not (report := (await peers.receive(SendToCloud, 60)).body).result:
         pass
     return report.result, report.reason
 
@@ -66,7 +66,7 @@ async def test_upgrade_after_a_prefetch_makes_no_request(edge):
     host = edge()
     async with stalled(host) as (peers, flows, spec, registry):
         await ask(peers, **spec)
-        assert (await peers.heard(SendToCloud)).body.result == ""
+        assert (await peers.receive(SendToCloud)).body.result == ""
         flows.set()
         assert await result(peers) == ("Done", "")
         assert host.starts() == [OLD]

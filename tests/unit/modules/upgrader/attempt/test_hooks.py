@@ -73,12 +73,12 @@ def test_failed_before_stop_touches_nothing_and_shows_its_output_without_secrets
 
 
 @pytest.mark.parametrize(
-    ("hook", "said"),
+    ("hook", "message"),
     [(shell("sleep 60", timeout=0.1), "timed out after 0.1 s"), (Hook(run=("/no/park",)), "/no/park cannot be run")],
 )
-def test_hook_that_hangs_or_is_missing_fails(tmp_path, hook, said):
+def test_hook_that_hangs_or_is_missing_fails(tmp_path, hook, message):
     result = run(MemoryHost(tmp_path, target=replace(FILE, hooks=Hooks(before_stop=(hook,)))))
-    assert (result.code, said in result.reason) == ("HookFailed", True)
+    assert (result.code, message in result.reason) == ("HookFailed", True)
 
 
 def test_deferred_attempt_leaves_no_record_and_begins_again(tmp_path):
@@ -291,15 +291,15 @@ def test_settings_reach_keadm():
 
 
 @pytest.mark.parametrize(
-    ("hooks", "said"),
+    ("hooks", "message"),
     [
         ({"beforeStop": [{"run": []}]}, "beforeStop hook 1 has no command"),
         ({"beforStop": [{"run": ["park"]}]}, "beforStop"),
         ({"afterStart": [{"run": "resume --all"}]}, "run"),
     ],
 )
-def test_bad_hook_is_refused(tmp_path: Path, hooks, said):
+def test_bad_hook_is_refused(tmp_path: Path, hooks, message):
     path = tmp_path / "edge.yaml"
     path.write_text(str({"upgrader": {"targets": {"kubelet": {"hooks": hooks}}}}))
-    with pytest.raises(ConfigError, match=said):
+    with pytest.raises(ConfigError, match=message):
         configuration.load({"upgrader": Config}, configuration.read_source(path))

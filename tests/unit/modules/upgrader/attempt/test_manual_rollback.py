@@ -87,8 +87,8 @@ def test_reverted_rollback_is_reported_to_the_user(
     assert host.layout.database
     host.layout.database.with_name("broken").touch()
     assert keadm(host, "rollback", "edge") == 1
-    said = capsys.readouterr().err
-    assert f"edgecore {NEW} is running again. {OLD} exited with code 5" in said
+    stderr = capsys.readouterr().err
+    assert f"edgecore {NEW} is running again. {OLD} exited with code 5" in stderr
     assert host.runs() == NEW
     assert host.layout.database.read_text() == "9\n"
     report = host.report()

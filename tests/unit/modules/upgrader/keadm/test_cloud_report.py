@@ -74,16 +74,16 @@ def test_body_matches_kubeedges_format(
 def test_keadm_and_agent_reports_count_once(result: AttemptResult, tool_first: bool) -> None:
     """In any order and with any repeats, the entry ends as the agent's more detailed report leaves it."""
     entry = NodeEntry(node_name="edge-a", phase=IN_PROGRESS, attempt=2, revision=3)
-    said = wire.upgrade_result(msgspec.json.encode(body_of("edge-a", ORDER, result)), 1_767_225_605.0).report
+    post = wire.upgrade_result(msgspec.json.encode(body_of("edge-a", ORDER, result)), 1_767_225_605.0).report
     agent = TaskReport(
         job="north", uid=UID, attempt=2, revision=7, action=result.step, final=True, code=result.code,
         reason=result.reason, from_version=OLD, to_version=result.to_version,
     )  # fmt: skip
     alone = merge(entry, agent, a_job(version=NEW))
-    after_tool = merge(entry, said, a_job(version=NEW))
+    after_tool = merge(entry, post, a_job(version=NEW))
     assert (after_tool.phase, after_tool.reason_code) == (alone.phase, alone.reason_code)
     assert after_tool.phase != IN_PROGRESS or after_tool.reason_code == "Verifying"
-    for report in (said, agent, said) if tool_first else (agent, said, agent, said):
+    for report in (post, agent, post) if tool_first else (agent, post, agent, post):
         entry = merge(entry, report, a_job(version=NEW))
     assert entry == alone
 
@@ -97,14 +97,14 @@ async def test_post_is_retried_until_accepted(tmp_path: Path) -> None:
         telling = asyncio.create_task(asyncio.to_thread(post_result, host, ORDER, TAKEN_BACK))
         await cloud.lead()
         for outcome in ("not-yet", "seen"):
-            heard = await cloud.peers.heard(NodeMessage, 15)
-            report = heard.body
+            received = await cloud.peers.receive(NodeMessage, 15)
+            report = received.body
             assert isinstance(report, TaskReport)
-            assert (heard.node, report.job, report.uid, report.attempt) == ("edge-a", "north", UID, 2)
+            assert (received.node, report.job, report.uid, report.attempt) == ("edge-a", "north", UID, 2)
             assert (report.final, report.code, report.to_version) == (True, "RolledBack", OLD)
             assert report.reason == TAKEN_BACK.reason
             assert not telling.done()
-            await cloud.peers.send(PostResult(ticket=heard.ticket, outcome=outcome))
+            await cloud.peers.send(PostResult(ticket=received.ticket, outcome=outcome))
         assert await telling
 
 
@@ -120,8 +120,8 @@ async def test_rejected_post_is_not_retried(tmp_path: Path, node: str, outcome: 
             about.write_text(about.read_text().replace("edge-a", node))
         telling = asyncio.create_task(asyncio.to_thread(post_result, host, ORDER, GOOD))
         if outcome:
-            heard = await cloud.peers.heard(NodeMessage, 15)
-            await cloud.peers.send(PostResult(ticket=heard.ticket, outcome=outcome))
+            received = await cloud.peers.receive(NodeMessage, 15)
+            await cloud.peers.send(PostResult(ticket=received.ticket, outcome=outcome))
         assert await asyncio.wait_for(telling, 5), "nor is it worth saying again"
 
 
@@ -134,7 +134,7 @@ async def test_nothing_is_posted_to_an_untrusted_cloud(tmp_path: Path) -> None:
         host.config = msgspec.structs.replace(host.config, cloud=Cloud(timeout=Duration(1), url=other.url))
         assert await asyncio.to_thread(post_result, host, ORDER, GOOD) is False
         with pytest.raises(AssertionError, match="no NodeMessage within"):
-            await other.peers.heard(NodeMessage, 0.2)
+            await other.peers.receive(NodeMessage, 0.2)
 
 
 async def test_validity_dates_are_ignored_if_the_clock_is_in_1970(tmp_path: Path) -> None:
@@ -255,7 +255,7 @@ async def test_result_is_stored_and_lock_released_before_posting(edge: Make, tmp
         await joined(cloud, host.host)
         request = write_upgrade_request(host, timeout=Duration(30))
         tool = asyncio.create_task(asyncio.to_thread(main, ["upgrade", "edge", "--force", "--request", request]))
-        heard = await cloud.peers.heard(NodeMessage, 30)
+        received = await cloud.peers.receive(NodeMessage, 30)
         record = load_record(host.layout, attempt_key(UID, 2))
         assert record
         assert (record.result, record.reported) == (GOOD, True)
@@ -263,7 +263,7 @@ async def test_result_is_stored_and_lock_released_before_posting(edge: Make, tmp
         assert host.runs() == NEW
         assert not host.layout.lock.exists()
         assert not tool.done()
-        assert isinstance(heard.body, TaskReport)
-        assert (heard.body.final, heard.body.code, heard.body.to_version) == (True, "", NEW)
-        await cloud.peers.send(PostResult(ticket=heard.ticket, outcome="seen"))
+        assert isinstance(received.body, TaskReport)
+        assert (received.body.final, received.body.code, received.body.to_version) == (True, "", NEW)
+        await cloud.peers.send(PostResult(ticket=received.ticket, outcome="seen"))
         assert await asyncio.wait_for(tool, 10) == 0

@@ -28,7 +28,7 @@ from tests.support.upgrader.recovery import run as run_recovery
 
 Make = Callable[..., EdgeHost]
 KEY = attempt_key(UID, 2)
-TOLD = Record(plan=ORDER, result=GOOD, reported=True, number=1)
+REPORTED = Record(plan=ORDER, result=GOOD, reported=True, number=1)
 
 
 def host_with(root: Path, record: Record, *, identity: bool = True) -> MemoryHost:
@@ -42,21 +42,21 @@ def host_with(root: Path, record: Record, *, identity: bool = True) -> MemoryHos
 
 
 def test_boot_reposts_an_unacknowledged_result(tmp_path: Path) -> None:
-    host = host_with(tmp_path, TOLD)
+    host = host_with(tmp_path, REPORTED)
     assert at_boot(host) == 0
     assert host.memory.launched == [f"beehive-tool@{UID[:8]}-2"]
     assert host.layout.request(f"{UID[:8]}-2").exists()
 
 
 def test_boot_reposts_if_the_report_file_was_not_written(tmp_path: Path) -> None:
-    host = host_with(tmp_path, replace(TOLD, reported=False))
+    host = host_with(tmp_path, replace(REPORTED, reported=False))
     assert at_boot(host) == 0
     assert host.memory.launched == [f"beehive-tool@{UID[:8]}-2"]
 
 
 def test_boot_reposts_after_a_later_manual_attempt(tmp_path: Path) -> None:
-    host = host_with(tmp_path, TOLD)
-    by_hand = replace(TOLD, plan=replace(ORDER, job="", uid="7c20f0aa-0000"), number=2)
+    host = host_with(tmp_path, REPORTED)
+    by_hand = replace(REPORTED, plan=replace(ORDER, job="", uid="7c20f0aa-0000"), number=2)
     save_record(host.disk, host.layout, "7c20f0aa-0000-2", by_hand)
     assert at_boot(host) == 0
     assert host.memory.launched == [f"beehive-tool@{UID[:8]}-2"]
@@ -65,8 +65,8 @@ def test_boot_reposts_after_a_later_manual_attempt(tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     "record",
     [
-        replace(TOLD, acknowledged=True),
-        replace(TOLD, plan=replace(ORDER, job="")),
+        replace(REPORTED, acknowledged=True),
+        replace(REPORTED, plan=replace(ORDER, job="")),
     ],
     ids=["it has", "a person asked"],
 )
@@ -77,14 +77,14 @@ def test_boot_skips_acknowledged_and_manual_results(tmp_path: Path, record: Reco
 
 
 def test_boot_does_not_post_without_an_identity(tmp_path: Path) -> None:
-    host = host_with(tmp_path, TOLD, identity=False)
+    host = host_with(tmp_path, REPORTED, identity=False)
     assert at_boot(host) == 0
     assert host.memory.launched == []
 
 
 def test_only_the_latest_job_result_is_reposted(tmp_path: Path) -> None:
-    host = host_with(tmp_path, TOLD)
-    later = replace(TOLD, plan=replace(ORDER, uid="7c20f0aa-0000"), number=2, acknowledged=True)
+    host = host_with(tmp_path, REPORTED)
+    later = replace(REPORTED, plan=replace(ORDER, uid="7c20f0aa-0000"), number=2, acknowledged=True)
     save_record(host.disk, host.layout, "7c20f0aa-0000-2", later)
     assert unacknowledged_record(host.layout) is None
     save_record(host.disk, host.layout, "7c20f0aa-0000-2", replace(later, acknowledged=False))
@@ -123,7 +123,9 @@ async def test_restarted_keadm_only_posts_the_result(edge: Make, tmp_path: Path)
         request = write_upgrade_request(host, timeout=Duration(30))
         argv = (sys.executable, "-m", "modules.upgrader.tool", "upgrade", "edge", "--force", "--request", request)
         tool = subprocess.Popen(argv, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
-        await asyncio.to_thread(wait_for, lambda: (record_of(host) or TOLD).reported and host.layout.report.exists())
+        await asyncio.to_thread(
+            wait_for, lambda: (record_of(host) or REPORTED).reported and host.layout.report.exists()
+        )
         tool.kill()
         tool.wait()
         before = record_of(host)
@@ -132,18 +134,18 @@ async def test_restarted_keadm_only_posts_the_result(edge: Make, tmp_path: Path)
         starts = host.starts()
         await cloud.lead()
         again = asyncio.create_task(asyncio.to_thread(main, ["upgrade", "edge", "--force", "--request", request]))
-        heard = await cloud.peers.heard(NodeMessage, 20)
-        await cloud.peers.send(PostResult(ticket=heard.ticket, outcome="seen"))
+        received = await cloud.peers.receive(NodeMessage, 20)
+        await cloud.peers.send(PostResult(ticket=received.ticket, outcome="seen"))
         assert await asyncio.wait_for(again, 10) == 0
         assert record_of(host) == replace(before, acknowledged=True)
         assert host.starts() == starts
         assert main(["upgrade", "edge", "--force", "--request", request]) == 0
         with pytest.raises(AssertionError, match="no NodeMessage within"):
-            await cloud.peers.heard(NodeMessage, 0.3)
+            await cloud.peers.receive(NodeMessage, 0.3)
 
 
 def test_later_post_does_not_change_the_end_time(tmp_path: Path) -> None:
-    host = host_with(tmp_path, replace(TOLD, began=1000.0, ended=1048.0, acknowledged=True))
+    host = host_with(tmp_path, replace(REPORTED, began=1000.0, ended=1048.0, acknowledged=True))
     last = host_state(host, 5000.0).last
     assert last
     assert (last.at, last.seconds, last.to_version) == (1048.0, 48.0, NEW)
@@ -164,8 +166,8 @@ def of_cloudcore():
 
 
 def test_boot_does_not_post_to_a_cloudcore(tmp_path):
-    host, plan = host_with(tmp_path, replace(TOLD, acknowledged=True)), of_cloudcore()
-    save_record(host.disk, host.layout, attempt_key(plan.uid, plan.attempt), replace(TOLD, plan=plan, number=2))
+    host, plan = host_with(tmp_path, replace(REPORTED, acknowledged=True)), of_cloudcore()
+    save_record(host.disk, host.layout, attempt_key(plan.uid, plan.attempt), replace(REPORTED, plan=plan, number=2))
     assert at_boot(host) == 0
     assert host.memory.launched == []
 
@@ -184,5 +186,5 @@ async def test_the_result_of_a_cloudcores_job_is_not_posted(edge, tmp_path):
         assert await asyncio.to_thread(main, ["upgrade", "edge", "--force", "--request", request]) == 0
         assert host.runs() == NEW
         with pytest.raises(AssertionError, match="no NodeMessage within"):
-            await cloud.peers.heard(NodeMessage, 0.2)
+            await cloud.peers.receive(NodeMessage, 0.2)
     assert unacknowledged_record(host.layout) is None

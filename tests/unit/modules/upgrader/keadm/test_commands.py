@@ -35,10 +35,10 @@ def test_manual_upgrade_and_rollback(edge: Make, capsys: pytest.CaptureFixture[s
 def test_crashing_version_exits_with_1_and_the_reason(edge: Make, capsys: pytest.CaptureFixture[str]) -> None:
     host = edge(CRASHING)
     assert keadm(host, "upgrade", "edge", "--toVersion", NEW, "--force") == 1
-    said = capsys.readouterr().err
-    assert "Rolled back; edgecore v1.22.0 is running again. v1.23.0 exited with code 1 after" in said
-    assert '"cannot open database: schema 7"' in said
-    assert "Traceback" not in said
+    stderr = capsys.readouterr().err
+    assert "Rolled back; edgecore v1.22.0 is running again. v1.23.0 exited with code 1 after" in stderr
+    assert '"cannot open database: schema 7"' in stderr
+    assert "Traceback" not in stderr
 
 
 @pytest.mark.parametrize(
@@ -71,7 +71,7 @@ def test_version_killed_during_the_soak_is_rolled_back(edge: Make) -> None:
 
 
 def test_binary_with_the_wrong_version_changes_nothing(edge: Make) -> None:
-    host = edge(program(NEW, says="v9.9.9"))
+    host = edge(program(NEW, reported_version="v9.9.9"))
     assert keadm(host, "upgrade", "edge", "--toVersion", NEW, "--force") == 1
     assert "reports version v9.9.9, not v1.23.0" in str(host.report()["errorMessage"])
     assert host.starts() == [OLD]
@@ -123,7 +123,7 @@ def test_backup_uses_kubeedges_layout_and_report(edge: Make) -> None:
 
 
 @pytest.mark.parametrize(
-    ("arguments", "code", "said"),
+    ("arguments", "code", "message"),
     [
         (("upgrade", "edge"), 2, "Specify the version"),
         (("upgrade", "edge", "--toVersion", "1.23", "--force"), 1, "'1.23' is not a version"),
@@ -143,13 +143,13 @@ def test_backup_uses_kubeedges_layout_and_report(edge: Make) -> None:
     ],
 )
 def test_bad_input_gives_an_error_without_a_traceback(
-    edge: Make, capsys: pytest.CaptureFixture[str], arguments: tuple[str, ...], code: int, said: str
+    edge: Make, capsys: pytest.CaptureFixture[str], arguments: tuple[str, ...], code: int, message: str
 ) -> None:
     host = edge()
     given = arguments if arguments == ("--help",) else (*arguments, "--settings", settings(host))
     assert main(list(given)) == code
     output = capsys.readouterr()
-    assert said in output.err
+    assert message in output.err
     assert "Traceback" not in output.err
     assert host.starts() == [OLD], "nothing was touched"
 
@@ -159,10 +159,10 @@ def test_all_invalid_settings_are_reported(edge: Make, capsys: pytest.CaptureFix
     path = host.root / "bad.yaml"
     path.write_text("upgrader:\n  soak: 1\n  rooot: /x\n")
     assert main(["backup", "edge", "--settings", str(path)]) == 78
-    said = capsys.readouterr().err
-    assert "2 problems" in said
-    assert "upgrader.soak" in said
-    assert "did you mean root" in said
+    stderr = capsys.readouterr().err
+    assert "2 problems" in stderr
+    assert "upgrader.soak" in stderr
+    assert "did you mean root" in stderr
 
 
 def test_hooks_run_before_and_after_the_upgrade(edge: Make) -> None:
@@ -187,9 +187,9 @@ def test_failed_rollback_report_explains_the_state(edge: Make) -> None:
     assert keadm(host, "upgrade", "edge", "--toVersion", NEW, "--force") == 1
     report = host.report()
     assert (report["event"], report["success"]) == ("Rollback", False)
-    said = str(report["errorMessage"])
-    assert "rollback failed: v1.22.0 exited with code 5" in said
-    assert said.endswith("on disk: v1.22.0; to fix: restart edgecore"), "all is back already"
+    error_message = str(report["errorMessage"])
+    assert "rollback failed: v1.22.0 exited with code 5" in error_message
+    assert error_message.endswith("on disk: v1.22.0; to fix: restart edgecore"), "all is back already"
     assert host.layout.executable.read_bytes() == broken, "the old program is back, whole"
 
 

@@ -47,9 +47,9 @@ def test_upgrade_steps_are_listed(edge: Make, capsys: pytest.CaptureFixture[str]
     host = edge()
     marker = host.root.with_name("ran")
     assert rehearse(host, *UPGRADE, "--pre-run", "/bin/false", "--post-run", str(marker)) == 0
-    said = capsys.readouterr().out.splitlines()
-    assert said[0] == "Nothing is changed (--dry-run). This would be done:"
-    told = "\n".join(said[1:])
+    output = capsys.readouterr().out.splitlines()
+    assert output[0] == "Nothing is changed (--dry-run). This would be done:"
+    details = "\n".join(output[1:])
     for part in (
         f"fetch docker.io/kubeedge/installation-package:{NEW} from Layout ",
         f"save {OLD}: 0.0 MB to {host.layout.backup(OLD)}",
@@ -58,7 +58,7 @@ def test_upgrade_steps_are_listed(edge: Make, capsys: pytest.CaptureFixture[str]
         "start edgecore, which must stay up for 0.1 s without a restart",
         f"if any step fails, restore {OLD}",
     ):
-        assert part in told
+        assert part in details
     assert host.starts() == [OLD]
 
 
@@ -71,16 +71,16 @@ def test_backup_and_rollback_steps_are_listed(edge: Make, capsys: pytest.Capture
     host.layout.config.write_text("edited\n")
     capsys.readouterr()
     assert rehearse(host, "rollback", "edge") == 0
-    said = capsys.readouterr().out
+    output = capsys.readouterr().out
     origins = "/usr/local/bin/edgecore, /etc/kubeedge/config/edgecore.yaml, /var/lib/kubeedge/edgecore.db"
-    assert f"restore from {host.layout.backup(OLD)}: {origins}" in said
-    assert f"save {NEW}: 0.0 MB to {host.layout.backup(NEW)}" in said
-    assert f"if any step fails, restore {NEW}" in said
+    assert f"restore from {host.layout.backup(OLD)}: {origins}" in output
+    assert f"save {NEW}: 0.0 MB to {host.layout.backup(NEW)}" in output
+    assert f"if any step fails, restore {NEW}" in output
     assert host.runs() == NEW
 
 
 @pytest.mark.parametrize(
-    ("arguments", "code", "said"),
+    ("arguments", "code", "message"),
     [
         ((*UPGRADE[:3], "v1.24.0"), 1, "v1.24.0"),
         ((*UPGRADE, "--image", "evil/image"), 1, "does not allow images"),
@@ -90,10 +90,10 @@ def test_backup_and_rollback_steps_are_listed(edge: Make, capsys: pytest.Capture
     ],
 )
 def test_precondition_errors_are_reported(
-    edge: Make, capsys: pytest.CaptureFixture[str], arguments: tuple[str, ...], code: int, said: str
+    edge: Make, capsys: pytest.CaptureFixture[str], arguments: tuple[str, ...], code: int, message: str
 ) -> None:
     assert rehearse(edge(), *arguments) == code
-    assert said in capsys.readouterr().err
+    assert message in capsys.readouterr().err
 
 
 def test_installed_version_needs_no_steps(edge: Make, capsys: pytest.CaptureFixture[str]) -> None:
@@ -116,9 +116,9 @@ def test_interrupted_attempts_are_listed(edge: Make, capsys: pytest.CaptureFixtu
     for key, one in (("a-0", plan), ("b-1", msgspec.structs.replace(plan, job="north", uid="b", attempt=1))):
         save_record(host.host.files, host.layout, key, Record(plan=one, phase=Phase.SWAP))
     assert rehearse(host, *UPGRADE) == 0
-    said = capsys.readouterr().out
-    assert "first finish what was interrupted in swap: job north, attempt 1" in said
-    assert "first finish what was interrupted in swap: started manually" in said
+    output = capsys.readouterr().out
+    assert "first finish what was interrupted in swap: job north, attempt 1" in output
+    assert "first finish what was interrupted in swap: started manually" in output
 
 
 @pytest.mark.parametrize("rehearsed", [True, False])
@@ -132,9 +132,9 @@ def test_full_disk_error_lists_the_required_space(
     host.layout.database.write_text("7".ljust(3 << 20))
     before = host.layout.etc.exists() and sorted(host.layout.etc.iterdir())
     assert (rehearse(host, *UPGRADE) if rehearsed else keadm(host, *UPGRADE, "--force")) == 1
-    said = capsys.readouterr().err
-    assert f"disk: 10.0 MiB free on {host.layout.etc}, 73.0 MiB needed: " in said
-    assert "image 0.0, backup 3.0, program 0.0, database 6.0, reserve 64.0" in said
+    stderr = capsys.readouterr().err
+    assert f"disk: 10.0 MiB free on {host.layout.etc}, 73.0 MiB needed: " in stderr
+    assert "image 0.0, backup 3.0, program 0.0, database 6.0, reserve 64.0" in stderr
     if rehearsed:
         assert before == (host.layout.etc.exists() and sorted(host.layout.etc.iterdir()))
     assert not host.layout.upgrade(NEW).exists()

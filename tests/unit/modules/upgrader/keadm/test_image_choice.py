@@ -70,6 +70,6 @@ def test_rejected_binaries_are_pruned(edge: Make) -> None:
     host = edge()
     for number in range(3, 7):
         version = f"v1.2{number}.0"
-        host.offer(program(version, says="v9.9.9"), version)
+        host.offer(program(version, reported_version="v9.9.9"), version)
         assert keadm(host, "upgrade", "edge", "--toVersion", version, "--force") == 1
     assert sorted(path.name for path in host.layout.upgrades.iterdir()) == ["v1.25.0", "v1.26.0"]

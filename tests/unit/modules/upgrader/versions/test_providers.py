@@ -279,9 +279,9 @@ def test_boot_recovers_from_a_partial_provider_write(
 ) -> None:
     """The provider must not run during boot, because it may need services that are not up yet."""
     monkeypatch.setattr("os.fsync", lambda _: None)
-    host, told = interrupted(tmp_path, lies)
+    host, outcome = interrupted(tmp_path, lies)
     assert at_boot(host) == 0
-    assert not told.exists()
+    assert not outcome.exists()
     assert host.layout.executable.read_text() == f"{OLD} good", "whole, before the boot starts it"
     host.memory.boot()
     record = load_record(host.layout, KEY)
@@ -289,7 +289,7 @@ def test_boot_recovers_from_a_partial_provider_write(
     with take_lock(host.layout.lock, Holder()):
         result = executor_of(host, KEY, record).run()
     assert (result.step, result.ok) == (step, True)
-    assert told.exists() == (step == "Upgrade")
+    assert outcome.exists() == (step == "Upgrade")
     assert host.memory.running == (NEW if step == "Upgrade" else OLD)
 
 

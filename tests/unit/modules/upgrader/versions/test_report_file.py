@@ -97,8 +97,8 @@ def test_failed_rollback_reason_fits_256_characters() -> None:
 def test_crash_reason_includes_the_last_log_line() -> None:
     status = Status(exit_code=1, lasted=0.3)
     log = ["starting", "panic: x", "cannot open database: schema 9", ""]
-    said = with_last_log_line(f"v1.23.0 {describe_exit(status)}", log)
-    assert said == 'v1.23.0 exited with code 1 after 0.3 s: "cannot open database: schema 9"'
+    message = with_last_log_line(f"v1.23.0 {describe_exit(status)}", log)
+    assert message == 'v1.23.0 exited with code 1 after 0.3 s: "cannot open database: schema 9"'
     assert with_last_log_line("v1.23.0 stopped", []) == "v1.23.0 stopped"
 
 
@@ -132,11 +132,11 @@ def test_ordinary_text_is_not_redacted(text: str) -> None:
 
 @given(st.text(max_size=600), st.lists(st.text(max_size=300), max_size=4))
 def test_reason_is_one_short_printable_line(text: str, log: list[str]) -> None:
-    for said in (sanitised(text), with_last_log_line(text, log)):
-        assert len(said) <= MAX_REASON
-        assert "\n" not in said
-        assert "\x1b" not in said
-        said.encode()
+    for message in (sanitised(text), with_last_log_line(text, log)):
+        assert len(message) <= MAX_REASON
+        assert "\n" not in message
+        assert "\x1b" not in message
+        message.encode()
 
 
 # ---- the check ------------------------------------------------------------------------------------------------------

@@ -20,16 +20,16 @@ def failed(host: EdgeHost) -> str:
     assert keadm(host, "upgrade", "edge", "--toVersion", NEW, "--force") == 1
     report = host.report()
     assert (report["event"], report["success"]) == ("Rollback", False)
-    said = str(report["errorMessage"])
-    assert len(said) <= 256
-    assert "rollback failed: Backup" in said
-    assert f"runs: nothing; on disk: {NEW}; to fix: " in said
-    return said
+    error_message = str(report["errorMessage"])
+    assert len(error_message) <= 256
+    assert "rollback failed: Backup" in error_message
+    assert f"runs: nothing; on disk: {NEW}; to fix: " in error_message
+    return error_message
 
 
-def typed(host: EdgeHost, said: str) -> int:
+def typed(host: EdgeHost, typed_text: str) -> int:
     """Run the repair command that the error suggests."""
-    command, name, *words = shlex.split(said.partition("to fix: ")[2])
+    command, name, *words = shlex.split(typed_text.partition("to fix: ")[2])
     assert (command, name) == ("beehive", "keadm")
     return main([*words, *(("--force",) if words[0] == "upgrade" else ()), "--settings", settings(host)])
 
@@ -40,18 +40,18 @@ def test_damaged_backup_suggests_another_backup(edge: Make) -> None:
     host.install(program(older))
     assert keadm(host, "backup", "edge") == 0
     host.install(program(OLD))
-    said = failed(host)
-    assert said.endswith(f"keadm rollback edge --historical-version {older}")
-    assert typed(host, said) == 0
+    error_message = failed(host)
+    assert error_message.endswith(f"keadm rollback edge --historical-version {older}")
+    assert typed(host, error_message) == 0
     assert host.runs() == older
 
 
 def test_no_intact_backup_suggests_an_upgrade(edge: Make) -> None:
     host = edge(program(NEW, manner=DAMAGES))
-    said = failed(host)
-    assert said.endswith(f"keadm upgrade edge --toVersion {OLD}")
+    error_message = failed(host)
+    assert error_message.endswith(f"keadm upgrade edge --toVersion {OLD}")
     host.offer(program(OLD), OLD)
-    assert typed(host, said) == 0
+    assert typed(host, error_message) == 0
     assert host.runs() == OLD
 
 
@@ -70,9 +70,9 @@ def test_intact_backup_is_suggested(
         patch.setattr(type(host.host.program), "swap", full)
         patch.setattr(Restorer, "_put", lambda *_: full(None, None, OLD, like_installed=False))
         assert keadm(host, "upgrade", "edge", "--toVersion", NEW, "--force") == 1
-    said = str(host.report()["errorMessage"])
-    assert "rollback failed: No space left on device" in said
-    assert said.endswith(
+    error_message = str(host.report()["errorMessage"])
+    assert "rollback failed: No space left on device" in error_message
+    assert error_message.endswith(
         f"runs: nothing; on disk: {NEW}; to fix: beehive keadm rollback edge --historical-version {OLD}"
     )
     assert host.layout.database
@@ -81,15 +81,15 @@ def test_intact_backup_is_suggested(
     make_backup(host.host.files, host.layout, OLD, source=host.layout.backup(OLD) / "edgecore")
     assert keadm(host, "rollback", "edge", "--historical-version", OLD, "--dry-run") == 0
     assert "edgecore.db (not the backup's, but the copy of 2" in capsys.readouterr().out
-    assert typed(host, said) == 0
+    assert typed(host, error_message) == 0
     assert host.runs() == OLD
     assert host.layout.database.read_text() == "7"
-    told = capsys.readouterr().out
-    assert "The restored data are not the backup's, but the copy of 2" in told
+    output = capsys.readouterr().out
+    assert "The restored data are not the backup's, but the copy of 2" in output
     host.layout.database.write_text("8")
     (back,) = (
         line.partition("To restore the backup's data, run: ")[2]
-        for line in told.splitlines()
+        for line in output.splitlines()
         if "To restore the backup's data, run: " in line
     )
     assert keadm(host, *shlex.split(back)[2:]) == 0

@@ -33,7 +33,7 @@ def test_one_node_per_site_is_in_progress():
     assert running(job) == ["a1", "b1", "x"]
     assert "a2: the disruption budget of site=a is used by a1 (in progress)" in job.status.waiting
     assert "y: the disruption budget of !site is used by x" in job.status.waiting
-    assert running(settled(job, nodes=nodes, said={"a1": success()})) == ["a2", "b1", "x"]
+    assert running(settled(job, nodes=nodes, node_reports={"a1": success()})) == ["a2", "b1", "x"]
 
 
 def test_nodes_outside_the_job_use_the_budget():

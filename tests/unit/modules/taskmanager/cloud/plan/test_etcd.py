@@ -52,7 +52,7 @@ def test_etcd_nodes_run_one_at_a_time_across_jobs():
     assert "etcd nodes are upgraded one at a time, and a is in progress" in waiting
     other = settled(a_job("c", name="south"), job, nodes=members)
     assert phases(other.status) == {"c": "Pending"}
-    after = settled(job, nodes=members, said={"a": success()})
+    after = settled(job, nodes=members, node_reports={"a": success()})
     assert phases(after.status) == {"a": "Successful", "b": "InProgress", "d": "InProgress"}
 
 

@@ -8,7 +8,7 @@ from tests.support.taskmanager.planning import begun, entry_changed, settled
 
 NODES = nodes("a")
 MARKED = begun(a_job("a"), NODES)
-CHECKED = settled(MARKED, nodes=NODES, at=200, said={"a": a_report(attempt=-1, results=(result("Check"),))})
+CHECKED = settled(MARKED, nodes=NODES, at=200, node_reports={"a": a_report(attempt=-1, results=(result("Check"),))})
 STATES = {
     "marked": MARKED,
     "checked": CHECKED,
@@ -19,8 +19,8 @@ STATES = {
 
 
 def counts(job: NodeUpgradeJob, stamped: float) -> bool:
-    word = rolled_back(attempt=-1, results=(result("RollBack", at=START + stamped),))
-    return phases(settled(job, nodes=NODES, at=600, said={"a": word}).status) == {"a": "Failure/RolledBack"}
+    report = rolled_back(attempt=-1, results=(result("RollBack", at=START + stamped),))
+    return phases(settled(job, nodes=NODES, at=600, node_reports={"a": report}).status) == {"a": "Failure/RolledBack"}
 
 
 @pytest.mark.parametrize("state", STATES)

@@ -13,7 +13,7 @@ FLOOD = ("\x1b" + "<" * 5000,) * 500
 def failed(count, log, **meta):
     fleet = nodes(*(f"n{number:03}" for number in range(count)))
     job = settled(a_job(*fleet, concurrency=count, failure_tolerate="1"), nodes=fleet)
-    return settled(job, nodes=fleet, said={name: rolled_back(log=log) for name in fleet}), fleet
+    return settled(job, nodes=fleet, node_reports={name: rolled_back(log=log) for name in fleet}), fleet
 
 
 def test_log_is_shown_for_its_node_until_the_retry():

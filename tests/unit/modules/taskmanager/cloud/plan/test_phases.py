@@ -59,25 +59,25 @@ def test_zero_timeout_means_300_seconds() -> None:
 
 def test_progress_extends_the_deadline() -> None:
     job = begun(a_job("a", timeout_seconds=60), AB)
-    heard = settled(job, nodes=AB, said={"a": a_report(2)}, at=50)
-    assert settled(heard, nodes=AB, at=109) == heard
-    assert phases(settled(heard, nodes=AB, at=110).status) == {"a": "Unknown/TimedOut"}
+    reported = settled(job, nodes=AB, node_reports={"a": a_report(2)}, at=50)
+    assert settled(reported, nodes=AB, at=109) == reported
+    assert phases(settled(reported, nodes=AB, at=110).status) == {"a": "Unknown/TimedOut"}
 
 
 def test_repeated_report_does_not_extend_the_deadline() -> None:
     job = begun(a_job("a", timeout_seconds=60), AB)
-    heard = settled(job, nodes=AB, said={"a": a_report(2)}, at=10)
-    assert settled(heard, nodes=AB, said={"a": a_report(2)}, at=60) == heard
+    reported = settled(job, nodes=AB, node_reports={"a": a_report(2)}, at=10)
+    assert settled(reported, nodes=AB, node_reports={"a": a_report(2)}, at=60) == reported
 
 
 @pytest.mark.parametrize(("limit", "deadline"), [(1800.0, 1860), (0.0, 3660)])
 def test_confirmation_wait_extends_the_deadline(limit: float, deadline: int) -> None:
     job = begun(a_job("a", timeout_seconds=60), AB)
     asked = a_report(2, code="WaitingConfirmation", wait_seconds=limit)
-    waits = settled(job, nodes=AB, said={"a": asked})
+    waits = settled(job, nodes=AB, node_reports={"a": asked})
     assert phases(waits.status) == {"a": "InProgress/WaitingConfirmation"}
     assert planned(waits, nodes=AB).requeue_at == START + deadline
-    confirmed = settled(waits, nodes=AB, said={"a": a_report(3, action="BackUp")}, at=100)
+    confirmed = settled(waits, nodes=AB, node_reports={"a": a_report(3, action="BackUp")}, at=100)
     assert planned(confirmed, nodes=AB).requeue_at == START + 160
 
 
@@ -93,8 +93,8 @@ def test_unreached_node_follows_on_offline(policy: str, expected: str) -> None:
 
 def test_node_that_reported_once_and_vanished_is_unknown() -> None:
     job = begun(a_job("a", timeout_seconds=60), AB)
-    heard = settled(job, nodes=AB, said={"a": a_report(2)})
-    assert phases(settled(heard, nodes=AB, online=fleet(), at=60).status) == {"a": "Unknown/TimedOut"}
+    reported = settled(job, nodes=AB, node_reports={"a": a_report(2)})
+    assert phases(settled(reported, nodes=AB, online=fleet(), at=60).status) == {"a": "Unknown/TimedOut"}
 
 
 def test_overdue_nodes_get_time_to_report_to_a_new_leader() -> None:
@@ -104,7 +104,7 @@ def test_overdue_nodes_get_time_to_report_to_a_new_leader() -> None:
     opened = fleet(open_since=START + away)
     assert planned(job, nodes=AB, online=opened, at=away + 1).requeue_at == START + away + 90
     assert planned(job, nodes=AB, online=opened, at=away + 1).statuses == {}, "they may still speak"
-    spoke = settled(job, nodes=AB, online=opened, said={"a": success()}, at=away + 5)
+    spoke = settled(job, nodes=AB, online=opened, node_reports={"a": success()}, at=away + 5)
     assert phases(spoke.status)["a"] == "Successful"
     silent = settled(job, nodes=AB, online=opened, at=away + 90)
     assert phases(silent.status) == {"a": "Skipped/NotConnected", "b": "Skipped/NotConnected"}
@@ -138,7 +138,7 @@ def test_invalid_since_times_out() -> None:
 
 def test_job_completes_with_mixed_outcomes() -> None:
     job = begun(a_job("a", "b", "c", concurrency=3, failure_tolerate="0.4"), ABC, online=fleet("a", "b"))
-    end = settled(job, nodes=ABC, said={"a": success(), "b": rolled_back()}, at=30)
+    end = settled(job, nodes=ABC, node_reports={"a": success(), "b": rolled_back()}, at=30)
     assert phases(end.status) == {"a": "Successful", "b": "Failure/RolledBack", "c": "Skipped/NotConnected"}
     assert (end.status.phase, end.status.reason, end.status.done) == ("Completed", "", "3/3")
     assert (end.status.successful, end.status.failed, end.status.skipped) == (1, 1, 1)
@@ -151,15 +151,15 @@ def test_job_completes_with_mixed_outcomes() -> None:
 
 def test_job_ends_only_when_nothing_is_open() -> None:
     job = begun(a_job("a", "b", failure_tolerate="0"), AB)
-    half = settled(job, nodes=AB, said={"a": success()})
+    half = settled(job, nodes=AB, node_reports={"a": success()})
     assert half.status.phase == "InProgress"
     assert truth(half.status, "Complete") == "False/InProgress"
 
 
 def test_transition_times_move_only_when_a_condition_flips() -> None:
     job = begun(a_job("a", "b", failure_tolerate="1"), AB)
-    later = settled(job, nodes=AB, said={"a": success()}, at=50)
-    end = settled(later, nodes=AB, said={"b": success()}, at=100)
+    later = settled(job, nodes=AB, node_reports={"a": success()}, at=50)
+    end = settled(later, nodes=AB, node_reports={"b": success()}, at=100)
     moments = {one.type: one.last_transition_time for one in end.status.conditions or ()}
     assert moments["Accepted"] == rfc3339(START)
     assert moments["Complete"] == moments["Progressing"] == rfc3339(START + 100)
@@ -181,7 +181,7 @@ def test_conditions_carry_the_observed_generation() -> None:
 
 @pytest.mark.parametrize("edit", [{"suspend": True}, {"abort": True}, {"retry": 1}, {"retry": 1, "abort": True}])
 def test_edit_after_the_end_only_updates_the_generation(edit: dict[str, object]) -> None:
-    end = settled(begun(a_job("a"), AB), nodes=AB, said={"a": success()})
+    end = settled(begun(a_job("a"), AB), nodes=AB, node_reports={"a": success()})
     after = settled(with_spec(end, **edit), nodes=AB, at=100)
     assert after.status.observed_generation == 2
     assert {one.observed_generation for one in after.status.conditions or ()} == {2}
@@ -209,7 +209,7 @@ def test_late_report_changes_only_entry_and_counters() -> None:
     job = begun(a_job("a", "b", timeout_seconds=60, failure_tolerate="0", concurrency=2), AB)
     end = settled(job, nodes=AB, at=61)
     assert (end.status.phase, end.status.reason) == ("Failure", "BudgetExceeded")
-    late = settled(end, nodes=AB, said={"a": success()}, at=999)
+    late = settled(end, nodes=AB, node_reports={"a": success()}, at=999)
     assert phases(late.status) == {"a": "Successful", "b": "Unknown/TimedOut"}
     assert (late.status.successful, late.status.unknown) == (1, 1)
     same = ("phase", "reason", "conditions", "completion_time", "waiting", "observed_generation")
@@ -218,11 +218,11 @@ def test_late_report_changes_only_entry_and_counters() -> None:
 
 def test_late_report_does_not_restore_an_exceeded_budget() -> None:
     job = begun(a_job("a", "b", "c", timeout_seconds=60, failure_tolerate="0", concurrency=2), ABC)
-    spent = settled(job, nodes=ABC, said={"b": a_report(2)}, at=60)
+    spent = settled(job, nodes=ABC, node_reports={"b": a_report(2)}, at=60)
     assert phases(spent.status) == {"a": "Unknown/TimedOut", "b": "InProgress", "c": "Skipped/BudgetExceeded"}
-    revised = settled(spent, nodes=ABC, said={"a": success()}, at=70)
+    revised = settled(spent, nodes=ABC, node_reports={"a": success()}, at=70)
     assert (revised.status.failed, revised.status.unknown) == (0, 0)
-    end = settled(revised, nodes=ABC, said={"b": success(5)}, at=80)
+    end = settled(revised, nodes=ABC, node_reports={"b": success(5)}, at=80)
     assert phases(end.status)["c"] == "Skipped/BudgetExceeded"
     assert (end.status.phase, end.status.reason) == ("Failure", "BudgetExceeded")
 
@@ -236,8 +236,8 @@ def test_abort_skips_pending_nodes_and_lets_others_finish() -> None:
     assert phases(aborted.status) == {"a": "InProgress", "b": "InProgress", "c": "Skipped/Aborted"}
     assert aborted.status.phase == "InProgress"
     assert planned(aborted, nodes=ABC).start == (), "nobody is started any more"
-    said = {"a": a_report(3, final=True, code="Aborted"), "b": success()}
-    end = settled(aborted, nodes=ABC, said=said)
+    reports = {"a": a_report(3, final=True, code="Aborted"), "b": success()}
+    end = settled(aborted, nodes=ABC, node_reports=reports)
     assert phases(end.status) == {"a": "Skipped/Aborted", "b": "Successful", "c": "Skipped/Aborted"}
     assert (end.status.phase, end.status.reason) == ("Failure", "Aborted")
     assert truth(end.status, "Failed") == "True/Aborted"
@@ -245,17 +245,17 @@ def test_abort_skips_pending_nodes_and_lets_others_finish() -> None:
 
 def test_abort_during_confirmation_ends_by_the_deadline() -> None:
     job = begun(a_job("a", timeout_seconds=60), AB)
-    waits = settled(job, nodes=AB, said={"a": a_report(2, code="WaitingConfirmation", wait_seconds=600)})
+    waits = settled(job, nodes=AB, node_reports={"a": a_report(2, code="WaitingConfirmation", wait_seconds=600)})
     aborted = settled(with_spec(waits, abort=True), nodes=AB, at=10)
     assert aborted.status.phase == "InProgress"
     end = settled(aborted, nodes=AB, at=661)
     assert (end.status.phase, end.status.reason) == ("Failure", "Aborted")
 
 
-@pytest.mark.parametrize("said", [a_report(1, code="Busy"), a_report(2, action="")])
-def test_after_abort_nothing_becomes_pending(said: object) -> None:
+@pytest.mark.parametrize("report", [a_report(1, code="Busy"), a_report(2, action="")])
+def test_after_abort_nothing_becomes_pending(report: object) -> None:
     job = settled(with_spec(begun(a_job("a"), AB), abort=True), nodes=AB)
-    end = settled(job, nodes=AB, said={"a": said})  # type: ignore[dict-item]
+    end = settled(job, nodes=AB, node_reports={"a": report})  # type: ignore[dict-item]
     assert (end.status.phase, phases(end.status)) == ("Failure", {"a": "Skipped/Aborted"})
 
 
@@ -272,7 +272,7 @@ def test_suspended_job_starts_no_node_until_resumed() -> None:
     held = settled(with_spec(job, suspend=True), nodes=AB)
     assert truth(held.status, "Suspended") == "True/Suspended"
     assert truth(held.status, "Progressing") == "True/NodesInFlight"
-    done = settled(held, nodes=AB, said={"a": success()})
+    done = settled(held, nodes=AB, node_reports={"a": success()})
     assert phases(done.status) == {"a": "Successful", "b": "Pending"}
     assert truth(done.status, "Progressing") == "False/Suspended"
     assert done.status.waiting == "suspended: no further node is started"
@@ -297,8 +297,8 @@ def ended(tolerate: str = "0.4") -> NodeUpgradeJob:
         five,
         online=fleet("a", "b", "c", "e"),
     )
-    said = {"a": success(), "b": rolled_back(), "e": a_report(2, final=True, code="Rejected")}
-    return settled(job, nodes=five, online=fleet("a", "b", "c", "e"), said=said, at=60)
+    reports = {"a": success(), "b": rolled_back(), "e": a_report(2, final=True, code="Rejected")}
+    return settled(job, nodes=five, online=fleet("a", "b", "c", "e"), node_reports=reports, at=60)
 
 
 def test_retry_reopens_failed_silent_and_offline_nodes() -> None:
@@ -338,19 +338,19 @@ def test_reopened_job_sets_waiting_at_once() -> None:
 
 def test_late_report_of_the_previous_attempt_is_ignored() -> None:
     again = settled(with_spec(ended(), retry=1), nodes=nodes(*"abcde"), at=100)
-    assert settled(again, nodes=nodes(*"abcde"), said={"c": success(9, attempt=1)}, at=100) == again
+    assert settled(again, nodes=nodes(*"abcde"), node_reports={"c": success(9, attempt=1)}, at=100) == again
 
 
 def test_retry_is_applied_once() -> None:
     again = settled(with_spec(ended(), retry=1), nodes=nodes(*"abcde"), at=100)
-    said = {name: rolled_back(attempt=2) for name in "bc"}
-    after = settled(again, nodes=nodes(*"abcde"), said=said, at=110)
+    reports = {name: rolled_back(attempt=2) for name in "bc"}
+    after = settled(again, nodes=nodes(*"abcde"), node_reports=reports, at=110)
     assert phases(after.status)["b"] == "Failure/RolledBack"
 
 
 def test_retry_resets_the_failure_budget() -> None:
     job = begun(a_job("a", "b", "c", failure_tolerate="0"), ABC)
-    end = settled(job, nodes=ABC, said={"a": rolled_back()})
+    end = settled(job, nodes=ABC, node_reports={"a": rolled_back()})
     assert end.status.reason == "BudgetExceeded"
     again = settled(with_spec(end, retry=1), nodes=ABC)
     assert phases(again.status) == {"a": "InProgress", "b": "Pending", "c": "Pending"}
@@ -358,14 +358,14 @@ def test_retry_resets_the_failure_budget() -> None:
 
 def test_retry_during_a_job_leaves_running_nodes_alone() -> None:
     job = begun(a_job("a", "b", "c", concurrency=2, failure_tolerate="1"), ABC)
-    half = settled(job, nodes=ABC, said={"a": rolled_back()})
+    half = settled(job, nodes=ABC, node_reports={"a": rolled_back()})
     again = settled(with_spec(half, retry=1), nodes=ABC)
     attempts = {entry.node_name: entry.attempt for entry in again.status.node_status or ()}
     assert (phases(again.status), attempts) == (
         {"a": "Pending", "b": "InProgress", "c": "InProgress"},
         {"a": 2, "b": 1, "c": 1},
     )
-    after = settled(again, nodes=ABC, said={"b": rolled_back(), "c": success()})
+    after = settled(again, nodes=ABC, node_reports={"b": rolled_back(), "c": success()})
     assert phases(after.status) == {"a": "InProgress", "b": "Failure/RolledBack", "c": "Successful"}
 
 
@@ -382,7 +382,7 @@ def test_aborted_job_is_not_retried() -> None:
 
 
 def test_retry_of_a_successful_job_reopens_nothing() -> None:
-    end = settled(begun(a_job("a"), AB), nodes=AB, said={"a": success()})
+    end = settled(begun(a_job("a"), AB), nodes=AB, node_reports={"a": success()})
     after = settled(with_spec(end, retry=1), nodes=AB)
     assert (after.status.phase, after.status.observed_retry) == ("Completed", 1)
     assert after.status.completion_time == end.status.completion_time
@@ -401,6 +401,6 @@ def test_deleted_job_is_not_planned() -> None:
 
 
 def test_reported_versions_are_stored() -> None:
-    end = settled(begun(a_job("a"), AB), nodes=AB, said={"a": success()})
+    end = settled(begun(a_job("a"), AB), nodes=AB, node_reports={"a": success()})
     entry = (end.status.node_status or ())[0]
     assert (entry.historic_version, entry.current_version) == (OLD, NEW)

@@ -204,7 +204,7 @@ class Laws(RuleBasedStateMachine):
         if entry is None:
             return
         more = {"uid": uid, "attempt": entry - back}
-        said = {
+        report = {
             "progress": lambda: a_report(revision, action="BackUp", **more),
             "wait": lambda: a_report(revision, code="WaitingConfirmation", wait_seconds=120.0, **more),
             "busy": lambda: a_report(revision, code="Busy", **more),
@@ -215,7 +215,7 @@ class Laws(RuleBasedStateMachine):
             "aborted": lambda: a_report(revision, final=True, code="Aborted", **more),
         }[kind]()
         words = self.words.setdefault(uid, {})
-        words[name] = (*words.get(name, ()), said)
+        words[name] = (*words.get(name, ()), report)
 
     @rule(uid=st.sampled_from(UIDS), well=st.booleans())
     def a_node_in_flight_ends(self, uid: str, well: bool) -> None:
@@ -389,8 +389,8 @@ class Laws(RuleBasedStateMachine):
 
     def _last_words_stand(self, uid: str, after: JobStatus) -> None:
         for former, entry in zip(self.jobs[uid].status.node_status or (), after.node_status or (), strict=False):
-            said = self.words.get(uid, {}).get(entry.node_name, ())
-            if any(one.final and one.attempt == former.attempt == entry.attempt for one in said):
+            reports = self.words.get(uid, {}).get(entry.node_name, ())
+            if any(one.final and one.attempt == former.attempt == entry.attempt for one in reports):
                 assert entry.phase not in (*OPEN, UNKNOWN) or entry.reason_code in codes.AFTER_SUCCESS, (
                     f"{entry} has ended"
                 )

@@ -87,7 +87,7 @@ def test_start_contains_no_token_registry_or_other_nodes() -> None:
     assert (order.spec.version, order.spec.timeout_seconds, order.lease_seconds) == ("v1.23.0", 300, 200.0)
     assert order.spec.digests == {"amd64": "sha256:" + "a" * 64, "riscv64": "sha256:" + "b" * 64}
     wire = msgspec.json.encode(order)
-    assert not any(word in wire for word in (b"s3cret", b"registry.example.com", b"other-node"))
+    assert not any(secret in wire for secret in (b"s3cret", b"registry.example.com", b"other-node"))
 
 
 def test_task_spec_defaults() -> None:
@@ -102,7 +102,7 @@ def test_lease_is_never_negative() -> None:
 # ---- Events and log lines -------------------------------------------------------------------------------------------
 
 
-def told(before: NodeUpgradeJob | JobStatus, after: NodeUpgradeJob, count: int = 9) -> list[str]:
+def event_summaries(before: NodeUpgradeJob | JobStatus, after: NodeUpgradeJob, count: int = 9) -> list[str]:
     former = before if isinstance(before, JobStatus) else before.status
     found = events(former, after, nodes(*(f"n{number}" for number in range(count))))
     return [f"{one.name} {one.reason}{'!' if one.warning else ''}" for one in found]
@@ -116,15 +116,15 @@ def a_run(count: int, **spec: Any) -> tuple[NodeUpgradeJob, dict[str, Any]]:
 def test_events_of_a_small_job() -> None:
     job, environment = a_run(3, failure_tolerate="1")
     first = written(job, planned(job, nodes=environment))
-    assert told(JobStatus(phase=""), first) == ["north Started"]
+    assert event_summaries(JobStatus(phase=""), first) == ["north Started"]
     started = settled(first, nodes=environment)
-    assert told(first, started) == ["n0 UpgradeStarted", "n1 UpgradeStarted", "n2 UpgradeStarted"]
+    assert event_summaries(first, started) == ["n0 UpgradeStarted", "n1 UpgradeStarted", "n2 UpgradeStarted"]
     end = settled(
         started,
         nodes=environment,
-        said={"n0": success(), "n1": rolled_back(), "n2": a_report(2, final=True, code="Rejected")},
+        node_reports={"n0": success(), "n1": rolled_back(), "n2": a_report(2, final=True, code="Rejected")},
     )
-    assert told(started, end) == [
+    assert event_summaries(started, end) == [
         "north NodesUpgraded",
         "north NodeFailed!",
         "north Completed",
@@ -135,24 +135,26 @@ def test_events_of_a_small_job() -> None:
 
 
 def test_invalid_job_emits_a_warning() -> None:
-    assert told(JobStatus(phase=""), settled(a_job("n0", version="latest"), nodes=nodes("n0"))) == ["north Invalid!"]
+    assert event_summaries(JobStatus(phase=""), settled(a_job("n0", version="latest"), nodes=nodes("n0"))) == [
+        "north Invalid!"
+    ]
 
 
 def test_retry_emits_an_event() -> None:
     job, environment = a_run(1)
-    end = settled(begun(job, environment), nodes=environment, said={"n0": rolled_back()})
-    assert "north BudgetExceeded!" in told(begun(job, environment), end)
-    assert told(end, settled(with_spec(end, retry=1), nodes=environment))[0] == "north Retried"
+    end = settled(begun(job, environment), nodes=environment, node_reports={"n0": rolled_back()})
+    assert "north BudgetExceeded!" in event_summaries(begun(job, environment), end)
+    assert event_summaries(end, settled(with_spec(end, retry=1), nodes=environment))[0] == "north Retried"
 
 
-@pytest.mark.parametrize("word", [success, rolled_back])
-def test_large_job_emits_about_a_dozen_events(word: Any) -> None:
+@pytest.mark.parametrize("make_report", [success, rolled_back])
+def test_large_job_emits_about_a_dozen_events(make_report: Any) -> None:
     job, environment = a_run(1000, failure_tolerate="1")
     job = begun(job, environment)
     lines = 0
     for number in range(0, 1000, 5):
-        said = {f"n{one}": word() for one in range(number, number + 5)}
-        after = settled(job, nodes=environment, said=said)
+        reports = {f"n{one}": make_report() for one in range(number, number + 5)}
+        after = settled(job, nodes=environment, node_reports=reports)
         found = [one for one in events(job.status, after, environment) if one.kind == "NodeUpgradeJob"]
         assert all(len(one.note) <= 1000 for one in found)
         lines += len(found)
@@ -163,14 +165,16 @@ def test_large_job_emits_about_a_dozen_events(word: Any) -> None:
 def test_unchanged_status_emits_nothing() -> None:
     job, environment = a_run(3)
     job = begun(job, environment)
-    assert told(job, with_status(job, job.status)) == []
+    assert event_summaries(job, with_status(job, job.status)) == []
 
 
 def test_late_report_with_another_failure_emits_an_event() -> None:
     job, environment = a_run(1, on_offline="Fail")
     gone = settled(begun(job, environment), nodes=environment, online=fleet(), at=4000)
-    worse = settled(gone, nodes=environment, at=4100, said={"n0": a_report(5, final=True, code="RollbackFailed")})
-    assert told(gone, worse) == ["north NodeFailed!", "n0 UpgradeFailed!"]
+    worse = settled(
+        gone, nodes=environment, at=4100, node_reports={"n0": a_report(5, final=True, code="RollbackFailed")}
+    )
+    assert event_summaries(gone, worse) == ["north NodeFailed!", "n0 UpgradeFailed!"]
     assert [line.fields["code"] for line in log_lines(gone.status, worse)] == ["RollbackFailed"]
 
 
@@ -182,7 +186,7 @@ def test_retried_invalid_job_emits_events_like_a_new_one(answer: object, event: 
     job, environment = a_run(1, image_digest_gatter=ImageDigests(registry_api=RegistryAPI(host="r.io", token="t")))
     refused = with_spec(settled(job, nodes=environment, digests={job.metadata.uid: Failed("down")}), retry=1)
     again = written(refused, planned(refused, nodes=environment, at=100, digests={job.metadata.uid: answer}))
-    assert told(refused, again) == [event]
+    assert event_summaries(refused, again) == [event]
     assert [line.text for line in log_lines(refused.status, again)] == lines
     for old, new in zip(refused.status.conditions or (), again.status.conditions or (), strict=True):
         assert (old.last_transition_time == new.last_transition_time) is (old.status == new.status), new
@@ -190,4 +194,4 @@ def test_retried_invalid_job_emits_events_like_a_new_one(answer: object, event: 
 
 def test_job_quarantined_before_init_emits_no_start() -> None:
     job, _ = a_run(1)
-    assert (told(job, job), list(log_lines(job.status, job))) == ([], [])
+    assert (event_summaries(job, job), list(log_lines(job.status, job))) == ([], [])

@@ -83,12 +83,14 @@ def test_unknown_code_is_quoted_as_unexplained(code: str, shown: str) -> None:
 
 
 @pytest.mark.parametrize("code", ["", "AlreadyAtVersion"])
-@pytest.mark.parametrize("said", [OLD, f"{NEW}-rc.1", f"{NEW}0", "V1.23.0", "1.23", f" {NEW}", "x" * 999, f"{NEW}\n"])
-def test_success_at_another_version_is_rejected(code: str, said: str) -> None:
-    entry = merge(an_entry(), success(4, code=code, to_version=said))
+@pytest.mark.parametrize(
+    "reported", [OLD, f"{NEW}-rc.1", f"{NEW}0", "V1.23.0", "1.23", f" {NEW}", "x" * 999, f"{NEW}\n"]
+)
+def test_success_at_another_version_is_rejected(code: str, reported: str) -> None:
+    entry = merge(an_entry(), success(4, code=code, to_version=reported))
     assert (entry.phase, entry.reason_code) == ("Failure", "Unexplained")
     what = code or "a successful upgrade"
-    assert entry.reason.startswith(f"reports {what} but names '{said[:5]}")
+    assert entry.reason.startswith(f"reports {what} but names '{reported[:5]}")
     assert entry.reason.endswith(f"; expected {NEW}")
     assert entry.reason.isprintable()
     assert len(entry.current_version) <= 63, "what it says is shown"
@@ -101,7 +103,7 @@ def test_success_without_a_version_is_rejected() -> None:
 
 
 @pytest.mark.parametrize(
-    ("wanted", "said"),
+    ("wanted", "reported"),
     [
         ("1.12.1", "v1.12.1"),
         ("v1.12.1", "1.12.1"),
@@ -111,14 +113,14 @@ def test_success_without_a_version_is_rejected() -> None:
         ("v1.22.0", "v1.30.4-kubeedge-v1.22.0"),
     ],
 )
-def test_equivalent_version_spellings_are_accepted(wanted: str, said: str) -> None:
+def test_equivalent_version_spellings_are_accepted(wanted: str, reported: str) -> None:
     for code, expected in (("", "Successful"), ("AlreadyAtVersion", "Skipped")):
-        assert merge(an_entry(), success(4, code=code, to_version=said), wanted).phase == expected
+        assert merge(an_entry(), success(4, code=code, to_version=reported), wanted).phase == expected
 
 
-@pytest.mark.parametrize("said", ["v1.30.4", "v1.30.4+k3s2", "v1.30.4+rke2r1", "v1.30.40+k3s1"])
-def test_another_build_is_another_version(said: str) -> None:
-    assert merge(an_entry(), success(4, to_version=said), "v1.30.4+k3s1").reason_code == "Unexplained"
+@pytest.mark.parametrize("reported", ["v1.30.4", "v1.30.4+k3s2", "v1.30.4+rke2r1", "v1.30.40+k3s1"])
+def test_another_build_is_another_version(reported: str) -> None:
+    assert merge(an_entry(), success(4, to_version=reported), "v1.30.4+k3s1").reason_code == "Unexplained"
 
 
 @pytest.mark.parametrize(
@@ -155,9 +157,9 @@ def test_confirmation_wait_stores_the_hosts_limit() -> None:
     assert merge(entry, a_report(3, action="BackUp")).wait_seconds == 0
 
 
-@pytest.mark.parametrize(("said", "kept"), [(-5.0, 0), (0.0, 0), (1e300, 7 * 86400), (float("nan"), 0)])
-def test_confirmation_wait_is_clamped(said: float, kept: int) -> None:
-    assert merge(an_entry(), a_report(2, code="WaitingConfirmation", wait_seconds=said)).wait_seconds == kept
+@pytest.mark.parametrize(("reported", "kept"), [(-5.0, 0), (0.0, 0), (1e300, 7 * 86400), (float("nan"), 0)])
+def test_confirmation_wait_is_clamped(reported: float, kept: int) -> None:
+    assert merge(an_entry(), a_report(2, code="WaitingConfirmation", wait_seconds=reported)).wait_seconds == kept
 
 
 def test_busy_requeues_and_free_clears_the_code() -> None:
@@ -215,8 +217,8 @@ def test_out_of_range_revision_is_ignored(revision: int) -> None:
 
 
 def test_go_zero_time_is_preserved() -> None:
-    said = msgspec.structs.replace(result("Check"), time="0001-01-01T00:00:00Z")
-    assert rule.flow_of((said,)) == (said,)
+    action_result = msgspec.structs.replace(result("Check"), time="0001-01-01T00:00:00Z")
+    assert rule.flow_of((action_result,)) == (action_result,)
 
 
 def test_hostile_text_is_sanitised_to_fit_the_schema() -> None:
@@ -225,10 +227,10 @@ def test_hostile_text_is_sanitised_to_fit_the_schema() -> None:
         msgspec.structs.replace(result("Check"), status="Maybe", reason="a\nb\x00c" + "ä" * 999, time="yesterday"),
         *(result("BackUp") for _ in range(500)),
     )
-    said = a_report(
+    report = a_report(
         2, results=flow, reason="\x1b[2J" + "x" * 9999, from_version="v" * 999, final=True, code="CheckFailed"
     )
-    entry = merge(an_entry(), said)
+    entry = merge(an_entry(), report)
     assert len(entry.reason) == MAX_REASON_LENGTH
     assert "\x1b" not in entry.reason
     assert len(entry.historic_version) == 63
@@ -283,9 +285,9 @@ def test_edgecore_success_may_omit_the_version() -> None:
     ],
 )
 def test_recorded_edgecore_reports_are_merged(name: str, expected: str) -> None:
-    said = from_edge((KUBEEDGE / f"ws_upstream_v1alpha2_{name}.json").read_bytes()).body
-    assert isinstance(said, TaskReport)
-    assert outcome(an_entry(since=""), said, wanted="v1.23.1") == expected
+    report = from_edge((KUBEEDGE / f"ws_upstream_v1alpha2_{name}.json").read_bytes()).body
+    assert isinstance(report, TaskReport)
+    assert outcome(an_entry(since=""), report, wanted="v1.23.1") == expected
 
 
 def test_edgecore_rollback_is_a_failure() -> None:

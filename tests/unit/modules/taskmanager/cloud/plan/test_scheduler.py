@@ -52,7 +52,7 @@ def test_assignment_records_the_previous_version() -> None:
 
 def test_final_report_frees_the_slot() -> None:
     job = begun(a_job(*FIVE, concurrency=2), nodes(*FIVE))
-    after = settled(job, nodes=nodes(*FIVE), said={"b": success()})
+    after = settled(job, nodes=nodes(*FIVE), node_reports={"b": success()})
     assert list(phases(after.status).values()) == ["InProgress", "Successful", "InProgress", "Pending", "Pending"]
 
 
@@ -61,9 +61,9 @@ def test_final_report_frees_the_slot() -> None:
 
 def test_exceeded_budget_stops_assignments_at_once() -> None:
     job = begun(a_job(*FIVE, concurrency=2, failure_tolerate="0.2"), nodes(*FIVE))
-    one = settled(job, nodes=nodes(*FIVE), said={"a": rolled_back()})
+    one = settled(job, nodes=nodes(*FIVE), node_reports={"a": rolled_back()})
     assert phases(one.status)["c"] == "InProgress", "one of five is tolerated"
-    two = settled(one, nodes=nodes(*FIVE), said={"b": rolled_back()})
+    two = settled(one, nodes=nodes(*FIVE), node_reports={"b": rolled_back()})
     assert phases(two.status) == {
         "a": "Failure/RolledBack",
         "b": "Failure/RolledBack",
@@ -72,7 +72,7 @@ def test_exceeded_budget_stops_assignments_at_once() -> None:
         "e": "Skipped/BudgetExceeded",
     }
     assert two.status.phase == "InProgress", "a node in flight finishes"
-    end = settled(two, nodes=nodes(*FIVE), said={"c": success()})
+    end = settled(two, nodes=nodes(*FIVE), node_reports={"c": success()})
     assert (end.status.phase, end.status.reason) == ("Failure", "BudgetExceeded")
 
 
@@ -84,7 +84,7 @@ def test_exceeded_budget_stops_assignments_at_once() -> None:
 def test_budget_is_exact(tolerate: str, failed: int, stops: bool) -> None:
     names = [f"n{number}" for number in range(10)]
     job = begun(a_job(*names, concurrency=failed, failure_tolerate=tolerate), nodes(*names))
-    after = settled(job, nodes=nodes(*names), said={name: rolled_back() for name in names[:failed]})
+    after = settled(job, nodes=nodes(*names), node_reports={name: rolled_back() for name in names[:failed]})
     assert any(entry.reason_code == "BudgetExceeded" for entry in after.status.node_status or ()) is stops
 
 
@@ -103,7 +103,7 @@ def test_failed_check_counts_before_the_next_assignment() -> None:
 
 def test_unknown_counts_as_failed_and_skipped_does_not() -> None:
     job = begun(a_job(*FIVE, concurrency=1, failure_tolerate="0.2", timeout_seconds=60), nodes(*FIVE))
-    skipped = settled(job, nodes=nodes(*FIVE), said={"a": a_report(2, final=True, code="Rejected")})
+    skipped = settled(job, nodes=nodes(*FIVE), node_reports={"a": a_report(2, final=True, code="Rejected")})
     assert phases(skipped.status)["b"] == "InProgress"
     after = settled(skipped, nodes=nodes(*FIVE), at=61)
     assert phases(after.status)["b"] == "Unknown/TimedOut"
@@ -142,7 +142,7 @@ def test_skipped_node_is_not_listed_as_waiting() -> None:
 def test_offline_is_checked_only_when_a_slot_is_free() -> None:
     job = begun(a_job("b", "a", concurrency=1), AWAY, online=fleet("b"))
     assert phases(job.status) == {"b": "InProgress", "a": "Pending"}
-    after = settled(job, nodes=AWAY, online=fleet("b"), said={"b": success()})
+    after = settled(job, nodes=AWAY, online=fleet("b"), node_reports={"b": success()})
     assert phases(after.status)["a"] == "Skipped/NotConnected"
     assert after.status.phase == "Completed"
 
@@ -210,12 +210,12 @@ def test_two_jobs_upgrade_one_node_in_turn(first: str, second: str, then: str, e
     starts = planned(older, younger, nodes=nodes("a")).start
     assert [(one.uid, one.node) for one in starts] == [("uid-north", "a")]
     after = nodes("a", version=first)
-    older = settled(older, younger, nodes=after, said={"a": success(to_version=first)})
+    older = settled(older, younger, nodes=after, node_reports={"a": success(to_version=first)})
     assert (older.status.phase, phases(older.status)) == ("Completed", {"a": "Successful"})
     younger = settled(younger, older, nodes=after)
     assert phases(younger.status) == {"a": then}
-    word = success(uid="uid-south", job="south", from_version=first, to_version=second)
-    younger = settled(younger, older, nodes=after, said={"a": word} if then == "InProgress" else None)
+    report = success(uid="uid-south", job="south", from_version=first, to_version=second)
+    younger = settled(younger, older, nodes=after, node_reports={"a": report} if then == "InProgress" else None)
     assert (younger.status.phase, phases(younger.status)) == ("Completed", {"a": ends})
 
 
@@ -285,7 +285,9 @@ def test_unwritable_job_is_not_planned_but_keeps_its_nodes() -> None:
 
 def test_busy_node_is_requeued_and_reassigned_when_free() -> None:
     job = begun(a_job("a", "b"), nodes("a", "b"))
-    busy = settled(job, nodes=nodes("a", "b"), said={"a": a_report(1, code="Busy", reason="busy with keadm, pid 7")})
+    busy = settled(
+        job, nodes=nodes("a", "b"), node_reports={"a": a_report(1, code="Busy", reason="busy with keadm, pid 7")}
+    )
     assert phases(busy.status) == {"a": "Pending/Busy", "b": "InProgress"}
     wider = with_status(a_job("a", "b", concurrency=2), busy.status)
     waits = settled(wider, nodes=nodes("a", "b"))
@@ -293,18 +295,18 @@ def test_busy_node_is_requeued_and_reassigned_when_free() -> None:
     free = settled(waits, nodes=nodes("a", "b"), free=frozenset({"a"}))
     assert phases(free.status) == {"a": "InProgress", "b": "InProgress"}
     assert phases(settled(waits, nodes=nodes("a", "b"), at=BUSY_RETRY_SECONDS).status)["a"] == "InProgress"
-    said = settled(waits, nodes=nodes("a", "b"), said={"a": a_report(2, action="")})
-    assert phases(said.status)["a"] == "InProgress"
+    reported = settled(waits, nodes=nodes("a", "b"), node_reports={"a": a_report(2, action="")})
+    assert phases(reported.status)["a"] == "InProgress"
 
 
 def test_progress_does_not_reassign_a_requeued_node() -> None:
     job = begun(a_job("a", on_offline="Wait", timeout_seconds=60), nodes("a"))
     back = settled(job, nodes=nodes("a"), online=fleet(), at=61)
     assert phases(back.status) == {"a": "Pending"}
-    works = settled(back, nodes=nodes("a"), said={"a": a_report(2, action="BackUp")}, at=70)
+    works = settled(back, nodes=nodes("a"), node_reports={"a": a_report(2, action="BackUp")}, at=70)
     assert phases(works.status) == {"a": "Pending/Cancelling"}
     assert "still running an attempt that was requeued" in works.status.waiting
-    done = settled(works, nodes=nodes("a"), said={"a": success(3)}, at=80)
+    done = settled(works, nodes=nodes("a"), node_reports={"a": success(3)}, at=80)
     assert (phases(done.status), done.status.phase) == ({"a": "Successful"}, "Completed")
     later = settled(works, nodes=nodes("a"), at=131)
     assert phases(later.status) == {"a": "InProgress"}, "it never answered; to start it again is idempotent"
@@ -318,7 +320,7 @@ def test_node_is_assigned_after_the_clock_goes_back() -> None:
 
 def test_version_is_checked_just_before_assignment() -> None:
     job = begun(a_job("a", "b"), nodes("a", "b"))
-    after = settled(job, nodes={"a": a_node("a"), "b": a_node("b", NEW)}, said={"a": success()})
+    after = settled(job, nodes={"a": a_node("a"), "b": a_node("b", NEW)}, node_reports={"a": success()})
     assert phases(after.status) == {"a": "Successful", "b": "Skipped/AlreadyAtVersion"}
 
 

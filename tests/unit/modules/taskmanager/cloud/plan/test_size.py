@@ -56,8 +56,8 @@ def test_5000_nodes_stay_under_a_mebibyte(kind: str) -> None:
         "upgraded": lambda: success(4, results=FLOW, reason="y" * 999),
     }
     for index, make in enumerate(words.values() if kind == "mixed" else [words[kind]]):
-        said = {name: make() for name in names[index::4]} if kind == "mixed" else {name: make() for name in names}
-        job = settled(job, nodes=environment, online=fleet(*names), said=said)
+        reports = {name: make() for name in names[index::4]} if kind == "mixed" else {name: make() for name in names}
+        job = settled(job, nodes=environment, online=fleet(*names), node_reports=reports)
         assert stored(job) < MIB
     assert len({entry.phase for entry in job.status.node_status or ()}) == (3 if kind == "mixed" else 1)
 
@@ -118,12 +118,15 @@ def test_mandatory_fields_are_never_dropped() -> None:
 
 def test_accepted_job_has_room_for_wait_seconds() -> None:
     """Without the field, the wait would default to an hour. The sizes range from just fitting to rejected."""
-    nodes, word = {"a": a_node("a")}, a_report(3, code="WaitingConfirmation", wait_seconds=604800.0)
+    nodes, report = {"a": a_node("a")}, a_report(3, code="WaitingConfirmation", wait_seconds=604800.0)
     waits = set()
     for ballast in range(1_031_500, 1_032_000, 10):
         job = settled(annotated(a_job("a", require_confirmation=True), {"ballast": "x" * ballast}), nodes=nodes)
         waits.add(
-            tuple(one.wait_seconds for one in settled(job, nodes=nodes, said={"a": word}).status.node_status or ())
+            tuple(
+                one.wait_seconds
+                for one in settled(job, nodes=nodes, node_reports={"a": report}).status.node_status or ()
+            )
         )
     assert waits == {(604800,), ()}
 
@@ -171,6 +174,6 @@ def test_5000_nodes_fit_through_verification_and_rollback() -> None:
         (None, 800, "Failure/NodeUnhealthy"),
     )
     for reports, at, expected in steps:
-        job = settled(job, said=reports, at=at, **given)
+        job = settled(job, node_reports=reports, at=at, **given)
         assert set(phases(job.status).values()) == {expected}
         assert len(msgspec.json.encode(job)) <= MAX_OBJECT_SIZE

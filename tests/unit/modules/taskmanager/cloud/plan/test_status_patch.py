@@ -89,12 +89,12 @@ entries = st.builds(
     action_flow=st.sampled_from([None, (result("Check"),)]),
 )
 statuses = st.builds(
-    lambda phase, rows, pending, end, said: JobStatus(
+    lambda phase, rows, pending, end, conditions: JobStatus(
         phase=phase,
         node_status=tuple(rows),
         pending=pending,
         completion_time=end,
-        conditions=said,
+        conditions=conditions,
         waiting="x" * pending,
     ),
     st.sampled_from(["Init", "InProgress", "Failure"]),

@@ -44,7 +44,7 @@ def test_adopted_node_gets_its_full_timeout() -> None:
 
 def test_adopted_job_ends_without_restarting_finished_nodes() -> None:
     job = settled(left(), nodes=NODES)
-    end = settled(job, nodes=NODES, said={"edge-a": success(to_version="v1.23.1")})
+    end = settled(job, nodes=NODES, node_reports={"edge-a": success(to_version="v1.23.1")})
     assert phases(end.status) == {"edge-a": "Successful", "edge-b": "Failure"}
     assert (end.status.phase, end.status.done) == ("Completed", "2/2")
 
@@ -101,7 +101,7 @@ def test_retry_of_an_ended_job_adopts_its_open_entries(ended: str) -> None:
     opened_at = fleet(*three, open_since=START)
     due = settled(goes_on, nodes=three, online=opened_at, at=5000 + 599)
     assert phases(due.status)["edge-a"] == "InProgress", "its whole time from the takeover on"
-    said = {"edge-a": success(), "edge-b": success(attempt=2), "edge-c": success(attempt=2)}
-    half = settled(goes_on, nodes=three, said=said, at=5100)
-    end = settled(half, nodes=three, said={"edge-c": success(attempt=2)}, at=5200)
+    reports = {"edge-a": success(), "edge-b": success(attempt=2), "edge-c": success(attempt=2)}
+    half = settled(goes_on, nodes=three, node_reports=reports, at=5100)
+    end = settled(half, nodes=three, node_reports={"edge-c": success(attempt=2)}, at=5200)
     assert (end.status.phase, end.status.done, end.status.successful) == ("Completed", "3/3", 3)

@@ -33,7 +33,7 @@ def test_control_plane_goes_first_and_agents_follow():
     assert phases(job.status) == {"a": "Pending", "s1": "InProgress", "s2": "InProgress"}
     assert "a: the control-plane nodes go first: s1, s2" in job.status.waiting
     done = {name: success(to_version=K31) for name in ("s1", "s2")}
-    assert phases(settled(job, nodes=cluster(a=K30, s1=K31, s2=K31), said=done).status)["a"] == "InProgress"
+    assert phases(settled(job, nodes=cluster(a=K30, s1=K31, s2=K31), node_reports=done).status)["a"] == "InProgress"
 
 
 def test_control_plane_goes_last_on_the_way_down():

@@ -179,22 +179,22 @@ def test_install_keeps_the_mode_of_the_replaced_file(tmp_path: Path) -> None:
 
 
 def test_sync_all_times_out_on_a_hung_file_system(monkeypatch: pytest.MonkeyPatch) -> None:
-    answers, said = threading.Event(), list[str]()
+    answers, calls = threading.Event(), list[str]()
 
     def never() -> None:
-        said.append("asked")
+        calls.append("asked")
         answers.wait()
 
     def late() -> None:
         time.sleep(0.2)
-        said.append("on the disk")
+        calls.append("on the disk")
 
     monkeypatch.setattr(files, "_SYNC_TIMEOUT", 0.05)
     monkeypatch.setattr("os.sync", never)
     Files().sync_all()
-    assert said == ["asked"]
+    assert calls == ["asked"]
     answers.set()
     monkeypatch.setattr(files, "_SYNC_TIMEOUT", 60.0)
     monkeypatch.setattr("os.sync", late)
     Files().sync_all()
-    assert said == ["asked", "on the disk"], "one that answers late is waited for"
+    assert calls == ["asked", "on the disk"], "one that answers late is waited for"

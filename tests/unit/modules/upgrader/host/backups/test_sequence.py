@@ -31,9 +31,9 @@ def without_number(host: MemoryHost, version: str, written: int) -> None:
     """Create a backup without a sequence number, as earlier builds did."""
     back_up(host, version, written)
     manifest = host.layout.backup(version) / "manifest.json"
-    said = json.loads(manifest.read_bytes())
-    del said["number"]
-    manifest.write_text(json.dumps(said))
+    manifest_fields = json.loads(manifest.read_bytes())
+    del manifest_fields["number"]
+    manifest.write_text(json.dumps(manifest_fields))
     os.utime(manifest, (written, written))
 
 

@@ -10,7 +10,7 @@ from modules.upgrader.host.lock import Holder, take_lock
 from modules.upgrader.host.pathset.restore import TEMPORARY
 from modules.upgrader.keadm.attempts import run_attempt
 from tests.support.fakes.memory_host import NEW, OLD, MemoryHost
-from tests.support.fakes.sqlite_data import OWNERS, leave, migrate, said
+from tests.support.fakes.sqlite_data import OWNERS, leave, migrate, stored_value
 from tests.support.upgrader.restoring import restore_data
 
 LEFT = [("wal", False), ("delete", True), ("delete", False)]
@@ -47,7 +47,7 @@ def test_failed_restore_leaves_the_database_intact(
     monkeypatch.setattr(files, "copy", full)
     with pytest.raises(OSError, match="No space"):
         restore_data(files, host.layout, OLD)
-    assert said(database) == OWNERS
+    assert stored_value(database) == OWNERS
 
 
 @pytest.mark.parametrize(("mode", "hot"), LEFT, ids=NAMES)
@@ -57,7 +57,7 @@ def test_upgrade_preserves_the_data(tmp_path: Path, mode: str, hot: bool) -> Non
     leave(host.layout.database, mode, hot)
     result = upgraded(host)
     assert (result.step, host.memory.running) == ("Upgrade", NEW), result.reason
-    assert said(host.layout.database) == OWNERS
+    assert stored_value(host.layout.database) == OWNERS
 
 
 @pytest.mark.parametrize(("mode", "hot"), LEFT, ids=NAMES)
@@ -79,4 +79,4 @@ def test_failed_swap_keeps_the_old_version_and_its_data(
     result = upgraded(host)
     assert (result.ok, result.code, host.memory.running) == (True, "RolledBack", OLD), result.reason
     assert "No space left on device" in result.reason
-    assert said(host.layout.database) == OWNERS
+    assert stored_value(host.layout.database) == OWNERS

@@ -101,7 +101,7 @@ def test_forms_of_paths_and_values(path, text, at, expected):
 
 
 @pytest.mark.parametrize(
-    ("path", "text", "said"),
+    ("path", "text", "message"),
     [
         ("modules.edgeHub.hartbeat", "1", "the nearest is modules.edgeHub.heartbeat"),
         ("modules.edgehub.heartbeat", "1", "the nearest is modules.edgeHub"),
@@ -121,8 +121,8 @@ def test_forms_of_paths_and_values(path, text, at, expected):
         (f"{K}.logging.flushFrequency", "{" * 99 + "}" * 99, "nested too deeply"),
     ],
 )
-def test_bad_field_is_refused_with_its_cause(path, text, said):
-    with pytest.raises(RejectedError, match=f"cannot be set: .*{said}"):
+def test_bad_field_is_refused_with_its_cause(path, text, message):
+    with pytest.raises(RejectedError, match=f"cannot be set: .*{message}"):
         update(FILE, {path: text}, EDGECORE)
 
 
@@ -177,7 +177,7 @@ def test_values_that_are_set_already_change_nothing():
 
 
 @pytest.mark.parametrize(
-    ("content", "said"),
+    ("content", "message"),
     [
         (b"modules:\n  token: hunter2: [\n", r"^it is not valid YAML \(line 2\)$"),
         (b"a: hunter2\na: 2\n", "^it has a repeated key or unsupported YAML in line 2$"),
@@ -188,8 +188,8 @@ def test_values_that_are_set_already_change_nothing():
         (b"modules:\n  edgeHub: &a {heartbeat: 1}\n  edgeStream: *a\n", "anchors"),
     ],
 )
-def test_file_that_cannot_be_edited_safely_is_refused(content, said):
-    with pytest.raises(RejectedError, match=said):
+def test_file_that_cannot_be_edited_safely_is_refused(content, message):
+    with pytest.raises(RejectedError, match=message):
         update(content, {"modules.edgeHub.heartbeat": "30"}, EDGECORE)
 
 

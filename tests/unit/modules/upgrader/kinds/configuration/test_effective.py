@@ -22,7 +22,7 @@ def k3s(root, main="", *arguments, files=None):
 
 
 @pytest.mark.parametrize(
-    ("flags", "field", "said"),
+    ("flags", "field", "message"),
     [
         ("--anonymous-auth=true", "authentication.anonymous.enabled=false", "flag --anonymous-auth outranks"),
         ("--anonymous_auth", "authentication={anonymous:{enabled:false}}", "flag --anonymous-auth outranks"),
@@ -42,9 +42,9 @@ def k3s(root, main="", *arguments, files=None):
         ("--config-dir=/d", "clusterDomain=a", "z.conf sets it too"),
     ],
 )
-def test_value_that_a_kubelet_would_not_use_is_refused(tmp_path, flags, field, said):
+def test_value_that_a_kubelet_would_not_use_is_refused(tmp_path, flags, field, message):
     host = kubelet(tmp_path, "maxPods: 9", "$A", files={"/env": f'A="{flags}"', "/d/z.conf": "clusterDomain: null"})
-    with pytest.raises(RejectedError, match=said):
+    with pytest.raises(RejectedError, match=message):
         host.update(dict([field.split("=")]))
 
 
@@ -69,12 +69,13 @@ def test_unknown_field_of_a_newer_kubelet_is_written_but_not_verified(tmp_path):
 
 
 @pytest.mark.parametrize(
-    ("unit", "said"), [({"starts": "/wrap.sh"}, "wrap.sh starts the program"), ({"needs_reload": True}, "the unit has")]
+    ("unit", "message"),
+    [({"starts": "/wrap.sh"}, "wrap.sh starts the program"), ({"needs_reload": True}, "the unit has")],
 )
-def test_flags_that_cannot_be_known_are_reported(tmp_path, unit, said):
+def test_flags_that_cannot_be_known_are_reported(tmp_path, unit, message):
     host = kubelet(tmp_path)
     host.unit = replace(host.unit, **unit)
-    assert host.update({"maxPods": "9"})[1].startswith(f"not verified: {said}")
+    assert host.update({"maxPods": "9"})[1].startswith(f"not verified: {message}")
 
 
 @pytest.mark.parametrize(("age", "is_reported"), [(0, False), (3600, True)])
@@ -197,7 +198,7 @@ def test_k3s_argument_that_is_set_again_comes_last_and_a_list_replaces_all(tmp_p
 
 
 @pytest.mark.parametrize(
-    ("flags", "later", "field", "said"),
+    ("flags", "later", "field", "message"),
     [
         ("--write-kubeconfig-mode 644", "", "write-kubeconfig-mode=0600", "flag --write-kubeconfig-mode outranks"),
         ("-o /a", "", "write-kubeconfig=/b", "flag --write-kubeconfig outranks"),
@@ -210,10 +211,10 @@ def test_k3s_argument_that_is_set_again_comes_last_and_a_list_replaces_all(tmp_p
         ("", "", "node-label.a=b", "has no fields"),
     ],
 )
-def test_value_that_k3s_would_not_use_is_refused(tmp_path, flags, later, field, said):
+def test_value_that_k3s_would_not_use_is_refused(tmp_path, flags, later, field, message):
     host = k3s(tmp_path, "", *flags.split(), files={f"{K3S}.d/z.YML": later, "/env": "K3S_NODE_NAME=a"})
     host.command_line = lambda _: ("/usr/local/bin/k3s server", "", "")
-    with pytest.raises(RejectedError, match=said):
+    with pytest.raises(RejectedError, match=message):
         host.update(dict([field.split("=", 1)]))
 
 

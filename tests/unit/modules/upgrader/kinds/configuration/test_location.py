@@ -50,7 +50,7 @@ def test_k3s_gets_a_drop_in_and_its_secrets_are_masked(tmp_path):
 
 
 @pytest.mark.parametrize(
-    ("name", "files", "argv", "entry", "said"),
+    ("name", "files", "argv", "entry", "message"),
     [
         ("kubelet", {KUBELET: ""}, (), {"config_fields": None}, "add it to upgrader.targets.kubelet.configFields"),
         ("k3s", {}, (), {"config_fields": None}, "add it to upgrader.targets.k3s.configFields"),
@@ -63,6 +63,6 @@ def test_k3s_gets_a_drop_in_and_its_secrets_are_masked(tmp_path):
         ("kubelet", {KUBELET: "a: [\n"}, (), {}, "config.yaml cannot be used: it is not valid YAML"),
     ],
 )
-def test_refusals(tmp_path, name, files, argv, entry, said):
-    with pytest.raises(RejectedError, match=said):
+def test_refusals(tmp_path, name, files, argv, entry, message):
+    with pytest.raises(RejectedError, match=message):
         edit(tmp_path, name, files, {"maxPods": "50"}, *argv, **{"config_fields": ("*",), **entry})

@@ -131,7 +131,7 @@ async def test_rollback_of_an_upgrade_names_the_later_setting_that_it_keeps(edge
         assert [(await done(peers, name)).ok for name in ("Check", "BackUp", "Upgrade")] == [True] * 3
         assert (await updated(peers, GOOD)).changes == (f"{HEARTBEAT}: 15 -> 30 [edgecore.yaml]",)
         await peers.send(replace(task("Upgrade", {}, job="back"), spec=TaskSpec(version=OLD, image="", rollback=True)))
-        ended = await peers.heard(StepDone, 60)
+        ended = await peers.receive(StepDone, 60)
     assert (ended.ok, path.read_text(), host.runs()) == (True, CHANGED, OLD)
     assert ended.reason.startswith(f"kept later settings: {HEARTBEAT}")
 

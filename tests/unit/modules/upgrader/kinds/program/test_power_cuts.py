@@ -21,7 +21,7 @@ from modules.upgrader.host.files import Files
 from modules.upgrader.keadm import attempts, logfile, recovery
 from tests.support.fakes.cut_disk import RecordingFiles, lay, read
 from tests.support.fakes.memory_host import FILE, K3S, KUBELET, NEW, OLD, TREE
-from tests.support.fakes.sqlite_data import OWNERS, said
+from tests.support.fakes.sqlite_data import OWNERS, stored_value
 from tests.support.upgrader.broker import put
 from tests.support.upgrader.power_cuts import (
     ALL,
@@ -205,7 +205,7 @@ def test_any_cut_in_a_rollback_that_the_cloud_requested_restores_the_backup(plac
         after.memory.boot()
         result = replace(attempts.run_request(after, request), log=expected.log)  # a power cut may lose the log
         assert result == expected, cut.after
-        assert (after.memory.running, said(after.layout.database)) == (OLD, OWNERS), cut.after
+        assert (after.memory.running, stored_value(after.layout.database)) == (OLD, OWNERS), cut.after
 
 
 @pytest.mark.parametrize(("new", "end"), [(GOOD, NEW), (DEAF, OLD)])

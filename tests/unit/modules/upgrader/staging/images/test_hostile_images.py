@@ -94,8 +94,8 @@ LAYERS: list[tuple[str, list[bytes], str]] = [
 @pytest.mark.parametrize(("layers", "reason"), [case[1:] for case in LAYERS], ids=[case[0] for case in LAYERS])
 async def test_malicious_layers_are_rejected(tmp_path: Path, layers: list[bytes], reason: str, how: str) -> None:
     Layout(tmp_path / "layout").add(*layers, how=how)
-    said = await refusal(tmp_path)
-    assert re.search(reason, said), said
+    message = await refusal(tmp_path)
+    assert re.search(reason, message), message
 
 
 @pytest.mark.exhaustive
@@ -109,8 +109,8 @@ async def test_decompression_bomb_is_rejected(tmp_path: Path) -> None:
     plain = tar(GOOD) + bytes(64 << 20)
     layout = Layout(tmp_path / "layout")
     layout.name(layout.index(layout.manifest([plain])))
-    said = await refusal(tmp_path, Limits(unpacked=1 << 20))
-    assert "has more than the 1,048,576 bytes" in said
+    message = await refusal(tmp_path, Limits(unpacked=1 << 20))
+    assert "has more than the 1,048,576 bytes" in message
 
 
 async def test_oversized_file_is_rejected(tmp_path: Path) -> None:
@@ -356,8 +356,8 @@ DAMAGES: list[tuple[Damage, str]] = [
 @pytest.mark.parametrize(("damage", "reason"), DAMAGES, ids=[damage.__name__ for damage, _ in DAMAGES])
 async def test_corrupt_images_are_rejected(tmp_path: Path, damage: Damage, reason: str) -> None:
     damage(Layout(tmp_path / "layout"))
-    said = await refusal(tmp_path)
-    assert re.search(reason, said), said
+    message = await refusal(tmp_path)
+    assert re.search(reason, message), message
 
 
 async def test_no_file_is_installed_if_one_is_invalid(tmp_path: Path) -> None:

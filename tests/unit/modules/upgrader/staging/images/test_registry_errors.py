@@ -52,8 +52,8 @@ async def test_explanation_is_kept(tmp_path, answer, expected):
 
 async def test_explanation_never_repeats_a_login(tmp_path):
     def echo(asked, _):
-        said = f"{asked.headers.get('authorization')} means hive".encode()
-        return FakeResponse(401, TEXT | {"WWW-Authenticate": "Basic"}, said)
+        response_body = f"{asked.headers.get('authorization')} means hive".encode()
+        return FakeResponse(401, TEXT | {"WWW-Authenticate": "Basic"}, response_body)
 
     assert "(HTTP 401: Basic *** means ***)" in await failure(tmp_path, echo)
 
