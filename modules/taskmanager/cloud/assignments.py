@@ -20,7 +20,9 @@ class Assignments:
     """The assigned nodes of one leader term. A node passes the steps in order, and is started after the last one."""
 
     def __init__(self, term: Term, features: Sequence[Feature]) -> None:
-        self._term, self._cache, self._features = term, term.cache, features
+        self._term = term
+        self._cache = term.cache
+        self._features = features
         self._steps = [feature for feature in features if isinstance(feature, PreparationStep)]
         self._needed_steps = self._steps
         """Those that apply to any job with work left. Without such a job, all learn that they have no node."""
@@ -35,7 +37,9 @@ class Assignments:
 
         While KubeEdge's CRD is installed, a running job looks as if it needed suspending, but must keep its cordons.
         """
-        cache, former, now = self._cache, self._cache.owners, self._term.environment.now()
+        cache = self._cache
+        former = self._cache.owners
+        now = self._term.environment.now()
         suspended = {
             uid
             for uid, state in cache.unsettled.items()
@@ -122,7 +126,8 @@ class Assignments:
 
     async def _start(self, node: str) -> None:
         """Send a start to a prepared node, if the plan and the stored status still agree on its assignment."""
-        owner, state = self._cache.owners[node], self._cache.job_of(node)
+        owner = self._cache.owners[node]
+        state = self._cache.job_of(node)
         entry = state.entry(node) if state and not state.stopped else None
         if state is None or entry is None or (entry.phase, entry.attempt) != (IN_PROGRESS, owner.attempt):
             return

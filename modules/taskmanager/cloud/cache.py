@@ -198,7 +198,8 @@ class ClusterCache:
         for node in self.sessions:
             if node not in found:
                 self._lost[node] = now
-        before, self.sessions = self.sessions, found
+        before = self.sessions
+        self.sessions = found
         for name in before.keys() | found.keys():
             if before.get(name) != found.get(name):
                 self._index(name)

@@ -55,8 +55,12 @@ class Dispatcher:
         yielder: Yielder,
         upstream_starts: set[Start],
     ) -> None:
-        self._endpoint, self._cache, self._environment = endpoint, cache, environment
-        self._metrics, self._yielder, self._upstream_starts = metrics, yielder, upstream_starts
+        self._endpoint = endpoint
+        self._cache = cache
+        self._environment = environment
+        self._metrics = metrics
+        self._yielder = yielder
+        self._upstream_starts = upstream_starts
         self._last_command: dict[str, _Sent] = {}
         self._started_at: dict[str, tuple[Start, float]] = {}
         """By node, its last start and the wall-clock time at which that was first sent."""

@@ -17,7 +17,8 @@ from modules.taskmanager.cloud.term import Term
 log = logging.getLogger(__name__)
 _LARGE_BATCH = 8
 """The number of newly assigned nodes whose Events would take the open connections away from the first cordons."""
-_LINES_PER_BATCH, _BATCH_DELAY = 128, 0.04
+_LINES_PER_BATCH = 128
+_BATCH_DELAY = 0.04
 """The log lines per batch, and the seconds before a large batch in which cordons and nodes get the CPU."""
 _INHERITED = 600.0
 """The age in seconds up to which a new leader records warnings again."""
@@ -27,7 +28,8 @@ class EventRecorder:
     """The recorder of one leader term. An exception loses only one write's remaining output; the job continues."""
 
     def __init__(self, term: Term) -> None:
-        self._cache, self._requests = term.cache, term.requests
+        self._cache = term.cache
+        self._requests = term.requests
         self._boundary = ErrorBoundary("the Events of a job", term.environment, log)
         self._unlogged: deque[Iterator[Line]] = deque()
         self._in_order = anyio.Lock(fast_acquire=True)

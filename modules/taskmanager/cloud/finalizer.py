@@ -28,7 +28,10 @@ class FinalizerWriter:
         """Whether a deletion is waiting for nodes to be uncordoned."""
         self._awaited: dict[str, str] = {}
         """By UID of a finished job, the last of the nodes that are still cordoned for it."""
-        self._term, self._cache, self._timer, self._writer = term, term.cache, term.timer, writer
+        self._term = term
+        self._cache = term.cache
+        self._timer = term.timer
+        self._writer = writer
 
     @property
     def waits(self) -> bool:

@@ -85,7 +85,8 @@ class CloudTaskManager:
     def __init__(self, config: CloudConfig, environment: Environment) -> None:
         own = (ListJobs, ListNodes, ListOnline, PatchJobStatus, PatchJob, DeleteJob)
         self.asks: Kinds = tuple(dict.fromkeys(chain(own, *(feature.asks for feature in FEATURES))))
-        self._config, self._environment = config, environment
+        self._config = config
+        self._environment = environment
         self._leadership = Leadership()
         self._lasting = LastingState()
         self._terms = 0

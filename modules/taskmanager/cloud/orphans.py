@@ -21,7 +21,9 @@ class OrphanRecorder:
     """The recorder of outcomes that no job's status can hold, for one leader term."""
 
     def __init__(self, term: Term, cordons: CordonPatcher) -> None:
-        self._term, self._cache, self._cordons = term, term.cache, cordons
+        self._term = term
+        self._cache = term.cache
+        self._cordons = cordons
         self._targets: dict[str, str] = {}
         """By UID of a deleted job, the target that it named."""
         self._last: dict[str, tuple[str, int, str]] = {}
@@ -31,7 +33,8 @@ class OrphanRecorder:
 
     async def handle(self, pending: PendingReport, outcome: str) -> None:
         """Record a report on a deleted job if it is final, and acknowledge it once the Node's history is written."""
-        node, report = pending.message.node, pending.report
+        node = pending.message.node
+        report = pending.report
         if report.final:
             code = report.code if codes.is_final(report.code) else codes.UNEXPLAINED
             old, new = (
@@ -87,7 +90,9 @@ class OrphanRecorder:
             return
         self._last[name] = result
         _, attempt, code = result
-        job, reason, phase = codes.one_line(job), codes.one_line(reason), codes.phase_of(code)
+        job = codes.one_line(job)
+        reason = codes.one_line(reason)
+        phase = codes.phase_of(code)
         if phase == SUCCESSFUL:
             verb = "went back" if is_newer(change.old, change.new) else "upgraded"
             what = f"{verb} to {change.new}" if change.new else "the task succeeded"

@@ -25,7 +25,8 @@ class Reconciler:
     """Brings the cluster in line with its jobs. It is discarded when the leader lease ends."""
 
     def __init__(self, term: Term) -> None:
-        self._term, self._cache = term, term.cache
+        self._term = term
+        self._cache = term.cache
         self._features = create_features(term)
         self._cordons = find_feature(CordonPatcher, self._features)
         self._assignments = Assignments(term, self._features)
@@ -67,7 +68,9 @@ class Reconciler:
 
     def _observe(self) -> PendingUpdates:
         """Collect what the planner needs beyond the cached objects."""
-        states, init_phase, prechecks = self._cache.unsettled, self._term.config.init_phase, {}
+        states = self._cache.unsettled
+        init_phase = self._term.config.init_phase
+        prechecks = {}
         for uid, state in self._cache.beginning.items():
             with self._term.guarding(state):
                 prechecks[uid] = [feature.precheck(state.job) for feature in self._features]

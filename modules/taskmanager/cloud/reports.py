@@ -68,8 +68,11 @@ class ReportHandler:
     def __init__(self, term: Term, features: Sequence[Feature], orphans: OrphanRecorder) -> None:
         self.free: set[str] = set()
         """The nodes that have reported since the last plan that they are free."""
-        self._term, self._cache, self._timer = term, term.cache, term.timer
-        self._features, self._orphans = features, orphans
+        self._term = term
+        self._cache = term.cache
+        self._timer = term.timer
+        self._features = features
+        self._orphans = orphans
         self._unmatched: list[tuple[NodeMessage, TaskReport | LeaseRequest]] = []
         self._listing_for: list[tuple[NodeMessage, TaskReport | LeaseRequest]] = []
         self._began = self._not_before = 0.0
@@ -77,7 +80,8 @@ class ReportHandler:
 
     async def handle(self, message: NodeMessage) -> None:
         """Handle a node's message, and schedule a reconcile for the earliest time at which it can have an effect."""
-        node, body = message.node, message.body
+        node = message.node
+        body = message.body
         if isinstance(body, PrefetchReport):
             for feature in self._features:
                 if await feature.on_prefetch_report(node, body):
@@ -178,7 +182,8 @@ class ReportHandler:
 
     async def _handle_list(self, jobs: Jobs | Unreachable) -> None:
         """Handle the result of a list, and process the messages that waited for it."""
-        waited, self._listing_for = self._listing_for, []
+        waited = self._listing_for
+        self._listing_for = []
         now = self._timer.now
         min_delay, max_delay = _LIST_DELAY_RANGE
         self._not_before = now + min(max_delay, max(min_delay, _LIST_DELAY_FACTOR * (now - self._began)))

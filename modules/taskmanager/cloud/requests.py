@@ -29,7 +29,10 @@ class AsyncRequests:
     """The background requests of one leader term. `end` cancels them all and discards their responses."""
 
     def __init__(self, term: int, endpoint: Endpoint, group: TaskGroup, timeout: float) -> None:
-        self._term, self._endpoint, self._group, self._timeout = term, endpoint, group, timeout
+        self._term = term
+        self._endpoint = endpoint
+        self._group = group
+        self._timeout = timeout
         self._scopes: set[anyio.CancelScope] = set()
         self._writes: set[asyncio.Future[WriteResult]] = set()
         self._tickets = count(1)

@@ -43,9 +43,14 @@ class CacheSync:
         orphans: OrphanRecorder,
         after_first_list: Callable[[], Awaitable[None]],
     ) -> None:
-        self._term, self._cache, self._timer = term, term.cache, term.timer
-        self._features, self._cordons = features, find_feature(CordonPatcher, features)
-        self._finalizers, self._orphans, self._after_first_list = finalizers, orphans, after_first_list
+        self._term = term
+        self._cache = term.cache
+        self._timer = term.timer
+        self._features = features
+        self._cordons = find_feature(CordonPatcher, features)
+        self._finalizers = finalizers
+        self._orphans = orphans
+        self._after_first_list = after_first_list
         self._list_at: float | None = term.timer.now
         """When to list everything, on the event loop's clock. It is None while the cache is in sync."""
         self._is_first_list = True
@@ -76,7 +81,8 @@ class CacheSync:
         return True
 
     async def _list_all(self) -> None:
-        endpoint, timeout = self._term.endpoint, self._term.config.request_timeout
+        endpoint = self._term.endpoint
+        timeout = self._term.config.request_timeout
         try:
             jobs = await endpoint.ask(ListJobs(fresh=self._is_first_list, all_kinds=True), timeout)
             nodes = await endpoint.ask(ListNodes(), timeout)
@@ -95,7 +101,9 @@ class CacheSync:
         self._cache.replace_sessions(online, self._term.environment.now())
         if self._is_first_list:
             await self._after_first_list()
-        self._list_at, self._is_first_list, self._sessions_are_stale = None, False, False
+        self._list_at = None
+        self._is_first_list = False
+        self._sessions_are_stale = False
         endpoint.ready()
 
     # ---- events -----------------------------------------------------------------------------------------------------
@@ -124,7 +132,8 @@ class CacheSync:
                 self._timer.soon()
 
     async def _handle_rare(self, event: Message) -> None:
-        cache, wall = self._cache, self._term.environment.now()
+        cache = self._cache
+        wall = self._term.environment.now()
         match event:
             case JobGone(uid=uid) if uid in cache.states:
                 await self._orphans.job_gone(cache.states[uid])
@@ -151,7 +160,8 @@ class CacheSync:
         name = node.metadata.name
         before = self._cache.nodes.get(name)
         self._cache.adopt_node(node)
-        after, state = self._cache.nodes[name], self._cache.job_of(name)
+        after = self._cache.nodes[name]
+        state = self._cache.job_of(name)
         if before and state and version_of(before) != version_of(after):
             for feature in self._features:
                 feature.on_version_changed(state)

@@ -49,8 +49,12 @@ class Term:
         leads: Callable[[], bool],
         lasting: LastingState,
     ) -> None:
-        self.number, self.endpoint, self.config = number, endpoint, config
-        self.environment, self.metrics, self.lasting = environment, metrics, lasting
+        self.number = number
+        self.endpoint = endpoint
+        self.config = config
+        self.environment = environment
+        self.metrics = metrics
+        self.lasting = lasting
         self.cache = ClusterCache(config)
         self.timer = RequeueTimer(environment.now)
         self.yielder = Yielder(leads)
@@ -74,6 +78,7 @@ class Term:
         with self._boundary.guarding(job=state.job.metadata.name) as guard:
             yield
         if guard.incident and not state.is_quarantined:
-            state.quarantined_generation, state.incident = state.job.metadata.generation, guard.incident
+            state.quarantined_generation = state.job.metadata.generation
+            state.incident = guard.incident
             self.metrics.add(ERRORS, "plan")
             self.timer.soon()

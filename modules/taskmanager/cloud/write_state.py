@@ -65,7 +65,8 @@ class WriteState:
 
     def begin(self, job: NodeUpgradeJob, status: JobStatus | None = None) -> None:
         """Record the start of a write: of this status, or else of another part of the job."""
-        self.phase, self.base_version = WritePhase.IN_FLIGHT, job.metadata.resource_version
+        self.phase = WritePhase.IN_FLIGHT
+        self.base_version = job.metadata.resource_version
         if status is not None:
             self.base = job.status
             if self.unanswered and is_alike(self.unanswered[-1], status):
@@ -74,7 +75,8 @@ class WriteState:
 
     def stored(self, job: NodeUpgradeJob, not_before: float = 0.0) -> None:
         """Record that a write has succeeded, as its response or the watch shows."""
-        self.phase, self.unanswered = WritePhase.IDLE, []
+        self.phase = WritePhase.IDLE
+        self.unanswered = []
         self.base = job.status  # release the previous status, since ended jobs stay cached
         self.invalid_status = self.last_rejection = self.error = None
         self.not_before, self._delays = max(self.not_before, not_before), doubling(*self._backoff)

@@ -61,8 +61,13 @@ class JobWriter:
     def __init__(
         self, term: Term, reports: ReportHandler, cordons: CordonPatcher, orphans: OrphanRecorder, events: EventRecorder
     ) -> None:
-        self._term, self._cache, self._timer = term, term.cache, term.timer
-        self._reports, self._cordons, self._orphans, self._events = reports, cordons, orphans, events
+        self._term = term
+        self._cache = term.cache
+        self._timer = term.timer
+        self._reports = reports
+        self._cordons = cordons
+        self._orphans = orphans
+        self._events = events
         self._included: dict[str, Mapping[str, int]] = {}
         """By job UID and node, how many of its reports the status that is being written includes."""
 
@@ -108,7 +113,8 @@ class JobWriter:
 
     def _write_status(self, state: JobState, status: JobStatus, reports: Mapping[str, int]) -> None:
         """Start writing the status, unless it was rejected permanently before or the rate limit is reached."""
-        write, began = state.write, self._timer.now
+        write = state.write
+        began = self._timer.now
         if write.invalid_status and is_alike(write.invalid_status, status):
             return
         if not write.bucket.take(began, in_advance=state.open and status.phase in (COMPLETED, FAILURE)):
@@ -158,7 +164,8 @@ class JobWriter:
 
     async def handle_response(self, response: StatusWritten | JobWritten) -> None:
         """Move the job's write to its next state."""
-        state, included = self._cache.states.get(response.uid), self._included.pop(response.uid, {})
+        state = self._cache.states.get(response.uid)
+        included = self._included.pop(response.uid, {})
         self._timer.soon()
         if state is None:
             return

@@ -24,7 +24,8 @@ def without_unencodable(before: Record, decision: Decision, problem: str, now: M
     The attempt fails, unless its upgrade or rollback is still in progress. That must reach its end, so only the values
     that cannot be encoded are dropped.
     """
-    attempt, following = before.attempt, decision.record.attempt
+    attempt = before.attempt
+    following = decision.record.attempt
     if attempt is None or (attempt.step in REPLACING_STEPS and attempt.begun and following is not None):
         record = before if encoding_problem(decision.record) else decision.record
         effects = tuple(effect for effect in decision.effects if not encoding_problem(effect))

@@ -76,7 +76,10 @@ class EdgeTaskManager:
         journal: Journal,
         moment: Callable[[float], Moment] = host_moment,
     ) -> None:
-        self._config, self._environment, self._journal, self._moment = config, environment, journal, moment
+        self._config = config
+        self._environment = environment
+        self._journal = journal
+        self._moment = moment
         self._policy = Policy(
             confirmation_limit=float(config.confirmation_limit),  # msgspec cannot encode a subclass of float
             lease_retry_interval=config.lease_retry_interval,
@@ -162,7 +165,8 @@ class EdgeTaskManager:
                 _log.warning("%s", problem)
             self.warning = problem
             return problem
-        self._saved, self.warning = record, ""
+        self._saved = record
+        self.warning = ""
         return ""
 
     def _discard_stale(self, record: Record) -> None:
@@ -186,7 +190,8 @@ class EdgeTaskManager:
 
 def _log_transition(before: Record, decision: Decision) -> None:
     """Log the start and the end of an attempt."""
-    old, new = before.attempt, decision.record.attempt
+    old = before.attempt
+    new = decision.record.attempt
     if new is not None and (old is None or not old.is_of(new.uid, new.attempt)):
         _log.info("upgrade started", extra={"job": new.job, "attempt": new.attempt, "version": new.spec.version})
     for effect in decision.effects:

@@ -71,7 +71,8 @@ def _resumed(
 
 def _recorded_result(attempt: Attempt, observed: ObservedState) -> StepDone | None:
     """Return the result of the current action if the host's state shows one."""
-    verdict, upgrading = observed.verdict, attempt.step == UPGRADE
+    verdict = observed.verdict
+    upgrading = attempt.step == UPGRADE
     same_step = verdict is not None and (
         verdict.step == attempt.step or (verdict.step in REPLACING_STEPS and attempt.step in REPLACING_STEPS)
     )

@@ -39,7 +39,8 @@ REPLACING_STEPS = (UPGRADE, ROLL_BACK)
 LEGACY_ATTEMPT = -1
 """The attempt number of a task from an upstream CloudCore, which has no attempts or leases."""
 
-ROLLED_BACK, ROLLBACK_FAILED = ReasonCode.ROLLED_BACK, ReasonCode.ROLLBACK_FAILED
+ROLLED_BACK = ReasonCode.ROLLED_BACK
+ROLLBACK_FAILED = ReasonCode.ROLLBACK_FAILED
 _NOT_FAILURES = (codes.ALREADY_AT_VERSION, codes.NEWER, codes.UNCHANGED, codes.REBOOT_NOT_REQUIRED)
 _FAILED: Mapping[str, str] = {
     CHECK: ReasonCode.CHECK_FAILED,
@@ -121,7 +122,8 @@ def enter(record: Record, attempt: Attempt, step: str, now: Moment, policy: Poli
     turned out to be bound to another build, begin again with `Check`, which stages that one.
     """
     if attempt.has_other_build:
-        step, attempt = CHECK, _replace(attempt, build=None, results=())
+        step = CHECK
+        attempt = _replace(attempt, build=None, results=())
     if step == WAITING_CONFIRMATION and not attempt.spec.require_confirmation:
         step = BACK_UP
     if step == BACK_UP and not kind_of_work(attempt.spec.work).reversible:

@@ -34,7 +34,10 @@ class Feature:
     """The requests that the feature sends on the bus."""
 
     def __init__(self, term: Term, earlier: Sequence["Feature"]) -> None:
-        self._term, self._cache, self._timer, self._earlier = term, term.cache, term.timer, earlier
+        self._term = term
+        self._cache = term.cache
+        self._timer = term.timer
+        self._earlier = earlier
         self.set_up()
 
     def set_up(self) -> None:

@@ -34,7 +34,8 @@ class _ControlPlane(NamedTuple):
 
 def control_plane_in_order(job: NodeUpgradeJob, entry: NodeEntry, context: PlanContext) -> Decision:
     """Let a node start only while the control plane is whole and idle, or if it is the node that must complete it."""
-    name, node = entry.node_name, context.nodes[entry.node_name]
+    name = entry.node_name
+    node = context.nodes[entry.node_name]
     if not runs_kubeadm(job.spec, node):
         return ALLOW
     is_server = upgrades_control_plane(job.spec, node)

@@ -56,7 +56,8 @@ def _expired(job: NodeUpgradeJob, entry: NodeEntry, context: PlanContext) -> Nod
     being prepared, and otherwise at its deadline, in case it does not respond to the cancel. So is a node whose drain
     an abort has stopped, and one that etcd has come to need.
     """
-    name, at = entry.node_name, context.fleet.excused_until(entry.node_name)
+    name = entry.node_name
+    at = context.fleet.excused_until(entry.node_name)
     unprepared = name in context.updates.preparation.unfinished
     is_closed = not window_of(job, context.nodes.get(name), context.now).is_open
     is_needed = endangers_quorum(job, name, context.facts(EtcdFacts).quorum)
@@ -78,7 +79,8 @@ def _since_prepared(entry: NodeEntry, spec: NodeUpgradeJobSpec, context: PlanCon
 
     Return 0.0 if this leader did not prepare the node, the job is aborted or a step was rejected.
     """
-    name, preparation = entry.node_name, context.updates.preparation
+    name = entry.node_name
+    preparation = context.updates.preparation
     prepared_at = context.now if name in preparation.unfinished else preparation.finished_at.get(name)
     if prepared_at is None or spec.abort or name in preparation.rejections:
         return 0.0

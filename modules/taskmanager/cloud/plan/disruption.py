@@ -19,7 +19,8 @@ from modules.taskmanager.cloud.rules.model import ALLOW, Decision, PlanContext, 
 from modules.taskmanager.cloud.rules.node_index import Group, group_of
 from modules.taskmanager.cloud.rules.ownership import is_cordoned_by_others
 
-_OUT, _IN_DOUBT = "out", "in doubt"
+_OUT = "out"
+_IN_DOUBT = "in doubt"
 _LEFT_BROKEN = (ReasonCode.ROLLBACK_FAILED, ReasonCode.NODE_UNHEALTHY, ReasonCode.REBOOT_FAILED)
 
 
@@ -37,7 +38,8 @@ class _Unavailable:
     """A job's unavailable nodes by group during one planning pass, which only ever adds to `PlanContext.taken`."""
 
     def __init__(self, job: NodeUpgradeJob, keys: tuple[str, ...], context: PlanContext) -> None:
-        self._job, self._keys = job, keys
+        self._job = job
+        self._keys = keys
         self._groups: defaultdict[Group, dict[str, _Cause]] = defaultdict(dict)
         self._taken = 0
         self._visited: set[Group] = set()
@@ -65,7 +67,8 @@ def within_disruption_budget(job: NodeUpgradeJob, entry: NodeEntry, context: Pla
     broken group could not be repaired. One that is cordoned, or whose health is in doubt, is unavailable too, but may
     still be serving. It does not wait for others of that kind, which would wait for it in turn.
     """
-    budget, node = job.spec.disruption_budget, context.nodes[entry.node_name]
+    budget = job.spec.disruption_budget
+    node = context.nodes[entry.node_name]
     if budget is None or not is_ready(node):
         return ALLOW
     is_listed = entry.node_name in context.index.unavailable
@@ -75,7 +78,8 @@ def within_disruption_budget(job: NodeUpgradeJob, entry: NodeEntry, context: Pla
         and all(target.is_broken for target in health.values())
     ):
         return ALLOW
-    keys, uid = budget.group_by or (), job.metadata.uid
+    keys = budget.group_by or ()
+    uid = job.metadata.uid
     group = group_of(node, keys)
     unavailable = context.once((_Unavailable, uid), lambda: _Unavailable(job, keys, context)).in_group(group, context)
     own = unavailable.get(entry.node_name)

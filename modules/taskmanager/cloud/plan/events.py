@@ -39,7 +39,8 @@ _ENDED = (COMPLETED, FAILURE)
 def events(before: JobStatus, job: NodeUpgradeJob, nodes: Mapping[str, Node]) -> tuple[RecordEvent, ...]:
     """Return the Events for the write that changed `before` to `job.status`. The job's end follows its progress."""
     changed = tuple(_changed(before, job.status))
-    summary, progress = tuple(_summary(before, job)), tuple(_progress(before, job, changed))
+    summary = tuple(_summary(before, job))
+    progress = tuple(_progress(before, job, changed))
     ordered = (*progress, *summary) if job.status.phase in _ENDED else (*summary, *progress)
     return (*ordered, *_of_nodes(job, changed, nodes))
 
@@ -95,7 +96,8 @@ def _was_auto_suspended(before: JobStatus, after: JobStatus) -> bool:
 
 
 def _summary(before: JobStatus, job: NodeUpgradeJob) -> Iterator[RecordEvent]:
-    status, spec = job.status, job.spec
+    status = job.status
+    spec = job.spec
     if shows_auto_suspension(before) and not shows_auto_suspension(status):
         yield job_event(job, "Released", "the hold was released")
     if _was_validated(before, status) and status.reason == codes.INVALID:
@@ -129,7 +131,8 @@ def _progress(
         what = _success(job, job.spec.version) if not job.spec.is_rollback else "restored from backup"
         yield job_event(job, f"Nodes{kind_of(job).done.title()}", f"{some(upgraded)} {what}; {status.done} done")
     failures = [entry for former, entry in changed if former and entry.phase in (FAILURE, UNKNOWN)]
-    failed, was = status.failed + status.unknown, before.failed + before.unknown
+    failed = status.failed + status.unknown
+    was = before.failed + before.unknown
     if failures and failed <= _MAX_SINGLE_FAILURE_EVENTS:
         for entry in failures:
             yield job_event(job, "NodeFailed", f"{entry.node_name}: {_message(entry, job)}", warning=True)
@@ -148,7 +151,8 @@ class Line(Struct, frozen=True):
 
 def log_lines(before: JobStatus, job: NodeUpgradeJob) -> Iterator[Line]:
     """Yield the log lines for the write that changed `before` to `job.status`."""
-    status, name = job.status, job.metadata.name
+    status = job.status
+    name = job.metadata.name
     if _was_auto_suspended(before, status):
         yield Line("job held", {"job": name, "reason": suspension_message(job)}, warning=True)
     elif _was_validated(before, status):

@@ -57,11 +57,14 @@ def not_in_another_job(job: NodeUpgradeJob, entry: NodeEntry, context: PlanConte
 def not_backing_off(job: NodeUpgradeJob, entry: NodeEntry, context: PlanContext) -> Decision:
     """Wait while a requeued node is busy, deferred or stopping. An offline node cannot report, so it does not."""
     if entry.reason_code == codes.BUSY and entry.node_name not in context.updates.free:
-        delay, reason = BUSY_RETRY_SECONDS, entry.reason or "busy with another attempt"
+        delay = BUSY_RETRY_SECONDS
+        reason = entry.reason or "busy with another attempt"
     elif entry.reason_code == codes.DEFERRED:
-        delay, reason = entry.wait_seconds or BUSY_RETRY_SECONDS, entry.reason
+        delay = entry.wait_seconds or BUSY_RETRY_SECONDS
+        reason = entry.reason
     elif entry.reason_code == codes.CANCELLING:
-        delay, reason = job.spec.timeout_seconds or DEFAULT_TIMEOUT, "still running an attempt that was requeued"
+        delay = job.spec.timeout_seconds or DEFAULT_TIMEOUT
+        reason = "still running an attempt that was requeued"
     else:
         return ALLOW
     until = since(entry) + delay
@@ -148,7 +151,8 @@ def for_kind(kind: JobKind) -> list[Gate]:
 
 def first_entries(names: Iterable[str], job: NodeUpgradeJob, context: PlanContext) -> list[NodeEntry]:
     """Return the entries of the job's Init status, in which the ineligible nodes have already ended."""
-    now, entries = rfc3339(context.now), []
+    now = rfc3339(context.now)
+    entries = []
     for name in names:
         entry = NodeEntry(node_name=name, phase=PENDING, attempt=job.spec.retry + 1, since=now)
         decision = eligible(job, entry, context)

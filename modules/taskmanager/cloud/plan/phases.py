@@ -223,7 +223,8 @@ def _end(job: NodeUpgradeJob, entries: Sequence[NodeEntry]) -> tuple[str, str]:
 
 def is_settled(job: NodeUpgradeJob, context: PlanContext) -> bool:
     """Return whether the job has ended and nothing can change it now. A large rollout leaves hundreds of such jobs."""
-    status, uid = job.status, job.metadata.uid
+    status = job.status
+    uid = job.metadata.uid
     has_updates = uid in context.updates.reports or uid in context.updates.unanswered or has_verifications(job, context)
     is_edited = status.observed_generation != job.metadata.generation or is_retried(job)
     return status.phase in (COMPLETED, FAILURE) and not has_updates and not is_edited

@@ -116,7 +116,8 @@ def _applies_after_success(entry: NodeEntry, report: TaskReport) -> bool:
     Success does not count again once the verification has failed. keadm's own report has revision 0, but if it reports
     a failure after a rollback was requested, it is about that rollback.
     """
-    is_newer, verifying = report.revision > entry.revision, entry.reason_code == codes.VERIFYING
+    is_newer = report.revision > entry.revision
+    verifying = entry.reason_code == codes.VERIFYING
     if not report.final:
         return is_newer and report.action == ROLL_BACK and entry.phase == IN_PROGRESS
     if verifying:
@@ -144,7 +145,8 @@ def is_free(report: TaskReport) -> bool:
 
 def flow_of(results: tuple[ActionResult, ...], kind: JobKind = UPGRADES) -> tuple[ActionResult, ...]:
     """Sanitise results for storage: the kind's actions only, True or False, a one-line reason and a valid time."""
-    actions, flow = kind.actions, []
+    actions = kind.actions
+    flow = []
     for result in results[:_MAX_RESULTS]:
         action = kind.change if result.action == UPGRADE else result.action
         if action in actions:
@@ -177,7 +179,8 @@ def _closed(entry: NodeEntry, report: TaskReport, flow: tuple[ActionResult, ...]
     code, reason = _validated(report, "" if work_of(job.spec) else job.spec.version_for(entry.node_name))
     phase = codes.phase_of(code)
     if code == ReasonCode.CHECK_FAILED and reason.startswith(TEMPORARY) and owner_of(job.metadata):
-        phase, code = SKIPPED, codes.TEMPORARY_FAILURE  # The rollout tries again, so it uses no failure budget.
+        phase = SKIPPED
+        code = codes.TEMPORARY_FAILURE  # The rollout tries again, so it uses no failure budget.
         reason = reason.removeprefix(TEMPORARY)
     if phase == SUCCESSFUL and flow:
         warnings = (warning for warning in find_warnings(flow[-1].reason) if warning not in reason)
@@ -199,7 +202,8 @@ def _closed(entry: NodeEntry, report: TaskReport, flow: tuple[ActionResult, ...]
 
 def _validated(report: TaskReport, wanted: str) -> tuple[str, str]:
     """Validate a final report, and return the reason code and message to store. `wanted` is an upgrade's version."""
-    code, own = report.code, f"; its message: {report.reason}" if report.reason else ""
+    code = report.code
+    own = f"; its message: {report.reason}" if report.reason else ""
     if not codes.is_final(code):
         return (
             codes.UNEXPLAINED,
@@ -224,7 +228,8 @@ def _has_version(report: TaskReport, wanted: str) -> bool:
 
 
 def _in_flight(entry: NodeEntry, report: TaskReport, kind: JobKind) -> NodeEntry:
-    busy, waiting = report.code == codes.BUSY, report.code == codes.WAITING
+    busy = report.code == codes.BUSY
+    waiting = report.code == codes.WAITING
     code = codes.DEFERRED if busy and report.wait_seconds else report.code
     return replace(
         entry,

@@ -22,7 +22,8 @@ from modules.taskmanager.cloud.rules.entries import Budget, in_flight, moved
 from modules.taskmanager.cloud.rules.model import End, Holder, PlanContext, Wait
 from modules.taskmanager.cloud.rules.summary import Note
 
-_LARGE_BATCH, _AHEAD = 500, 8
+_LARGE_BATCH = 500
+_AHEAD = 8
 
 
 def head_start(spec: NodeUpgradeJobSpec, status: JobStatus) -> int:

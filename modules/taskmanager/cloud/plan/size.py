@@ -35,7 +35,8 @@ def share_of(job: NodeUpgradeJob, total: int) -> int:
 
 def all_fitted(entries: Sequence[NodeEntry], old: Sequence[NodeEntry], job: NodeUpgradeJob) -> list[NodeEntry]:
     """Cut each entry to its share. An entry that is the same object as in `old` fits already."""
-    total, share = len(entries), share_of(job, len(entries))
+    total = len(entries)
+    share = share_of(job, len(entries))
     return [entry if entry is was else fitted(entry, job, total, share) for entry, was in zip_longest(entries, old)]
 
 

@@ -40,7 +40,8 @@ def _unobserved(before: JobStatus) -> Patch:
 def _summary_fields(before: JobStatus, after: JobStatus) -> Patch:
     operations = []
     for field in msgspec.structs.fields(JobStatus):
-        old, new = getattr(before, field.name), getattr(after, field.name)
+        old = getattr(before, field.name)
+        new = getattr(after, field.name)
         if field.name == "node_status" or old == new:
             continue
         path = f"/status/{field.encode_name}"
@@ -52,7 +53,8 @@ def _summary_fields(before: JobStatus, after: JobStatus) -> Patch:
 
 
 def _entries(before: JobStatus, after: JobStatus) -> Patch:
-    old, new = before.node_status or (), after.node_status or ()
+    old = before.node_status or ()
+    new = after.node_status or ()
     if len(old) != len(new):
         return (_whole(new),)
     changed = [index for index, entry in enumerate(new) if entry is not old[index] and entry != old[index]]

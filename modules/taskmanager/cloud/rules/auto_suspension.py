@@ -32,7 +32,8 @@ def uid_patch(job: NodeUpgradeJob) -> tuple[PatchOperation, ...]:
 
 def needs_auto_suspension(job: NodeUpgradeJob, now: float) -> bool:
     """Return whether the job is open and was never auto-suspended, and is a copy or is old and new to Beehive."""
-    meta, status = job.metadata, job.status
+    meta = job.metadata
+    status = job.status
     if status.phase in (COMPLETED, FAILURE) or meta.deletion_timestamp:
         return False
     if is_copy(job.metadata):

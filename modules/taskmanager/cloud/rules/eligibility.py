@@ -25,7 +25,8 @@ _INVENTORY_DELAY = 10.0
 
 def still_selected(job: NodeUpgradeJob, entry: NodeEntry, context: PlanContext) -> Decision:
     """Skip a node that the job's selector no longer selects, so that a node can opt out by changing a label."""
-    selector, node = job.spec.label_selector, context.nodes.get(entry.node_name)
+    selector = job.spec.label_selector
+    node = context.nodes.get(entry.node_name)
     if (
         selector is None
         or node is None
@@ -83,10 +84,12 @@ def not_withdrawn(job: NodeUpgradeJob, entry: NodeEntry, context: PlanContext) -
 
     The rollout cannot know it while a Node that was recreated has no inventory.
     """
-    release, name = release_of(job), entry.node_name
+    release = release_of(job)
+    name = entry.node_name
     if not release.id or job.spec.is_rollback or name in release.reinstall:
         return ALLOW
-    node, session = context.nodes[name], context.fleet.sessions.get(name)
+    node = context.nodes[name]
+    session = context.fleet.sessions.get(name)
     if session and TARGETS_FEATURE in session.features and inventory_of(node) is None:
         until = max(session.since, parse_time(node.metadata.creation_timestamp or "")) + _INVENTORY_DELAY
         if context.now < until:

@@ -37,7 +37,11 @@ _MAX_NAMED = 3
 _MAX_WAITING_LENGTH = 512
 VERIFY = "Verify"
 """The step that is shown while the cloud verifies a Node. Unlike the others, it is not an action of the host."""
-ACCEPTED, PROGRESSING, COMPLETE, FAILED, SUSPENDED = "Accepted", "Progressing", "Complete", "Failed", "Suspended"
+ACCEPTED = "Accepted"
+PROGRESSING = "Progressing"
+COMPLETE = "Complete"
+FAILED = "Failed"
+SUSPENDED = "Suspended"
 
 
 class Note(Struct, frozen=True):
@@ -155,7 +159,8 @@ def _condition_values(job: NodeUpgradeJob, status: JobStatus) -> Iterable[tuple[
     yield FAILED, status.phase == FAILURE, *_failure(job, status, failed)
     reason, text = ("Suspended", "no further node is started") if job.spec.suspend else ("Running", "not suspended")
     if is_auto_suspended(job):
-        reason, text = HELD, "the job ended while it was held" if ended else suspension_message(job)
+        reason = HELD
+        text = "the job ended while it was held" if ended else suspension_message(job)
     yield SUSPENDED, job.spec.suspend, reason, text
 
 

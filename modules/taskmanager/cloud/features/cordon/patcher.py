@@ -119,7 +119,8 @@ class CordonPatcher(PreparationStep):
         for node, failure in self._failures.items():
             if failure.rejected and (state := self._cache.job_of(node)) and state.write.error:
                 self._failures[node] = msgspec.structs.replace(failure, rejected=False)
-        self._owners, self._assigned = owners, True
+        self._owners = owners
+        self._assigned = True
         self._queue.update(dict.fromkeys(owners))
         self._start_patches()
 

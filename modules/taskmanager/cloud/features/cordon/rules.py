@@ -57,7 +57,8 @@ def late_history(node: Node, change: Change) -> Patch:
 
 
 def _cordoned(node: Node, owner: Owner) -> Patch:
-    cordon, now = cordon_of(node), node.spec.unschedulable
+    cordon = cordon_of(node)
+    now = node.spec.unschedulable
     was = now and not owns_flag(cordon)
     value = Cordon(
         job=owner.job,

@@ -76,7 +76,8 @@ class Drainer(PreparationStep):
 
     def is_ready(self, node: str, owner: Owner) -> bool:
         """Return whether the job does not drain, the Pods are gone, or an earlier leader has started the node."""
-        assignment, drain = self._find_assignment(node, owner), self._drains.get(node)
+        assignment = self._find_assignment(node, owner)
+        drain = self._drains.get(node)
         if assignment is None or assignment.entry.action_flow:
             return True
         return drain is not None and drain.owner == owner and self._polls.peek(drain) == OK

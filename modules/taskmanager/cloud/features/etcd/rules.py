@@ -37,7 +37,8 @@ class EtcdFacts(Struct, frozen=True):
 
 def runs_etcd(node: Node, verdict: QuorumEvaluated) -> bool:
     """Return whether the Node runs an etcd member. Until the members have been looked up, any control plane may."""
-    name, labels = node.metadata.name, node.metadata.labels or {}
+    name = node.metadata.name
+    labels = node.metadata.labels or {}
     if is_etcd(node) or name in verdict.critical_nodes:
         return True
     if verdict.node_selector and verdict.node_selector.items() <= labels.items():
@@ -77,7 +78,9 @@ def _unknown(why: str) -> Wait:
 
 def one_etcd_node_at_a_time(_job: NodeUpgradeJob, entry: NodeEntry, context: PlanContext) -> Decision:
     """Make an etcd node wait while another is InProgress. Two members that can each be spared may not be together."""
-    name, nodes, verdict = entry.node_name, context.nodes, context.facts(EtcdFacts).quorum
+    name = entry.node_name
+    nodes = context.nodes
+    verdict = context.facts(EtcdFacts).quorum
     if not runs_etcd(nodes[name], verdict):
         return ALLOW
     down = (node for node, holder in context.taken.items() if holder.disrupts)
@@ -103,7 +106,8 @@ def keeps_etcd_quorum(job: NodeUpgradeJob, entry: NodeEntry, context: PlanContex
 
 def _due_at(entry: NodeEntry, context: PlanContext) -> float:
     """Return the time before which a probe says nothing about this node's start."""
-    pending_since, idle_since = since(entry), context.facts(EtcdFacts).etcd_idle_since
+    pending_since = since(entry)
+    idle_since = context.facts(EtcdFacts).etcd_idle_since
     if pending_since > context.now:  # the clock has gone back
         return idle_since
     return max(idle_since, pending_since + 1)  # the entry's time is rounded down to seconds

@@ -48,7 +48,8 @@ class DigestResolver(Feature):
     def _report_delay(self, uid: str, result: Result[object]) -> None:
         """Emit an Event for each try that delays the job's start."""
         if isinstance(result, Pending) and (state := self._cache.states.get(uid)):
-            name, note = state.job.metadata.name, f"waiting for the image's digests: {result.reason}; retrying"
+            name = state.job.metadata.name
+            note = f"waiting for the image's digests: {result.reason}; retrying"
             event = RecordEvent(kind=KIND, name=name, uid=uid, warning=True, reason="DigestsAwaited", note=note)
             self._term.requests.record_events((event,))
         self._timer.soon()

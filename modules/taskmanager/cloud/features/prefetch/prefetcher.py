@@ -31,7 +31,9 @@ from modules.taskmanager.cloud.rules.task_spec import task_spec
 RESEND_SECONDS = 60.0
 """Seconds after which a task is repeated if its node has not reported."""
 _MAX_UNANSWERED = 5
-_FIRST_BACKOFF, _BACKOFF_FACTOR, _MAX_BACKOFF = 60.0, 4, 86_400.0
+_FIRST_BACKOFF = 60.0
+_BACKOFF_FACTOR = 4
+_MAX_BACKOFF = 86_400.0
 """The backoff grows quickly, because each try may cost a whole download on a metered link."""
 _GATES = (still_selected, eligible, one_host)
 """The gates that a node must pass to prefetch. They all precede the gate that waits for the prefetch."""
@@ -91,7 +93,8 @@ class Prefetcher(Feature):
             )
             self._timer.batch()
         else:
-            download.resend_at, download.unanswered = self._timer.now + RESEND_SECONDS, 0
+            download.resend_at = self._timer.now + RESEND_SECONDS
+            download.unanswered = 0
         return True
 
     def _finish(self, node: str, result: Ok[None] | Failed) -> None:
@@ -152,7 +155,8 @@ class Prefetcher(Feature):
 
     def _due(self, state: JobState) -> Iterator[NodeEntry]:
         """Yield the entries of the idle nodes that have no result, or have failed and waited for their backoff."""
-        results, backoffs = self._results.get(state.uid, {}), self._backoffs.get(state.uid, {})
+        results = self._results.get(state.uid, {})
+        backoffs = self._backoffs.get(state.uid, {})
         for entry in state.job.status.node_status or ():
             node = entry.node_name
             if not _awaits_image(entry) or node in self._downloads or results.get(node) == OK:
@@ -161,9 +165,12 @@ class Prefetcher(Feature):
                 yield entry
 
     async def _send_if_due(self, node: str, download: _Download, state: JobState) -> None:
-        now, epoch = self._timer.now, self._cache.sessions[node].epoch
+        now = self._timer.now
+        epoch = self._cache.sessions[node].epoch
         if download.epoch != epoch:
-            download.epoch, download.resend_at, download.unanswered = epoch, now, 0
+            download.epoch = epoch
+            download.resend_at = now
+            download.unanswered = 0
         if download.resend_at <= now and download.unanswered >= _MAX_UNANSWERED:
             self._finish(node, Failed(f"the node did not respond to {_MAX_UNANSWERED} requests"))
             self._timer.soon()

@@ -86,7 +86,9 @@ class RebootQueries(PreparationStep):
         state = self._cache.states.get(owner.uid)
         if state is None or state.stopped or not self.applies_to(state.job):
             return True
-        entry, session, query = state.entry(node), self._cache.sessions.get(node), self._queries.get(node)
+        entry = state.entry(node)
+        session = self._cache.sessions.get(node)
+        query = self._queries.get(node)
         if entry is None or entry.action_flow or (session and REBOOT_QUERY_FEATURE not in session.features):
             return True
         return query is not None and query.owner == owner and query.may_need_reboot is True

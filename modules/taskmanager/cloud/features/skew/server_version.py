@@ -20,7 +20,8 @@ class ServerVersion(Feature):
         self._lookup = Lookup[None, str](
             self._term, lambda _: True, _REFRESH_SECONDS, ok_for=_REFRESH_SECONDS, on_result=self._record
         )
-        self._facts, self._valid_until = SkewFacts(), 0.0
+        self._facts = SkewFacts()
+        self._valid_until = 0.0
 
     def observe(self) -> SkewFacts:
         return self._facts if self._timer.now < self._valid_until else SkewFacts()

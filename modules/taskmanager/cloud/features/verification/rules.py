@@ -97,7 +97,8 @@ def _verified(
     job: NodeUpgradeJob, entry: NodeEntry, seen: Observation, context: PlanContext
 ) -> tuple[NodeEntry, str | None]:
     """Return the updated entry and, if the verification continues, what it is waiting for."""
-    settings, node = job.spec.verification(), context.nodes.get(entry.node_name)
+    settings = job.spec.verification()
+    node = context.nodes.get(entry.node_name)
     if failure := target_health.find_failure(job, entry, context):
         return _failed(job, entry, f"verification failed: {failure}", context), None
     problem = node_problem(job, entry, node, seen.has_lease, seen.is_renewed)
@@ -132,7 +133,8 @@ def _healthy(
     job: NodeUpgradeJob, entry: NodeEntry, seen: Observation, context: PlanContext
 ) -> tuple[NodeEntry, str | None]:
     """End the verification once the Node has been healthy for `minReadySeconds`, even if that is after the timeout."""
-    settings, until = job.spec.verification(), 0.0
+    settings = job.spec.verification()
+    until = 0.0
     if seconds := settings.min_ready_seconds:
         until = _after(max(since(entry), seen.stable_since), seconds, context)
         pods_outdated = seen.unready_pods is not None and seen.pods_listed_at < until
@@ -157,8 +159,10 @@ def node_problem(
         return None if auto else Problem("the Node does not exist")
     if work_of(job.spec):
         return _liveness_problem(job, node, has_lease, is_renewed)
-    shown, wanted = _shown_version(job, node), job.spec.version_for(entry.node_name)
-    has_version, ready = same_tag(shown, wanted), is_ready(node)
+    shown = _shown_version(job, node)
+    wanted = job.spec.version_for(entry.node_name)
+    has_version = same_tag(shown, wanted)
+    ready = is_ready(node)
     if ready and (has_version or not _reports_target(entry, shown)):
         return None
     if auto and not has_version and (ready or _was_not_ready(job, node)):
@@ -235,7 +239,8 @@ def _failed(job: NodeUpgradeJob, entry: NodeEntry, cause: str, context: PlanCont
 
 def _await_rollback(job: NodeUpgradeJob, entry: NodeEntry, context: PlanContext) -> NodeEntry:
     """End the entry if its agent cannot roll back, or has sent no report for `timeoutSeconds`."""
-    fleet, requested = context.fleet, entry.reason_code == codes.ROLLBACK_REQUESTED
+    fleet = context.fleet
+    requested = entry.reason_code == codes.ROLLBACK_REQUESTED
     if requested and fleet.cannot_roll_back(entry.node_name):
         return _unhealthy(entry, f"{entry.reason}; the agent is too old to roll back on request", context)
     if not fleet.open_since:

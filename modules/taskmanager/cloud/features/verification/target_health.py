@@ -33,7 +33,8 @@ def find_doubt(job: NodeUpgradeJob, entry: NodeEntry, context: PlanContext, unti
 
     With `until` 0, the host's own verification is enough, unless its agent knows better or is about to.
     """
-    health, name = _health(job, entry, context), entry.node_name
+    health = _health(job, entry, context)
+    name = entry.node_name
     if health is None or job.spec.is_rollback:
         return None
     has_finding = health.is_broken or bool(health.failure)
@@ -47,7 +48,8 @@ def find_doubt(job: NodeUpgradeJob, entry: NodeEntry, context: PlanContext, unti
 
 def explain_absence(job: NodeUpgradeJob, entry: NodeEntry, context: PlanContext) -> str | None:
     """Return why the host may be the cause of a Node that is not healthy, or None. An older agent cannot tell."""
-    health, name = _health(job, entry, context), entry.node_name
+    health = _health(job, entry, context)
+    name = entry.node_name
     if health is None or not health.host:
         return None
     if name not in context.fleet.online:

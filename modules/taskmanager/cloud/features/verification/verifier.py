@@ -131,7 +131,9 @@ class Verifier(Feature):
 
     async def _request_rollbacks(self) -> None:
         """Send the stored rollback requests that are new, or due again, or whose node has a new session."""
-        now, former, self._rollbacks = self._timer.now, self._rollbacks, {}
+        now = self._timer.now
+        former = self._rollbacks
+        self._rollbacks = {}
         stored = [
             (state, entry)
             for state in self._cache.unsettled.values()
@@ -151,7 +153,8 @@ class Verifier(Feature):
                 self._timer.soon(self._rollbacks[key])
 
     def _track_outages(self, reachable: bool) -> None:
-        now, (began, ended) = self._term.environment.now(), self._outages[-1]
+        now = self._term.environment.now()
+        (began, ended) = self._outages[-1]
         if reachable and ended == math.inf:
             self._outages[-1] = began, now
         elif not reachable and ended != math.inf:
@@ -161,7 +164,8 @@ class Verifier(Feature):
 
     def _observe_node(self, state: JobState, entry: NodeEntry) -> None:
         """Note any change of the Node, and queue the lookup that its verification needs next."""
-        name, node = entry.node_name, self._cache.nodes.get(entry.node_name)
+        name = entry.node_name
+        node = self._cache.nodes.get(entry.node_name)
         subject = self._subjects.get((state.uid, name))
         if subject is None or subject.attempt != entry.attempt:
             subject = self._subjects[state.uid, name] = _Subject(state.uid, name, entry.attempt, self._timer.now)
@@ -180,7 +184,8 @@ class Verifier(Feature):
         state = self._cache.states.get(subject.uid)
         if state is None:
             return
-        seen, now = replace(subject.observation, error="", forbidden=False), self._term.environment.now()
+        seen = replace(subject.observation, error="", forbidden=False)
+        now = self._term.environment.now()
         match result:
             case Ok(Pods(not_ready=not_ready)):
                 checked = set(checked_pods(state.job, self._cache.nodes.get(subject.node)))
