@@ -82,8 +82,11 @@ class ClusterCache:
 
     def is_overdue(self, uid: str, node: str, now: float) -> bool:
         """Return whether the node's deadline in this job has passed. `now` is wall-clock time."""
-        found = self.find_entry(uid, node)
-        return found is not None and deadline(found[1], found[0].spec) <= now
+        job_and_entry = self.find_entry(uid, node)
+        if job_and_entry is None:
+            return False
+        job, entry = job_and_entry
+        return deadline(entry, job.spec) <= now
 
     def job_of(self, node: str) -> JobState | None:
         """Return the job to which the node is assigned."""
@@ -142,7 +145,10 @@ class ClusterCache:
 
     def replace_nodes(self, nodes: Iterable[Node]) -> None:
         """Replace all nodes with a full list, at startup or after missed events. Keep any cached node that is newer."""
-        old, self.nodes, self.cordoned, self.index = self.nodes, {}, {}, NodeIndex()
+        old = self.nodes
+        self.nodes = {}
+        self.cordoned = {}
+        self.index = NodeIndex()
         for node in nodes:
             former = old.get(node.metadata.name)
             same = former is not None and former.metadata.uid == node.metadata.uid and is_older(node, former)

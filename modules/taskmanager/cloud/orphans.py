@@ -73,7 +73,8 @@ class OrphanRecorder:
 
     async def acknowledge_recorded(self, node: str | None = None) -> None:
         """Acknowledge the reports whose history line has been written, of one node or by default of all."""
-        for name in [node] if node else list(self._unacknowledged):
+        names = [node] if node else list(self._unacknowledged)
+        for name in names:
             if name in self._unacknowledged and name not in self._cordons.late:
                 for pending, outcome in self._unacknowledged.pop(name).values():
                     await self._term.dispatcher.acknowledge(pending.message, pending.report, None, outcome)

@@ -176,7 +176,9 @@ class ReportHandler:
     def list_jobs(self) -> None:
         """List all jobs once for all waiting messages, if a list is due. Later messages wait for the next list."""
         if self._unmatched and not self._listing_for and not self._timer.postpone_until(self._not_before):
-            self._listing_for, self._unmatched, self._began = self._unmatched, [], self._timer.now
+            self._listing_for = self._unmatched
+            self._unmatched = []
+            self._began = self._timer.now
             request = ListJobs(fresh=True, all_kinds=True)
             self._term.requests.look_up(lambda: self._term.requests.response(request), self._handle_list)
 
@@ -187,8 +189,9 @@ class ReportHandler:
         now = self._timer.now
         min_delay, max_delay = _LIST_DELAY_RANGE
         self._not_before = now + min(max_delay, max(min_delay, _LIST_DELAY_FACTOR * (now - self._began)))
-        for job in jobs.items if isinstance(jobs, Jobs) else ():
-            self._cache.adopt_job(job, now)
+        if isinstance(jobs, Jobs):
+            for job in jobs.items:
+                self._cache.adopt_job(job, now)
         for message, body in waited:
             if isinstance(jobs, Unreachable):
                 await self._term.dispatcher.defer(message)

@@ -79,12 +79,14 @@ class WriteState:
         self.unanswered = []
         self.base = job.status  # release the previous status, since ended jobs stay cached
         self.invalid_status = self.last_rejection = self.error = None
-        self.not_before, self._delays = max(self.not_before, not_before), doubling(*self._backoff)
+        self.not_before = max(self.not_before, not_before)
+        self._delays = doubling(*self._backoff)
 
     def lost(self, now: float, why: str | None = None) -> None:
         """Record that the outcome of the write is unknown, and back off."""
         self.phase = WritePhase.UNCERTAIN if self.unanswered else WritePhase.IDLE
-        self.error, self.not_before = why or self.error, now + next(self._delays)
+        self.error = why or self.error
+        self.not_before = now + next(self._delays)
 
     def conflicted(self, job: NodeUpgradeJob) -> None:
         """Record a conflict. The job's status is another writer's, or comes from an earlier unanswered write."""
@@ -94,7 +96,9 @@ class WriteState:
     def rejected(self, now: float, why: str, *, permanent: bool) -> None:
         """Record that the write was rejected, and back off."""
         self.invalid_status = self.unanswered[-1] if self.unanswered and permanent else None
-        self.phase, self.unanswered, self.not_before = WritePhase.REJECTED, [], now + next(self._delays)
+        self.phase = WritePhase.REJECTED
+        self.unanswered = []
+        self.not_before = now + next(self._delays)
         self.error = self.last_rejection = why
 
 

@@ -78,12 +78,13 @@ def revert(record: Record, task: RollBackTask, now: Moment, policy: Policy) -> D
     """Reopen an attempt that had succeeded, and roll it back. If another attempt is running, fail instead."""
     former = found(record.finished, task.uid, task.attempt)
     report = former.report if former else None
+    earlier_results = report.results if report else ()
     attempt = Attempt(
         job=task.job,
         uid=task.uid,
         attempt=task.attempt,
         spec=task.spec,
-        results=tuple(one for one in (report.results if report else ()) if one.action != UPGRADE),
+        results=tuple(one for one in earlier_results if one.action != UPGRADE),
         revision=max(task.revision, report.revision if report else 0),
         revert=task.reason or "the cloud found the Node unhealthy",
         from_version=report.from_version if report else task.from_version,

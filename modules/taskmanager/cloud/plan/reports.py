@@ -179,8 +179,8 @@ def _closed(entry: NodeEntry, report: TaskReport, flow: tuple[ActionResult, ...]
     code, reason = _validated(report, "" if work_of(job.spec) else job.spec.version_for(entry.node_name))
     phase = codes.phase_of(code)
     if code == ReasonCode.CHECK_FAILED and reason.startswith(TEMPORARY) and owner_of(job.metadata):
-        phase = SKIPPED
-        code = codes.TEMPORARY_FAILURE  # The rollout tries again, so it uses no failure budget.
+        phase = SKIPPED  # The rollout tries again, so it uses no failure budget.
+        code = codes.TEMPORARY_FAILURE
         reason = reason.removeprefix(TEMPORARY)
     if phase == SUCCESSFUL and flow:
         warnings = (warning for warning in find_warnings(flow[-1].reason) if warning not in reason)

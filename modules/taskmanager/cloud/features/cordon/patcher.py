@@ -149,7 +149,8 @@ class CordonPatcher(PreparationStep):
         if not self._pending:
             self._window = _FIRST_WINDOW
         elif self._queue and len(self._pending) < self._term.config.max_concurrent_cordons and not self._awaits_hang:
-            self._awaits_hang, hangs_at = True, next(reversed(self._pending.values())).hangs_at
+            hangs_at = next(reversed(self._pending.values())).hangs_at
+            self._awaits_hang = True
             self._term.requests.look_up(partial(anyio.sleep, hangs_at - now), self._continue_after_hang)
 
     async def _continue_after_hang(self, _: None) -> None:

@@ -20,7 +20,8 @@ class QuorumTracker(Feature):
         """Since when no etcd Node has been InProgress, as far as this leader has seen."""
 
     def observe(self) -> EtcdFacts:
-        self._verdict, now = self._term.lasting.quorum or self._verdict, self._term.environment.now()
+        self._verdict = self._term.lasting.quorum or self._verdict
+        now = self._term.environment.now()
         states = (state for state in self._cache.unsettled.values() if kind_of(state.job).disrupts)
         names = (entry.node_name for state in states for entry in state.in_flight())
         if any(is_member(name, self._cache.nodes, self._verdict) for name in names):

@@ -71,11 +71,11 @@ class Prefetcher(Feature):
         """Return the results for the planner. Forget those of nodes that have started, which a retry asks again."""
         states = {state.uid: state for state in self._jobs()}
         self._backoffs = {uid: backoffs for uid, backoffs in self._backoffs.items() if uid in states}
-        self._results = {
-            uid: {node: result for node, result in results.items() if _awaits_image(states[uid].entry(node))}
-            for uid, results in self._results.items()
-            if uid in states
-        }
+        kept = {}
+        for uid, results in self._results.items():
+            if uid in states:
+                kept[uid] = {node: result for node, result in results.items() if _awaits_image(states[uid].entry(node))}
+        self._results = kept
         return PrefetchFacts(self._results)
 
     async def on_prefetch_report(self, node: str, report: PrefetchReport) -> bool:
@@ -176,7 +176,8 @@ class Prefetcher(Feature):
             self._timer.soon()
             return
         if download.resend_at <= now:
-            download.resend_at, download.unanswered = now + RESEND_SECONDS, download.unanswered + 1
+            download.resend_at = now + RESEND_SECONDS
+            download.unanswered += 1
             status = state.job.status
             spec = replace(task_spec(state.job.spec, status.digests, node), builds=status.builds or ())
             await self._term.dispatcher.prefetch(node, PrefetchTask(job=download.job, uid=download.uid, spec=spec))

@@ -58,7 +58,8 @@ class RebootQueries(PreparationStep):
             if query.may_need_reboot is not None or self.is_ready(node, query.owner):
                 continue
             if query.send_at <= self._timer.now:
-                query.send_at, job = self._timer.now + _RESEND_SECONDS, self._cache.states[query.owner.uid].job
+                job = self._cache.states[query.owner.uid].job
+                query.send_at = self._timer.now + _RESEND_SECONDS
                 task = PrefetchTask(job=job.metadata.name, uid=query.owner.uid, spec=task_spec(job.spec, None, node))
                 await self._term.dispatcher.prefetch(node, task)
             self._timer.soon(query.send_at)

@@ -32,5 +32,6 @@ class ServerVersion(Feature):
 
     def _record(self, _: None, result: Result[str]) -> None:
         if isinstance(result, Ok):
-            self._facts, self._valid_until = SkewFacts(result.value), self._timer.now + _VALID_SECONDS
+            self._facts = SkewFacts(result.value)
+            self._valid_until = self._timer.now + _VALID_SECONDS
         self._timer.soon()

@@ -171,7 +171,8 @@ class Verifier(Feature):
             subject = self._subjects[state.uid, name] = _Subject(state.uid, name, entry.attempt, self._timer.now)
         if (node_state := _state_of(node)) != subject.node_state:
             self._lookups.expire(subject)
-            subject.node_state, seen = node_state, subject.observation
+            subject.node_state = node_state
+            seen = subject.observation
             subject.observation = Observation(self._term.environment.now(), seen.has_lease, is_renewed=seen.is_renewed)
         problem = node_problem(state.job, entry, node, subject.observation.has_lease, subject.observation.is_renewed)
         needs_lookup = problem.polled or not problem.certain if problem else bool(checked_pods(state.job, node))
