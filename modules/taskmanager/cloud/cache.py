@@ -103,8 +103,10 @@ class ClusterCache:
 
     def named(self, name: str) -> JobState | None:
         """Return the most recently created NodeUpgradeJob with this name."""
-        found = [state for state in self.states.values() if (state.job.metadata.name, state.job.kind) == (name, KIND)]
-        return max(found, key=lambda state: state.job.metadata.creation_timestamp or "") if found else None
+        namesakes = [
+            state for state in self.states.values() if (state.job.metadata.name, state.job.kind) == (name, KIND)
+        ]
+        return max(namesakes, key=lambda state: state.job.metadata.creation_timestamp or "") if namesakes else None
 
     def jobs(self) -> dict[str, NodeUpgradeJob]:
         return {uid: state.job for uid, state in self.states.items()}
@@ -200,16 +202,16 @@ class ClusterCache:
 
     def replace_sessions(self, online: Online, now: float) -> None:
         """Replace all sessions with a full list, at startup or after missed events. Missing nodes count as lost now."""
-        found = {session.node: session for session in online.sessions}
+        listed = {session.node: session for session in online.sessions}
         for node in self.sessions:
-            if node not in found:
+            if node not in listed:
                 self._lost[node] = now
         before = self.sessions
-        self.sessions = found
-        for name in before.keys() | found.keys():
-            if before.get(name) != found.get(name):
+        self.sessions = listed
+        for name in before.keys() | listed.keys():
+            if before.get(name) != listed.get(name):
                 self._index(name)
-        self._without_room = OrderedDict((node, at) for node, at in self._without_room.items() if node not in found)
+        self._without_room = OrderedDict((node, at) for node, at in self._without_room.items() if node not in listed)
         self._duplicates = frozenset(session.node for session in online.sessions if session.duplicate)
         self._features = {session.node: session.features for session in online.sessions}
         self.set_open_since(online.open_since, now)

@@ -96,8 +96,8 @@ class OrphanRecorder:
         phase = codes.phase_of(code)
         if phase == SUCCESSFUL:
             verb = "went back" if is_newer(change.old, change.new) else "upgraded"
-            what = f"{verb} to {change.new}" if change.new else "the task succeeded"
-            message = f"{what}; the Node was not verified"
+            success_text = f"{verb} to {change.new}" if change.new else "the task succeeded"
+            message = f"{success_text}; the Node was not verified"
         else:
             message = f"{code}: {reason}" if reason else code
         fields = {"job": job, "node": name, "attempt": attempt, "phase": phase, "reason": message}

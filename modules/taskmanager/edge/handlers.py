@@ -13,7 +13,15 @@ from beehive.messages.tasks import CancelTask, RejectTask, ReportAck, RollBackTa
 from beehive.messages.uplink import CloudReached, SendToCloud
 from modules.taskmanager import codes
 from modules.taskmanager.edge.recovery import request_lease, stop, stop_again
-from modules.taskmanager.edge.reports import busy, found, free, kept, lease_request, snapshot, unacknowledged_reports
+from modules.taskmanager.edge.reports import (
+    busy,
+    find_kept,
+    free,
+    lease_request,
+    snapshot,
+    unacknowledged_reports,
+    with_report,
+)
 from modules.taskmanager.edge.state import Attempt, Decision, Kept, Moment, Policy, Record
 from modules.taskmanager.edge.state_machine import (
     REPLACING_STEPS,
@@ -75,17 +83,17 @@ def _start(record: Record, task: StartTask, now: Moment, policy: Policy) -> Deci
         spec = _replace(attempt.spec, needs_build=needs_build, builds=task.spec.builds)
         renewed = _replace(attempt, spec=spec, lease=lease_of(task.attempt, task.lease_seconds, now))
         return _renewed(record, renewed, now, policy)
-    outcome = found(record.finished, task.uid, task.attempt)
+    outcome = find_kept(record.finished, task.uid, task.attempt)
     if outcome is not None:
         return Decision(record, (SendToCloud(body=outcome.report),))
     if _is_superseded(record, task):
         return Decision(record)
-    before = found(record.refused, task.uid, task.attempt)
+    before = find_kept(record.refused, task.uid, task.attempt)
     revision = before.report.revision if before else 0
     if attempt is None:
         return begin(record, task, revision, now, policy)
     rejection = busy(task.job, task.uid, task.attempt, revision + 1, _holder(attempt))
-    return Decision(_replace(record, refused=kept(record.refused, rejection)), (SendToCloud(body=rejection),))
+    return Decision(_replace(record, refused=with_report(record.refused, rejection)), (SendToCloud(body=rejection),))
 
 
 def _renewed(record: Record, attempt: Attempt, now: Moment, policy: Policy) -> Decision:
@@ -99,8 +107,8 @@ def _renewed(record: Record, attempt: Attempt, now: Moment, policy: Policy) -> D
 
 def _is_superseded(record: Record, task: StartTask) -> bool:
     """Return whether the command is so delayed that a later attempt of the same job has superseded it."""
-    known = [one.report for one in (*record.finished, *record.refused)]
-    later = any(one.uid == task.uid and one.attempt > task.attempt for one in known)
+    known = [entry.report for entry in (*record.finished, *record.refused)]
+    later = any(report.uid == task.uid and report.attempt > task.attempt for report in known)
     attempt = record.attempt
     return later or (attempt is not None and attempt.uid == task.uid and attempt.attempt > task.attempt)
 
@@ -134,7 +142,7 @@ def _roll_back(record: Record, task: RollBackTask, now: Moment, policy: Policy) 
     attempt = record.attempt
     if attempt is not None and attempt.is_of(task.uid, task.attempt):
         return Decision(record, (snapshot(attempt, policy),))
-    former = found(record.finished, task.uid, task.attempt)
+    former = find_kept(record.finished, task.uid, task.attempt)
     if former is not None and former.report.code:  # It is not a success, or has been rolled back already.
         return Decision(record, (SendToCloud(body=former.report),))
     return revert(record, task, now, policy)
@@ -145,9 +153,9 @@ def _reject(record: Record, task: RejectTask, now: Moment, policy: Policy) -> De
     attempt = record.attempt
     if attempt is not None and attempt.is_of(task.uid, task.attempt):
         return Decision(record, (snapshot(attempt, policy),))
-    if former := found(record.finished, task.uid, task.attempt):
+    if former := find_kept(record.finished, task.uid, task.attempt):
         return Decision(record, (SendToCloud(body=former.report),))
-    before = found(record.refused, task.uid, task.attempt)
+    before = find_kept(record.refused, task.uid, task.attempt)
     revision = before.report.revision if before else 0
     attempt = Attempt(
         job=task.job, uid=task.uid, attempt=task.attempt, spec=TaskSpec(version="", image=""), revision=revision
@@ -160,11 +168,11 @@ def _repeat_report(record: Record, job: str, uid: str, attempt: int) -> Decision
     """Repeat the last report for an attempt that is not running. Report `free` if it is unknown or no longer
     blocked.
     """
-    outcome = found(record.finished, uid, attempt) or found(record.refused, uid, attempt)
+    outcome = find_kept(record.finished, uid, attempt) or find_kept(record.refused, uid, attempt)
     report = outcome.report if outcome else None
     if report is None or (report.code == codes.BUSY and record.attempt is None):
         report = free(job, uid, attempt, report.revision + 1 if report else 1)
-        record = _replace(record, refused=kept(record.refused, report))
+        record = _replace(record, refused=with_report(record.refused, report))
     return Decision(record, (SendToCloud(body=report),))
 
 
@@ -184,7 +192,7 @@ def _ack(record: Record, seen: ReportAck, now: Moment, policy: Policy) -> Decisi
 
 
 def _acknowledged(history: tuple[Kept, ...], seen: ReportAck) -> tuple[Kept, ...]:
-    return tuple(_replace(one, seen=True) if _is_seen(one.report, seen) else one for one in history)
+    return tuple(_replace(entry, seen=True) if _is_seen(entry.report, seen) else entry for entry in history)
 
 
 def _is_seen(report: TaskReport, seen: ReportAck) -> bool:

@@ -119,36 +119,36 @@ def lease_request(attempt: Attempt) -> SendToCloud:
 
 def unacknowledged_reports(record: Record) -> tuple[SendToCloud, ...]:
     """Return the unacknowledged reports of finished and refused attempts, for resending."""
-    return tuple(SendToCloud(body=one.report) for one in (*record.finished, *record.refused) if not one.seen)
+    return tuple(SendToCloud(body=entry.report) for entry in (*record.finished, *record.refused) if not entry.seen)
 
 
-def kept(history: tuple[Kept, ...], report: TaskReport) -> tuple[Kept, ...]:
+def with_report(history: tuple[Kept, ...], report: TaskReport) -> tuple[Kept, ...]:
     """Append the report, replacing any earlier one of the same attempt, and drop the oldest beyond `MAX_KEPT`."""
-    others = (one for one in history if (one.report.uid, one.report.attempt) != (report.uid, report.attempt))
+    others = (entry for entry in history if (entry.report.uid, entry.report.attempt) != (report.uid, report.attempt))
     return (*others, Kept(report))[-MAX_KEPT:]
 
 
-def found(history: tuple[Kept, ...], uid: str, attempt: int) -> Kept | None:
+def find_kept(history: tuple[Kept, ...], uid: str, attempt: int) -> Kept | None:
     """Return the kept report of this attempt, if any."""
-    return next((one for one in history if (one.report.uid, one.report.attempt) == (uid, attempt)), None)
+    return next((entry for entry in history if (entry.report.uid, entry.report.attempt) == (uid, attempt)), None)
 
 
-def freed(record: Record) -> tuple[Record, tuple[SendToCloud, ...]]:
+def free_refused(record: Record) -> tuple[Record, tuple[SendToCloud, ...]]:
     """Replace each Busy report with a `free` report once the node is idle. Return the record and the new reports."""
     reports = [
-        free(one.report.job, one.report.uid, one.report.attempt, one.report.revision + 1)
-        for one in record.refused
-        if one.report.code == codes.BUSY
+        free(refusal.report.job, refusal.report.uid, refusal.report.attempt, refusal.report.revision + 1)
+        for refusal in record.refused
+        if refusal.report.code == codes.BUSY
     ]
     refused = record.refused
     for report in reports:
-        refused = kept(refused, report)
+        refused = with_report(refused, report)
     return _replace(record, refused=refused), tuple(SendToCloud(body=report) for report in reports)
 
 
 def summarize(record: Record, now: Moment) -> Attempts:
     """Summarise the record for a local query on the host."""
-    unacknowledged = sum(not one.seen for one in (*record.finished, *record.refused))
+    unacknowledged = sum(not entry.seen for entry in (*record.finished, *record.refused))
     attempt = record.attempt
     if attempt is None:
         return Attempts(None, unacknowledged, record.fault)

@@ -20,7 +20,17 @@ from beehive.messages.tasks import RollBackTask, StartTask
 from beehive.messages.uplink import SendToCloud
 from beehive.text import shortened
 from modules.taskmanager import codes
-from modules.taskmanager.edge.reports import busy, final, found, free, freed, kept, lease_request, run, snapshot
+from modules.taskmanager.edge.reports import (
+    busy,
+    final,
+    find_kept,
+    free,
+    free_refused,
+    lease_request,
+    run,
+    snapshot,
+    with_report,
+)
 from modules.taskmanager.edge.state import Attempt, Deadline, Decision, Moment, Policy, Record
 
 FLOW: Mapping[str, tuple[str | None, str | None]] = {
@@ -70,13 +80,15 @@ def begin(record: Record, task: StartTask, revision: int, now: Moment, policy: P
         lease=lease_of(task.attempt, task.lease_seconds, now),
         note=f"the agent's journal was damaged: {shortened(record.fault, _MAX_FAULT_LENGTH)}" if record.fault else "",
     )
-    refused = tuple(one for one in record.refused if not attempt.is_of(one.report.uid, one.report.attempt))
+    refused = tuple(
+        refusal for refusal in record.refused if not attempt.is_of(refusal.report.uid, refusal.report.attempt)
+    )
     return enter(_replace(record, refused=refused, fault=""), attempt, CHECK, now, policy)
 
 
 def revert(record: Record, task: RollBackTask, now: Moment, policy: Policy) -> Decision:
     """Reopen an attempt that had succeeded, and roll it back. If another attempt is running, fail instead."""
-    former = found(record.finished, task.uid, task.attempt)
+    former = find_kept(record.finished, task.uid, task.attempt)
     report = former.report if former else None
     earlier_results = report.results if report else ()
     attempt = Attempt(
@@ -84,7 +96,7 @@ def revert(record: Record, task: RollBackTask, now: Moment, policy: Policy) -> D
         uid=task.uid,
         attempt=task.attempt,
         spec=task.spec,
-        results=tuple(one for one in earlier_results if one.action != UPGRADE),
+        results=tuple(result for result in earlier_results if result.action != UPGRADE),
         revision=max(task.revision, report.revision if report else 0),
         revert=task.reason or "the cloud found the Node unhealthy",
         from_version=report.from_version if report else task.from_version,
@@ -92,7 +104,7 @@ def revert(record: Record, task: RollBackTask, now: Moment, policy: Policy) -> D
         changes=(report.changes or ()) if report else (),
     )
     if record.attempt is None:
-        finished = tuple(one for one in record.finished if one is not former)
+        finished = tuple(entry for entry in record.finished if entry is not former)
         return roll_back(_replace(record, finished=finished), attempt, attempt.revert, now, policy)
     problem = f"the host is busy with job {record.attempt.job}"
     attempt = with_result(with_result(attempt, UPGRADE, False, attempt.revert, now), ROLL_BACK, False, problem, now)
@@ -196,7 +208,9 @@ def _host_busy(record: Record, attempt: Attempt, done: StepDone) -> Decision:
     """Give up the attempt as Busy, because another operation holds the host or a hook defers it. Nothing changed."""
     holder = done.reason or "this node is busy"
     outcome = busy(attempt.job, attempt.uid, attempt.attempt, attempt.revision + 1, holder, done.wait_seconds)
-    return Decision(_replace(record, attempt=None, refused=kept(record.refused, outcome)), (SendToCloud(body=outcome),))
+    return Decision(
+        _replace(record, attempt=None, refused=with_report(record.refused, outcome)), (SendToCloud(body=outcome),)
+    )
 
 
 def _replaced(record: Record, attempt: Attempt, done: StepDone, now: Moment, policy: Policy) -> Decision:
@@ -218,7 +232,7 @@ def _judge_result(record: Record, attempt: Attempt, done: StepDone, now: Moment,
     if done.code in (ROLLED_BACK, ROLLBACK_FAILED) or (done.step == ROLL_BACK and not succeeded):
         return _rolled_back(record, attempt, done, now)
     if done.ok and (not is_upgrade or same(done.to_version or target, target)):
-        attempt = _replace(attempt, results=tuple(one for one in attempt.results if one.action != UPGRADE))
+        attempt = _replace(attempt, results=tuple(result for result in attempt.results if result.action != UPGRADE))
         attempt = with_result(attempt, UPGRADE, True, done.reason, now)
         return end(record, _replace(attempt, to_version=target), "", "")
     if attempt.step == ROLL_BACK:
@@ -271,23 +285,27 @@ def end(
 ) -> Decision:
     """End the attempt with a final report. `code` is empty for success. The `before` commands are sent first."""
     outcome = final(attempt, code, reason, log)
-    refused = tuple(one for one in record.refused if not attempt.is_of(one.report.uid, one.report.attempt))
-    record = _replace(record, attempt=None, finished=kept(record.finished, outcome), refused=refused)
-    record, notices = freed(record)
+    refused = tuple(
+        refusal for refusal in record.refused if not attempt.is_of(refusal.report.uid, refusal.report.attempt)
+    )
+    record = _replace(record, attempt=None, finished=with_report(record.finished, outcome), refused=refused)
+    record, notices = free_refused(record)
     return Decision(record, (*before, SendToCloud(body=outcome), *notices))
 
 
 def end_other(record: Record, attempt: Attempt, code: str, reason: str) -> Decision:
     """End an attempt that this node is not running, and leave the running one alone."""
     report = final(attempt, code, reason)
-    refused = tuple(one for one in record.refused if not attempt.is_of(one.report.uid, one.report.attempt))
-    record = _replace(record, finished=kept(record.finished, report), refused=refused)
+    refused = tuple(
+        refusal for refusal in record.refused if not attempt.is_of(refusal.report.uid, refusal.report.attempt)
+    )
+    record = _replace(record, finished=with_report(record.finished, report), refused=refused)
     return Decision(record, (SendToCloud(body=report),))
 
 
 def abandon(record: Record, attempt: Attempt) -> Decision:
     """Give up an attempt that was cancelled before any change. The cloud may end its entry or start it again."""
     outcome = free(attempt.job, attempt.uid, attempt.attempt, attempt.revision + 1)
-    record = _replace(record, attempt=None, refused=kept(record.refused, outcome))
-    record, notices = freed(record)
+    record = _replace(record, attempt=None, refused=with_report(record.refused, outcome))
+    record, notices = free_refused(record)
     return Decision(record, (SendToCloud(body=outcome), *notices))

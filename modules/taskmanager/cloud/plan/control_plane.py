@@ -73,10 +73,12 @@ def _has_failed(entry: NodeEntry, job: NodeUpgradeJob) -> bool:
     return entry.phase in (FAILURE, UNKNOWN) and job.spec.retry <= job.status.observed_retry
 
 
-def _after_unfinished(job: NodeUpgradeJob, other: str, version: str, context: PlanContext) -> Wait | End:
+def _after_unfinished(job: NodeUpgradeJob, unfinished_node: str, version: str, context: PlanContext) -> Wait | End:
     """Wait for the node if this job will start it or has just done so, and otherwise skip."""
-    reason = f"control-plane node {other} has not finished its upgrade to {codes.clean_version(version)}"
-    entry = next((entry for entry in context.merged.get(job.metadata.uid, ()) if entry.node_name == other), None)
+    reason = f"control-plane node {unfinished_node} has not finished its upgrade to {codes.clean_version(version)}"
+    entry = next(
+        (entry for entry in context.merged.get(job.metadata.uid, ()) if entry.node_name == unfinished_node), None
+    )
     if entry is not None and entry.phase != SKIPPED:
         return Wait(reason)
     return End(SKIPPED, codes.VERSION_SKEW, f"{reason}; repeat that first")
@@ -86,4 +88,4 @@ def _too_old(version: str, context: PlanContext) -> list[str]:
     """Return the Nodes whose kubelet is too old for this API server. EdgeCore embeds one, and its Node names it."""
     wanted = numbers(version) or (0, 0, 0)
     kubelets = {name: numbers(node.status.node_info.kubelet_version) for name, node in context.nodes.items()}
-    return [name for name, found in kubelets.items() if found and wanted[1] - found[1] > _MAX_KUBELET_LAG]
+    return [name for name, kubelet in kubelets.items() if kubelet and wanted[1] - kubelet[1] > _MAX_KUBELET_LAG]

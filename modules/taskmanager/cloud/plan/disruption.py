@@ -102,10 +102,10 @@ def _find_cause(job: NodeUpgradeJob, node: Node, context: PlanContext) -> _Cause
     """Return why a node that no job has is unavailable. The health of other nodes never holds up a rollback."""
     if not is_ready(node):
         return _Cause(_OUT, "not Ready")
-    found = _list_health(job, node, context) if not job.spec.is_rollback else {}
-    for name, health in found.items():
+    health_by_target = _list_health(job, node, context) if not job.spec.is_rollback else {}
+    for name, health in health_by_target.items():
         if health.state != HEALTHY:
-            is_out = all(target.is_broken for target in found.values())
+            is_out = all(target.is_broken for target in health_by_target.values())
             return _Cause(_OUT if is_out else _IN_DOUBT, codes.one_line(f"{name} is {health.state}: {health.reason}"))
     return _Cause(_IN_DOUBT, "cordoned") if is_cordoned_by_others(node) else None
 

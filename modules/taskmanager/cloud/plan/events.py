@@ -53,10 +53,10 @@ def warnings_since(time: str, job: NodeUpgradeJob, nodes: Mapping[str, Node]) ->
         for entry in status.node_status or ()
         if entry.phase in (FAILURE, UNKNOWN) or entry.reason_code == codes.ROLLBACK_REQUESTED
     )
-    found = list(_of_nodes(job, [(entry, entry) for entry in entries if entry.since >= time], nodes))
+    recent_events = list(_of_nodes(job, [(entry, entry) for entry in entries if entry.since >= time], nodes))
     if status.phase in _ENDED and status.reason != codes.INVALID and (status.completion_time or "") >= time:
-        found.append(_end_event(job))
-    return [event for event in found if event.warning]
+        recent_events.append(_end_event(job))
+    return [event for event in recent_events if event.warning]
 
 
 def _identified(event: RecordEvent, job: NodeUpgradeJob, *occurrence: object) -> RecordEvent:
@@ -128,15 +128,17 @@ def _progress(
     status = job.status
     upgraded = [entry.node_name for _, entry in changed if entry.phase == SUCCESSFUL]
     if upgraded and _passed_tenth(before.successful, status.successful, status.total):
-        what = _success(job, job.spec.version) if not job.spec.is_rollback else "restored from backup"
-        yield job_event(job, f"Nodes{kind_of(job).done.title()}", f"{some(upgraded)} {what}; {status.done} done")
+        outcome = _success(job, job.spec.version) if not job.spec.is_rollback else "restored from backup"
+        yield job_event(job, f"Nodes{kind_of(job).done.title()}", f"{some(upgraded)} {outcome}; {status.done} done")
     failures = [entry for former, entry in changed if former and entry.phase in (FAILURE, UNKNOWN)]
     failed = status.failed + status.unknown
-    was = before.failed + before.unknown
+    failed_before = before.failed + before.unknown
     if failures and failed <= _MAX_SINGLE_FAILURE_EVENTS:
         for entry in failures:
             yield job_event(job, "NodeFailed", f"{entry.node_name}: {_message(entry, job)}", warning=True)
-    elif failures and (was < _MAX_SINGLE_FAILURE_EVENTS or _passed_tenth(was, failed, status.total)):
+    elif failures and (
+        failed_before < _MAX_SINGLE_FAILURE_EVENTS or _passed_tenth(failed_before, failed, status.total)
+    ):
         text = f"{some([entry.node_name for entry in failures])}; {failed} failed so far"
         yield job_event(job, "NodesFailed", text, warning=True)
 

@@ -50,8 +50,8 @@ class Offline(NamedTuple):
 
 def not_in_another_job(job: NodeUpgradeJob, entry: NodeEntry, context: PlanContext) -> Decision:
     """Wait while another job has the node InProgress."""
-    other = context.taken_by_other(entry.node_name, job)
-    return Wait(f"in progress for job {other}") if other else ALLOW
+    other_job = context.taken_by_other(entry.node_name, job)
+    return Wait(f"in progress for job {other_job}") if other_job else ALLOW
 
 
 def not_backing_off(job: NodeUpgradeJob, entry: NodeEntry, context: PlanContext) -> Decision:

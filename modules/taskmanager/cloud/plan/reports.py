@@ -203,16 +203,16 @@ def _closed(entry: NodeEntry, report: TaskReport, flow: tuple[ActionResult, ...]
 def _validated(report: TaskReport, wanted: str) -> tuple[str, str]:
     """Validate a final report, and return the reason code and message to store. `wanted` is an upgrade's version."""
     code = report.code
-    own = f"; its message: {report.reason}" if report.reason else ""
+    node_message = f"; its message: {report.reason}" if report.reason else ""
     if not codes.is_final(code):
         return (
             codes.UNEXPLAINED,
-            f"ended with {codes.quoted(code)}, which is not a reason code that a node may report{own}",
+            f"ended with {codes.quoted(code)}, which is not a reason code that a node may report{node_message}",
         )
     if wanted and code in ("", codes.ALREADY_AT_VERSION) and not _has_version(report, wanted):
         runs = f"names {codes.quoted(report.to_version)}" if report.to_version else "names no version"
-        what = "a successful upgrade" if not code else codes.ALREADY_AT_VERSION
-        return codes.UNEXPLAINED, f"reports {what} but {runs}; expected {wanted}{own}"
+        claim = "a successful upgrade" if not code else codes.ALREADY_AT_VERSION
+        return codes.UNEXPLAINED, f"reports {claim} but {runs}; expected {wanted}{node_message}"
     return code, report.reason
 
 

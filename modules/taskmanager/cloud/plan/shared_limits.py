@@ -24,19 +24,19 @@ class Limits(NamedTuple):
 
 def limits_of(job: NodeUpgradeJob, context: PlanContext) -> Limits:
     """Return the job's share of the limits. A job outside a rollout has only its own."""
-    others = [other for other in context.by_rollout.get(rollout_of(job), ()) if other is not job]
-    if not others:
+    siblings = [sibling for sibling in context.by_rollout.get(rollout_of(job), ()) if sibling is not job]
+    if not siblings:
         return Limits(None, math.inf)
-    uids = {other.metadata.uid for other in others}
+    uids = {sibling.metadata.uid for sibling in siblings}
     in_flight = sum(holder.uid in uids for holder in context.taken.values())
-    return Limits(job.spec.concurrency - in_flight, _failures_left(job, others))
+    return Limits(job.spec.concurrency - in_flight, _failures_left(job, siblings))
 
 
-def _failures_left(job: NodeUpgradeJob, others: Sequence[NodeUpgradeJob]) -> float:
-    most = (job.metadata.labels or {}).get(MAX_FAILURES_LABEL, "")
+def _failures_left(job: NodeUpgradeJob, siblings: Sequence[NodeUpgradeJob]) -> float:
+    max_failures = (job.metadata.labels or {}).get(MAX_FAILURES_LABEL, "")
     stage = _stage(job)
-    failed = sum(other.status.failed + other.status.unknown for other in others if _stage(other) == stage)
-    return int(most) - failed if most.isdecimal() else math.inf
+    failed = sum(sibling.status.failed + sibling.status.unknown for sibling in siblings if _stage(sibling) == stage)
+    return int(max_failures) - failed if max_failures.isdecimal() else math.inf
 
 
 def _stage(job: NodeUpgradeJob) -> tuple[str | None, ...]:

@@ -56,24 +56,29 @@ def _find_stored(job: NodeUpgradeJob, context: PlanContext) -> dict[str, Build]:
     siblings = [
         sibling for sibling in context.by_rollout.get(rollout_of(job), (job,)) if _attempt_of(sibling) == attempt
     ]
-    found: dict[str, Build] = {}
+    by_architecture: dict[str, Build] = {}
     for sibling in siblings:
         statuses = (sibling.status, *context.updates.unanswered.get(sibling.metadata.uid, ()))
         for build in (*release_of(sibling).builds, *(build for status in statuses for build in status.builds or ())):
-            found.setdefault(build.architecture, build)
-    return found
+            by_architecture.setdefault(build.architecture, build)
+    return by_architecture
 
 
 def _list_reported(job: NodeUpgradeJob, context: PlanContext) -> Iterator[Build]:
     """Yield the valid builds in the unwritten reports of the nodes in progress. A report is untrusted input."""
     reports = context.updates.reports.get(job.metadata.uid, {})
-    found = [(node, report.attempt, report.build) for node, own in reports.items() for report in own if report.build]
+    reported = [
+        (node, report.attempt, report.build)
+        for node, node_reports in reports.items()
+        for report in node_reports
+        if report.build
+    ]
     running = (
         {(entry.node_name, entry.attempt) for entry in entries_of(job.status) if entry.phase == IN_PROGRESS}
-        if found
+        if reported
         else ()
     )
-    for node, attempt, build in found:
+    for node, attempt, build in reported:
         digests = (build.program, *filter(None, (build.manifest, build.index)))
         is_valid = _ARCHITECTURE.fullmatch(build.architecture) and all(map(_DIGEST.fullmatch, digests))
         if is_valid and (node, attempt) in running:

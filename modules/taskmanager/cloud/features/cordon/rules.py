@@ -134,9 +134,9 @@ def record_patch(node: Node, owner: Owner | None, find_entry: FindEntry) -> Patc
         return ()
     operations: Patch = ()
     for attempt in (cordon_of(node), owner):
-        found = attempt and find_entry(attempt.uid, node.metadata.name)
-        if attempt and found and found[1].attempt == attempt.attempt:
-            operations += _record(node, *found)
+        job_and_entry = attempt and find_entry(attempt.uid, node.metadata.name)
+        if attempt and job_and_entry and job_and_entry[1].attempt == attempt.attempt:
+            operations += _record(node, *job_and_entry)
     return operations
 
 

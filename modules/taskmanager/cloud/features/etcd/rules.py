@@ -84,8 +84,8 @@ def one_etcd_node_at_a_time(_job: NodeUpgradeJob, entry: NodeEntry, context: Pla
     if not runs_etcd(nodes[name], verdict):
         return ALLOW
     down = (node for node, holder in context.taken.items() if holder.disrupts)
-    other = next((node for node in down if node != name and is_member(node, nodes, verdict)), None)
-    return Wait(f"etcd nodes are upgraded one at a time, and {other} is in progress") if other else ALLOW
+    busy_member = next((node for node in down if node != name and is_member(node, nodes, verdict)), None)
+    return Wait(f"etcd nodes are upgraded one at a time, and {busy_member} is in progress") if busy_member else ALLOW
 
 
 def keeps_etcd_quorum(job: NodeUpgradeJob, entry: NodeEntry, context: PlanContext) -> Decision:

@@ -44,5 +44,5 @@ def registry_to_query(job: NodeUpgradeJob) -> RegistryAPI | None:
 
 def digests_for(job: NodeUpgradeJob, context: PlanContext) -> Result[Mapping[str, str]]:
     """Return the digests to store in a new job's status. There are none unless it names a registry."""
-    found = context.facts(DigestFacts).digests.get(job.metadata.uid, Pending() if registry_to_query(job) else Ok({}))
-    return Failed(f"spec.imageDigestGatter.registryAPI: {found.reason}") if isinstance(found, Failed) else found
+    lookup = context.facts(DigestFacts).digests.get(job.metadata.uid, Pending() if registry_to_query(job) else Ok({}))
+    return Failed(f"spec.imageDigestGatter.registryAPI: {lookup.reason}") if isinstance(lookup, Failed) else lookup

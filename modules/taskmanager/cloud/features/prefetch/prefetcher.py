@@ -123,10 +123,12 @@ class Prefetcher(Feature):
 
     def _jobs(self) -> list[JobState]:
         """Return the jobs whose nodes prefetch now, oldest first."""
-        found = (state for state in self._cache.states.values() if prefetches(state.job) and state.open)
+        prefetching = (state for state in self._cache.states.values() if prefetches(state.job) and state.open)
         now = self._term.environment.now()
         running = (
-            state for state in found if not (state.stopped or state.is_quarantined or is_auto_suspended(state.job))
+            state
+            for state in prefetching
+            if not (state.stopped or state.is_quarantined or is_auto_suspended(state.job))
         )
         return sorted(
             (state for state in running if not needs_auto_suspension(state.job, now)), key=lambda state: age(state.job)
