@@ -73,7 +73,7 @@ async def played(environment: Environment, moment: int, event_delay: float, **ch
     return person
 
 
-@pytest.mark.parametrize("told_after", [0.0, 0.3], ids=["the watch tells it first", "the answer tells it first"])
+@pytest.mark.parametrize("event_delay", [0.0, 0.3], ids=["the watch tells it first", "the answer tells it first"])
 @pytest.mark.parametrize("changes", [{"suspend": True}, {"suspend": False}], ids=str)
 async def test_edit_before_each_status_write(
     environment: Environment, event_delay: float, changes: dict[str, Any]
