@@ -59,9 +59,13 @@ class Probe(Struct, frozen=True, kw_only=True, rename="camel"):
             return "needs a timeout above zero, such as 3s"
         try:
             address = urlsplit(self.http or f"//{self.tcp}")
-            scheme, host, port = address.scheme, address.hostname, address.port
+            scheme = address.scheme
+            host = address.hostname
+            port = address.port
         except ValueError:
-            scheme, host, port = "", None, None
+            scheme = ""
+            host = None
+            port = None
         if self.http and not (scheme in ("http", "https") and host):
             return "has an invalid URL; write one like http://127.0.0.1:10248/healthz"
         return "has an invalid address; write one like 127.0.0.1:10250" if self.tcp and not (host and port) else ""

@@ -97,7 +97,8 @@ class Upgrader:
         *,
         invalid: tuple[InvalidDropIn, ...] = (),
     ) -> None:
-        self._config, self._environment = config, environment
+        self._config = config
+        self._environment = environment
         self._invalid = invalid
         self._hosts = Hosts(config, host)
         self._describer = Describer(self._hosts)
@@ -154,7 +155,8 @@ class Upgrader:
                     case CloudReached(mirror=mirror):
                         await self._remember(mirror)
                         self._monitor.forget_questions()
-                        self._has_connected, self._described = True, None
+                        self._has_connected = True
+                        self._described = None
                         group.start_soon(self._describe, endpoint)
             watching.cancel()
             self._prefetcher.stop()
@@ -265,7 +267,8 @@ class Upgrader:
             endpoint.publish(done)
 
     async def _runner_for(self, endpoint: Endpoint, task: Task) -> _Runner:
-        hosts, spec = self._hosts, task.spec
+        hosts = self._hosts
+        spec = task.spec
         row = row_for(hosts.layout, spec.work)
         if row.scope == "agent":
             make = row.load()

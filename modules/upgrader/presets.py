@@ -10,7 +10,9 @@ from msgspec import Struct
 from beehive.api.kubeadm import KUBERNETES_TARGET
 from modules.upgrader.config import Images, Target
 
-EDGECORE, KUBELET, BEEHIVE = "edgecore", "kubelet", "beehive"
+EDGECORE = "edgecore"
+KUBELET = "kubelet"
+BEEHIVE = "beehive"
 KUBERNETES = KUBERNETES_TARGET
 KUBELETS = (KUBELET, KUBERNETES)
 """The presets whose service is a kubelet."""
@@ -18,7 +20,8 @@ RKE2_RUNTIME = "docker.io/rancher/rke2-runtime:{tag}"
 """The image from which RKE2 extracts containerd and the kubelet when it starts."""
 PACKAGES_IN_IMAGE = "/packages"
 """The directory of an image in which a host looks for package files."""
-PROGRAMS_IN_IMAGE, RELEASE_IN_IMAGE = "/usr/local/bin", "/release"
+PROGRAMS_IN_IMAGE = "/usr/local/bin"
+RELEASE_IN_IMAGE = "/release"
 """Where `image build` puts the single files of a user's own service, and the content of its archive or directory."""
 SNAPSHOT = ("{executable}", "etcd-snapshot", "save", "--name", "pre-upgrade", "--data-dir", "{dataDir}")
 """The command with which a server of K3s or RKE2 saves etcd's data."""
@@ -49,7 +52,8 @@ class Preset(Struct, frozen=True, kw_only=True):
 
 def _rancher(program: str, service: str, role: str, *, start_timeout: float, port: int) -> Preset:
     """Describe a server or an agent of K3s or RKE2. `port` is where a server answers its agents."""
-    etc, is_server = f"/etc/rancher/{program}", role == "server"
+    etc = f"/etc/rancher/{program}"
+    is_server = role == "server"
     environment = (f"/etc/default/{service}", f"/etc/sysconfig/{service}", f"/etc/systemd/system/{service}.service.env")
     target = Target(
         service=service,

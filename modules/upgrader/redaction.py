@@ -106,6 +106,7 @@ def with_last_log_line(text: str, log: Sequence[str]) -> str:
     lines = [line for line in (one_line(line) for line in without_secrets("\n".join(log)).splitlines()) if line]
     if not lines:
         return sanitised(text)
-    last, budget = without_secrets(lines[-1]), MAX_REASON - len(': ""')
+    last = without_secrets(lines[-1])
+    budget = MAX_REASON - len(': ""')
     head = shortened(sanitised(text), max(budget // 2, budget - len(last)))
     return f'{head}: "{shortened(last, budget - len(head))}"'

@@ -30,7 +30,9 @@ class BootHistory:
     """The current boot. Nothing is stored until a target has been changed or the host has been shut down."""
 
     def __init__(self, host: Host, path: Path, now: float) -> None:
-        self._host, self._path, self._began = host, path, now
+        self._host = host
+        self._path = path
+        self._began = now
         self._saved = self._load()
         boot_id = host.boot()
         self.is_new = self._saved is not None and self._saved.id != boot_id

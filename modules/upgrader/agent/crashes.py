@@ -8,7 +8,8 @@ from modules.upgrader.host.host import Host
 from modules.upgrader.host.services import activation
 from modules.upgrader.host.services.service import EndCause, RunEnd, Status, describe_exit
 
-_MAX_EXITS, _EXIT_PERIOD = 3, 1800.0
+_MAX_EXITS = 3
+_EXIT_PERIOD = 1800.0
 """A service that exits cleanly so many times within so many seconds does not restart by design."""
 _ENDED = " ended"
 

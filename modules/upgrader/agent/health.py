@@ -31,7 +31,8 @@ from modules.upgrader.host.lock import current_holder
 IDLE_INTERVAL = 15.0
 """Seconds between two observations, unless a fault has yet to be confirmed."""
 _CHANGING = Health(reason="a change is in progress", host=HOST_RECOVERING)
-_BOOT, _OTHER_CHANGE = "the boot", "another change on the host"
+_BOOT = "the boot"
+_OTHER_CHANGE = "another change on the host"
 _REBOOT = "Reboot"
 _log = logging.getLogger(__name__)
 
@@ -73,7 +74,9 @@ class HealthMonitor:
     """The health of this host's targets. `observe` runs in a worker thread, one call at a time."""
 
     def __init__(self, hosts: Hosts, now: Callable[[], float], clock: Callable[[], float] = time.monotonic) -> None:
-        self._hosts, self._now, self._clock = hosts, now, clock
+        self._hosts = hosts
+        self._now = now
+        self._clock = clock
         self._followed: dict[str, _Followed] = {}
         self._watched_until: dict[str, float] = {}
         self._requests: dict[str, WatchHealth] = {}
@@ -96,7 +99,8 @@ class HealthMonitor:
 
     def watch(self, request: WatchHealth) -> None:
         """Note a request of the cloud for the next observations."""
-        name, offset = request.target or self._hosts.targets.default, round(request.sent_at - self._now())
+        name = request.target or self._hosts.targets.default
+        offset = round(request.sent_at - self._now())
         if name not in self._hosts.targets.names():
             return
         self._offset = offset if abs(offset - self._offset) > 2 else self._offset  # Less is the network's delay.
@@ -123,7 +127,8 @@ class HealthMonitor:
 
         A change of one target may stop others, so nothing is observed during it, and no question is answered.
         """
-        earlier_records, earlier_attempt = self._records, self._last_attempt
+        earlier_records = self._records
+        earlier_attempt = self._last_attempt
         self._read_records()
         installed = self._hosts.installed()
         is_busy = bool(self._open and current_holder(self._hosts.layout.lock))
@@ -167,11 +172,15 @@ class HealthMonitor:
         self._boots.update([change for change in changes.values() if change], self._clock())
 
     def _observe(self, name: str, host: Host) -> None:
-        record, before = self._records.get(host.layout.target), self._followed.get(name)
+        record = self._records.get(host.layout.target)
+        before = self._followed.get(name)
         if before is None or before.change != _identify(record):
             self._followed[name] = _Followed(host, record, self._load(name))
-        followed, question, now = self._followed[name], self._questions.get(name), self._clock()
-        target, runs = followed.target, followed.target.runs
+        followed = self._followed[name]
+        question = self._questions.get(name)
+        now = self._clock()
+        target = followed.target
+        runs = followed.target.runs
         boot_loop = self._apply_disturbance(name, followed, now)
         was_in_grace = target.is_in_grace
         is_asked = question not in (None, followed.answered)
@@ -202,7 +211,8 @@ class HealthMonitor:
 
     def _remember(self, name: str, host: Host, followed: _Followed, failure: str | None) -> None:
         """Save the first failure, a later one for the cloud, or the fact that a crash was excused."""
-        judged_run, request = followed.target.crashes.judged_run, self._requests.get(name)
+        judged_run = followed.target.crashes.judged_run
+        request = self._requests.get(name)
         if failure:
             followed.latest = _Failure(followed.change, failure, int(self._now()), judged_run)
         elif followed.change and judged_run != followed.latest.run:  # Otherwise a restarted agent would count it.
@@ -211,12 +221,14 @@ class HealthMonitor:
             return
         if (followed.latest.text, followed.latest.at) != (followed.saved.text, followed.saved.at):
             _log.warning("target %s %s", name, followed.latest.text)
-        followed.saved, followed.handled = followed.latest, request
+        followed.saved = followed.latest
+        followed.handled = request
         self._save(name, host, followed.saved)
 
     def _describe(self, name: str) -> Health:
         followed = self._followed[name]
-        saved, host = followed.saved, HOST_UP
+        saved = followed.saved
+        host = HOST_UP
         if name in self._disturbances:
             host = HOST_RECOVERING
         elif followed.target.is_in_grace:

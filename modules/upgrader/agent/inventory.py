@@ -54,7 +54,8 @@ class Describer:
 
     def describe(self, health: Mapping[str, Health] | None = None) -> HostDescribed:
         """Return the current description, with this health of each target. Blocks."""
-        installed, default = self._hosts.installed(), self._hosts.targets.default
+        installed = self._hosts.installed()
+        default = self._hosts.targets.default
         reboot_pending = self._is_reboot_pending()
         return HostDescribed(
             architecture=host_architecture(),
@@ -81,12 +82,14 @@ class Describer:
         layout = self._hosts.layout
         signature = [changed_at(layout.below(path)) for path in _REBOOT_CAUSES]
         if signature != self._reboot_signature or time.monotonic() >= self._reboot_retry_at:
-            self._reboot_signature, self._reboot_retry_at = signature, math.inf
+            self._reboot_signature = signature
+            self._reboot_retry_at = math.inf
             try:
                 self._reboot_pending = reboots.is_pending(self._hosts.any())
             except UnavailableError as error:
                 logging.getLogger(__name__).warning("%s", error.reason)
-                self._reboot_pending, self._reboot_retry_at = None, time.monotonic() + _RETRY_DELAY
+                self._reboot_pending = None
+                self._reboot_retry_at = time.monotonic() + _RETRY_DELAY
         return self._reboot_pending
 
     def _owner(self, name: str, host: Host) -> str:
@@ -102,7 +105,8 @@ class Describer:
         if known and known.signature == _signature(host, known.pid) and time.monotonic() < known.expires:
             return known.version
         pid = host.status().pid
-        signature, version = _signature(host, pid), verified_version(host)
+        signature = _signature(host, pid)
+        version = verified_version(host)
         self._known[name] = _Known(pid, signature, version, math.inf if version else time.monotonic() + _RETRY_DELAY)
         return version
 
@@ -132,7 +136,8 @@ def changed_at(path: Path) -> tuple[int, int] | None:
 
 def _info(name: str, host: Host, version: str, package: str, health: Health) -> TargetInfo:
     kind = presets.preset_of(host.config.target)
-    preset, changes = presets.PRESETS.get(kind), list_changes(all_records(host.layout).values())
+    preset = presets.PRESETS.get(kind)
+    changes = list_changes(all_records(host.layout).values())
     layout = host.layout
     begun = kubeadm.unfinished_upgrade(layout, version) if layout.runs_kubeadm else None
     return TargetInfo(

@@ -44,8 +44,11 @@ class Prefetcher:
         now: Callable[[], float],
         downloaded: Counter[str],
     ) -> None:
-        self._hosts, self._endpoint, self._group = hosts, endpoint, group
-        self._now, self._downloaded = now, downloaded
+        self._hosts = hosts
+        self._endpoint = endpoint
+        self._group = group
+        self._now = now
+        self._downloaded = downloaded
         self._uid = ""
         """The UID of the job whose prefetch is running and has not been stopped."""
         self._scope = anyio.CancelScope()

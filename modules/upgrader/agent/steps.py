@@ -36,7 +36,9 @@ class StepRunner:
         """The settings files that the agent has left out."""
         self._installed = installed
         """Returns the hosts of all targets, which a reboot affects."""
-        self._step, self._host, self._task = step, step.host, step.task
+        self._step = step
+        self._host = step.host
+        self._task = step.task
         self._decided = anyio.Event()
 
     async def run(self) -> StepDone:
@@ -45,7 +47,8 @@ class StepRunner:
 
     async def _outcome(self) -> Outcome:
         task = self._task
-        _, version = self._step.key, self._step.version  # Both are validated before they become part of a path.
+        _ = self._step.key
+        version = self._step.version  # Both are validated before they become part of a path.
         kind = row_for(self._host.layout, task.spec.work).kind()
         if task.step == WAITING_CONFIRMATION:
             return await self._wait(task, version or kind.subject)
@@ -70,7 +73,8 @@ class StepRunner:
         A rollback goes on. So do the repair of a service that is down and an upgrade of the agent, which may be too old
         for the file, unless the file may require signatures.
         """
-        host, task = self._host, self._task
+        host = self._host
+        task = self._task
         if task.spec.from_backup or load_request(host.layout, task.uid, task.attempt):
             return
         is_repair = task.spec.work is None and (host.layout.control or not host.current_or_none().running)
@@ -81,7 +85,8 @@ class StepRunner:
 
     def _check_probes(self) -> None:
         """Raise RejectedError if a probe could not verify the change. A rollback or a begun attempt goes on."""
-        host, task = self._host, self._task
+        host = self._host
+        task = self._task
         if task.spec.from_backup or load_request(host.layout, task.uid, task.attempt):
             return
         is_machine = row_for(host.layout, task.spec.work).scope == "machine"
@@ -90,7 +95,8 @@ class StepRunner:
 
     def _check_reboot(self) -> float:
         """Return how long a reboot may take. Raises RejectedError if it is impossible, or a target would not return."""
-        host, task = self._host, self._task
+        host = self._host
+        task = self._task
         reboots.check_possible(host.config)
         is_upgrade = task.spec.work is None  # keadm then starts the target itself, and cannot defer in mid-attempt.
         if not (task.spec.from_backup or load_request(host.layout, task.uid, task.attempt)):
@@ -99,7 +105,8 @@ class StepRunner:
         return host.config.reboot_timeout + (reboots.max_wait(host.config) if is_upgrade else 0.0)
 
     async def _wait(self, task: Task, subject: str) -> Outcome:
-        host, layout = self._host, self._host.layout
+        host = self._host
+        layout = self._host.layout
         # A request to keadm shows that this attempt was confirmed before the agent lost its journal.
         if not task.spec.require_confirmation or load_request(layout, task.uid, task.attempt):
             return Outcome()
@@ -131,7 +138,8 @@ class StepRunner:
 
     async def stopped(self) -> StepDone:
         """Withdraw the confirmation request of a cancelled step. After a mere restart, the agent resumes the wait."""
-        layout, task = self._host.layout, self._task
+        layout = self._host.layout
+        task = self._task
         waiting = confirmation.load_waiting(layout)
         if waiting and (waiting.uid, waiting.attempt) == (task.uid, task.attempt):
             with contextlib.suppress(OSError):

@@ -17,7 +17,9 @@ from modules.upgrader.host.services.service import Status, describe_exit
 from modules.upgrader.redaction import describe_error, sanitised
 
 _SEVERITY = (HEALTHY, DEGRADED, UNKNOWN_HEALTH, UNHEALTHY, DOWN)
-_MIN_HOLD, _MAX_HOLD, _CALM = 30.0, 300.0, 3600.0
+_MIN_HOLD = 30.0
+_MAX_HOLD = 300.0
+_CALM = 3600.0
 """In seconds: the bounds of the time for which a service must be better after a relapse, and when that is forgotten."""
 _MAX_COMMAND_INTERVAL = 300.0
 
@@ -44,7 +46,8 @@ class TargetHealth:
         """The probes that have passed before the change or since."""
         is_proven = change is None or bool(change.result and change.result.ok and not change.ignored_probes)
         self._is_recovering = has_failed or not is_proven
-        self._status, self._ticks = Status(), 0
+        self._status = Status()
+        self._ticks = 0
         self._probes: tuple[ProbeSpec, ...] = ()
         self._passed: set[ProbeSpec] = set()
         """The probes that have passed in the service's current run."""
@@ -97,7 +100,8 @@ class TargetHealth:
         status = self._status
         if status.starting and not status.pid and not status.restarts:  # The first start waits for other units.
             self._grace = self._grace._replace(began=now)
-        cause, timeout = self._grace.cause, self._host.config.probing.timeout
+        cause = self._grace.cause
+        timeout = self._host.config.probing.timeout
         if now - self._grace.began < timeout:
             return _health(UNKNOWN_HEALTH, f"it has yet to recover from {cause}") if is_broken else health
         if health is None:
@@ -115,7 +119,9 @@ class TargetHealth:
         if worse > 0:
             is_relapse = now - self._worsened_at < _CALM
             self._hold = min(_MAX_HOLD, max(_MIN_HOLD, 2 * self._hold) if is_relapse else self._host.config.soak)
-            self.health, self._worsened_at, self._better_since = found, now, math.inf
+            self.health = found
+            self._worsened_at = now
+            self._better_since = math.inf
         elif self._worsened_at == -math.inf:
             self.health = found
         elif worse == 0 or found.state == UNKNOWN_HEALTH:
@@ -123,10 +129,12 @@ class TargetHealth:
         else:
             self._better_since = min(self._better_since, now)
             if now - self._better_since >= self._hold:
-                self.health, self._better_since = found, math.inf
+                self.health = found
+                self._better_since = math.inf
 
     def _look(self, now: float, *, is_watched: bool, is_verified: bool) -> Health | None:
-        host, status = self._host, self._read_status()
+        host = self._host
+        status = self._read_status()
         if not status.pid:
             return self._without_process(status)
         self._stops = 0
@@ -145,7 +153,8 @@ class TargetHealth:
         """Ask the service manager only when the process has changed, so that an idle agent starts no program."""
         is_changing = self._status.starting or self._status.stopping
         if not self._ticks or is_changing or start_ticks(self._status.pid) != self._ticks:
-            before, self._status = self._status, self._host.services.status(self._host.service)
+            before = self._status
+            self._status = self._host.services.status(self._host.service)
             self._ticks = start_ticks(self._status.pid)
             if (before.run, before.pid) != (self._status.run, self._status.pid):
                 self.runs += bool(self._status.pid)

@@ -32,7 +32,8 @@ def find_unused(config: Config) -> Unused:
     installed = hosts.installed()
     yield from _of_own_target(config, hosts.targets, enabled, installed)
     for name in sorted(config.targets.keys() & enabled.keys()):
-        path, host = f"upgrader.targets.{name}", enabled[name]
+        path = f"upgrader.targets.{name}"
+        host = enabled[name]
         if installed and name not in installed:
             yield path, f"{host.layout.executable} is not installed on this host"
         yield from _of_target(path, config.targets[name], host)
@@ -47,7 +48,8 @@ def find_unused(config: Config) -> Unused:
 
 def _given(target: Target | NamedTarget) -> dict[str, object]:
     """Return the values that differ from the defaults, by key."""
-    blank, fields = type(target)(), msgspec.structs.fields(target)
+    blank = type(target)()
+    fields = msgspec.structs.fields(target)
     return {
         one.encode_name: value for one in fields if (value := getattr(target, one.name)) != getattr(blank, one.name)
     }
@@ -77,7 +79,8 @@ def _of_own_target(
 
 def _of_target(path: str, written: Target | NamedTarget, host: Host) -> Unused:
     """Yield the target's settings that depend on another one, which it lacks."""
-    target, kind = host.config.target, presets.preset_of(host.config.target)
+    target = host.config.target
+    kind = presets.preset_of(host.config.target)
     preset = presets.PRESETS.get(target.preset)
     needs = {
         "packages": (target.install == "package", "install: package"),

@@ -29,7 +29,9 @@ class Attempt:
     """What a workflow and its parts see of the executor. What they put into `record` is persisted when a phase ends."""
 
     def __init__(self, host: Host, key: str, record: Record) -> None:
-        self.host, self.key, self.record = host, key, record
+        self.host = host
+        self.key = key
+        self.record = record
         self.expendable: Path | None = None
         """A directory that a rollback does not need, and deletes from a full disk."""
         self.is_restored = False
@@ -37,7 +39,8 @@ class Attempt:
 
     def save(self) -> None:
         """Persist the record. This must happen before a phase starts."""
-        host, record = self.host, self.record
+        host = self.host
+        record = self.record
         if record.phase in (Phase.START, Phase.VERIFY):
             record = replace(record, data_untouched=False)
         if record.phase in UNDO | TERMINAL:
@@ -132,7 +135,8 @@ class Executor(Attempt):
         now: Callable[[], float] = time.time,
     ) -> None:
         super().__init__(host, key, record)
-        self.workflow, self._now = workflow(self), now
+        self.workflow = workflow(self)
+        self._now = now
 
     def run(self, *, undo: bool = False) -> AttemptResult:
         """Finish or roll back the attempt.

@@ -18,7 +18,10 @@ from modules.upgrader.host.names import keadm_log
 from modules.upgrader.redaction import log_excerpt, sanitised, with_last_log_line
 from modules.upgrader.targets import name_of
 
-BEFORE_STOP, AFTER_INSTALL, AFTER_START, AFTER_ROLLBACK = "beforeStop", "afterInstall", "afterStart", "afterRollback"
+BEFORE_STOP = "beforeStop"
+AFTER_INSTALL = "afterInstall"
+AFTER_START = "afterStart"
+AFTER_ROLLBACK = "afterRollback"
 _NOT_NOW = 75
 """`EX_TEMPFAIL` of sysexits.h."""
 
@@ -67,7 +70,8 @@ class HookRunner(Part):
     def _run(self, host: Host, point: str, hook: Hook, environment: dict[str, str]) -> None:
         plan = self.plan
         argv = command_of(host, hook, plan.backup if point == AFTER_ROLLBACK else plan.to_version, plan.image)
-        shell, good_codes = RootShell(host, "hook"), (0, _NOT_NOW) if point == BEFORE_STOP else (0,)
+        shell = RootShell(host, "hook")
+        good_codes = (0, _NOT_NOW) if point == BEFORE_STOP else (0,)
         # A unit tells this hook's processes from those that earlier hooks have left running, which the marker does not.
         variables = (
             login_environment(host.layout) | environment | ({} if shell.has_units else mark(self._marker(point)))

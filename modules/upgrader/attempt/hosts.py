@@ -84,7 +84,8 @@ def host_of(host: Host, record: Record) -> Host:
 
 def launch_keadm(host: Host, record: Record) -> None:
     """Queue keadm's unit to start after recovery, first writing a request if the attempt was manual and has none."""
-    plan, own = record.plan, host_of(host, record)
+    plan = record.plan
+    own = host_of(host, record)
     try:
         if load_request(host.layout, plan.uid, plan.attempt) is None:
             write_request(host.files, own.layout, request_of(plan, own.config))

@@ -21,7 +21,8 @@ def result_of(record: Record, installed: str, running: str = "", repair: str = "
     `to_version` is the one installed after it.
     """
     plan = record.plan
-    before, step = plan.from_version, "RollBack"
+    before = plan.from_version
+    step = "RollBack"
     if record.phase is Phase.ROLLED_BACK and record.fallback:
         return AttemptResult(
             step, True, ReasonCode.ROLLED_BACK, _explain_fallback(record, record.fallback), before, plan.backup
@@ -54,7 +55,8 @@ def _explain_fallback(record: Record, fallback: Fallback) -> str:
 def _explain_failure(record: Record, installed: str, running: str, repair: str) -> str:
     """Explain why the upgrade and the rollback failed. Each cause is shortened separately, so both remain visible."""
     advice = _advice(installed, running, repair or rollback_command(record.plan.backup, record.target))
-    first, undo = sanitised(record.reason), sanitised(record.rollback_error or "unknown")
+    first = sanitised(record.reason)
+    undo = sanitised(record.rollback_error or "unknown")
     label = "; rollback failed: " if first else "rollback failed: "
     budget = MAX_REASON - len(label) - len(advice)
     first = shortened(first, max(budget // 3, budget - len(undo)))

@@ -73,8 +73,12 @@ class KeadmRunner:
         is_untouched: Callable[["KeadmRunner", str], bool],
         notes: Callable[[Step, Record, Outcome], tuple[str, ...]] = lambda *_: (),
     ) -> None:
-        self.step, self.host, self.task = step, step.host, step.task
-        self._resume, self._is_untouched, self._notes = resume, is_untouched, notes
+        self.step = step
+        self.host = step.host
+        self.task = step.task
+        self._resume = resume
+        self._is_untouched = is_untouched
+        self._notes = notes
         self._unit = step.host.tool_unit(step.task.uid, step.task.attempt)
         self._start_error = ""
         """The error from the last start of the unit, or empty if it started."""
@@ -139,7 +143,8 @@ class KeadmRunner:
 
     def write(self, *, undo: bool, **fields: Any) -> None:
         """Write the attempt's `Request` with these further fields. A revert, once requested, is never withdrawn."""
-        host, task = self.host, self.task
+        host = self.host
+        task = self.task
         revert = task.revert or bool((earlier := self.request()) and earlier.revert)
         request = Request(
             job=task.job,

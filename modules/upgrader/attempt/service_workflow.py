@@ -69,7 +69,9 @@ class ServiceWorkflow(Part):
         amend_result: Callable[[AttemptResult], AttemptResult] = lambda result: result,
     ) -> None:
         super().__init__(attempt)
-        self.change, self.verifier, self._restorer = change, verifier, restorer
+        self.change = change
+        self.verifier = verifier
+        self._restorer = restorer
         self._fallbacks = fallbacks or Fallbacks()
         self._amend_result = amend_result
         self.hooks = HookRunner(attempt)
@@ -187,7 +189,8 @@ class ServiceWorkflow(Part):
         result = result_of(self.record, self.host.installed_or_none(), self.host.running_or_none(), repair)
         if self._is_refused and result.ok:
             # KubeEdge's report to the cloud would call it a rollback, so only the agent reports it.
-            result, self.record = replace(result, code=ReasonCode.HOOK_FAILED), replace(self.record, acknowledged=True)
+            result = replace(result, code=ReasonCode.HOOK_FAILED)
+            self.record = replace(self.record, acknowledged=True)
         result = self._amend_result(replace(result, log=self._log_of(result)))
         with contextlib.suppress(OSError):
             self._run_steps(Point.BEFORE_END)
@@ -204,7 +207,8 @@ class ServiceWorkflow(Part):
     def _service_log(self, result: AttemptResult) -> tuple[str, ...]:
         if result.ok:
             return self.record.log
-        half, latest = MAX_LOG_LINES // 2, log_excerpt(self.host.log_tail(self.host.service, MAX_LOG_LINES))
+        half = MAX_LOG_LINES // 2
+        latest = log_excerpt(self.host.log_tail(self.host.service, MAX_LOG_LINES))
         if latest == self.record.log or not self.record.log:
             return latest
         return (*self.record.log[1 - half :], "--- after the rollback ---", *latest[-half:])
@@ -295,7 +299,8 @@ class ServiceWorkflow(Part):
             if self.record.phase is Phase.START:
                 raise
             self.record = replace(self.record, rollback_error=describe_error(error))  # The service must still start.
-        services, service = self.host.services, self._stopping.service()
+        services = self.host.services
+        service = self._stopping.service()
         status = services.status(service)
         is_old_run = status.active and status.run == self.record.last_run
         if is_old_run and self.record.phase is Phase.START and self.change.applies_while_running:
@@ -310,7 +315,8 @@ class ServiceWorkflow(Part):
 
     def _reboot_if_needed(self) -> None:
         """Reboot at most once on the way forward, and at most once on the way back."""
-        record, boot = self.record, self.host.boot()
+        record = self.record
+        boot = self.host.boot()
         forward = record.phase is Phase.START
         if asked_in := record.reboot_from if forward else record.rollback_reboot_from:
             reboots.check_rebooted(self.host, asked_in)
@@ -321,7 +327,8 @@ class ServiceWorkflow(Part):
             reboots.reboot(self.host, reboots.max_wait(self.host.config), self._record_reboot)
 
     def _record_reboot(self) -> None:
-        record, boot = self.record, self.host.boot()
+        record = self.record
+        boot = self.host.boot()
         forward = record.phase is Phase.START
         record = replace(record, reboot_from=boot) if forward else replace(record, rollback_reboot_from=boot)
         # This reboot is no interruption, so the boot and the start that follow it must not be counted.

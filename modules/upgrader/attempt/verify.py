@@ -50,7 +50,9 @@ def _find_failing(
 ) -> dict[ProbeSpec, UnavailableError]:
     """Repeat the probes that fail until waiting is of no more use, and return their errors."""
     probing = host.config.probing
-    run, failed, tries = host.prober(status), dict.fromkeys(probes, UnavailableError("not run")), 0
+    run = host.prober(status)
+    failed = dict.fromkeys(probes, UnavailableError("not run"))
+    tries = 0
     while True:
         tries += 1
         failed = {probe: error for probe in failed if (error := _failure(run, probe))}
@@ -144,7 +146,9 @@ class _Health:
     """The state of the probes of one run of the service. Its methods raise RejectedError once the run has failed."""
 
     def __init__(self, host: Host, version: str, probes: Sequence[ProbeSpec], first: Status) -> None:
-        self._host, self._version, self._first = host, version, first
+        self._host = host
+        self._version = version
+        self._first = first
         self._probing = host.config.probing
         self._run = host.prober(first)
         self._due = dict.fromkeys(probes, 0.0)

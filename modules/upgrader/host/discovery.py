@@ -19,7 +19,9 @@ from modules.upgrader.host.kubernetes.rancher import Options, flag
 from modules.upgrader.host.layout import Layout
 from modules.upgrader.host.services.service import Service, ServiceManager, Unit
 
-_EDGECORE_PORT, _KUBELET_PORT, _LEASE_DURATION = 10350, 10248, 40
+_EDGECORE_PORT = 10350
+_KUBELET_PORT = 10248
+_LEASE_DURATION = 40
 _AGENT_TIMEOUT = 15.0
 _LEASE_AGE = 0.625
 """The share of a Lease's duration after which it is stale. It is renewed every quarter, so two renewals are missing."""
@@ -31,7 +33,8 @@ def resolve_paths(config: Config, services: ServiceManager) -> Config:
         return replace(config, target=_agent(config))
     if config.target.preset not in ("", presets.EDGECORE):
         return replace(config, target=_of_preset(config, services))
-    target, default = config.target, Target()
+    target = config.target
+    default = Target()
     unit = Unit()
     if not target.executable or (_is(target, presets.EDGECORE) and target.config == default.config):
         with contextlib.suppress(UnavailableError):
@@ -56,7 +59,9 @@ def _program(config: Config, unit: Unit, name: str) -> str:
 
 def _of_preset(config: Config, services: ServiceManager) -> Target:
     """Complete the target of a kubelet, K3s or RKE2 from its unit."""
-    target, unit, layout = config.target, Unit(), Layout(config)
+    target = config.target
+    unit = Unit()
+    layout = Layout(config)
     preset = presets.PRESETS.get(target.preset)
     if preset is None:  # A later release wrote the request, whose paths are already resolved.
         return target
@@ -123,7 +128,8 @@ def _server_url(options: Options, port: int, *, is_movable: bool) -> str:
 
 def _agent(config: Config) -> Target:
     """Complete the agent's own target with the control socket that its settings name."""
-    target, layout = config.target, Layout(config)
+    target = config.target
+    layout = Layout(config)
     if target.control:
         return target
     settings = read_yaml(layout.config)
@@ -159,16 +165,19 @@ def edgecore_probes(layout: Layout) -> tuple[ProbeSpec, ...]:
 
 def kubelet_files(layout: Layout, argv: Sequence[str]) -> list[Path | None]:
     """Return the configuration files of a kubelet with this command line, in the order in which it applies them."""
-    main, directory = flag(argv, "--config"), flag(argv, "--config-dir")
+    main = flag(argv, "--config")
+    directory = flag(argv, "--config-dir")
     drop_ins = sorted(layout.below(directory).rglob("*.conf")) if directory else []
     return [layout.below(main) if main else layout.config, *drop_ins]
 
 
 def kubelet_probes(layout: Layout, argv: Sequence[str]) -> tuple[ProbeSpec, ...]:
     """Return the kubelet's `/healthz`. As in the kubelet, flags outrank drop-in files, which outrank the main file."""
-    address, port = "", _KUBELET_PORT
+    address = ""
+    port = _KUBELET_PORT
     for settings in map(read_yaml, kubelet_files(layout, argv)):
-        address, port = _setting(settings, "healthzBindAddress", address), _setting(settings, "healthzPort", port)
+        address = _setting(settings, "healthzBindAddress", address)
+        port = _setting(settings, "healthzPort", port)
     given = flag(argv, "--healthz-port")
     return _healthz(flag(argv, "--healthz-bind-address") or address, int(given) if given.isdecimal() else port)
 

@@ -23,7 +23,8 @@ from modules.upgrader.host.execution import syscalls
 _T = TypeVar("_T")
 _CHUNK = 1024 * 1024
 _SYNC_TIMEOUT = 60.0
-_SYNC_THREADS, _MAX_UNSYNCED = 8, 128
+_SYNC_THREADS = 8
+_MAX_UNSYNCED = 128
 _MAX_SINGLE_SYNCS = 256
 """How many files of one block are synced singly. Syncing a whole file system also waits for other programs' writes."""
 _SMALL = 64 * 1024
@@ -137,7 +138,8 @@ class Files(files.Files):
 
     def give(self, path: Path, access: tuple[int, int, int], attributes: Attributes, mtime: int | None) -> None:
         """Give the path itself exactly this owner, group and mode, these attributes and this time. Raises OSError."""
-        found, (user, group, mode) = path.lstat(), access
+        found = path.lstat()
+        (user, group, mode) = access
         is_syncable = stat.S_ISREG(found.st_mode) or stat.S_ISDIR(found.st_mode)
         descriptor = os.open(path, (os.O_RDONLY if is_syncable else os.O_PATH) | os.O_NOFOLLOW | os.O_CLOEXEC)
         file = descriptor if is_syncable else path
@@ -203,7 +205,8 @@ class _BackgroundSyncs:
     """Syncs the first files in threads, so that the file system can combine the syncs, and the rest all at once."""
 
     def __init__(self, pool: ThreadPoolExecutor) -> None:
-        self._pool, self.thread = pool, threading.get_ident()
+        self._pool = pool
+        self.thread = threading.get_ident()
         self._running: deque[Future[None]] = deque()
         self._count = 0
         self._file_systems: dict[int, Path] = {}
@@ -312,7 +315,8 @@ def _copy_content(source: int, target: int) -> None:
         except OSError as error:
             if error.errno == errno.ENXIO:  # The rest is a hole.
                 break
-            start, end = end, size
+            start = end
+            end = size
         _copy_range(source, target, start, end)
     if os.fstat(target).st_size < size:
         os.ftruncate(target, size)

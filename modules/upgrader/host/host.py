@@ -149,7 +149,8 @@ class Host:
         Its health is observed now, unless `healthy` says what the caller has observed.
         """
         healthy = self.is_healthy() if healthy is None else healthy
-        unit, source = self.services.unit(self.service), self.replaced_executable(self.status())
+        unit = self.services.unit(self.service)
+        source = self.replaced_executable(self.status())
         return make_backup(self.files, self.layout, version, unit, source=source, healthy=healthy, attempt=attempt)
 
     def is_healthy(self, probes: Sequence[ProbeSpec] | None = None) -> bool:
@@ -210,7 +211,8 @@ class Host:
             return script.replaced_file(status.pid, self.layout.executable) if self.runs_program(status) else None
         if self.runs_program(status):
             return None
-        source, installed = Path(f"/proc/{status.pid}/exe"), view.real(self.layout.executable)
+        source = Path(f"/proc/{status.pid}/exe")
+        installed = view.real(self.layout.executable)
         with contextlib.suppress(OSError):
             running = source.readlink()  # The kernel appends " (deleted)" to the name of a replaced file.
             if running.parent == installed.parent and running.name.startswith(installed.name):

@@ -152,7 +152,8 @@ def _aside(path: Path) -> Path:
 
 def _is_still(path: Path, descriptor: int) -> bool:
     try:
-        named, ours = path.stat(follow_symlinks=False), os.fstat(descriptor)
+        named = path.stat(follow_symlinks=False)
+        ours = os.fstat(descriptor)
     except FileNotFoundError:
         return False
     return (named.st_dev, named.st_ino) == (ours.st_dev, ours.st_ino)

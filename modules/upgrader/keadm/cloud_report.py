@@ -28,7 +28,8 @@ _NO_CHECK_TIME = 0x200000
 """OpenSSL's X509_V_FLAG_NO_CHECK_TIME."""
 _REQUEST_TIMEOUT = 15.0
 """The timeout of one request in seconds. The cloud responds within 10."""
-_INITIAL_BACKOFF, _MAX_BACKOFF = 0.5, 10.0
+_INITIAL_BACKOFF = 0.5
+_MAX_BACKOFF = 10.0
 _MAX_RESPONSE = 4096
 
 
@@ -75,9 +76,11 @@ def body_of(node: str, plan: Plan, result: AttemptResult) -> ResultBody:
         status = "upgrade_success"
     else:
         status = f"upgrade_failed_rollback_{'success' if result.ok else 'failed'}"
-    before, target = plan.from_version, plan.to_version
+    before = plan.from_version
+    target = plan.to_version
     if plan.is_rollback and not plan.operation.is_rollback_job:  # It undoes the job's upgrade.
-        before, target = plan.backup, plan.from_version
+        before = plan.backup
+        target = plan.from_version
     return ResultBody(
         upgrade_id=plan.job,
         history_id=f"{plan.uid}.{plan.attempt}",
@@ -102,7 +105,8 @@ def post_result(host: Host, plan: Plan, result: AttemptResult, *, now: Callable[
         keadm_log.info("not reporting the result to the cloud: %s", error)
         return False
     body = msgspec.json.encode(body_of(identity.node, plan, result))
-    end, backoff = time.monotonic() + host.config.cloud.timeout, _INITIAL_BACKOFF
+    end = time.monotonic() + host.config.cloud.timeout
+    backoff = _INITIAL_BACKOFF
     while True:
         reply = post(identity, body, min(_REQUEST_TIMEOUT, max(0.1, end - time.monotonic())), host.config.proxy)
         if is_final(reply.status):
@@ -145,7 +149,9 @@ def post(identity: Identity, body: bytes, timeout: float, configured_proxy: str 
     """Send one request without following redirects. Status 0 means no response."""
     import httpx  # noqa: PLC0415 - an upgrade without a job does not need it
 
-    url, headers, through = f"{identity.url}/nodeupgrade", {"Content-Type": "application/json"}, None
+    url = f"{identity.url}/nodeupgrade"
+    headers = {"Content-Type": "application/json"}
+    through = None
     try:
         through = proxy.for_hub(url, configured_proxy)
         with (

@@ -112,7 +112,8 @@ def rollback(arguments: argparse.Namespace, config: Config) -> int:
 
 def backup(arguments: argparse.Namespace, config: Config) -> int:
     """Run `keadm backup edge`."""
-    host, installed = Host(config), "unknown"
+    host = Host(config)
+    installed = "unknown"
     if arguments.dry_run:
         return _print_dry_run(dry_run.backup(host))
     with lock_host(host, "BackUp"):
@@ -174,7 +175,8 @@ def _print_dry_run(steps: list[str]) -> int:
 def upgrade_by_request(path: Path) -> int:
     """Run `keadm upgrade edge --request`, with the settings in the request."""
     request, config = read_request(path)
-    host, key = Host(config), attempt_key(request.uid, request.attempt)
+    host = Host(config)
+    key = attempt_key(request.uid, request.attempt)
     record = load_record(host.layout, key)
     if record is None or record.result is None or not record.reported or is_revert_pending(request, record):
         try:

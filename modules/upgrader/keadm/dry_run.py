@@ -156,7 +156,8 @@ def config_update(host: Host, fields: dict[str, str]) -> list[str]:
     from modules.upgrader.kinds.configuration import location, plan, planning  # noqa: PLC0415 - kinds load on demand
 
     _check_free(host)
-    config, version = plan.ConfigPlan(fields=fields, location=location.locate(host)), host.current().version
+    config = plan.ConfigPlan(fields=fields, location=location.locate(host))
+    version = host.current().version
     planning.check_host(host, config)
     found = planning.preview(host, config, version)
     lines = [f"  {line}" for line in found.lines]

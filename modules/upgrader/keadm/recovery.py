@@ -52,7 +52,8 @@ def trigger(environment: Mapping[str, str]) -> Trigger:
 
 def command(arguments: argparse.Namespace, config: Config) -> int:
     """Run `keadm recover edge`. Raises Busy while another keadm holds the host lock."""
-    host, why = Host(config), trigger(os.environ)
+    host = Host(config)
+    why = trigger(os.environ)
     if why is Trigger.BOOT:
         _marker(os.environ["RUNTIME_DIRECTORY"]).touch()
         if not _target_is_running(host):
@@ -80,7 +81,8 @@ def _target_is_running(host: Host) -> bool:
 
 def at_boot(host: Host) -> int:
     """Run the on-disk phases of unfinished attempts, then queue keadm's units. Errors must not stop the boot."""
-    code, found = EXIT_OK, open_records(host.layout)
+    code = EXIT_OK
+    found = open_records(host.layout)
     if host.layout.etc.is_dir():  # Otherwise nothing has ever run here, and the lock cannot be created.
         code = _recover_all(host, found)
     for record in found.values():

@@ -57,7 +57,8 @@ def _control_group() -> str:
 
 
 def _wait_for_result(host: Host, plan: Plan) -> AttemptResult:
-    unit, key = host.tool_unit(plan.uid, plan.attempt), attempt_key(plan.uid, plan.attempt)
+    unit = host.tool_unit(plan.uid, plan.attempt)
+    key = attempt_key(plan.uid, plan.attempt)
     alive = time.monotonic()
     while True:
         holder = current_holder(host.layout.lock)

@@ -103,7 +103,8 @@ def kind_of(layout: Layout, goal: Goal) -> Kind:
 
 def workflow_of(attempt: Attempt) -> Workflow:
     """Return the workflow of the attempt's kind, for the executor."""
-    layout, plan = attempt.host.layout, attempt.record.plan
+    layout = attempt.host.layout
+    plan = attempt.record.plan
     restorer = Restorer()
     if plan.changes_program and all_records(layout, "ConfigUpdate"):
         from modules.upgrader.kinds.configuration.later_settings import LaterSettings

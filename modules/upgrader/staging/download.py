@@ -20,7 +20,8 @@ from modules.upgrader.staging.images.fetch import PartlyRejectedError
 
 REPORT_INTERVAL = 15.0
 """The minimum seconds between two reports of the bytes received. Each report costs the cloud a status write."""
-_INITIAL_BACKOFF, _MAX_BACKOFF = 5.0, 60.0
+_INITIAL_BACKOFF = 5.0
+_MAX_BACKOFF = 60.0
 _T = TypeVar("_T")
 
 
@@ -32,7 +33,9 @@ class Download:
     ) -> None:
         self._read = Counter() if read is None else read
         """The bytes read by kind of source, and the deltas by result. This download adds to both."""
-        self._host, self._timeout, self._report = host, timeout, report
+        self._host = host
+        self._timeout = timeout
+        self._report = report
         self._interval = min(REPORT_INTERVAL, timeout / 3)
         self._done = self._total = 0
         self._furthest: Counter[int] = Counter()
@@ -75,7 +78,9 @@ class Download:
         now = anyio.current_time()
         if done > self._furthest[total]:
             self._furthest[total] = done
-            self._done, self._total, self._progress_at = done, total, now
+            self._done = done
+            self._total = total
+            self._progress_at = now
         if now - self._reported_at >= self._interval:
             self._reported_at = now
             self._report(f"downloading{self._bytes(': ')}{self._limit()} (try {self._tries})")

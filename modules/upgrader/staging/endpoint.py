@@ -17,7 +17,8 @@ from modules.upgrader.host.layout import Layout
 from modules.upgrader.staging.images.runtime.files import RuntimeFiles, load_yaml
 from modules.upgrader.targets import Targets
 
-_CONTAINERD, _K3S = "/run/containerd/containerd.sock", "/run/k3s/containerd/containerd.sock"
+_CONTAINERD = "/run/containerd/containerd.sock"
+_K3S = "/run/k3s/containerd/containerd.sock"
 _K3S_DOCKER = "/run/k3s/cri-dockerd/cri-dockerd.sock"
 _USUAL = (_K3S, _CONTAINERD, "/run/crio/crio.sock", "/run/cri-dockerd.sock")
 _FLAGS = ("image-service-endpoint", "container-runtime-endpoint")
@@ -72,20 +73,25 @@ def _programs(config: Config) -> Iterator[tuple[str, Host]]:
 
 def _of(kind: str, host: Host, running: Sequence[str]) -> Endpoint:
     """Read a program's settings. K3s rewrites its own command line, so the unit's counts too."""
-    layout, argv = host.layout, tuple(running)
+    layout = host.layout
+    argv = tuple(running)
     with contextlib.suppress(UnavailableError):
         argv = (*host.services.unit(host.service).argv, *running)
     if kind == presets.EDGECORE:
-        given, default = [_setting(layout, [layout.config], path) for path in _OF_EDGECORE], _CONTAINERD
+        given = [_setting(layout, [layout.config], path) for path in _OF_EDGECORE]
+        default = _CONTAINERD
     elif kind in presets.KUBELETS:
         files = kubelet_files(layout, argv)
         pairs = zip(_FLAGS, _FIELDS, strict=True)
-        given, default = [flag(argv, f"--{one}") or _setting(layout, files, key) for one, key in pairs], _CONTAINERD
+        given = [flag(argv, f"--{one}") or _setting(layout, files, key) for one, key in pairs]
+        default = _CONTAINERD
     else:
         options = Options(layout.config, argv)
         has_docker = "--docker" in argv or is_true(options.get("docker"))
-        given, default = [options.get(one) for one in _FLAGS], _K3S_DOCKER if has_docker else _K3S
-    address, name = next(filter(None, given), default), host.service.name
+        given = [options.get(one) for one in _FLAGS]
+        default = _K3S_DOCKER if has_docker else _K3S
+    address = next(filter(None, given), default)
+    name = host.service.name
     if not (path := address.removeprefix("unix://")).startswith("/"):
         raise RejectedError(f"{name} uses the runtime at {address[:100]}, but only a unix:// socket is supported")
     return Endpoint(layout.below(path), f"which {name} uses", host.config.target.data_dir)

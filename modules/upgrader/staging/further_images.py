@@ -77,7 +77,8 @@ def _need(host: Host, version: str, image: Tagged) -> str:
 
 def _disk_space(host: Host, version: str, size: int) -> list[DiskSpace]:
     """Return what the layers, the archive and the runtime's copy need. Two of them exist at a time."""
-    layout, reserve = host.layout, host.config.limits.reserve_bytes
+    layout = host.layout
+    reserve = host.config.limits.reserve_bytes
     places = (layout.state, layout.etc, *filter(None, [layout.images_dir]))
     needs = {"image": 2 * size - stager.downloaded_bytes(layout.download(version)), "reserve": reserve}
     return [DiskSpace(str(place), resources.disk_free(place), needs) for place in places]

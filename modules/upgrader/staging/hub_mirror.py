@@ -22,7 +22,8 @@ def remember(config: Config, mirror: HubMirror | None) -> None:
     """Store the announcement, or forget it if the hub has no mirror. Blocks. Raises OSError."""
     if mirror == read_json(_path(config), HubMirror):
         return
-    files, path = Files(), _path(config)
+    files = Files()
+    path = _path(config)
     if mirror is None:
         files.discard(path)
     else:

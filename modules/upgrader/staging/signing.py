@@ -21,11 +21,13 @@ def requires_signature(images: Images, image: str) -> bool:
 
 def signers_of(images: Images, image: str) -> tuple[Signers, ...]:
     """Return the keys of each entry that matches the image. Blocks. Raises RejectedError if a key cannot be used."""
-    repository, found = parse_repository(image), []
+    repository = parse_repository(image)
+    found = []
     for pattern, files in images.signatures.items():
         if not _applies(pattern, repository):
             continue
-        setting, keys = f"upgrader.images.signatures[{pattern}]", []
+        setting = f"upgrader.images.signatures[{pattern}]"
+        keys = []
         for file in files:
             try:
                 with Path(file).open("rb") as opened:

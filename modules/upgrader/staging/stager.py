@@ -159,7 +159,9 @@ async def stage(host: Host, request: ImageRequest, access: Access | None = None)
     The directory is built under a temporary name, so an error or power loss during extraction leaves the previous one
     intact. Raises RejectedError, UnavailableError or OSError.
     """
-    layout, images, directory = host.layout, host.config.images, host.layout.upgrade(request.version)
+    layout = host.layout
+    images = host.config.images
+    directory = host.layout.upgrade(request.version)
     temporary = directory.with_name(f".{directory.name}.new")
     await anyio.to_thread.run_sync(host.files.remove_tree, temporary)
     program = temporary / layout.staged_program
@@ -302,7 +304,8 @@ def extracted_digests(layout: Layout) -> set[str]:
 
 def sources_of(config: Config, request: ImageRequest) -> list[Source]:
     """Return the image's sources in the order in which they are tried. Blocks."""
-    images, root = config.images, Path(config.root)
+    images = config.images
+    root = Path(config.root)
     sources: list[Source] = []
     if images.layout:
         sources.append(LayoutSource(directory=Path(images.layout)))
@@ -344,7 +347,8 @@ def disk_space(host: Host, version: str, image: int) -> list[DiskSpace]:
     """
     times = 2 if image else 1  # The extracted copy, and a temporary one while the binary is replaced.
     image = max(0, image - downloaded_bytes(host.layout.download(version)))
-    layout, reserve = host.layout, host.config.limits.reserve_bytes
+    layout = host.layout
+    reserve = host.config.limits.reserve_bytes
     keadm = layout.keadm.stat().st_size if layout.is_kubeedge and is_upstream_keadm(layout.keadm) else 0
     beside = sum(
         path.stat().st_size if path.is_file() else size_of_tree(path) for path in _installed_companions(layout)
@@ -442,7 +446,8 @@ def read_build(layout: Layout, version: str) -> Build | None:
 
 
 def _build_of(staged: Extracted, architecture: str) -> Build:
-    manifest, index = staged.manifest_digest or "", staged.index_digest or ""
+    manifest = staged.manifest_digest or ""
+    index = staged.index_digest or ""
     return Build(architecture=architecture, program=_content(staged), manifest=manifest, index=index)
 
 

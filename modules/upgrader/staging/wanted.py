@@ -20,7 +20,8 @@ def kubeadm_programs(layout: Layout) -> tuple[str, ...]:
 
 def wanted_files(host: Host, program: Path) -> tuple[WantedFile, ...]:
     """Return the files to extract. The program goes to `program`, and the others next to it."""
-    target, layout = host.config.target, host.layout
+    target = host.config.target
+    layout = host.layout
     if layout.packages:
         return (WantedFile(path=PACKAGES_IN_IMAGE, to=program, policy="any", directory=True),)
     beside = PurePosixPath(target.image_path).parent
@@ -43,8 +44,10 @@ def wanted_files(host: Host, program: Path) -> tuple[WantedFile, ...]:
 
 
 def _program(host: Host, to: Path) -> tuple[WantedFile, ...]:
-    target, layout = host.config.target, host.layout
-    path, is_default = target.image_path, target.image_path == target.executable and not target.preset
+    target = host.config.target
+    layout = host.layout
+    path = target.image_path
+    is_default = target.image_path == target.executable and not target.preset
     if layout.directory:
         release = RELEASE_IN_IMAGE if is_default else path
         relative = layout.executable.relative_to(layout.directory)
@@ -54,7 +57,8 @@ def _program(host: Host, to: Path) -> tuple[WantedFile, ...]:
     if layout.link is None:
         others = (*_built_places(path), f"{PROGRAMS_IN_IMAGE}/{layout.target}") if is_default else ()
         return (WantedFile(path=path, alternatives=others, to=to, mode=0o755, policy=target.format),)
-    path, inside = RELEASE_IN_IMAGE if is_default else path, layout.executable.relative_to(layout.link)
+    path = RELEASE_IN_IMAGE if is_default else path
+    inside = layout.executable.relative_to(layout.link)
     started = WantedFile(path=f"{path}/{inside}", to=to / inside, mode=0o755, policy=target.format)
     return started, WantedFile(path=path, to=to, policy="any", directory=True)
 

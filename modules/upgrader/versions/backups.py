@@ -63,7 +63,8 @@ class Backups(Part):
 
     def observe(self) -> Observed:
         """Compare the installed program with the plan's old and new one."""
-        digest, plan = self.host.program.digest(), self.plan
+        digest = self.host.program.digest()
+        plan = self.plan
         return Observed(old=bool(digest) and digest == plan.old_digest, new=bool(digest) and digest == plan.new_digest)
 
     def check_upgrade(self) -> None:
@@ -83,7 +84,8 @@ class Backups(Part):
 
     def prepare_upgrade(self) -> None:
         """Provide the images that the new version needs, and back up the old one."""
-        plan, key = self.plan, self.attempt.key
+        plan = self.plan
+        key = self.attempt.key
         further_images.install(self.host, plan.to_version, plan.timeout or MANUAL_LIMIT)
         if writer := self._backup_of_job():
             writer.update(covered.ROLES, stopped=False, source=self.host.replaced_executable(self.host.status()))
@@ -115,7 +117,8 @@ class Backups(Part):
 
     def _begin(self, backup: Backup) -> BackupWriter:
         host = self.host
-        unit, source = host.services.unit(host.service), host.replaced_executable(host.status())
+        unit = host.services.unit(host.service)
+        source = host.replaced_executable(host.status())
         return BackupWriter.begin(self.files, self.layout, backup, unit, source)
 
     def _begin_replaced(self) -> BackupWriter | None:
@@ -148,7 +151,8 @@ class Backups(Part):
 
     def _catch_up(self) -> None:
         """Copy what has changed during the first copy and the hooks, so that little is left for the downtime."""
-        writer, self._writer = self._writer, None
+        writer = self._writer
+        self._writer = None
         if writer:
             try:
                 writer.unit = self.host.services.unit(self.host.service)
@@ -173,10 +177,12 @@ class Backups(Part):
 
     def _complete_backup(self) -> None:
         """Bring the backup to the state in which the old version has left its files."""
-        plan, section = self.plan, self.record.section(VersionSection)
+        plan = self.plan
+        section = self.record.section(VersionSection)
         # When this phase is repeated, an interrupted provider or kubeadm may have changed the settings.
         is_touched = section.saved != RUNNING and (self.layout.runs_kubeadm or not is_builtin(plan))
-        writer, self._writer = self._writer or self._reopen(), None
+        writer = self._writer or self._reopen()
+        self._writer = None
         if writer is None:  # An earlier release has begun this attempt.
             if is_touched and not self.layout.database:
                 return
@@ -196,7 +202,9 @@ class Backups(Part):
 
         A rollback that keeps the data is cancelled in any case.
         """
-        writer, self._writer, problem = self._writer, None, "the disk is full"
+        writer = self._writer
+        self._writer = None
+        problem = "the disk is full"
         try:
             if writer := writer or self._begin_replaced():
                 writer.update(_ALL_BUT_PROGRAM, stopped=True)
@@ -223,7 +231,8 @@ class Backups(Part):
         """Restore the backup."""
         names = (*self.record.section(VersionSection).restored, backup_to_restore(self.layout, self.record).name)
         self.record = self.record.with_section(VersionSection, restored=tuple(dict.fromkeys(names)))
-        known, self._writer = self._writer.saver.known_digests() if self._writer else {}, None
+        known = self._writer.saver.known_digests() if self._writer else {}
+        self._writer = None
         Restore(self.attempt, known).run(with_program=with_program)
 
     def _prune(self) -> None:
@@ -264,7 +273,8 @@ class VersionVerifier(Part):
             )
 
     def verify_old(self, on_active: Callable[[], None]) -> None:
-        plan, probes = self.plan, self.record.probes
+        plan = self.plan
+        probes = self.record.probes
         # The agent that ran before is right even if the cloud is down.
         if not plan.is_rollback or plan.operation.is_revert:
             probes = tuple(probe for probe in probes if probe.kind != CONNECTED)

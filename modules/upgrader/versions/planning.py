@@ -94,7 +94,8 @@ def _reopen_for_rollback(host: Host, record: Record) -> Record:
 
 def _begin_rollback(host: Host, record: Record) -> Record:
     """Return the record at the start of a rollback, or at a terminal phase if the host must not be touched."""
-    plan, status = record.plan, host.services.status(host.service)
+    plan = record.plan
+    status = host.services.status(host.service)
     installed = host.installed_or_none()
     if installed and not same(installed, plan.to_version):
         if not same(installed, plan.from_version):

@@ -46,7 +46,8 @@ def replace_program(host: Host, plan: Plan) -> Plan:
     else:
         _run_provider(host, plan)
         host.files.sync_all()  # The binary must be durable before the record says it is installed.
-        found, expected = host.program.digest(), "the program of the image that was checked"
+        found = host.program.digest()
+        expected = "the program of the image that was checked"
         if found == plan.old_digest != plan.new_digest:
             raise RejectedError(f"{plan.tool} exited successfully but did not replace the program")
     if plan.new_digest and found != plan.new_digest:

@@ -34,7 +34,8 @@ def prune_versions(host: Host, ended: Plan) -> None:
     that an undo restores, and directories without a Beehive manifest.
     """
     needed = {ended.from_version, ended.to_version, ended.backup} | _needed_versions(host)
-    layout, good = host.layout, last_known_good(host.layout)
+    layout = host.layout
+    good = last_known_good(host.layout)
     _remove_versions(host.files, layout.upgrades, versions_to_delete(list_versions(layout.upgrades), needed))
     _remove_versions(
         host.files, layout.backups, versions_to_delete(list_versions(layout.backups), needed | good | _way_back(layout))

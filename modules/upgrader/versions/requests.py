@@ -84,7 +84,8 @@ def _request_rollback(keadm: KeadmRunner) -> AttemptResult | None:
 
 def _request_revert(keadm: KeadmRunner) -> AttemptResult | None:
     """Persist the request to roll back a success. Return a result instead if nothing shows what to restore."""
-    record, request = keadm.record(), keadm.request()
+    record = keadm.record()
+    request = keadm.request()
     if not needs_revert(request, record):
         return None
     origin = record.plan.from_version if record else request.from_version if request else ""
@@ -99,7 +100,8 @@ def _request_revert(keadm: KeadmRunner) -> AttemptResult | None:
 
 def _resume(keadm: KeadmRunner, undo: bool) -> bool:
     """Start keadm again if it has begun this attempt or is to revert it, and return whether that is so."""
-    record, request = keadm.record(), keadm.request()
+    record = keadm.record()
+    request = keadm.request()
     if record:
         with contextlib.suppress(OSError):  # On a full disk, the earlier request still lets keadm continue.
             _write(keadm, record.plan.from_version, record.plan.new_digest, undo=undo)

@@ -2,7 +2,8 @@
 
 from msgspec import Struct
 
-RUNNING, STOPPED = "running", "stopped"
+RUNNING = "running"
+STOPPED = "stopped"
 
 
 class VersionSection(Struct, frozen=True):

@@ -21,7 +21,8 @@ from modules.upgrader.host.kubernetes.rancher import Options
 from modules.upgrader.host.names import keadm_log
 from modules.upgrader.host.pathset.database import copy_database
 
-ETCD, _SQLITE = "server/db/etcd/member", "server/db/state.db"
+ETCD = "server/db/etcd/member"
+_SQLITE = "server/db/state.db"
 _SQLITE_COPY = "server/db/snapshots/pre-upgrade-state.db"
 
 
@@ -50,7 +51,8 @@ def take_snapshot(host: Host, timeout: float) -> str:
     """
     if not host.config.target.snapshot:
         return ""
-    note, data = "", host.layout.data_dir
+    note = ""
+    data = host.layout.data_dir
     if data is None or (data / ETCD).is_dir():
         note = _run_command(host, timeout)
     elif (data / _SQLITE).is_file():
@@ -64,7 +66,8 @@ def take_snapshot(host: Host, timeout: float) -> str:
 
 
 def _run_command(host: Host, timeout: float) -> str:
-    layout, status = host.layout, host.services.status(host.service)
+    layout = host.layout
+    status = host.services.status(host.service)
     if not (status.active and status.pid):  # The server itself writes the snapshot, and the upgrade may be its repair.
         return f"no snapshot was taken, because {host.service.name} was not running"
     values = {"executable": str(layout.executable), "dataDir": str(layout.data_dir or ""), "root": str(layout.root)}
@@ -82,7 +85,8 @@ def _run_command(host: Host, timeout: float) -> str:
             f"the snapshot of the datastore failed: no new file is in {directories[0]}; "
             f"see journalctl -u {host.service.name}"
         )
-    path, note = max(written)[1], _note_file(host, host.current().version)
+    path = max(written)[1]
+    note = _note_file(host, host.current().version)
     host.files.directory(note.parent)
     host.files.replace(note, msgspec.json.encode(Snapshot(str(path), cluster_version(layout.data_dir / ETCD))))
     return f"a snapshot of the datastore was taken: {path}"

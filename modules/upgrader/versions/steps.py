@@ -79,7 +79,9 @@ def version_kind(installer: Installer, workflow: Callable[[Attempt, Restorer], W
 
 
 async def _check(installer: Installer, step: Step) -> Outcome:
-    spec, version, host = step.task.spec, step.version, step.host
+    spec = step.task.spec
+    version = step.version
+    host = step.host
     await anyio.to_thread.run_sync(host.refresh)
     if begun := await _already_begun(step):
         return begun
@@ -135,14 +137,17 @@ async def _already_begun(step: Step) -> Outcome | None:
 
 def _check_version(step: Step) -> tuple[str, CheckFailure | None]:
     """Return the version that counts on this host, and the reason not to change it, if there is one."""
-    spec, host = step.task.spec, step.host
+    spec = step.task.spec
+    host = step.host
     if spec.from_backup:  # The current version may be broken, or not run at all.
         if why := datastore.summary(host, step.version):
             raise RejectedError(why)
-        current, failure = host.current_or_none(), None
+        current = host.current_or_none()
+        failure = None
     else:
         preflight.check_service(host)
-        current, failure = host.current(), check_tool(spec.upgrade_tool, host.config.providers)
+        current = host.current()
+        failure = check_tool(spec.upgrade_tool, host.config.providers)
     if failure or not current.version:
         return current.version, failure
     downgrade = spec.allow_downgrade or spec.from_backup
@@ -169,14 +174,16 @@ def _check_paths(step: Step) -> list[str]:
 
 def _clean_up(step: Step, installed: str) -> None:
     """Delete leftovers of earlier attempts before measuring, or a disk filled by them would fail every check."""
-    host, version = step.host, step.task.spec.version
+    host = step.host
+    version = step.task.spec.version
     with contextlib.suppress(Busy, OSError), take_lock(host.layout.lock, step.holder()):
         sweep(host, version)
         prune_staged(host, installed, version)
 
 
 async def _stage(step: Step, version: str) -> CheckFailure | None:
-    host, spec = step.host, step.task.spec
+    host = step.host
+    spec = step.task.spec
     await anyio.to_thread.run_sync(preflight.check_replaceable, host)
     await anyio.to_thread.run_sync(restorable.check_paths, host)
     check_signable(host, spec.upgrade_tool, spec.image)

@@ -52,7 +52,8 @@ def unrestored_data(layout: Layout, backup: Backup) -> Data | None:
 
 def copy_beside(layout: Layout, key: str, record: Record, backup: Backup) -> Data | None:
     """Return the copy of the database that an earlier release has taken for this attempt, if it is intact."""
-    digest, copy = record.section(VersionSection).saved_database, layout.saved_database(key)
+    digest = record.section(VersionSection).saved_database
+    copy = layout.saved_database(key)
     if not (layout.database and digest and digest_of(copy) == digest):
         return None
     access = saved.access if (saved := backup.file("database")) else None
@@ -67,7 +68,8 @@ def describe_copy(since: float) -> str:
 
 def prune_unrestored(files: Files, layout: Layout, ended: Record, *, restored: bool) -> None:
     """Delete the data that the attempt has made obsolete. `restored` means that only the service's start failed."""
-    section, records = ended.section(VersionSection), all_records(layout)
+    section = ended.section(VersionSection)
+    records = all_records(layout)
     failed = is_reverted(ended.plan) or ended.fallback or (ended.phase is Phase.ROLLBACK_FAILED and not restored)
     if ended.plan.keeps_data:  # It has not restored the data that a failed rollback left.
         return

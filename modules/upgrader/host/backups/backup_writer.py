@@ -62,7 +62,10 @@ class BackupWriter:
     """One backup. The methods raise RejectedError if something cannot be saved, UnavailableError or OSError."""
 
     def __init__(self, files: Files, layout: Layout, directory: Path, backup: Backup, unit: Unit) -> None:
-        self._files, self._layout, self.unit, self.backup = files, layout, unit, backup
+        self._files = files
+        self._layout = layout
+        self.unit = unit
+        self.backup = backup
         self.saver = Saver(files, directory, backup.paths)
         self._names = {
             one.path: one.copy for one in self.saver.entries.values() if not one.copy.startswith(f"{COPIES}/")
@@ -92,7 +95,8 @@ class BackupWriter:
 
     def update(self, roles: Collection[str], *, stopped: bool, source: Path | None = None) -> bool:
         """Copy what has changed in these roles, atomically, and return whether anything has."""
-        layout, saver = self._layout, self.saver
+        layout = self._layout
+        saver = self.saver
         disk = covered.disk_of(layout)
         if stopped:  # After a power cut, a volume that is not mounted yet must not be saved as empty.
             check_places(disk, saver.listing)
@@ -120,7 +124,8 @@ class BackupWriter:
 
     def publish(self, path: Path) -> Backup:
         """Make the draft the backup at `path`, which must be inside the backup directory."""
-        files, layout = self._files, self._layout
+        files = self._files
+        layout = self._layout
         with self._dropping_draft():
             number = next_number((*layout.backups.glob(f"[!.]*/{MANIFEST}"), layout.last_good / MANIFEST))
             self.backup = replace(self.backup, number=number)
@@ -134,8 +139,11 @@ class BackupWriter:
 
     def _vacate(self, path: Path) -> None:
         """Remove the older backup, but keep data that is yet to be restored, and a rollback point if this is none."""
-        files, layout = self._files, self._layout
-        old, good, kept = read_manifest(path), read_manifest(layout.last_good), None
+        files = self._files
+        layout = self._layout
+        old = read_manifest(path)
+        good = read_manifest(layout.last_good)
+        kept = None
         is_good = old and old.is_rollback_point and not old.replaced and (good is None or good.number <= old.number)
         if is_good and not self.backup.is_rollback_point:
             kept = layout.last_good
@@ -162,7 +170,8 @@ class BackupWriter:
 
     def _name_program(self, disk: Disk) -> None:
         layout = self._layout
-        real, copy = disk.real(layout.origin(layout.link or layout.executable)), self.saver.directory / layout.program
+        real = disk.real(layout.origin(layout.link or layout.executable))
+        copy = self.saver.directory / layout.program
         for path in walk(copy) if layout.link else (copy,):
             self._names[str(real / path.relative_to(copy))] = str(path.relative_to(copy.parent))
 
@@ -190,7 +199,8 @@ class BackupWriter:
 
     def _program(self, disk: Disk) -> SavedFile:
         layout = self._layout
-        origin, copy = layout.origin(layout.executable), self.saver.directory / layout.program
+        origin = layout.origin(layout.executable)
+        copy = self.saver.directory / layout.program
         if not layout.link:
             return self._saved_file("executable", origin, disk.real(origin))
         self.saver.commit()  # A file may have changed since the directory was copied.

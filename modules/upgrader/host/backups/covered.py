@@ -18,11 +18,18 @@ from modules.upgrader.host.pathset.disk import Disk
 from modules.upgrader.host.pathset.model import Scope
 from modules.upgrader.host.services.service import Unit
 
-PROGRAM, TOOL, DATABASE, CONFIG, FILES = "executable", "tool", "database", "config", "files"
-UNIT, RUNTIME_UNIT, SHARED_UNIT = "unit", "runtime-unit", "shared-unit"
+PROGRAM = "executable"
+TOOL = "tool"
+DATABASE = "database"
+CONFIG = "config"
+FILES = "files"
+UNIT = "unit"
+RUNTIME_UNIT = "runtime-unit"
+SHARED_UNIT = "shared-unit"
 COMPANIONS = "companions"
 """A setting whose paths are saved with the role `FILES`."""
-DIRECTORY, RELEASE_LIST = "directory", "release-list"
+DIRECTORY = "directory"
+RELEASE_LIST = "release-list"
 """The roles of an application's directory without the paths that other roles have, and of its list of files."""
 OF_RELEASE = frozenset({PROGRAM, DIRECTORY, RELEASE_LIST})
 """The roles that the service does not write, so that they need not be saved again once it has stopped."""

@@ -21,8 +21,10 @@ def listing_of(disk: Disk, directory: Path, backup: Backup) -> Listing:
 
 def copy_of(layout: Layout, backup: Backup, path: Path) -> Path | None:
     """Return a file's copy in a version's backup of any release, if it has one. Raises RejectedError or OSError."""
-    disk, directory = covered.disk_of(layout), layout.backup(backup.version)
-    real, entries = disk.real(layout.origin(path)), entries_of(directory, listing_of(disk, directory, backup))
+    disk = covered.disk_of(layout)
+    directory = layout.backup(backup.version)
+    real = disk.real(layout.origin(path))
+    entries = entries_of(directory, listing_of(disk, directory, backup))
     return next((directory / entry.copy for entry in entries if entry.path == real and entry.is_file), None)
 
 

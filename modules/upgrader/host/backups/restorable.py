@@ -32,7 +32,9 @@ from modules.upgrader.host.pathset.places import SYSTEM_DIRECTORIES
 from modules.upgrader.host.services.service import Unit
 
 _PRIVATE = ("/tmp", "/var/tmp")  # noqa: S108 - the unit that recovers at boot has its own
-_GET_FLAGS, _IMMUTABLE, _APPEND_ONLY = 0x80086601, 0x10, 0x20
+_GET_FLAGS = 0x80086601
+_IMMUTABLE = 0x10
+_APPEND_ONLY = 0x20
 
 
 def _disk(host: Host) -> Disk:
@@ -124,7 +126,8 @@ def _check_symlinks(host: Host, disk: Disk) -> None:
 
 def _check_companion(host: Host, disk: Disk, named: str) -> None:
     """An upgrade replaces a companion as a whole, so it must hold nothing else of the service."""
-    layout, real = host.layout, disk.real(named)
+    layout = host.layout
+    real = disk.real(named)
     others = [(covered.PROGRAM, layout.origin(layout.executable)), *covered.named_paths(host.config.target)]
     kept = [disk.real(path) for role, path in others if role != covered.COMPANIONS or Path(path) != Path(named)]
     written = set(_open_for_writing(host.services.status(host.service).pid))
@@ -139,8 +142,11 @@ def _check_companion(host: Host, disk: Disk, named: str) -> None:
 
 def _problem_of_named(host: Host, disk: Disk, named: str) -> str:
     passed: set[str] = set()
-    real, layout = disk.chain(named, passed)[-1], host.layout
-    whole, kind, problem = real.removesuffix("/*") or "/", disk.type_of(real), ""
+    real = disk.chain(named, passed)[-1]
+    layout = host.layout
+    whole = real.removesuffix("/*") or "/"
+    kind = disk.type_of(real)
+    problem = ""
     link = disk.chain(layout.origin(layout.link), set()) if layout.link else []
     if link and (link[0] in passed or is_within(real, link)):
         problem = f"is below {link[0]}, which an upgrade replaces; move it out, or do not name it if releases bring it"
@@ -213,7 +219,8 @@ def _check_share(disk: Disk, path: str, status: os.stat_result, tried_owners: se
 
 def _check_flags(path: str, flags_of: Callable[[str], int], *, is_file: bool) -> None:
     """Nothing can change an immutable file, so that one never needs to be restored."""
-    flags, parent = flags_of(path), path.rpartition("/")[0] or "/"
+    flags = flags_of(path)
+    parent = path.rpartition("/")[0] or "/"
     if flags & _APPEND_ONLY or (is_file and not flags and flags_of(parent)):
         culprit = shown(path if flags else parent)
         raise RejectedError(f"{shown(path)} can be changed but not put back; run chattr -a -i on {culprit}")
@@ -308,8 +315,12 @@ def check_left_behind(host: Host, version: str) -> str:
         return "; ".join(Survey(layout, _disk(host), version).remarks())
     if not layout.link or layout.tool_link or not layout.artefact(version).is_dir():
         return ""
-    disk, status, now, left = _disk(host), host.services.status(host.service), time.time(), []
-    tree, written = disk.real(layout.origin(layout.link)), set(_open_for_writing(status.pid))
+    disk = _disk(host)
+    status = host.services.status(host.service)
+    now = time.time()
+    left = []
+    tree = disk.real(layout.origin(layout.link))
+    written = set(_open_for_writing(status.pid))
     started = now - host.age(status) + 1  # The start time is rounded, and may closely follow the installation.
     for path, role, found in covered.contents(layout, disk):
         if role != covered.PROGRAM:
@@ -346,9 +357,11 @@ def needs_keadm(host: Host) -> bool:
     """Return whether the backup is left to keadm, because it may be large or the agent's sandbox would spoil it."""
     if host.layout.directory:
         return True
-    own, count = covered.disk_of(host.layout), 0
+    own = covered.disk_of(host.layout)
+    count = 0
     for path, role, found in covered.contents(host.layout, _disk(host)):
-        seen, count = own.stat(path), count + (role in covered.NAMED)
+        seen = own.stat(path)
+        count = count + (role in covered.NAMED)
         if not (seen and os.path.samestat(seen, found)) or found.st_mode & (stat.S_ISUID | stat.S_ISGID):
             return True
         if count > MAX_NAMED_FILES or (role in covered.NAMED and stat.S_ISDIR(found.st_mode)):

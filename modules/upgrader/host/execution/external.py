@@ -65,7 +65,8 @@ def run_child(
         umask=umask,
         process_group=0,
     )
-    code, deadline = None, time.monotonic() + timeout
+    code = None
+    deadline = time.monotonic() + timeout
     try:
         while code is None and (left := deadline - time.monotonic()) > 0:
             meanwhile()
@@ -81,7 +82,8 @@ def run_child(
 
 def describe_end(finished: Finished, argv: Sequence[str], timeout: float) -> Ended:
     """Return what may be reported of a command's result."""
-    code, output = finished.code, without_values(finished.text[-_TAIL:], arguments_of(argv)).splitlines()[-20:]
+    code = finished.code
+    output = without_values(finished.text[-_TAIL:], arguments_of(argv)).splitlines()[-20:]
     if code is None:
         return Ended(None, f"timed out after {timeout:g} s", output)
     failure = f"was killed by {signal_name(-code)}" if code < 0 else f"exited with code {code}" if code else ""

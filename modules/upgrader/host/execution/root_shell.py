@@ -99,7 +99,9 @@ class RootShell:
 
     def __init__(self, host: HostParts, purpose: str, marker: Path | None = None) -> None:
         """`marker` is a directory that exists while a command runs in its unit, even if the caller has died."""
-        self._host, self._purpose, self._marker = host, purpose, marker
+        self._host = host
+        self._purpose = purpose
+        self._marker = marker
         is_real = host.layout.root == Path("/")
         self.has_units = host.config.service_manager == "systemd" and is_real and systemd.is_booted()
 
@@ -158,8 +160,10 @@ class RootShell:
         meanwhile: Callable[[], None],
     ) -> Finished:
         with contextlib.ExitStack() as opened:
-            script, code = syscalls.memory_file("script"), syscalls.memory_file("code")
-            output, presence = os.pipe(), os.pipe()
+            script = syscalls.memory_file("script")
+            code = syscalls.memory_file("code")
+            output = os.pipe()
+            presence = os.pipe()
             for descriptor in (script, code, *output, *presence):
                 opened.callback(os.close, descriptor)
             text = _SCRIPT.format(
@@ -177,7 +181,8 @@ class RootShell:
 
     def _follow(self, unit: Service, code: int, output: int, timeout: float, meanwhile: Callable[[], None]) -> Finished:
         """Collect the output until the script has written the exit code, its unit has ended, or the time is up."""
-        printed, is_gone = bytearray(), False
+        printed = bytearray()
+        is_gone = False
         began = asked = time.monotonic()
         while True:
             written = os.pread(code, 16, 0)  # This comes first, so that the read below gets the last of the output.

@@ -47,12 +47,20 @@ _FIONBIO = 0x5421
 _RELATED = {"x86_64": ("x86_64", "x86"), "aarch64": ("aarch64", "arm")}
 """A 64-bit kernel runs both kinds of program, and this process may be of the other kind than the child."""
 
-_ALLOW, _ERRNO, _MASKED_EQUAL = 0x7FFF0000, 0x00050000, 7
+_ALLOW = 0x7FFF0000
+_ERRNO = 0x00050000
+_MASKED_EQUAL = 7
 _INT = 0xFFFFFFFF
-_PR_SET_SECCOMP, _PR_SET_NO_NEW_PRIVS, _SECCOMP_MODE_FILTER = 22, 38, 2
+_PR_SET_SECCOMP = 22
+_PR_SET_NO_NEW_PRIVS = 38
+_SECCOMP_MODE_FILTER = 2
 _INSTRUCTION_SIZE = 8
-_LANDLOCK_CREATE, _LANDLOCK_ADD_RULE, _LANDLOCK_RESTRICT = 444, 445, 446
-_LANDLOCK_WRITE_FILE, _LANDLOCK_MAKE_REG, _LANDLOCK_PATH_BENEATH = 1 << 1, 1 << 8, 1
+_LANDLOCK_CREATE = 444
+_LANDLOCK_ADD_RULE = 445
+_LANDLOCK_RESTRICT = 446
+_LANDLOCK_WRITE_FILE = 1 << 1
+_LANDLOCK_MAKE_REG = 1 << 8
+_LANDLOCK_PATH_BENEATH = 1
 
 _Condition = tuple[int, int, int]
 """Index of a system call's argument, a mask, and the value that the masked argument must have."""
@@ -73,7 +81,8 @@ def confinement() -> Iterator[Callable[[], None]]:
     Everything is prepared here, so between fork and exec the function only makes system calls and takes no lock.
     """
     libc = ctypes.PyDLL(None, use_errno=True)
-    prctl, syscall = libc.prctl, libc.syscall
+    prctl = libc.prctl
+    syscall = libc.syscall
     prctl.argtypes = (ctypes.c_int, *[ctypes.c_ulong] * 4)
     with _landlock_ruleset(libc) as ruleset:
         instructions = _compile(landlock=ruleset is not None)

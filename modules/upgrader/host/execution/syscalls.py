@@ -7,12 +7,16 @@ import platform
 import signal
 from pathlib import Path
 
-_MFD_CLOEXEC, _MFD_ALLOW_SEALING = 1, 2
+_MFD_CLOEXEC = 1
+_MFD_ALLOW_SEALING = 2
 _F_ADD_SEALS = 1033
-_F_SEAL_SHRINK, _F_SEAL_GROW, _F_SEAL_WRITE = 2, 4, 8
+_F_SEAL_SHRINK = 2
+_F_SEAL_GROW = 4
+_F_SEAL_WRITE = 8
 _MEMFD_CREATE = {"x86_64": 319, "aarch64": 279}
 _SYNCFS = {"x86_64": 306, "aarch64": 267}
-_PIDFD_SEND_SIGNAL, _PIDFD_OPEN = 424, 434
+_PIDFD_SEND_SIGNAL = 424
+_PIDFD_OPEN = 434
 
 
 def memory_file(name: str) -> int:

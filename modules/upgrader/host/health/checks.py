@@ -11,7 +11,8 @@ from beehive.errors import RejectedError
 from modules.upgrader.config import Limits
 from modules.upgrader.host.health import resources
 
-KEADM, IMAGE_KEADM = "keadm", "image-keadm"
+KEADM = "keadm"
+IMAGE_KEADM = "image-keadm"
 """The built-in providers: Beehive's keadm, and the keadm that the image contains."""
 SKIP_CODES = (ReasonCode.ALREADY_AT_VERSION, ReasonCode.NEWER)
 """The codes of the checks that fail because the host needs no upgrade."""

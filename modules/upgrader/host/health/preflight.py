@@ -39,7 +39,9 @@ def check_service(host: Host) -> None:
     if host.layout.is_own and host.has_systemd:
         _check_program_file(host)
         _check_main_process(host, unit)
-    name, executable, setting = host.service.name, host.layout.executable, host.layout.setting
+    name = host.service.name
+    executable = host.layout.executable
+    setting = host.layout.setting
     other = _other_program(host)
     if unit.starts and not _starts_target(host, unit, runs_target=other == ""):
         raise RejectedError(
@@ -54,7 +56,8 @@ def check_service(host: Host) -> None:
 
 
 def _check_program_file(host: Host) -> None:
-    executable, setting = host.layout.executable, host.layout.setting
+    executable = host.layout.executable
+    setting = host.layout.setting
     try:
         with view.seen(executable).open("rb") as file:
             head = file.read(4)
@@ -180,7 +183,8 @@ def _other_program(host: Host) -> str | None:
 
 def _starts_target(host: Host, unit: Unit, *, runs_target: bool) -> bool:
     """Return whether the unit starts the target, directly or through a wrapper that names it or has executed it."""
-    layout, target = host.layout, view.real(host.layout.executable)
+    layout = host.layout
+    target = view.real(host.layout.executable)
     words = [unit.starts, *unit.argv]
     with contextlib.suppress(OSError), view.seen(layout.below(unit.starts)).open("rb") as file:
         if (head := file.read(_MAX_SCRIPT)).startswith(b"#!"):

@@ -27,7 +27,11 @@ from modules.upgrader.redaction import (
 if TYPE_CHECKING:
     from http.client import HTTPResponse
 
-HTTP, TCP, COMMAND, LEASE, CONNECTED = "http", "tcp", "command", "lease", "connected"
+HTTP = "http"
+TCP = "tcp"
+COMMAND = "command"
+LEASE = "lease"
+CONNECTED = "connected"
 _MAX_OUTPUT = 4096
 _NOT_EXECUTED = (126, 127)
 """The exit codes with which a shell or `env` says that a program is not executable, or does not exist."""
@@ -114,7 +118,8 @@ class Prober:
 
         The wall clock dates only the first reading. After that a changed value counts, so clock steps are harmless.
         """
-        value, now = _read_lease(probe), time.monotonic()
+        value = _read_lease(probe)
+        now = time.monotonic()
         if probe not in self._leases:
             written = now - (time.time() - value.timestamp())
             self._leases[probe] = value, written if self._started <= written <= now else None
@@ -160,7 +165,8 @@ def http_get(address: str, timeout: float) -> Iterator["HTTPResponse"]:
     connection = http.client.HTTPConnection(url.hostname or "", url.port or 80, timeout=timeout)
     if url.scheme == "https":
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-        context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
+        context.check_hostname = False
+        context.verify_mode = ssl.CERT_NONE
         connection = http.client.HTTPSConnection(url.hostname or "", url.port or 443, timeout=timeout, context=context)
     with contextlib.closing(connection):
         connection.request("GET", (url.path or "/") + (f"?{url.query}" if url.query else ""))

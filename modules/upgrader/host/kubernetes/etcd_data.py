@@ -10,10 +10,14 @@ from pathlib import Path
 
 _PAGE = struct.Struct("<8xHHI")  # flags, number of elements, further pages
 _META = struct.Struct("<16xI4xI4xQ24xQ")  # magic number, page size, root page, transaction
-_BRANCH, _LEAF = struct.Struct("<IIQ"), struct.Struct("<4xIII")  # offset, key size, and child page or value size
+_BRANCH = struct.Struct("<IIQ")
+_LEAF = struct.Struct("<4xIII")  # offset, key size, and child page or value size
 _BUCKET = struct.Struct("<Q8x")  # root page, or 0 if the page follows
-_MAGIC, _IS_BRANCH = 0xED0CDAED, 1
-_MAX_DEPTH, _MAX_BYTES, _TRIES = 16, 1 << 20, 3
+_MAGIC = 0xED0CDAED
+_IS_BRANCH = 1
+_MAX_DEPTH = 16
+_MAX_BYTES = 1 << 20
+_TRIES = 3
 
 
 def cluster_version(member: Path) -> tuple[int, int] | None:
@@ -46,7 +50,8 @@ class _Database:
         """Return the key's value in the tree that begins with this page, or nothing."""
         for _ in range(_MAX_DEPTH):
             flags, count, _further = _PAGE.unpack_from(page)
-            element, child = _BRANCH if flags & _IS_BRANCH else _LEAF, 0
+            element = _BRANCH if flags & _IS_BRANCH else _LEAF
+            child = 0
             for at in range(_PAGE.size, _PAGE.size + count * element.size, element.size):
                 offset, length, number = element.unpack_from(page, at)
                 end = at + offset + length

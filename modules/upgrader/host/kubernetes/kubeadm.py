@@ -12,9 +12,11 @@ from modules.upgrader.host.files import read_json, read_yaml
 from modules.upgrader.host.layout import Layout
 from modules.upgrader.host.services.service import COMMAND_ENVIRONMENT
 
-ETC, FLAGS = "/etc/kubernetes", "/var/lib/kubelet/kubeadm-flags.env"
+ETC = "/etc/kubernetes"
+FLAGS = "/var/lib/kubelet/kubeadm-flags.env"
 KUBELET_CONFIG = "/var/lib/kubelet/config.yaml"
-API_SERVER, ETCD = "kube-apiserver", "etcd"
+API_SERVER = "kube-apiserver"
+ETCD = "etcd"
 COMPONENTS = (API_SERVER, "kube-controller-manager", "kube-scheduler")
 """The static Pods that have the version of Kubernetes."""
 COMPANIONS = ("kubeadm", "kubectl")

@@ -84,7 +84,8 @@ def _check_settings(
 
 def _read_files(host: Host, invocation: Invocation, from_kubeadm: bytes | None) -> tuple[bytes | None, list[bytes]]:
     """Return the main file, if the kubelet has one, and its drop-ins in order."""
-    main, drop_ins = None, []
+    main = None
+    drop_ins = []
     if given := flag(invocation.arguments, "--config"):
         path = path_of(host, given, invocation.directory)
         is_replaced = from_kubeadm and path.resolve() == host.layout.below(kubeadm.KUBELET_CONFIG).resolve()
@@ -98,7 +99,8 @@ def _read_files(host: Host, invocation: Invocation, from_kubeadm: bytes | None) 
 @contextlib.contextmanager
 def _copies(main: bytes | None, drop_ins: Sequence[bytes]) -> Iterator[tuple[list[str], list[int]]]:
     """Yield the flags and descriptors that give the sandbox's user these files. No other user can read them."""
-    flags, descriptors = [], []
+    flags = []
+    descriptors = []
     with contextlib.ExitStack() as opened:
 
         def share(content: bytes) -> str:

@@ -31,7 +31,9 @@ class Aside:
     """One rollback's directory, in which each file has its whole path. `reserve` bytes of the disk are to stay free."""
 
     def __init__(self, files: Files, directory: Path, reserve: int) -> None:
-        self._files, self.directory, self._reserve = files, directory, reserve
+        self._files = files
+        self.directory = directory
+        self._reserve = reserve
         self._touched: set[Path] = set()
         self.is_incomplete = False
         """Whether something was given up for lack of space."""

@@ -166,7 +166,8 @@ class Differences:
 
     def _find_outside_names(self, entries: Collection[Entry]) -> dict[object, int]:
         """Return the inode of each file that also had a name outside the set, and that the set still has."""
-        names, inodes = Counter(entry.shared for entry in entries), dict[object, int]()
+        names = Counter(entry.shared for entry in entries)
+        inodes = dict[object, int]()
         for entry in entries:
             if entry.shared and entry.shared[2] > names[entry.shared]:
                 found = self.disk.stat(entry.path)

@@ -39,7 +39,8 @@ class Disk:
     """The files below `root`, as the process with the /proc directory `process` sees them."""
 
     def __init__(self, root: Path, excluded: Iterable[str] = (), process: Path = Path("/proc/self")) -> None:
-        self._root, self._process = os.path.realpath(root).rstrip("/"), process
+        self._root = os.path.realpath(root).rstrip("/")
+        self._process = process
         self._prefix = self._root if process.name == "self" else f"{process}/root{self._root}"
         self.excluded = frozenset(map(self.real, excluded))
         """The paths that no set includes. A file below one is included only if it is named."""
@@ -133,7 +134,10 @@ class Disk:
 
     def chain(self, path: str, passed: set[str]) -> list[str]:
         """Return the path and, if it is a symlink, each that it leads to. Symlinks among parents go into `passed`."""
-        chain, done, links, left = [], "", 0, _reversed_parts(path)
+        chain = []
+        done = ""
+        links = 0
+        left = _reversed_parts(path)
         while left:
             name = left.pop()
             following = done.rpartition("/")[0] if name == ".." else f"{done}/{name}"

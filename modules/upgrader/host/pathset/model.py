@@ -80,7 +80,8 @@ def entries_of(directory: Path, listing: Listing) -> Iterator[Entry]:
         return
     if digest_of(directory / listing.index) != listing.index_sha256:
         raise damaged(directory, listing.index)
-    outdated, decode = {*listing.removed, *(one.path for one in listing.entries)}, msgspec.json.Decoder(Entry).decode
+    outdated = {*listing.removed, *(one.path for one in listing.entries)}
+    decode = msgspec.json.Decoder(Entry).decode
     with (directory / listing.index).open("rb") as lines:
         for line in lines:
             if (entry := _translated(decode(line), unescaped)).path not in outdated:

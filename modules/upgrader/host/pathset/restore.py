@@ -30,7 +30,10 @@ class Restorer:
     def __init__(
         self, files: Files, found: Differences, aside: Aside, making_space: Callable[[Callable[[], None]], None]
     ) -> None:
-        self._files, self._found, self._aside, self._making_space = files, found, aside, making_space
+        self._files = files
+        self._found = found
+        self._aside = aside
+        self._making_space = making_space
         self._touched: set[str] = set()
         self._outdated = {entry.path for entry in found.wrong}
         self._sources: dict[str, Path] = {}

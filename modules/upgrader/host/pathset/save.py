@@ -42,7 +42,9 @@ MAX_SINGLE_FLUSHES = 64
 """After this many files, flushing their whole file system is quicker than going on one by one."""
 MAX_INLINE = 2000
 """The number of entries from which they are written to an index."""
-_THREADS, _BATCH, _FEW = 8, 512, 16
+_THREADS = 8
+_BATCH = 512
+_FEW = 16
 _SMALL = 1_000_000
 """The size below which threads would lose more time waiting for the interpreter than they gain."""
 
@@ -63,7 +65,8 @@ class Saver:
     """The saved set in one directory. The stored listing stays valid until the caller has replaced it."""
 
     def __init__(self, files: Files, directory: Path, listing: Listing | None = None) -> None:
-        self.directory, self.listing = directory, listing or Listing(())
+        self.directory = directory
+        self.listing = listing or Listing(())
         self.entries = {entry.path: entry for entry in entries_of(directory, self.listing)}
         self._files = files
         self._stamps: dict[str, int] = {}
@@ -122,7 +125,8 @@ class Saver:
             del self.entries[path]
             self._stamps.pop(path, None)
         self._amended |= gone
-        before, self.listing = self.listing, self._listed(disk, scopes, passed)
+        before = self.listing
+        self.listing = self._listed(disk, scopes, passed)
         if self._has_new_copies:
             self._files.sync(self.directory / COPIES)
             self._has_new_copies = False
@@ -132,7 +136,8 @@ class Saver:
 
     def commit(self) -> None:
         """Give the new copies their fixed names."""
-        waiting, self._waiting = self._waiting, []
+        waiting = self._waiting
+        self._waiting = []
         for copy in waiting:
             self._files.rename(pending(copy), copy)
         if waiting:
@@ -155,7 +160,9 @@ class Saver:
 
     def _save(self, disk: Disk, selection: Selection, path: str, role: str, *, stopped: bool) -> Entry | None:
         """Return the path's entry, or None if the running service has removed it."""
-        now, source, found = time.time_ns(), selection.sources.get(path), disk.stat(path)
+        now = time.time_ns()
+        source = selection.sources.get(path)
+        found = disk.stat(path)
         has_changed = self._stamps.pop(path, None) is not None
         try:
             if not source and not (found and stat.S_ISREG(found.st_mode)):
@@ -171,7 +178,8 @@ class Saver:
             found = _status_of_file(descriptor, path)
             if not (source or _is_in_place(descriptor, disk.at(path), stopped=stopped)):
                 return None
-            entry, name = entry_of(path, role, found, attributes_of(descriptor)), selection.names.get(path, "")
+            entry = entry_of(path, role, found, attributes_of(descriptor))
+            name = selection.names.get(path, "")
             if path == selection.sqlite and (not stopped or database.has_log(disk.at(path))):
                 return self._store(entry, name, lambda to: database.write_copy(self._files, Path(disk.at(path)), to))
             if _is_settled(disk, path, found, now) and not (stopped and has_changed):  # A flush adds to the downtime.
@@ -210,7 +218,8 @@ class Saver:
         """Return the entry with a copy that already has this content, if there is one."""
         old = self.entries.get(entry.path)
         if old and old.copy and (old.copy == name if name else old.copy.startswith(f"{COPIES}/")):
-            name, digest = old.copy, old.sha256 if old.size == size else ""
+            name = old.copy
+            digest = old.sha256 if old.size == size else ""
         else:
             digest = name and digest_of(self.directory / name)
         return replace(entry, copy=name, size=size, sha256=digest) if digest and digest == digest_of(content) else None
@@ -238,14 +247,13 @@ class Saver:
         return links | {one for holder in holders for one in ancestors(f"{holder}/")}
 
     def _listed(self, disk: Disk, scopes: tuple[Scope, ...], passed: set[str]) -> Listing:
-        listing, entries = self.listing, self.entries
+        listing = self.listing
+        entries = self.entries
         if len(self._amended) > MAX_INLINE:
             index = self._new_name()
             self._files.make(self.directory / index, lambda path: write_index(path, entries.values()))
-            listing, self._amended = (
-                replace(listing, index=index, index_sha256=digest_of(self.directory / index)),
-                set(),
-            )
+            listing = replace(listing, index=index, index_sha256=digest_of(self.directory / index))
+            self._amended = set()
         above = passed | self._above()
         found = ((path, disk.stat(path)) for path in sorted(above) if path not in entries)
         sizes = [entry.size for entry in entries.values() if entry.copy]

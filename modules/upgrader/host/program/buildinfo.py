@@ -19,7 +19,10 @@ _INLINE = 0x2
 _SENTINEL_SIZE = 16
 _MAX_READ = 1024 * 1024
 _MAX_HEADERS = 256
-_PT_LOAD, _PF_W, _SHT_PROGBITS, _SHF_WRITE = 1, 0x2, 1, 0x1
+_PT_LOAD = 1
+_PF_W = 0x2
+_SHT_PROGBITS = 1
+_SHF_WRITE = 0x1
 # The linker accepts `-X name=value` and `-X=name=value`; quotes and backslashes come from the setting's own quoting.
 _VERSION_FLAG = re.compile(rf"""-X[ =]+[\\'"]*{re.escape(KUBEEDGE)}/pkg/version\.gitVersion=([^\s\\'"]*)""")
 
@@ -61,7 +64,8 @@ def _candidates(descriptor: int) -> Iterator[int]:
     header = os.pread(descriptor, 64, 0)
     if header[:4] != b"\x7fELF":
         return
-    order, wide = "<" if header[5] == 1 else ">", header[4] == 2
+    order = "<" if header[5] == 1 else ">"
+    wide = header[4] == 2
     fields = struct.unpack_from(f"{order}32xQQ6xHHHH" if wide else f"{order}28xII6xHHHH", header)
     segments, sections, segment_size, segment_count, section_size, section_count = fields
     for index in range(min(section_count, _MAX_HEADERS)):

@@ -13,7 +13,9 @@ class Companions:
     """The target's `companions`, and those of one staged version. The methods raise OSError."""
 
     def __init__(self, files: Files, layout: Layout, version: str) -> None:
-        self._files, self._layout, self._version = files, layout, version
+        self._files = files
+        self._layout = layout
+        self._version = version
         self._places = {path.name: path.resolve() for path in layout.companions}
         self.is_prepared = False
 
@@ -32,7 +34,8 @@ class Companions:
         """
         self.release()
         for name, place in self._places.items():
-            source, copy = self._layout.upgrade(self._version) / name, _beside(place, "new")
+            source = self._layout.upgrade(self._version) / name
+            copy = _beside(place, "new")
             if source.is_dir():
                 self._copy_directory(source, copy, place, service)
             else:

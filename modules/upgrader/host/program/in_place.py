@@ -21,7 +21,10 @@ from modules.upgrader.redaction import describe_error
 
 VARIABLE = "BEEHIVE_TRIAL"
 """The variable in which this module gets its `Trial` as JSON."""
-_CLONE_NEWNS, _MS_BIND, _MS_REC, _MS_PRIVATE = 0x20000, 0x1000, 0x4000, 0x40000
+_CLONE_NEWNS = 0x20000
+_MS_BIND = 0x1000
+_MS_REC = 0x4000
+_MS_PRIVATE = 0x40000
 _SCRATCH = Path("/dev/shm")  # noqa: S108 - a private file system is mounted there
 
 

@@ -27,7 +27,8 @@ def update_keadm(host: Host, version: str, digest: str, backup: Backup) -> None:
     The installed keadm stays unless the image has KubeEdge's keadm for this version and machine, and the backup can
     restore it. Idempotent. Raises RejectedError, OSError.
     """
-    installed, staged = host.layout.keadm, host.layout.upgrade(version) / KEADM
+    installed = host.layout.keadm
+    staged = host.layout.upgrade(version) / KEADM
     if digest_of(staged) != digest:
         raise RejectedError(f"{staged} is not the keadm of the image that was checked; start the upgrade again")
     if digest_of(installed) == digest:

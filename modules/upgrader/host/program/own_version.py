@@ -81,7 +81,8 @@ def _is_one_binary(host: HostParts) -> bool:
 
 def _ways(host: HostParts, program: Path, question: Question, staged: str) -> Iterator[Callable[[], str]]:
     """A single binary mostly needs nothing else. Any other program could report the version of the wrong files."""
-    layout, timeout = host.layout, host.config.version_timeout
+    layout = host.layout
+    timeout = host.config.version_timeout
     alone = partial(version_of, view.seen(program), timeout, question)
     if _is_one_binary(host):
         yield alone
@@ -99,7 +100,9 @@ def _ways(host: HostParts, program: Path, question: Question, staged: str) -> It
 
 
 def _launch(host: HostParts, unit: Unit, program: Path, question: Question) -> Launch:
-    layout, environment, directory = host.layout, {}, host.layout.below(directory_of(unit))
+    layout = host.layout
+    environment = {}
+    directory = host.layout.below(directory_of(unit))
     with contextlib.suppress(OSError):
         environment = environment_of(unit, environment_files(unit, layout))
     words = list(expand((unit.starts, *unit.argv[1:]), environment))

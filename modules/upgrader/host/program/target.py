@@ -102,7 +102,8 @@ class FileProgram:
         return self._prepared.get(source, "") if self._copy.exists() else ""
 
     def swap(self, source: Path, version: str, *, like_installed: bool) -> str:
-        digest, self._prepared = self.prepared(source), {}
+        digest = self.prepared(source)
+        self._prepared = {}
         if digest:
             self._files.rename(self._copy, self._place)
         elif not like_installed and (digest := digest_of(self._previous)) and digest == digest_of(source):

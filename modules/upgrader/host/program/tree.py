@@ -10,7 +10,11 @@ from modules.upgrader.host.files import Files, digest_of
 
 Account = tuple[int, int]
 """The IDs of a user and a group."""
-LINK, DIRECTORY, PROGRAM, FILE, OTHER = b"link", b"folder", b"program", b"file", b"other"
+LINK = b"link"
+DIRECTORY = b"folder"
+PROGRAM = b"program"
+FILE = b"file"
+OTHER = b"other"
 """The types of a tree's entries. These words are part of the digests that backups store."""
 
 

@@ -73,7 +73,8 @@ class Question(NamedTuple):
 
     def answer(self, name: str, timeout: float, printed: Printed) -> str:
         """Return the version that the program has printed. Raises NoVersionError."""
-        text, failed = printed.text, printed.code != 0
+        text = printed.text
+        failed = printed.code != 0
         if failed and self.is_guess:
             text = text.partition("\n")[0] if printed.code and "version" in self.arguments[0] else ""
         if found := any_version_in(text, failed=failed):
@@ -205,7 +206,8 @@ def _query(descriptor: int, name: str, query: _Query, timeout: float) -> str:
 
 
 def _output(descriptor: int, name: str, query: _Query, timeout: float) -> Printed:
-    argv, descriptors = [name, *query.arguments], [descriptor, *query.descriptors]
+    argv = [name, *query.arguments]
+    descriptors = [descriptor, *query.descriptors]
     with contextlib.ExitStack() as opened:
         if query.config:
             descriptors.append(opened.enter_context(sealed_file(query.config)))
@@ -254,7 +256,8 @@ def _start_child(
 
     Between fork and exec, another thread's child may still hold a write descriptor for the newly written file.
     """
-    argv, deadline = launch.command, time.monotonic() + timeout
+    argv = launch.command
+    deadline = time.monotonic() + timeout
     while True:
         try:
             return subprocess.Popen(

@@ -60,7 +60,8 @@ def _assignments(text: str) -> Iterator[tuple[str, str]]:
     """Parse an environment file as systemd does. Quotes count only until the first unquoted character of a value."""
     at = 0
     while at < len(text) and (line := _LINE_START.match(text, at)):
-        at, value = line.end(), ""
+        at = line.end()
+        value = ""
         while line[2] and (part := _VALUE_PART.match(text, at)):
             at = part.end()
             if part[3] is not None:

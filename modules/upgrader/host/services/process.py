@@ -68,7 +68,8 @@ class ProcessServices:
         files = Files()
         for directory in (self._running, self._logs):
             files.directory(directory)
-        log, spec = self._log(service), self._spec(service)
+        log = self._log(service)
+        spec = self._spec(service)
         _rotate(log)
         state = str(self._state_file(service))
         what = {"argv": service.argv, "log": str(log), "state": state, "restarts": service.restarts}

@@ -23,7 +23,8 @@ def named_files(pid: int, directory: Path | None = None) -> Iterator[Path]:
 
 def replaced_file(pid: int, executable: Path) -> Path | None:
     """Return the path of the script that the process keeps open, as a shell does, if another file has replaced it."""
-    installed, opened = view.real(executable), _open_files(pid)
+    installed = view.real(executable)
+    opened = _open_files(pid)
     if str(installed) in opened:
         return None
     return opened.get(f"{installed} (deleted)")
@@ -35,7 +36,8 @@ def is_changed(layout: Layout, pid: int, age: float) -> bool:
     A copy can keep its modification time, so the inode's change time counts, unless the process has this file open.
     That errs on the safe side after a chmod. A time in the future shows only that the clock is wrong.
     """
-    now, path = time.time(), layout.executable
+    now = time.time()
+    path = layout.executable
     started = now - age + 1 / os.sysconf("SC_CLK_TCK")  # The kernel rounds the start down to a tick.
     with contextlib.suppress(OSError):
         if str(view.real(path)) in _open_files(pid):

@@ -67,7 +67,8 @@ class SystemdServices:
 
     def restart(self, service: Service) -> None:
         self.forget(service)
-        before, began = self._last_run(service), time.monotonic()
+        before = self._last_run(service)
+        began = time.monotonic()
         try:
             _run(("systemctl", "restart", unit_name(service)), min(self._stop_timeout, self._start_limit(service)[0]))
         except UnavailableError as error:
@@ -206,11 +207,13 @@ class SystemdServices:
 
     def starts_at_boot(self, service: Service) -> bool:
         default = _properties(_query(("systemctl", "show", "--property=Id", "default.target"))).get("Id")
-        seen, names = {unit_name(service)}, [unit_name(service)]
+        seen = {unit_name(service)}
+        names = [unit_name(service)]
         while names:
             found: set[str] = set()
             for unit in show_units(names, "UnitFileState", *_STARTED_BY):
-                name, state = unit.get("Id", ""), unit.get("UnitFileState")
+                name = unit.get("Id", "")
+                state = unit.get("UnitFileState")
                 if state == "enabled" or name == default or name.endswith(".device"):
                     return True
                 if state not in _GONE_AT_BOOT:
@@ -452,8 +455,10 @@ def has_unit(name: str) -> bool:
 def read_status(text: str) -> Status:
     """Parse a status from the `Name=value` lines of `systemctl show`."""
     shown = _properties(text)
-    code, status = shown.get("ExecMainCode", ""), _number(shown, "ExecMainStatus")
-    began, end = _number(shown, "ExecMainStartTimestampMonotonic"), _number(shown, "ExecMainExitTimestampMonotonic")
+    code = shown.get("ExecMainCode", "")
+    status = _number(shown, "ExecMainStatus")
+    began = _number(shown, "ExecMainStartTimestampMonotonic")
+    end = _number(shown, "ExecMainExitTimestampMonotonic")
     active = shown.get("ActiveState") in _ACTIVE
     # The last exit is also known during the delay before a restart, which has two substates since systemd 254.
     restarting = shown.get("SubState", "").startswith("auto-restart")

@@ -114,7 +114,9 @@ def reboot(host: Host, wait: float = 0.0, before: Callable[[], None] = lambda: N
 
     Raises BlockedError if an obstacle outlasts `wait` seconds, and UnavailableError if the host stays up.
     """
-    deadline, reported, limit = time.monotonic() + wait, "", host.config.reboot_timeout
+    deadline = time.monotonic() + wait
+    reported = ""
+    limit = host.config.reboot_timeout
     host.files.sync_all()
     while True:
         if not (found := obstacle(host)):

@@ -36,7 +36,8 @@ from modules.upgrader.kinds.configuration.schema import show
 
 _WHOLE = "whole file"
 """The entry of `ConfigSection.restored` that has the rollback restore the backup as it is."""
-_EDITED, _MERGED = "edited", "merged"
+_EDITED = "edited"
+_MERGED = "merged"
 _START_LINES = 10_000
 """How many lines of the log are searched for what K3s says first."""
 _TOKEN = ("modules", "edgeHub", "token")
@@ -68,7 +69,8 @@ class ConfigChange(Part, Fallbacks):
         if self.record.phase in BEFORE_SWAP or not self.plan.new_digest:
             return Observed(old=True, new=False)
         try:
-            content, edit = read(self._config.location), self._edit()
+            content = read(self._config.location)
+            edit = self._edit()
         except (RejectedError, OSError):
             return Observed(old=False, new=False)
         old, new = (content == edit.before, False) if self._restores_whole else editing.observe(content, edit)
@@ -111,7 +113,8 @@ class ConfigChange(Part, Fallbacks):
 
     def _verify_in_use(self) -> None:
         """Require that the new process uses the values. Its start may have rewritten its flags or its files."""
-        config, name = self._config, self.host.service.name
+        config = self._config
+        name = self.host.service.name
         after = observe(self.host, self._program())
         program = after.program
         edit = edit_of(self.host, config, program, self._edit().before)
@@ -144,7 +147,8 @@ class ConfigChange(Part, Fallbacks):
     def restore(self) -> None:
         if not self.plan.new_digest:  # The attempt ended before it had worked out the new content.
             return
-        edit, key = self._edit(), self.attempt.key
+        edit = self._edit()
+        key = self.attempt.key
         source = self.layout.config_copy(key, BEFORE)
         with contextlib.suppress(RejectedError, OSError):  # Without a usable file, the backup is restored as it is.
             content = read(self._config.location)
@@ -169,7 +173,8 @@ class ConfigChange(Part, Fallbacks):
 
     def repair_command(self) -> str:
         before = self.layout.config_copy(self.attempt.key, BEFORE)
-        path, restart = shlex.quote(str(self._path)), restart_command(self.host)
+        path = shlex.quote(str(self._path))
+        restart = restart_command(self.host)
         is_intact = bool(self.plan.old_digest) and digest_of(before) == self.plan.old_digest
         return f"cp {shlex.quote(str(before))} {path}; {restart}" if is_intact else f"correct {path}, then {restart}"
 

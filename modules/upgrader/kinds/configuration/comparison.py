@@ -21,7 +21,10 @@ class Comparison:
     """Two states of one program. `requested` has the job's fields, and `given` the texts of its values."""
 
     def __init__(self, before: Running, after: Running, requested: Sequence[Keys], given: Collection[str] = ()) -> None:
-        self._before, self._after, self._program, self._given = before, after, after.program, given
+        self._before = before
+        self._after = after
+        self._program = after.program
+        self._given = given
         self.fields = list(dict.fromkeys(field for keys in requested for field in self._fields_below(keys)))
         """The job's fields. A map or a section is replaced by its values."""
 
@@ -31,7 +34,8 @@ class Comparison:
 
     def _value(self, side: Running, keys: Keys) -> tuple[Any, str]:
         """Return a value and its origin. What the process says counts more than what follows from its files."""
-        value, answered = side.effective.get(keys), tree.get(side.answer.values, keys)
+        value = side.effective.get(keys)
+        answered = tree.get(side.answer.values, keys)
         if side.answer.covers(keys) and not self._program.equal(keys, value, answered):
             return answered, _PROCESS
         return value, side.effective.origin(keys)
@@ -53,7 +57,8 @@ class Comparison:
                 yield f"{show(keys)} as {self._shown(keys, value)}"
 
     def _side_effects(self) -> list[Keys]:
-        before, after = self._before, self._after
+        before = self._before
+        after = self._after
         found = [one.keys for one in tree.differences(before.effective.values, after.effective.values)]
         answered = (one.keys for one in tree.differences(before.answer.values, after.answer.values))
         found += [keys for keys in answered if before.answer.covers(keys) and after.answer.covers(keys)]
@@ -61,7 +66,8 @@ class Comparison:
 
     def caveats(self, *, restarts: bool = True) -> tuple[str, ...]:
         """Return what was not verified, and what else limits the effect of the job."""
-        before, sources = self._before, self._program.sources
+        before = self._before
+        sources = self._program.sources
         found = []
         if not (restarts or before.is_active):
             found.append(f"not verified: {sources.name} is not running")
@@ -77,7 +83,8 @@ class Comparison:
 
     def lines(self, *, restarts: bool = True) -> tuple[str, ...]:
         """Describe the job's fields, every other value that the restart changes, and the caveats."""
-        fields, caveats = self.fields + (self._side_effects() if restarts else []), self.caveats(restarts=restarts)
+        fields = self.fields + (self._side_effects() if restarts else [])
+        caveats = self.caveats(restarts=restarts)
         room = MAX_UPDATE_FIELDS - len(caveats)
         if len(fields) <= room:
             return (*map(self._line, fields), *caveats)

@@ -69,8 +69,10 @@ def _as_yaml(text: str, current: Tree, wanted: Tree) -> str:
     text += "\n" if text and not text.endswith("\n") else ""
     head = found[0] if (found := _HEAD.match(text)) else ""
     end = found.start() if (found := _TAIL.search(text, len(head))) else len(text)
-    body, tail = text[len(head) : end], text[end:]
-    parser, output = _parser(body), io.StringIO()
+    body = text[len(head) : end]
+    tail = text[end:]
+    parser = _parser(body)
+    output = io.StringIO()
     try:
         document = parser.load(body) or CommentedMap()
         _update(document, current, wanted)
@@ -91,7 +93,9 @@ def _parser(body: str) -> YAML:
     null = "null" if not body or re.search(r": null\b", body) else ""
     Representer.add_representer(type(None), lambda own, _: own.represent_scalar("tag:yaml.org,2002:null", null))
     parser = YAML(pure=True)
-    parser.Representer, parser.preserve_quotes, parser.width = Representer, True, _WIDTH
+    parser.Representer = Representer
+    parser.preserve_quotes = True
+    parser.width = _WIDTH
     maps, lists = (re.search(_NESTED + end, body, re.MULTILINE) for end in (r"( +)[^\s#-]", r"( *)- "))
     offset = len(lists[2]) if lists else 0
     parser.indent(mapping=len(maps[2]) if maps else 2, sequence=offset + 2, offset=offset)

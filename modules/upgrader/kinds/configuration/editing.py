@@ -40,7 +40,8 @@ class Edit(Struct, frozen=True):
 
 def update(content: bytes, fields: Mapping[str, str], rules: Rules) -> Edit:
     """Set the fields. Raises RejectedError, which names the first field that the program would not use."""
-    wanted, program = tree.load(content), rules.program
+    wanted = tree.load(content)
+    program = rules.program
     seen: dict[Keys, str] = {}
     resolved = [(path, *_resolve_path(path, wanted, rules)) for path in fields]
     for path, keys, kind in sorted(resolved, key=lambda one: [f"{key:>3}" for key in one[1]]):
@@ -97,12 +98,15 @@ def _without_index(keys: Keys) -> Keys:
 
 def undo(content: bytes, earlier: Edit, rules: Rules) -> Edit:
     """Take back an earlier change for a rollback job. Raises RejectedError if one of its fields has changed since."""
-    program, current = rules.program, tree.load(content)
+    program = rules.program
+    current = tree.load(content)
     old, new = (program.effective(tree.load(one)) for one in (earlier.before, earlier.after))
     restored = take_back(content, earlier)
-    wanted, requested = tree.load(restored), []
+    wanted = tree.load(restored)
+    requested = []
     for change in differences(earlier):
-        field, value = program.field_of(change.keys), tree.entry(current, change.keys)
+        field = program.field_of(change.keys)
+        value = tree.entry(current, change.keys)
         # Such a field, like the other eviction thresholds, may have been written only to keep its value.
         kept_default = old.origin(field) == DEFAULT and program.equal(field, old.get(field), new.get(field))
         with _naming(show(change.keys)):
@@ -142,7 +146,8 @@ def take_back(content: bytes, earlier: Edit) -> bytes:
     """
     if content in (earlier.before, earlier.after):
         return earlier.before
-    wanted, before = tree.load(content), tree.load(earlier.before)
+    wanted = tree.load(content)
+    before = tree.load(earlier.before)
     for change in differences(earlier):
         old = change.old
         if added := _appended(change):
@@ -153,7 +158,8 @@ def take_back(content: bytes, earlier: Edit) -> bytes:
 
 def carry_over(content: bytes, older: bytes, edits: Sequence[Edit]) -> bytes:
     """Return an older file with those values of today's file that the edits have set. Raises RejectedError."""
-    current, wanted = tree.load(content), tree.load(older)
+    current = tree.load(content)
+    wanted = tree.load(older)
     for change in itertools.chain.from_iterable(map(differences, edits)):
         value = tree.entry(current, change.keys)
         if _has_new(value, change) and not _holds(value, tree.entry(wanted, change.keys)):
@@ -180,7 +186,8 @@ def observe(content: bytes, edit: Edit) -> tuple[bool, bool]:
     if content in (edit.before, edit.after):
         return content == edit.before, content == edit.after
     try:
-        current, changes = tree.load(content), differences(edit)
+        current = tree.load(content)
+        changes = differences(edit)
     except RejectedError:
         return False, False
     old = all(_is_alike(tree.entry(current, one.keys), one.old) for one in changes)
@@ -201,7 +208,8 @@ def _is_header(change: Difference) -> bool:
 
 def _appended(change: Difference) -> list[Any]:
     """Return the items that a change has added to a key with `+`, if that is all that it has done."""
-    old, new = tree.items(change.old), tree.items(change.new)
+    old = tree.items(change.old)
+    new = tree.items(change.new)
     return new[len(old) :] if is_append(change.keys) and new[: len(old)] == old else []
 
 

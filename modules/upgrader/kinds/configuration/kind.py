@@ -71,7 +71,8 @@ async def _check(step: Step) -> Outcome:
 
 
 async def _back_up(step: Step) -> Outcome:
-    host, key = step.host, step.key
+    host = step.host
+    key = step.key
     if has_begun(host.layout, key):
         return Outcome()
     return Outcome(reason=await anyio.to_thread.run_sync(_save_file, host, key))
@@ -108,7 +109,8 @@ def _request_revert(keadm: KeadmRunner) -> AttemptResult | None:
     if not has_begun(keadm.host.layout, keadm.step.key):
         reason = "the host has no record of this attempt; nothing was changed"
         return AttemptResult("RollBack", False, ReasonCode.ROLLBACK_FAILED, reason)
-    record, request = keadm.record(), keadm.request()
+    record = keadm.record()
+    request = keadm.request()
     if not needs_revert(request, record):
         return None
     _write(keadm, undo=True)
@@ -126,7 +128,9 @@ def _resume(keadm: KeadmRunner, undo: bool) -> bool:
 
 
 def _write(keadm: KeadmRunner, *, undo: bool) -> None:
-    host, spec, record = keadm.host, keadm.task.spec, keadm.record()
+    host = keadm.host
+    spec = keadm.task.spec
+    record = keadm.record()
     known = record.plan if record else keadm.request()
     version = known.from_version if known else host.current().version
     keadm.write(

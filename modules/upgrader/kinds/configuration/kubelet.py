@@ -14,7 +14,8 @@ from modules.upgrader.kinds.configuration.schema import Keys, KubeletField, show
 from modules.upgrader.kinds.configuration.tree import Tree
 
 HEADER = {"apiVersion": "kubelet.config.k8s.io/v1beta1", "kind": "KubeletConfiguration"}
-_EVICTION, _GATES = ("evictionHard",), ("featureGates",)
+_EVICTION = ("evictionHard",)
+_GATES = ("featureGates",)
 _MERGE_PATCH_SINCE = 32
 """The first minor version whose drop-ins can remove a value of the main file, and are followed by the defaults."""
 _ALWAYS_ENCODED = (("logging", "verbosity"), ("enableSystemLogQuery",))
@@ -47,7 +48,8 @@ class Kubelet(Program):
         return found
 
     def _of_main(self, settings: Tree) -> Effective:
-        found, path = Effective(), self.sources.main
+        found = Effective()
+        path = self.sources.main
         for keys, value in tree.leaves(settings):
             if value is not None and schema.exact_case(self.root, keys) == keys and keys[0] not in HEADER:
                 if value and isinstance(value, str) and keys in self._fields and self._fields[keys].is_path:
@@ -87,14 +89,16 @@ class Kubelet(Program):
 
     def _is_encoded(self, found: Effective, keys: Keys) -> bool:
         """Return whether the merged text has this key. Of the main file, Go omits most zeros, but no duration."""
-        field, value = self._fields.get(keys), found.get(keys)
+        field = self._fields.get(keys)
+        value = found.get(keys)
         is_of_drop_in = found.origin(keys) not in (DEFAULT, self.sources.main)
         if field is None or field.default is not None or is_of_drop_in or keys in _ZERO_ENCODED:
             return value is not None
         return bool(value) or field.type == "duration" or keys in _ALWAYS_ENCODED
 
     def _apply_defaults(self, found: Effective) -> None:
-        update, parallel = found.get(("nodeStatusUpdateFrequency",)), found.get(("maxParallelImagePulls",))
+        update = found.get(("nodeStatusUpdateFrequency",))
+        parallel = found.get(("maxParallelImagePulls",))
         dependent: dict[Keys, Any] = {_EVICTION: None}
         if values.seconds(update):
             dependent["nodeStatusReportFrequency",] = update
@@ -133,14 +137,16 @@ class Kubelet(Program):
                 return super().assign(own, _EVICTION, self._fields[_EVICTION].default | {keys[-1]: value})
             return changed
         if isinstance(value, dict) and self._minor >= _MERGE_PATCH_SINCE:  # A drop-in's map is merged with the others.
-            found, is_map = self.effective(changed), not schema.fields_of(schema.type_at(self.root, keys))
+            found = self.effective(changed)
+            is_map = not schema.fields_of(schema.type_at(self.root, keys))
             for field, _ in tree.leaves(found.get(keys) or {}, keys):
                 if tree.get(changed, field) is None and (is_map or found.origin(field) != DEFAULT):
                     changed = tree.put(changed, field, tree.NULL)
         return HEADER | changed
 
     def caveats(self, _before: Effective, found: Effective, fields: Sequence[Keys]) -> Iterator[str]:
-        version, has_drop_in = self.sources.version, self.sources.own != self.sources.main
+        version = self.sources.version
+        has_drop_in = self.sources.own != self.sources.main
         if not self.is_strict:
             yield f"not verified: Beehive lacks the fields of kubelet {version}, and assumes those of 1.{self._minor}"
         if has_drop_in and self._minor < _MERGE_PATCH_SINCE:

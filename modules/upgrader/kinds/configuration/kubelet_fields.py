@@ -5,7 +5,8 @@ A line has the first and the last minor version to which it applies, the field's
 attributes of `schema.KubeletField` as JSON.
 """
 
-OLDEST, NEWEST = 27, 37
+OLDEST = 27
+NEWEST = 37
 TABLE = """\
 27 37 address string {"default": "0.0.0.0", "flag": "address", "replaces": "zero"}
 27 37 allowedUnsafeSysctls [string] {"flag": "allowed-unsafe-sysctls"}

@@ -32,7 +32,9 @@ from modules.upgrader.kinds.configuration.planning import load_edit, save_copy
 from modules.upgrader.kinds.configuration.schema import show
 from modules.upgrader.versions.section import VersionSection
 
-_FOUND, _WITH, _WITHOUT = "found", "with", "without"
+_FOUND = "found"
+_WITH = "with"
+_WITHOUT = "without"
 
 
 class LaterFile(Struct, frozen=True):
@@ -77,7 +79,8 @@ def _updates(layout: Layout) -> dict[Location, list[tuple[str, Edit]]]:
     for key, record in all_records(layout, WORK).items():
         if record.phase is Phase.DONE:
             with contextlib.suppress(RejectedError, OSError):
-                edit, place = load_edit(layout, key, record.plan), config_of(record.plan).location
+                edit = load_edit(layout, key, record.plan)
+                place = config_of(record.plan).location
                 location = Location(path=place.path, is_drop_in=place.is_drop_in)
                 found.setdefault(location, []).append((record.plan.from_version, edit))
     return found
@@ -118,7 +121,8 @@ class LaterSettings(Part, Restorer):
         self.attempt.save_if_possible()
 
     def _note(self, name: str, fields: list[str]) -> None:
-        version, note = self.plan.backup, ""
+        version = self.plan.backup
+        note = ""
         if name == _WITHOUT:
             note = SETTINGS_UNDONE + some(fields)
             keadm_log.warning("later settings are undone: %s", ", ".join(fields))

@@ -48,7 +48,9 @@ _RUN_PROGRAMS = {
 
 def locate(host: Host) -> Location:
     """Return the target's drop-in for Beehive if it reads drop-ins, and otherwise its file. Raises RejectedError."""
-    kind, layout, invocation = _kind(host), host.layout, next_invocation(host)
+    kind = _kind(host)
+    layout = host.layout
+    invocation = next_invocation(host)
     main, drop_in = _paths(host, invocation)
     if (path := drop_in or main) is None:
         if kind == presets.KUBELET:
@@ -63,7 +65,9 @@ def locate(host: Host) -> Location:
 
 def _paths(host: Host, invocation: Invocation) -> tuple[Path | None, Path | None]:
     """Return the main file that the program reads, and Beehive's drop-in if it reads those."""
-    kind, flags, main = _kind(host), dict(flags_of(invocation.arguments)), host.layout.config
+    kind = _kind(host)
+    flags = dict(flags_of(invocation.arguments))
+    main = host.layout.config
     given = flags.get("config", "") if kind in _PROGRAMS else ""
     if _is_rancher(kind):
         named = (text for name, text in flags_of(invocation.arguments) if name in ("config", "c"))
@@ -114,7 +118,8 @@ def install(files: Files, source: Path, location: Location) -> None:
 
 def program_of(host: Host, own: str, invocation: Invocation, version: str) -> Program:
     """Return the target's program with all that it reads. A job edits `own`. Raises OSError or RejectedError."""
-    kind, (main, drop_in) = _kind(host), _paths(host, invocation)
+    kind = _kind(host)
+    (main, drop_in) = _paths(host, invocation)
     files: dict[str, Tree] = {}
     for path in filter(None, (main, *_drop_ins(drop_in))):
         with name_file_in_errors(path):
@@ -145,7 +150,8 @@ def allowed_fields_that_run_programs(host: Host) -> list[str]:
     kind = _kind(host)
     if not (kind in _ROOTS or _is_rancher(kind)):
         return []
-    root, entries = _ROOTS.get(kind, schema.ANY), [entry.removesuffix("+") for entry in _allowed(host)]
+    root = _ROOTS.get(kind, schema.ANY)
+    entries = [entry.removesuffix("+") for entry in _allowed(host)]
     return [
         path
         for path in _RUN_PROGRAMS[root].split()

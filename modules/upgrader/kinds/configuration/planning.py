@@ -26,7 +26,8 @@ from modules.upgrader.kinds.configuration.location import name_file_in_errors, p
 from modules.upgrader.kinds.configuration.plan import WORK, ConfigPlan, config_of
 from modules.upgrader.kinds.configuration.running import Running, observe
 
-BEFORE, AFTER = "before", "after"
+BEFORE = "before"
+AFTER = "after"
 _LOST = "keadm's record of the attempt was lost, so the new configuration is unverified"
 
 
@@ -55,7 +56,8 @@ def preview(host: Host, config: ConfigPlan, version: str) -> Preview:
     """Compare what the service uses with what it would use. Raises RejectedError, UnavailableError or OSError."""
     program = program_of(host, config.location.path, next_invocation(host), version)
     edit = edit_of(host, config, program, read(config.location))
-    before, after = observe(host, program), Running(program, program.effective(tree.load(edit.after)))
+    before = observe(host, program)
+    after = Running(program, program.effective(tree.load(edit.after)))
     comparison = Comparison(before, after, edit.requested, () if config.restores else config.fields.values())
     restarts = edit.before != edit.after or not comparison.is_in_use()
     return Preview(restarts, comparison.lines(restarts=restarts), comparison.caveats(restarts=restarts))
@@ -97,7 +99,8 @@ def save_copy(host: Host, key: str, name: str, content: bytes) -> Path:
 
 def load_edit(layout: Layout, key: str, plan: Plan) -> Edit:
     """Return the file before and after the attempt. Raises RejectedError if a copy is missing or damaged."""
-    before, after = layout.config_copy(key, BEFORE), layout.config_copy(key, AFTER)
+    before = layout.config_copy(key, BEFORE)
+    after = layout.config_copy(key, AFTER)
     for path, digest in ((before, plan.old_digest), (after, plan.new_digest)):
         if not digest or digest_of(path) != digest:
             raise RejectedError(f"the backup {path} is missing or damaged")
@@ -111,7 +114,8 @@ def has_begun(layout: Layout, key: str) -> bool:
 
 def record_for(host: Host, request: Request) -> Record:
     """Return the record from which keadm continues for the request of a configuration update."""
-    layout, key = host.layout, attempt_key(request.uid, request.attempt)
+    layout = host.layout
+    key = attempt_key(request.uid, request.attempt)
     record = load_record(layout, key)
     if record and request.revert and record.result and record.phase is Phase.DONE:
         # One write withdraws the success and starts the rollback.

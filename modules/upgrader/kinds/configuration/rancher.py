@@ -29,7 +29,8 @@ class Rancher(Program):
     hides_flags = True
 
     def effective(self, own: Tree) -> Effective:
-        found, invocation = Effective(), self.sources.invocation
+        found = Effective()
+        invocation = self.sources.invocation
         for path, settings in self._files(own).items():
             for key, value in settings.items():
                 _apply(found, self.field_of((key,)), "" if value is None else value, path, appends=is_append((key,)))
@@ -56,7 +57,8 @@ class Rancher(Program):
         if not is_append(keys):
             own = tree.put(own, (f"{keys[0]}+",), None)
         elif value is not None:
-            found, earlier = self.effective(own), tree.items(tree.get(own, keys))
+            found = self.effective(own)
+            earlier = tree.items(tree.get(own, keys))
             added = [item for item in tree.items(value) if next(self.conflicts(found, keys, item), None)]
             value = [item for item in earlier if item not in added] + added
         return super().assign(own, keys, value)
@@ -69,7 +71,8 @@ class Rancher(Program):
         if not is_append(keys):
             yield from super().conflicts(found, field, value)
             return
-        present, wanted = _texts(found.get(field)), _texts(value)
+        present = _texts(found.get(field))
+        wanted = _texts(value)
         has_names = str(field[0]).endswith(("-arg", "-label"))
         for item in wanted:
             # Of several arguments or labels with one name, the last counts.

@@ -19,7 +19,8 @@ from modules.upgrader.kinds.configuration.location import program_of
 from modules.upgrader.kinds.configuration.schema import Keys
 from modules.upgrader.kinds.configuration.tree import Tree
 
-_TIMEOUT, _MAX_ANSWER = 5.0, 1024 * 1024
+_TIMEOUT = 5.0
+_MAX_ANSWER = 1024 * 1024
 _ANONYMOUS = ("authentication", "anonymous", "enabled")
 _REWORDED = ("staticPodURLHeader", "reservedMemory", "infoBufferSize", "timeAdded")
 """The fields that `/configz` masks, or shows in other units than they were given in."""
@@ -56,12 +57,14 @@ def observe(host: Host, planned: Program) -> Running:
 
     Raises RejectedError, UnavailableError or OSError.
     """
-    status, sources = host.services.status(host.service), planned.sources
+    status = host.services.status(host.service)
+    sources = planned.sources
     if not (status.active and status.pid):
         return Running(planned, planned.as_found(), is_active=False)
     seen = None if planned.hides_flags else running_invocation(host, sources.invocation)
     program = program_of(host, sources.own, seen, sources.version) if seen else planned
-    found, paths = program.as_found(), [Path(path) for path in program.sources.files]
+    found = program.as_found()
+    paths = [Path(path) for path in program.sources.files]
     paths += [path.parent for path in paths if str(path) != program.sources.main]  # A drop-in may have been removed.
     if planned.hides_flags or sources.invocation.is_wrapped:
         paths += sources.invocation.sources

@@ -14,10 +14,12 @@ from modules.upgrader.kinds.configuration.edgecore_fields import EMBEDDED, GO_NA
 
 Keys: TypeAlias = tuple[str | int, ...]
 """The map keys and list indexes that lead to a value."""
-EDGECORE, ANY = "EdgeCore", "any"
+EDGECORE = "EdgeCore"
+ANY = "any"
 _OF_KUBELET = "kubelet 1."
 """How the names of a kubelet's sections begin, as in `kubelet 1.34:authentication.webhook`."""
-_MAX_INDEX, _MAX_DEPTH = 99, 32
+_MAX_INDEX = 99
+_MAX_DEPTH = 32
 _SEGMENT = re.compile(r'\[([0-9]{1,9})\]|\["([^"]+)"\]|\.?"([^"]+)"|\.([^.\[\]"\s]+)')
 
 
@@ -76,14 +78,16 @@ def resolve(path: str, root: str, *, strict: bool) -> tuple[Keys, str]:
 
     Unless `strict`, a field that the section lacks is accepted as it is written, with the type `any`.
     """
-    segments, kind = _segments(path), root
+    segments = _segments(path)
+    kind = root
     keys: Keys = ()
     while segments:
         segment = segments.pop(0)
         if isinstance(segment, int):
             if not (kind == ANY or kind.startswith("[")) or not keys:
                 raise RejectedError(f"{show(keys) or 'the file'} is not a list")
-            keys, kind = (*keys, segment), element_type(kind)
+            keys = (*keys, segment)
+            kind = element_type(kind)
         elif kind.startswith("{"):
             kind = element_type(kind)
             while segments and isinstance(segments[0], str):  # No map has sections as values, so a key may have dots.
@@ -153,7 +157,8 @@ def all_fields(section: str = EDGECORE, parent: Keys = ()) -> dict[Keys, str]:
 
 
 def _segments(path: str) -> list[str | int]:
-    text, end = path.strip(), 0
+    text = path.strip()
+    end = 0
     text = text if text.startswith(("[", '"')) else f".{text}"
     segments: list[str | int] = []
     while found := _SEGMENT.match(text, end):

@@ -93,7 +93,8 @@ def get(tree: Any, keys: Keys) -> Any:
 
 def entry(tree: Any, keys: Keys) -> Any:
     """Like `get`, but return NULL for a key of a map whose value is `null`."""
-    parent, value = get(tree, keys[:-1]), get(tree, keys)
+    parent = get(tree, keys[:-1])
+    value = get(tree, keys)
     return NULL if value is None and isinstance(parent, dict) and keys[-1] in parent else value
 
 
@@ -124,7 +125,8 @@ def put(tree: Any, keys: Keys, value: Any, depth: int = 0) -> Any:
     wanted = list if isinstance(key, int) else dict
     if tree is not None and not isinstance(tree, wanted):
         raise RejectedError(f"{show(keys[:depth])} is not a {'list' if wanted is list else 'map'} in the file")
-    inner, changed = put(get(tree, (key,)), keys, value, depth + 1), copy.copy(tree) or wanted()
+    inner = put(get(tree, (key,)), keys, value, depth + 1)
+    changed = copy.copy(tree) or wanted()
     if isinstance(key, int) and isinstance(changed, list):
         changed += [type(inner)() for _ in range(len(changed), key + 1)]
     container: Any = changed

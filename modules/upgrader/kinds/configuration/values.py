@@ -9,7 +9,8 @@ from modules.upgrader.kinds.configuration.schema import ANY, Keys, element_type,
 
 NULL = "null"
 """The text that removes a field."""
-NUMBER, OPTION = "number", "option"
+NUMBER = "number"
+OPTION = "option"
 """The types of a field that is a fraction in the file, and of an option of K3s, which is never a map."""
 BOOLEANS = dict.fromkeys(("1", "t", "T", "true", "True", "TRUE"), True) | dict.fromkeys(
     ("0", "f", "F", "false", "False", "FALSE"), False
@@ -65,7 +66,8 @@ def normalised(value: Any, kind: str, *, is_member: bool = False) -> Any:
     if isinstance(value, list):
         value = [normalised(item, element_type(kind)) for item in value]
     elif isinstance(value, dict):
-        fields, other = fields_of(kind), element_type(kind)
+        fields = fields_of(kind)
+        other = element_type(kind)
         inner = {key: normalised(one, fields.get(key, other), is_member=key in fields) for key, one in value.items()}
         value = {key: one for key, one in inner.items() if one is not None}
     elif kind == "duration":  # `logging.flushFrequency` also takes nanoseconds.

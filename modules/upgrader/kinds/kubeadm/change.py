@@ -43,7 +43,8 @@ class KubeadmChange(Part):
         super().__init__(attempt)
         self._copies = Copies(self.files, self.layout, attempt.key)
         self._mark = attempt.host.marker(attempt.key)
-        self._installer, self._programs = installer, programs
+        self._installer = installer
+        self._programs = programs
         self.extra_steps: ExtraSteps = [
             *installer.extra_steps,
             (Point.INTERRUPTED, self._repair),

@@ -70,7 +70,8 @@ def _check_control_plane(tool: Kubeadm, report: Callable[[str], None]) -> None:
 
 def version_problem(wanted: str, cluster: str, api_server: str) -> str:
     """Return why the node cannot go to this version, or an empty string. A worker has no `api_server`."""
-    new, recorded = numbers(wanted), numbers(cluster)
+    new = numbers(wanted)
+    recorded = numbers(cluster)
     if not (new and recorded):
         return f"kubeadm-config has the kubernetesVersion {cluster[:64]!r}; set it to the version that runs"
     if not api_server:
@@ -87,7 +88,8 @@ def version_problem(wanted: str, cluster: str, api_server: str) -> str:
 def _disk_space(tool: Kubeadm) -> list[DiskSpace]:
     """Return what our snapshot and kubeadm's copy of etcd's data need. They may share a file system."""
     snapshot, data = etcd.sizes(tool.layout)
-    ours, theirs = tool.layout.etc, tool.layout.below(kubeadm.ETC)
+    ours = tool.layout.etc
+    theirs = tool.layout.below(kubeadm.ETC)
     places: dict[int, tuple[Path, dict[str, int]]] = {}
     for path, needs in ((ours, {"etcd snapshot": snapshot}), (theirs, {"kubeadm's copy of etcd": data})):
         reserve = {"reserve": tool.host.config.limits.reserve_bytes}

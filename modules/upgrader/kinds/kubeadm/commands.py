@@ -72,8 +72,11 @@ class Kubeadm:
     """kubeadm for one version on one host. `programs` is the directory with that version's kubeadm and kubectl."""
 
     def __init__(self, host: Host, version: str, programs: Path) -> None:
-        self.host, self.layout, self.version = host, host.layout, canonical(version)
-        self.program, self._kubectl = programs / "kubeadm", programs / "kubectl"
+        self.host = host
+        self.layout = host.layout
+        self.version = canonical(version)
+        self.program = programs / "kubeadm"
+        self._kubectl = programs / "kubectl"
         self.kubelet = programs / "kubelet" if self.layout.packages else self.layout.started(version)
         self.is_control_plane = kubeadm.is_control_plane(self.layout)
         name = "admin.conf" if self.is_control_plane else "kubelet.conf"
@@ -123,7 +126,8 @@ class Kubeadm:
         found = [_proxies(kubeadm.container(self.layout, one).get("env")) for one in kubeadm.COMPONENTS]
         values: dict[str, list[str]] = {name: [] for own in found for name in own}
         for component, section, own in zip(kubeadm.COMPONENTS, _SECTIONS, found, strict=True):
-            extra, patches = _proxies((self.cluster.get(section) or {}).get("extraEnvs")), self._patches_of(component)
+            extra = _proxies((self.cluster.get(section) or {}).get("extraEnvs"))
+            patches = self._patches_of(component)
             for name in values.keys() - extra.keys():
                 if not (patches and own.get(name, "") in patches):
                     values[name].append(own.get(name, ""))

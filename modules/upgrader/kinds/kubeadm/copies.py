@@ -25,7 +25,8 @@ class Copies:
     """The two copies of a host's files."""
 
     def __init__(self, files: Files, layout: Layout, key: str) -> None:
-        self._files, self._layout = files, layout
+        self._files = files
+        self._layout = layout
         self.backup = layout.home / "control-plane"
         """The state before the control plane's last upgrade began, with the snapshot. A retry leaves it alone."""
         self._latest = layout.home / "before-kubeadm" / key
@@ -52,7 +53,8 @@ class Copies:
         self._files.remove_tree(self._latest.parent)
 
     def _save(self, directory: Path, *, with_snapshot: bool) -> None:
-        files, temporary = self._files, directory.with_name(f".{directory.name}.new")
+        files = self._files
+        temporary = directory.with_name(f".{directory.name}.new")
         files.remove_tree(temporary)
         files.directory(temporary)
         try:

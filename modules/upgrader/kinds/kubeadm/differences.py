@@ -25,7 +25,8 @@ class Difference(NamedTuple):
 
 def differences(actual: object, generated: object) -> list[Difference]:
     """Return what was added or changed, and then what was removed."""
-    ours, theirs = dict(_values(actual)), dict(_values(generated))
+    ours = dict(_values(actual))
+    theirs = dict(_values(generated))
     found = (Difference(*key, ours.get(key), theirs.get(key)) for key in ours | theirs)
     return [one for one in found if one.actual != one.generated]
 
@@ -49,7 +50,8 @@ def _values(value: object, path: str = "") -> Iterator[tuple[tuple[str, str], ob
 
 def _by_flag(command: list[object]) -> dict[str, list[str]]:
     """Group a command's words. One that is no flag belongs to the flag before it, or else to the program."""
-    groups, flag = defaultdict(list), ""
+    groups = defaultdict(list)
+    flag = ""
     for word in map(str, command):
         flag = word.partition("=")[0] if word.startswith("-") else flag
         groups[flag].append(word)

@@ -128,7 +128,8 @@ def _generate(
         **({"patches": {"directory": str(patches)}} if patches else {}),
     }
     with tempfile.TemporaryDirectory() as directory:
-        config, output = Path(directory, "kubeadm.yaml"), Path(directory, "output")
+        config = Path(directory, "kubeadm.yaml")
+        output = Path(directory, "output")
         config.write_text(yaml.safe_dump_all((own, *documents)), encoding="utf-8")
         output.mkdir()
         for phase in phases:

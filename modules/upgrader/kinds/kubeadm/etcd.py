@@ -31,7 +31,8 @@ def is_local(layout: Layout) -> bool:
 
 def sizes(layout: Layout) -> tuple[int, int]:
     """Return the bytes of a snapshot, and of the member's whole data directory."""
-    directory, found = _option(layout, "--data-dir"), {}
+    directory = _option(layout, "--data-dir")
+    found = {}
     for path in layout.below(directory).rglob("*") if directory else ():
         with contextlib.suppress(OSError):  # etcd deletes its old files at any time.
             found[path.name] = path.stat().st_size
@@ -61,7 +62,8 @@ def _context(authority: Path) -> ssl.SSLContext:
 
 def write_snapshot(lines: Iterable[bytes], file: IO[bytes]) -> None:
     """Write etcd's stream to the file. Raises ValueError unless it ends with the digest of all that came before."""
-    digest, last = hashlib.sha256(), b""
+    digest = hashlib.sha256()
+    last = b""
     for line in lines:
         if "result" not in (message := json.loads(line)):
             raise ValueError(f"etcd answered {line[:200].decode(errors='replace')}")

@@ -24,7 +24,8 @@ from modules.upgrader.versions.steps import VersionKind, version_kind
 
 
 def _check(step: Step, current: str) -> float:
-    host, spec = step.host, step.task.spec
+    host = step.host
+    spec = step.task.spec
     if spec.from_backup:
         return 0.0
     check_host(host, spec.upgrade_tool)

@@ -59,12 +59,14 @@ class Apt(Dpkg):
 
     def __init__(self, commands: Commands, cache: Path, work: Path) -> None:
         super().__init__(commands)
-        self._cache, self._lists = cache, cache / "lists"
+        self._cache = cache
+        self._lists = cache / "lists"
         self._work = work
         self._problem: str | None = None
 
     def cached(self, package: Package) -> list[Path]:
-        name, version = package.name.partition(":")[0], package.version.replace(":", "%3a")
+        name = package.name.partition(":")[0]
+        version = package.version.replace(":", "%3a")
         return list(self._host_directory("Dir::Cache::Archives").glob(f"{name}_{version}_*.deb"))
 
     def _host_directory(self, name: str) -> Path:
@@ -75,10 +77,13 @@ class Apt(Dpkg):
 
     def resolve(self, names: Sequence[str], version: str, offered: Mapping[Package, Path] | None) -> list[Package]:
         if offered is None:
-            options, source, hint = self._options(online=True), "this host's repositories", self._update_once()
+            options = self._options(online=True)
+            source = "this host's repositories"
+            hint = self._update_once()
         else:
             options = [*self._options(online=False), *(f"--with-source={file}" for file in offered.values())]
-            source, hint = "the image's /packages", ""
+            source = "the image's /packages"
+            hint = ""
         wanted = [self._choose(name, version, options, source, hint) for name in names]
         output = self._simulate(wanted, options)
         if output.code or _REMOVES.search(output.text):  # apt does not say if a hold is the cause.
@@ -132,7 +137,8 @@ class Apt(Dpkg):
         )
 
     def download(self, package: Package) -> Path:
-        directory, problem = Path(tempfile.mkdtemp(dir=self._work)), self._update_once()
+        directory = Path(tempfile.mkdtemp(dir=self._work))
+        problem = self._update_once()
         wanted = f"{package.name}={package.version}"
         output = self._commands.run("apt-get", *self._options(online=True), "download", wanted, cwd=directory)
         if output.code or not (file := next(directory.glob("*.deb"), None)):

@@ -27,7 +27,8 @@ def control_file(deb: Path, timeout: float, name: str = "control") -> str:
 
     `dpkg-deb --show` is not used, because it changes owners, which the agent's sandbox forbids.
     """
-    content, size = b"", 0
+    content = b""
+    size = 0
     with _opened(("dpkg-deb", "--ctrl-tarfile", "/dev/stdin"), deb, _MAX_CONTROL_ARCHIVE, timeout) as archive:
         for member in archive:
             if member.name in (name, f"./{name}") and member.kind == "file":
@@ -40,7 +41,8 @@ def control_file(deb: Path, timeout: float, name: str = "control") -> str:
 
 def paths_in(deb: Path, timeout: float) -> set[str]:
     """Return the absolute paths of all but the directories in a deb. Raises RejectedError or OSError."""
-    paths, size = set(), 0
+    paths = set()
+    size = 0
     with _opened(_TO_TAR[".deb"], deb, sys.maxsize, timeout) as archive:
         for member in archive:
             size += len(member.name)

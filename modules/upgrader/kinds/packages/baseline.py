@@ -40,7 +40,8 @@ class Baseline:
     """The state before one transaction. It is empty until it is taken, and 0.3.0 took none."""
 
     def __init__(self, files: Files, directory: Path) -> None:
-        self._files, self._directory = files, directory
+        self._files = files
+        self._directory = directory
         self._saved = read_json(directory / _MANIFEST, _Saved) or _Saved({}, {})
 
     @property

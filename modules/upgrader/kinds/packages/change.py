@@ -136,7 +136,8 @@ class PackageChange(Part):
 
     def _restore_packages(self) -> bool:
         """Return whether the packages' program must stay, even if the backup has another build of its version."""
-        plan, transaction = self.plan, self._transaction
+        plan = self.plan
+        transaction = self._transaction
         if plan.is_rollback and not is_reverted(plan):
             self._note_differences(self._packages.install(transaction))
             if transaction.install:

@@ -42,14 +42,16 @@ class Commands:
 
     def __init__(self, host: Host, timeout: float, checkpoint: Callable[[], None] = lambda: None) -> None:
         self.timeout = timeout
-        self._host, self._shell = host, RootShell(host, "packages", WHILE_CHANGING)
+        self._host = host
+        self._shell = RootShell(host, "packages", WHILE_CHANGING)
         self._checkpoint = checkpoint
 
     def run(
         self, *argv: str | Path, cwd: Path = Path("/"), stdin: str = "", environment: Mapping[str, str] | None = None
     ) -> Output:
         """Run a command that runs no package's scripts. Raises UnavailableError at the time limit, or OSError."""
-        pipe, deadline = subprocess.PIPE, time.monotonic() + self.timeout
+        pipe = subprocess.PIPE
+        deadline = time.monotonic() + self.timeout
         with subprocess.Popen(
             argv,
             stdin=pipe,

@@ -109,7 +109,8 @@ class Dnf(Rpm):
         """dnf cannot lift one package's hold. So lift all, and name an allowed version of each held dependency."""
         if options and not _excluded(plan := self._plan(wanted, *options), wanted):
             return plan
-        named, plan = list(wanted), self._plan(wanted, *self._without_holds)
+        named = list(wanted)
+        plan = self._plan(wanted, *self._without_holds)
         while True:
             others = [one for one in _installs(plan) if one not in named]
             held = {one.name for one in {*others} - {*self._allowed(others, *options)}}

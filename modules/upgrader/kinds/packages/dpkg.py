@@ -56,7 +56,9 @@ class Dpkg:
         control = control_file(file, self._commands.timeout)
         fields = dict(re.findall(r"^(Package|Architecture|Version): *(\S+)", control, re.MULTILINE))
         try:
-            name, architecture, version = fields["Package"], fields["Architecture"], fields["Version"]
+            name = fields["Package"]
+            architecture = fields["Architecture"]
+            version = fields["Version"]
         except KeyError:
             raise RejectedError(f"{file} is not a Debian package, or is damaged") from None
         is_usable = architecture in ("all", *self._architectures)
@@ -71,13 +73,15 @@ class Dpkg:
     def entries(self, names: Collection[str]) -> dict[str, Entry]:
         if not names:
             return {}
-        automatic, found = self._apt_mark("showauto").split(), {}
+        automatic = self._apt_mark("showauto").split()
+        found = {}
         output = self._commands.run("dpkg-query", "--show", f"--showformat={_ENTRY}", *names)
         if output.code != 1:  # That only says that it does not know one of the names.
             require_success(output)
         for record in output.text.split("\f")[:-1]:
             package, architecture, version, status, files = record.split("\t", 4)
-            name, (selection, _, state) = self._name(package, architecture), status.split()
+            name = self._name(package, architecture)
+            (selection, _, state) = status.split()
             if name in names and (state != "not-installed" or selection == "hold"):
                 found[name] = Entry(
                     version=version,
@@ -114,7 +118,8 @@ class Dpkg:
         return {path for file in files.values() for path in paths_in(file, self._commands.timeout)} - listed
 
     def _owners(self, paths: Collection[str]) -> dict[str, list[str]]:
-        patterns, owners = [re.sub(r"[][*?\\]", r"\\\g<0>", path) for path in paths], {}
+        patterns = [re.sub(r"[][*?\\]", r"\\\g<0>", path) for path in paths]
+        owners = {}
         for start in range(0, len(patterns), _PATHS_PER_COMMAND):
             found = self._commands.run("dpkg-query", "--search", *patterns[start : start + _PATHS_PER_COMMAND])
             for line in found.text.splitlines():
@@ -158,7 +163,8 @@ class Dpkg:
         """dpkg does not order the files. It rejects a package that comes before one that it pre-depends on, and omits
         the files that a version which is still installed has taken over. Each run therefore completes some more.
         """
-        pending, output = dict(files), Output(0, "")
+        pending = dict(files)
+        output = Output(0, "")
         for _ in files:
             output = self._dpkg("--auto-deconfigure", "--force-overwrite", "--install", *pending.values())
             if output.code:

@@ -27,7 +27,8 @@ from modules.upgrader.versions.workflow import version_workflow
 
 async def _fetch(step: Step, current: str) -> str:
     """Download what the job needs, and return a warning, if any. Its image must have been staged."""
-    host, spec = step.host, step.task.spec
+    host = step.host
+    spec = step.task.spec
     step.report("downloading packages")
     from_image = stager.uses_image(host, spec.image)
     if spec.upgrade_tool != KEADM and not spec.from_backup:

@@ -18,7 +18,8 @@ def programs_directory(host: Host) -> Path:
 
 def copy_programs(host: Host, old: str, new: str, names: Collection[str]) -> Path:
     """Copy those of the programs that the packages have, and return the directory. Raises RejectedError or OSError."""
-    store, directory = Store(host.files, host.layout.package_store), programs_directory(host)
+    store = Store(host.files, host.layout.package_store)
+    directory = programs_directory(host)
     transaction = store.load(transaction_name(host, old, new))
     host.files.remove_tree(directory)
     host.files.directory(directory)

@@ -88,7 +88,8 @@ class Rpm:
 
     def _with_dependencies(self, wanted: Sequence[Package], offered: Mapping[Package, Path]) -> list[Package]:
         """Add offered packages until rpm misses none. dnf would need a repository's metadata to choose among them."""
-        chosen, names = list(wanted), {one.name for one in wanted}
+        chosen = list(wanted)
+        names = {one.name for one in wanted}
         others = self._newest_first(one for one in offered if one.name not in names)
         while files := [offered[one] for one in chosen if one in offered]:
             needed = set(_NEEDED.findall(self._commands.run(*_UPGRADE, "--test", "--nosignature", *files).errors))
@@ -185,7 +186,8 @@ def preserve_files(directory: Path, find: Callable[[], Iterable[Path]]) -> Itera
 
     rpm replaces the edited configuration files that lack `noreplace`.
     """
-    files, temporary = Files(), directory.with_name(f".{directory.name}.new")
+    files = Files()
+    temporary = directory.with_name(f".{directory.name}.new")
     if not directory.exists():
         files.remove_tree(temporary)
         files.directory(temporary)

@@ -34,7 +34,8 @@ def check_target(
 ) -> Packages:
     """Return the target's packages. Raises RejectedError unless one of them owns its program."""
     names = host.layout.packages
-    packages, owner = Packages(host, names, timeout, checkpoint, scratch), owner_of(host)
+    packages = Packages(host, names, timeout, checkpoint, scratch)
+    owner = owner_of(host)
     if owner not in names and host.layout.executable.exists():
         whose = f"the package {owner}" if owner else "no package"
         raise RejectedError(
@@ -46,7 +47,8 @@ def check_target(
 
 def fetch_upgrade(host: Host, packages: Packages, old: str, new: str, *, from_image: bool) -> Transaction:
     """Download everything for an upgrade and its rollback. With `from_image`, the image must have been staged."""
-    name, files = transaction_name(host, old, new), image_files(host, new) if from_image else None
+    name = transaction_name(host, old, new)
+    files = image_files(host, new) if from_image else None
     prune(host, old, name)
     _check_space(host, new)
     transaction = packages.fetch(name, new, files, require_previous=host.config.target.require_rollback_packages)

@@ -47,7 +47,8 @@ class Packages:
             raise RejectedError(
                 f"install: package needs a real host, and upgrader.root is {host.layout.root}; use install: file"
             )
-        self._host, self._names = host, tuple(names)
+        self._host = host
+        self._names = tuple(names)
         self._commands = Commands(host, timeout, checkpoint)
         self._store = Store(host.files, host.layout.package_store)
         cache, work = (scratch / "cache", scratch) if scratch else (self._store.cache, self._store.work)
@@ -91,7 +92,8 @@ class Packages:
         """Download what installing the version and undoing that need, from `files` or else from the repositories."""
         with self._store.using():
             offered = None if files is None else self._describe(files)
-            installed, install = self._manager.installed(), []
+            installed = self._manager.installed()
+            install = []
             for package in self._manager.resolve(self._names, version, offered):
                 # A package that is already installed is installed again if possible, as its files may have changed.
                 is_there = installed.get(package.name, Installed("")).version == package.version
@@ -149,7 +151,9 @@ class Packages:
         files = self._files(plan.install)
         self._check_plan(files, plan.remove)
         overlap = self._manager.overlap(files)
-        installed, previous, missing = self._manager.installed(), [], []
+        installed = self._manager.installed()
+        previous = []
+        missing = []
         names = dict.fromkeys((*(one.name for one in files), *plan.remove, *overlap.packages))
         for package in (Package(one, installed[one].version) for one in names if one in installed):
             try:
@@ -167,7 +171,8 @@ class Packages:
 
     def _check_plan(self, files: Mapping[Package, Path], remove: Sequence[str]) -> None:
         """Require that the plan removes no other package, and changes no held one that the target does not list."""
-        installed, own = self._manager.installed(), {*(one.name for one in files), *remove}
+        installed = self._manager.installed()
+        own = {*(one.name for one in files), *remove}
         is_broken = any(not installed[name].complete for name in own & installed.keys())
         if not files or (is_broken and self._store.unfinished()):  # Nothing can be resolved before the repair.
             return
@@ -216,7 +221,8 @@ class Packages:
         with self._manager.locked():
             if not self._store.is_interrupted(transaction.name):
                 self._check_unchanged(transaction)
-            baseline, is_repair = self._take_baseline(transaction), self._store.unfinished() is not None
+            baseline = self._take_baseline(transaction)
+            is_repair = self._store.unfinished() is not None
             with self._changing(transaction, transaction.install):
                 if transaction.reverses:
                     earlier = self._store.baseline(transaction.reverses)
@@ -240,7 +246,9 @@ class Packages:
 
     def _take_baseline(self, transaction: Transaction) -> Baseline:
         """Return the baseline, which only the first run takes."""
-        baseline, manager, names = self._store.baseline(transaction.name), self._manager, transaction.names
+        baseline = self._store.baseline(transaction.name)
+        manager = self._manager
+        names = transaction.names
         if not baseline.entries:
             self._check_files(transaction.install)
             configuration = manager.configuration_files(names, list(self._files(transaction.install).values()))
@@ -253,7 +261,8 @@ class Packages:
     def _mark(self, transaction: Transaction, baseline: Baseline) -> None:
         """Leave the marks as if the administrator had named only the target's packages, and had held them again."""
         earlier = self._store.baseline(transaction.reverses).entries if transaction.reverses else {}
-        added, wanted = [name for name in transaction.added if name not in earlier], {}
+        added = [name for name in transaction.added if name not in earlier]
+        wanted = {}
         for name in (one.package.name for one in transaction.install):
             original = earlier.get(name, Entry())
             latest = baseline.entries.get(name, original)
@@ -273,7 +282,9 @@ class Packages:
             if is_interrupted:
                 self.install(transaction)
             return []
-        baseline, manager, names = self._store.baseline(transaction.name), self._manager, transaction.names
+        baseline = self._store.baseline(transaction.name)
+        manager = self._manager
+        names = transaction.names
         if is_interrupted or not self._is_undone(transaction):
             self._commands.wait_for_unit()
             with manager.locked(), self._changing(transaction, transaction.previous):
@@ -316,7 +327,8 @@ class Packages:
     def _changing(self, transaction: Transaction, install: Sequence[Stored]) -> Iterator[None]:
         """Keep a note on disk until the package manager has succeeded and all of its changes are durable."""
         self._check_files(install)
-        earlier, installed = self._store.unfinished(), self._manager.installed()
+        earlier = self._store.unfinished()
+        installed = self._manager.installed()
         locked = (one.package.name for one in install if installed.get(one.package.name, Installed("")).version_locked)
         version_locks = tuple(sorted({*locked, *(earlier.version_locks if earlier else ())}))
         self._store.note(Unfinished(transaction.name, version_locks))

@@ -48,14 +48,16 @@ class ProgramChange(Part):
         return self._directory or self._companions
 
     def observe(self) -> Observed:
-        found, digests = self.backups.observe(), self.record.section(VersionSection).companions
+        found = self.backups.observe()
+        digests = self.record.section(VersionSection).companions
         if not digests or self.record.phase is not Phase.SWAP:
             return found
         digest = self._further_files.installed_digest()  # A mixture is neither version, and is rolled back.
         return Observed(old=found.old and digest == digests[0], new=found.new and digest == digests[1])
 
     def prepare(self) -> None:
-        plan, program = self.plan, self.host.program
+        plan = self.plan
+        program = self.host.program
         if self._directory:
             self._directory.release()  # An attempt whose record was lost may have left its renames half done.
         if plan.is_rollback:
@@ -117,7 +119,8 @@ class ProgramChange(Part):
         self.record = replace(self.record, data_untouched=is_builtin(self.plan))
 
     def _check_staged(self) -> None:
-        plan, program = self.plan, self.host.program
+        plan = self.plan
+        program = self.host.program
         if not plan.new_digest:  # The provider obtains the binary itself.
             return
         artefact = self.layout.artefact(plan.to_version)

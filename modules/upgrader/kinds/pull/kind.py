@@ -36,8 +36,12 @@ class PullStep:
         publish: Callable[[StepProgress], None],
         downloaded: Counter[str],
     ) -> None:
-        self._config, self._task, self._work = config, task, work
-        self._logins, self._publish, self._downloaded = logins, publish, downloaded
+        self._config = config
+        self._task = task
+        self._work = work
+        self._logins = logins
+        self._publish = publish
+        self._downloaded = downloaded
         self._puller: Puller | None = None
 
     async def run(self) -> StepDone:
@@ -66,7 +70,8 @@ class PullStep:
         return Outcome(False, failure.code, failure.reason) if failure else Outcome()
 
     async def _pull(self) -> Outcome:
-        found, timeout = await anyio.to_thread.run_sync(endpoint.find, self._config), self._task.spec.timeout_seconds
+        found = await anyio.to_thread.run_sync(endpoint.find, self._config)
+        timeout = self._task.spec.timeout_seconds
         self._puller = Puller(self._config, found, self._work, timeout, self._wait, self._report, self._downloaded)
         await self._puller.run()
         results = self._results()
@@ -77,7 +82,8 @@ class PullStep:
 
     async def _wait(self) -> Sequence[RegistryLogin]:
         """Return the job's logins. A restarted agent has none until the cloud has sent them again."""
-        uid, attempt = self._task.uid, self._task.attempt
+        uid = self._task.uid
+        attempt = self._task.attempt
         if not self._work.secrets():
             return ()
         if not self._logins.has(uid, attempt):
@@ -88,7 +94,8 @@ class PullStep:
         return tuple(self._puller.results.values()) if self._puller else ()
 
     def _report(self, text: str) -> None:
-        task, images = self._task, self._results()
+        task = self._task
+        images = self._results()
         self._publish(
             StepProgress(uid=task.uid, attempt=task.attempt, step=task.step, text=sanitised(text), images=images)
         )

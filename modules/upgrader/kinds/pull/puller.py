@@ -29,11 +29,15 @@ from modules.upgrader.staging import hub_mirror
 from modules.upgrader.staging.download import REPORT_INTERVAL
 from modules.upgrader.staging.endpoint import Endpoint
 
-PULLED, FAILED, PULLING = "True", "False", "Unknown"
+PULLED = "True"
+FAILED = "False"
+PULLING = "Unknown"
 _ERRORS = (RejectedError, UnavailableError, OSError)
-_INITIAL_BACKOFF, _MAX_BACKOFF = 1.0, 30.0
+_INITIAL_BACKOFF = 1.0
+_MAX_BACKOFF = 30.0
 _REPORT_SHARE = 0.4
-_POLL, _PIN_TIMEOUT = 0.05, 3.0
+_POLL = 0.05
+_PIN_TIMEOUT = 3.0
 _REPIN_TIMEOUT = 20.0
 _REPEATED_NAME = re.compile(r'(?:failed to (?:pull and unpack image|resolve reference|resolve image)(?: "[^"]*")?: )+')
 """The start of containerd's errors, which would leave no room for the cause."""
@@ -53,8 +57,13 @@ class Puller:
         report: Callable[[str], None],
         downloaded: Counter[str],
     ) -> None:
-        self._config, self._endpoint, self._work, self._timeout = config, endpoint, work, timeout
-        self._logins, self._report, self._downloaded = logins, report, downloaded
+        self._config = config
+        self._endpoint = endpoint
+        self._work = work
+        self._timeout = timeout
+        self._logins = logins
+        self._report = report
+        self._downloaded = downloaded
         self._cri = Cri(endpoint.socket, endpoint.origin)
         self._only_at_hub: set[str] = set()
         """The registries whose last image came from the hub. The runtime is then asked second, as it may wait long."""
@@ -64,7 +73,8 @@ class Puller:
     async def run(self) -> None:
         """Try each image, and those that failed `retryTimes` more times."""
         images = list(dict.fromkeys(self._work.images))
-        pending, delays = images, doubling(_INITIAL_BACKOFF, min(_MAX_BACKOFF, self._timeout / 3))
+        pending = images
+        delays = doubling(_INITIAL_BACKOFF, min(_MAX_BACKOFF, self._timeout / 3))
         for tries in range(1, self._work.retry_times + 2):
             if tries > 1:
                 self._report(f"{len(pending)} of {len(images)} images failed; waiting for try {tries}")
@@ -94,7 +104,8 @@ class Puller:
 
     async def _platform_problem(self, image: PodImage) -> str:
         """A runtime chooses by platform from an index, but takes a single manifest whatever it is built for."""
-        built, own = await self._cri.platform(image.name), architecture_of(platform.machine())
+        built = await self._cri.platform(image.name)
+        own = architecture_of(platform.machine())
         if not built.architecture or can_run(built, own):
             return ""
         name = "/".join(filter(None, (built.os, built.architecture, built.variant)))
@@ -160,13 +171,15 @@ class Puller:
         raise problem
 
     async def _from_hub(self, image: PodImage, label: str, scope: anyio.CancelScope) -> None:
-        reported, furthest = anyio.current_time(), 0
+        reported = anyio.current_time()
+        furthest = 0
 
         def progressed(done: int, total: int) -> None:
             nonlocal reported, furthest
             now = anyio.current_time()
             if done > furthest:
-                furthest, scope.deadline = done, now + self._timeout
+                furthest = done
+                scope.deadline = now + self._timeout
             if now - reported >= min(REPORT_INTERVAL, self._timeout / 3):
                 reported = now
                 self._report(f"downloading {label} from the hub: {done / 1e6:.1f} of {total / 1e6:.1f} MB")

@@ -73,7 +73,8 @@ async def load(
 
 def _prepare(config: Config, unpacked_in: Path, size: int) -> None:
     """Require space for the layers and the archive, and for containerd's packed and unpacked copies."""
-    work, reserve = work_directory(config), config.limits.reserve_bytes
+    work = work_directory(config)
+    reserve = config.limits.reserve_bytes
     work.mkdir(mode=0o700, parents=True, exist_ok=True)
     own = {"download": 2 * size - stager.downloaded_bytes(work / "layers"), "reserve": reserve}
     spaces = [

@@ -36,7 +36,8 @@ def _check_host(host: Host, *, if_required: bool) -> CheckFailure | None:
 
 
 async def _check(step: Step) -> Outcome:
-    host, work = step.host, step.task.spec.work
+    host = step.host
+    work = step.task.spec.work
     assert isinstance(work, Reboot)
     if inspection.record_of(host, step.task.uid, step.task.attempt):  # The journal was lost. keadm has the outcome.
         return Outcome()

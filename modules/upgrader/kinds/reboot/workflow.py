@@ -115,12 +115,14 @@ class RebootWorkflow(Part):
             self.files.remove(self.layout.record(self.attempt.key))
             raise DeferredError(deferral or describe_error(error)) from error
         if isinstance(error, HookError):
-            self._code, self._reason = ReasonCode.HOOK_FAILED, f"{error.reason}; the host was not rebooted"
+            self._code = ReasonCode.HOOK_FAILED
+            self._reason = f"{error.reason}; the host was not rebooted"
 
     @functools.cached_property
     def _targets(self) -> dict[str, Host]:
         """The hosts of the installed targets by name."""
-        config, targets = self.host.config, Targets(self.host.config)
+        config = self.host.config
+        targets = Targets(self.host.config)
         settings = {name: targets.settings(name) for name in targets.names()}
         hosts = {name: self.host if one == config else Host(one) for name, one in settings.items()}
         return {name: host for name, host in hosts.items() if host.is_installed()}

@@ -89,7 +89,8 @@ class _Pushback:
     def read(self, count: int = CHUNK) -> bytes:
         if not self._head:
             return self._read(count)
-        data, self._head = self._head[:count], self._head[count:]
+        data = self._head[:count]
+        self._head = self._head[count:]
         return data
 
 
@@ -97,7 +98,8 @@ class _Gzip:
     """A reader of one or more concatenated gzip members, as parallel compressors and eStargz write them."""
 
     def __init__(self, source: _Pushback, padded: bool) -> None:
-        self._source, self._padded = source, padded
+        self._source = source
+        self._padded = padded
         self._member = zlib.decompressobj(wbits=31)
         self._pending = b""
 

@@ -162,7 +162,8 @@ async def save(
         found = await _accepted(images, request, limits, signers)
         documents = *(found.indexes if names else ()), found.body, await images.small(found.manifest.config)
         layers = await LayerSource(images, found, work, stores, access, limits).layers((), whole=True)
-        named, cancelled = names or [found.image.reference], anyio.from_thread.check_cancelled
+        named = names or [found.image.reference]
+        cancelled = anyio.from_thread.check_cancelled
         await anyio.to_thread.run_sync(write_archive, to, named, documents, layers, cancelled)
         return found.image
 

@@ -32,8 +32,12 @@ class LayerSource:
     def __init__(
         self, images: Images, found: Found, work: Path, stores: Sequence[Images], access: Access, limits: Limits
     ) -> None:
-        self._images, self._found, self._work = images, found, work
-        self._stores, self._access, self._limits = stores, access, limits
+        self._images = images
+        self._found = found
+        self._work = work
+        self._stores = stores
+        self._access = access
+        self._limits = limits
         self._blobs = list(zip(found.manifest.layers, found.config.rootfs.diff_ids, strict=True))
         self._bases: dict[str, Path] = {}
         """The files of this host that a patch may start from, by digest."""
@@ -55,7 +59,8 @@ class LayerSource:
         await anyio.to_thread.run_sync(partial.sweep, self._work, (*self._found.manifest.layers, *transfers))
         layers = tuple([await self._layer(blob, diff_id, patches.get(diff_id)) for blob, diff_id in needed])
         if self._rebuilt and not self.delta:
-            origin, size = next(iter(patches.values())).origin, self._found.image.size
+            origin = next(iter(patches.values())).origin
+            size = self._found.image.size
             self.delta = DeltaUse("applied", f"a delta from {origin} took {_mb(self._total)} instead of {_mb(size)}")
         return layers
 

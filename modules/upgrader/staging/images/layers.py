@@ -45,7 +45,10 @@ class Node:
     def twin(self, layer: int) -> "Node":
         """Return a node with the same content, for a hard link."""
         node = Node(self.kind, layer)
-        node.place, node.size, node.target, node.contested = self.place, self.size, self.target, self.contested
+        node.place = self.place
+        node.size = self.size
+        node.target = self.target
+        node.contested = self.contested
         node.executable = self.executable
         node.unreadable_for = self.unreadable_for
         return node
@@ -65,7 +68,8 @@ class Tree:
 
     def apply(self, members: Iterable[Member]) -> None:
         """Apply a layer on top of the previous ones."""
-        layer, entries = self._layers, []
+        layer = self._layers
+        entries = []
         self._layers += 1
         for number, member in enumerate(members):
             parts = self._parts(member)
@@ -193,7 +197,9 @@ class Tree:
             node = Node("missing", layer)
         else:
             node = Node(member.kind, layer)
-        node.place, node.size, node.target = (layer, number), member.size, member.target
+        node.place = (layer, number)
+        node.size = member.size
+        node.target = member.target
         node.executable = member.executable
         node.unreadable_for = member.unreadable_for
         return node
@@ -214,9 +220,11 @@ class Tree:
 
     def _contest(self, parts: list[str], layer: int) -> None:
         """Mark an entry below a non-directory as contested: some unpackers follow that parent and others replace it."""
-        node, depth = self._root, 0
+        node = self._root
+        depth = 0
         while (below := node.children.get(parts[depth])) and below.kind == "directory":
-            node, depth = below, depth + 1
+            node = below
+            depth = depth + 1
         link = node.children[parts[depth]]
         parent = _shown("/".join(parts[: depth + 1]))
         link.contested = f"the image puts {_shown('/'.join(parts))} below {parent}, which is not a directory"
@@ -229,7 +237,9 @@ class Tree:
 
     def _walk(self, start: Node, parts: list[str], way: str, *, last: bool = True) -> Node | None:
         """Resolve a path as the kernel would with the image as root. If `way` is set, reject contested paths."""
-        stack, todo, links = [start], deque(parts), 0
+        stack = [start]
+        todo = deque(parts)
+        links = 0
         while todo:
             part = todo.popleft()
             self._steps += 1

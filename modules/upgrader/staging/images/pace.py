@@ -15,7 +15,8 @@ if TYPE_CHECKING:
 _SLICES_PER_SECOND: Final = 4
 _MAX_CREDIT: Final = 0.25
 """The seconds of unused allowance that a transfer may catch up on, such as the time that writing to the disk took."""
-_MIN_BUFFER, _MAX_BUFFER = 16 * 1024, 208 * 1024
+_MIN_BUFFER = 16 * 1024
+_MAX_BUFFER = 208 * 1024
 """The range in which the receive buffer is fixed. Linux grants no more by default."""
 _in_use: "weakref.WeakValueDictionary[tuple[str, int], Pace]" = weakref.WeakValueDictionary()
 

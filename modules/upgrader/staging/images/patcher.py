@@ -42,7 +42,8 @@ def check_room(patch: Patch, bases: Sequence[Path], work: Path, pending: int, li
         )
     if needed > (available := resources.mem_available()):
         raise RejectedError(f"Applying it needs {needed // MIB} MiB of memory, and {available // MIB} MiB are free.")
-    space, free = 2 * (patch.blob.size + patch.size) + pending, resources.disk_free(work) - limits.reserve
+    space = 2 * (patch.blob.size + patch.size) + pending
+    free = resources.disk_free(work) - limits.reserve
     if space > free:
         raise RejectedError(f"Applying it needs {space // MIB} MiB in {work}, and {max(0, free) // MIB} MiB are free.")
 
@@ -108,7 +109,8 @@ def _run(memory: int, inputs: Sequence[IO[bytes]], output: IO[bytes], size: int,
 
 
 def _receive(pipe: IO[bytes], output: IO[bytes], size: int, checkpoint: Checkpoint) -> str:
-    digest, deadline = hashlib.sha256(), time.monotonic() + _TIMEOUT
+    digest = hashlib.sha256()
+    deadline = time.monotonic() + _TIMEOUT
     checked_at = 0.0
     with selectors.DefaultSelector() as selector:
         selector.register(pipe, selectors.EVENT_READ)

@@ -170,7 +170,9 @@ async def _pieces(body: AsyncIterator[bytes]) -> AsyncIterator[bytes]:
     """Yield the body in chunks large enough to justify a thread call, including data received before an error."""
     import httpx  # noqa: PLC0415
 
-    gathered, cut, flush_at = bytearray(), None, anyio.current_time() + 1
+    gathered = bytearray()
+    cut = None
+    flush_at = anyio.current_time() + 1
     try:
         async for data in body:
             gathered += data
@@ -191,11 +193,9 @@ async def opened(
     source: RegistrySource, repository: Repository, access: Access, limits: Limits
 ) -> AsyncIterator[RegistryImages]:
     """Yield the repository at this source."""
-    address, path, file = (
-        source.host or repository.address,
-        source.path or source.prefix + repository.path,
-        access.auth_file,
-    )
+    address = source.host or repository.address
+    path = source.path or source.prefix + repository.path
+    file = access.auth_file
 
     def login() -> Credentials | None:
         return credentials_for(address, file, path) or source.login

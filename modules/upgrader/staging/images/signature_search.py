@@ -59,7 +59,8 @@ async def verified(images: Images, request: ImageRequest, found: Found, required
 
     All of them are returned, so that a staged image stays acceptable when one of its keys is withdrawn.
     """
-    digest, refused = found.image.manifest_digest, f"{images.name} cannot supply a signed {found.image.reference}"
+    digest = found.image.manifest_digest
+    refused = f"{images.name} cannot supply a signed {found.image.reference}"
     if digest is None or isinstance(images, StoreImages):
         what = "'docker save'" if digest is None else "containerd"
         raise SignatureError(

@@ -104,7 +104,8 @@ class TarReader:
         return Member(name, kind, target, size, bool(mode & 0o100), unreadable_for)
 
     def _begin(self, size: int) -> None:
-        self._left, self._padding = size, -size % BLOCK
+        self._left = size
+        self._padding = -size % BLOCK
 
     def _next_header(self) -> bytes | None:
         while self.read():

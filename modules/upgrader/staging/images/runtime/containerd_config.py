@@ -59,12 +59,14 @@ class Settings(Struct, frozen=True):
 
 def load(files: RuntimeFiles, main: Path) -> Settings:
     """Return the settings of a file and its imports. As in containerd 2, a later file replaces single values."""
-    root, socket = "/var/lib/containerd", "/run/containerd/containerd.sock"
+    root = "/var/lib/containerd"
+    socket = "/run/containerd/containerd.sock"
     registry: dict[str, Any] = {}
     queue = [main]
     for path in queue:
         if found := files.read(path, _parse):
-            root, socket = found.root or root, found.socket() or socket
+            root = found.root or root
+            socket = found.socket() or socket
             registry = _merged(registry, found.registry())
             queue += [one for name in found.imports for one in _imported(files, path, name) if one not in queue]
     registries = msgspec.convert(registry, Registries)

@@ -11,7 +11,8 @@ import msgspec
 import yaml
 
 _T = TypeVar("_T")
-_NULL, _MERGE = "tag:yaml.org,2002:null", "tag:yaml.org,2002:merge"
+_NULL = "tag:yaml.org,2002:null"
+_MERGE = "tag:yaml.org,2002:merge"
 _log = logging.getLogger(__name__)
 
 

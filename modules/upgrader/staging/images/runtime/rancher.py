@@ -56,10 +56,12 @@ def _options(files: RuntimeFiles, program: str) -> Options:
 
 def _route(files: RuntimeFiles, settings: Registries, name: str, repository: Repository) -> Route | None:
     """Return the route of the entries with this name. As in K3s, those of a registry hide all that `*` has."""
-    mirror, config = settings.mirrors.get(name) or Mirror(), settings.config_of(name)
+    mirror = settings.mirrors.get(name) or Mirror()
+    config = settings.config_of(name)
     if not mirror.endpoint and config == HostConfig():
         return None
-    path, tls = rewritten(repository.path, mirror.rewrite, files.note), (config.tls or TlsFiles()).tls()
+    path = rewritten(repository.path, mirror.rewrite, files.note)
+    tls = (config.tls or TlsFiles()).tls()
     mirrors = [_endpoint(url, repository, settings) for url in mirror.endpoint]
     origin = (
         origin_of(repository, settings, tls) if name == "*" else _endpoint(repository.address, repository, settings)

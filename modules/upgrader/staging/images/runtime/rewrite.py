@@ -32,12 +32,15 @@ def rewritten(path: str, rules: Mapping[str, str], note: Callable[[str], None]) 
 def replace_all(pattern: str, text: str, replacement: str) -> str:
     """Do what Go's `ReplaceAllString` does. Unlike Python, it ignores an empty match right after another match."""
     compiled = re.compile(_GO_ONLY.sub(_translated, pattern), re.ASCII)
-    result, copied, position = "", 0, 0
+    result = ""
+    copied = 0
+    position = 0
     while position <= len(text) and (match := compiled.search(text, position)):
         result += text[copied : match.start()]
         if match.end() > copied or match.start() == 0:
             result += _expanded(replacement, match)
-        copied, position = match.end(), max(match.end(), position + 1)
+        copied = match.end()
+        position = max(match.end(), position + 1)
     return result + text[copied:]
 
 

@@ -126,7 +126,8 @@ def source_at(parts: SplitResult, api_path: str, repository: Repository, setting
 
 def origin_of(repository: Repository, settings: Registries | None = None, tls: Tls | None = None) -> RegistrySource:
     """Return the repository's own registry. On loopback, containerd verifies no certificate and accepts plain HTTP."""
-    parts, tls = split(repository.address, "https"), tls or Tls()
+    parts = split(repository.address, "https")
+    tls = tls or Tls()
     source = source_at(parts, "/v2", repository, settings or Registries())
     if not is_localhost(parts):
         return replace(source, tls=tls)
