@@ -552,9 +552,9 @@ def to_json(config: Config) -> bytes:
     settings = msgspec.to_builtins(config, enc_hook=float)
     settings["cloud"]["patience"] = settings["cloud"].pop("timeout")  # A released keadm knows only the former name.
     for section, keys in _ADDED_TO_TARGETS.items():
-        settings[section] = {
-            name: {key: entry.pop(key) for key in keys if key in entry} for name, entry in settings["targets"].items()
-        }
+        settings[section] = {}
+        for name, entry in settings["targets"].items():
+            settings[section][name] = {key: entry.pop(key) for key in keys if key in entry}
     return msgspec.json.encode(settings)
 
 

@@ -122,7 +122,8 @@ class Upgrader:
         """A rollback that is queued behind the running step, because the host's state is transient until that ends."""
 
     async def run(self, endpoint: Endpoint) -> None:
-        self._describing, watching = anyio.Lock(), anyio.CancelScope()
+        self._describing = anyio.Lock()
+        watching = anyio.CancelScope()
         self._sleep = anyio.CancelScope()
         self._logins = LoginStore()
         self._endpoint = endpoint
@@ -226,7 +227,8 @@ class Upgrader:
         current = self._task
         if current is None:
             self._prefetcher.stop()
-            self._task, self._scope = task, anyio.CancelScope()
+            self._task = task
+            self._scope = anyio.CancelScope()
             group.start_soon(self._steps, endpoint, task, self._scope)
         elif (current.uid, current.attempt, current.step) == (task.uid, task.attempt, task.step) and (
             current.revert or not task.revert
@@ -242,7 +244,9 @@ class Upgrader:
         await self._prefetcher.stopped()
         await self._step(endpoint, task, scope)
         while self._next and not endpoint.inbox.closed:
-            self._task, self._next, self._scope = self._next, None, anyio.CancelScope()
+            self._task = self._next
+            self._next = None
+            self._scope = anyio.CancelScope()
             await self._step(endpoint, self._task, self._scope)
 
     async def _step(self, endpoint: Endpoint, task: Task, scope: anyio.CancelScope) -> None:

@@ -103,7 +103,8 @@ def with_last_log_line(text: str, log: Sequence[str]) -> str:
     Only the last line of a traceback or dump is kept. Secrets are redacted from the whole log first, as they may span
     lines.
     """
-    lines = [line for line in (one_line(line) for line in without_secrets("\n".join(log)).splitlines()) if line]
+    redacted = without_secrets("\n".join(log))
+    lines = [line for line in map(one_line, redacted.splitlines()) if line]
     if not lines:
         return sanitised(text)
     last = without_secrets(lines[-1])

@@ -66,7 +66,8 @@ class Prefetcher:
             self._group.start_soon(self._report, task)
         else:
             self.stop()
-            self._uid, self._scope = task.uid, anyio.CancelScope()
+            self._uid = task.uid
+            self._scope = anyio.CancelScope()
             self._group.start_soon(self._run, task, task.spec, self._scope)
 
     def stop(self) -> None:

@@ -47,8 +47,9 @@ class StepRunner:
 
     async def _outcome(self) -> Outcome:
         task = self._task
+        # Reading the key and the version validates them, before they become part of a path.
         _ = self._step.key
-        version = self._step.version  # Both are validated before they become part of a path.
+        version = self._step.version
         kind = row_for(self._host.layout, task.spec.work).kind()
         if task.step == WAITING_CONFIRMATION:
             return await self._wait(task, version or kind.subject)
@@ -90,8 +91,9 @@ class StepRunner:
         if task.spec.from_backup or load_request(host.layout, task.uid, task.attempt):
             return
         is_machine = row_for(host.layout, task.spec.work).scope == "machine"
-        for one in self._installed().values() if is_machine else (host,):
-            check_runnable(one)
+        affected_hosts = self._installed().values() if is_machine else (host,)
+        for affected in affected_hosts:
+            check_runnable(affected)
 
     def _check_reboot(self) -> float:
         """Return how long a reboot may take. Raises RejectedError if it is impossible, or a target would not return."""

@@ -159,7 +159,10 @@ class TargetHealth:
             if (before.run, before.pid) != (self._status.run, self._status.pid):
                 self.runs += bool(self._status.pid)
                 self._probes = tuple(one for one in self._host.probes(self._status) if one.is_local)
-                self._passed, self._errors, self._failures, self._commands_at = set(), {}, Counter(), -math.inf
+                self._passed = set()
+                self._errors = {}
+                self._failures = Counter()
+                self._commands_at = -math.inf
         return self._status
 
     def _without_process(self, status: Status) -> Health | None:

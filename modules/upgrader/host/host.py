@@ -163,7 +163,9 @@ class Host:
         status = self.status()
         run = self.prober(status)
         try:
-            for probe in self.probes(status) if probes is None else probes:
+            if probes is None:
+                probes = self.probes(status)
+            for probe in probes:
                 if probe.is_local:
                     run(probe)
         except UnavailableError:

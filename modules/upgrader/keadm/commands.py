@@ -286,9 +286,9 @@ def _finish(host: Host, arguments: argparse.Namespace, result: AttemptResult, pl
         print(f"Before the upgrade, {snapshot}.")
     if record and (later := record.section(VersionSection).later_settings):
         print(f"Configuration: {later}.")
-    for note in notes_on_paths(host.layout, record) if record else ():
-        print(f"Note: {note}.")
     if record:
+        for note in notes_on_paths(host.layout, record):
+            print(f"Note: {note}.")
         for remark in remarks_on_processes(record):
             print(f"Warning: {remark}.", file=sys.stderr)
     if record and record.ignored_probes:

@@ -55,7 +55,9 @@ class Download:
     async def run_further(self, version: str) -> CheckFailure | None:
         """Stage the target's further images. Raise RejectedError or UnavailableError."""
         self._furthest.clear()
-        self._done, self._total, self._progress_at = 0, 0, anyio.current_time()
+        self._done = 0
+        self._total = 0
+        self._progress_at = anyio.current_time()
         return await self._with_retries(lambda access: further_images.stage(self._host, version, access))
 
     async def _with_retries(self, stage: Callable[[Access], Awaitable[_T]]) -> _T:

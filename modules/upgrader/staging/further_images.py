@@ -142,7 +142,9 @@ def prune(host: Host, versions: Iterable[str]) -> None:
     """Delete the archives that keadm has installed, except those of these versions."""
     with contextlib.suppress(OSError, RejectedError):
         kept = {_file_name(image.name) for version in versions for image in needed_images(host, version)}
-        for archive in host.layout.images_dir.glob(f"{_PREFIX}*_*_*.tar") if host.layout.images_dir else ():
+        if not host.layout.images_dir:
+            return
+        for archive in host.layout.images_dir.glob(f"{_PREFIX}*_*_*.tar"):
             if archive.name not in kept and archive.name in map(_file_name, written_names(archive)):
                 host.files.discard(archive)
 

@@ -420,7 +420,8 @@ async def _find_bound(
     """
     found = await find(host, request, access)
     own = next((one for one in builds if one.architecture == request.architecture), None)
-    pins = [pin for pin in ((own.index, own.manifest) if own else (one.index for one in builds)) if pin]
+    digests = [own.index, own.manifest] if own else [build.index for build in builds]
+    pins = [digest for digest in digests if digest]
     is_staged = own is not None and isinstance(found, Extracted) and _content(found) == own.program
     if not is_staged and {found.manifest_digest, found.index_digest}.isdisjoint(pins):
         for pinned in (replace(request, pin=pin) for pin in pins):

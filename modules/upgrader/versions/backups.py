@@ -94,7 +94,8 @@ class Backups(Part):
                 Backup(plan.from_version, (), healthy=self.host.is_healthy(), attempt=key if plan.job else "")
             )
             writer.publish(self.layout.backup(plan.from_version))
-        self._writer, self.record = writer, self.record.with_section(VersionSection, saved=RUNNING)
+        self.record = self.record.with_section(VersionSection, saved=RUNNING)
+        self._writer = writer
 
     def check_rollback(self) -> Backup:
         """Require that the backup of a requested rollback can be restored, and return it."""
@@ -189,7 +190,8 @@ class Backups(Part):
             writer = self._begin(load_backup(self.layout, plan.from_version))
             writer.publish(self.layout.backup(plan.from_version))
         writer.update({covered.DATABASE} if is_touched else _ALL_BUT_PROGRAM, stopped=True)
-        self._writer, self.record = writer, self.record.with_section(VersionSection, saved=STOPPED, saved_database="")
+        self.record = self.record.with_section(VersionSection, saved=STOPPED, saved_database="")
+        self._writer = writer
 
     def _write_expected_report(self) -> None:
         record = write_expected_report(self.files, self.layout, self.record)
@@ -210,7 +212,8 @@ class Backups(Part):
                 writer.update(_ALL_BUT_PROGRAM, stopped=True)
                 writer.backup = replace(writer.backup, healthy=self.record.was_healthy)
                 writer.publish(replaced_backup(self.layout, self.plan))
-                self._writer, self.record = writer, replace(self.record, kept=True)
+                self.record = replace(self.record, kept=True)
+                self._writer = writer
                 return
         except RejectedError as error:
             problem = error.reason
@@ -291,9 +294,10 @@ class VersionVerifier(Part):
         if occasion_of(record) is Occasion.REQUEST_KEEPING_DATA:  # The backup's own data has not run.
             return
         current = backup_to_restore(self.layout, record)
-        for name in record.section(VersionSection).restored if record.fallback else ():
-            if name != current.name:
-                note_health(self.files, self.layout, self.layout.backups / name, healthy=False)
+        if record.fallback:
+            for name in record.section(VersionSection).restored:
+                if name != current.name:
+                    note_health(self.files, self.layout, self.layout.backups / name, healthy=False)
         if self.host.is_healthy():
             note_health(self.files, self.layout, current, healthy=True)
 

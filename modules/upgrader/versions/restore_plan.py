@@ -223,7 +223,9 @@ class RestorePlanner:
         disk = self.disk()
         scopes = [scope for scope in self.listing.scopes if scope.role in covered.NAMED]
         paths = {path for scope in scopes for path in scope.paths}
-        paths.update(path for scope in scopes for pattern in scope.patterns for path in disk.matches(pattern))
+        for scope in scopes:
+            for pattern in scope.patterns:
+                paths.update(disk.matches(pattern))
         return sorted(path for path in paths if disk.stat(path) and not self._is_named(disk, path))
 
     def _is_named(self, disk: Disk, path: str) -> bool:

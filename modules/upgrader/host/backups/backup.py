@@ -141,7 +141,8 @@ def load_backup(layout: Layout, version: str, path: Path | None = None, *, whole
         raise RejectedError(f"Backup {path} contains no program")
     if (path / backup.executable.name).is_dir() != bool(layout.link):
         raise damaged(path, backup.executable.name)
-    files, further = (tuple(_verify_file(path, backup, one) for one in some) for some in (backup.files, backup.further))
+    files = tuple(_verify_file(path, backup, file) for file in backup.files)
+    further = tuple(_verify_file(path, backup, file) for file in backup.further)
     return _verify_paths(path, backup, replace(backup, files=files, further=further), whole=whole)
 
 

@@ -172,7 +172,8 @@ class BackupWriter:
         layout = self._layout
         real = disk.real(layout.origin(layout.link or layout.executable))
         copy = self.saver.directory / layout.program
-        for path in walk(copy) if layout.link else (copy,):
+        program_paths = walk(copy) if layout.link else (copy,)
+        for path in program_paths:
             self._names[str(real / path.relative_to(copy))] = str(path.relative_to(copy.parent))
 
     def _single_files(self, disk: Disk) -> Iterator[tuple[Role | None, str, str]]:

@@ -109,8 +109,10 @@ def _has_tool(layout: Layout) -> bool:
 
 def named_paths(target: Target) -> list[tuple[str, str]]:
     """Return the setting and the path or pattern of the target's `database`, `config`, `files` and `companions`."""
-    named = ((DATABASE, target.database), (CONFIG, target.config), *((FILES, one) for one in target.files))
-    return [(setting, path) for setting, path in (*named, *((COMPANIONS, one) for one in target.companions)) if path]
+    named = [(DATABASE, target.database), (CONFIG, target.config)]
+    named += [(FILES, path) for path in target.files]
+    named += [(COMPANIONS, path) for path in target.companions]
+    return [(setting, path) for setting, path in named if path]
 
 
 def chosen_paths(target: Target) -> list[tuple[str, str]]:

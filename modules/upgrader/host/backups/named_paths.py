@@ -36,8 +36,9 @@ class NamedPaths:
     def _add(self, scope: Scope) -> None:
         for path in scope.paths:
             self._paths.setdefault(path, scope.role)
-            for log in logs_of(path) if scope.role == DATABASE else ():
-                self._paths.setdefault(log, DATABASE)
+            if scope.role == DATABASE:
+                for log in logs_of(path):
+                    self._paths.setdefault(log, DATABASE)
         for pattern in scope.patterns:
             self._patterns.setdefault(tuple(pattern.split("/")), scope.role)
 

@@ -56,8 +56,9 @@ def check_paths(host: Host) -> None:
         for setting, named in covered.named_paths(host.config.target):
             if problem := _problem_of_named(host, disk, named):
                 raise RejectedError(f"{named} in {host.layout.setting}.{setting} {problem}")
-        for replaced in (host.layout.executable, *host.layout.companions) if host.layout.is_own else ():
-            _check_owners(disk, host.layout.origin(replaced))
+        if host.layout.is_own:
+            for replaced in (host.layout.executable, *host.layout.companions):
+                _check_owners(disk, host.layout.origin(replaced))
         _check_symlinks(host, disk)
         for companion in host.layout.companions:
             _check_companion(host, disk, host.layout.origin(companion))
@@ -170,7 +171,9 @@ def _problem_of_named(host: Host, disk: Disk, named: str) -> str:
 def _check_contents(host: Host, disk: Disk) -> None:
     scopes = [disk.resolve(scope, set()) for scope in covered.scopes_of(host.layout, disk, Unit())]
     roots = {path for scope in scopes for path in scope.paths} | disk.excluded
-    roots |= {path for scope in scopes for pattern in scope.patterns for path in disk.matches(pattern)}
+    for scope in scopes:
+        for pattern in scope.patterns:
+            roots.update(disk.matches(pattern))
     flags_of = functools.lru_cache(maxsize=256)(lambda path: _flags(disk.at(path)))
     has_shares = any(is_remote(disk.file_system(path)) for path in ("/", *disk.mounts))
     tried_owners: set[tuple[int, int, int]] = set()
@@ -348,7 +351,9 @@ def _open_for_writing(pid: int) -> Iterator[tuple[int, int]]:
             with contextlib.suppress(OSError):
                 if descriptor.lstat().st_mode & stat.S_IWUSR:
                     yield (found := descriptor.stat()).st_dev, found.st_ino
-        for children in Path(f"/proc/{pid}/task").glob("*/children") if pid > 1 else ():
+        if pid <= 1:
+            return
+        for children in Path(f"/proc/{pid}/task").glob("*/children"):
             for child in children.read_text().split():
                 yield from _open_for_writing(int(child))
 

@@ -32,8 +32,11 @@ def mem_available() -> int:
 def _memory() -> tuple[int, int]:
     try:
         lines = Path("/proc/meminfo").read_text(encoding="ascii").splitlines()
-        found = {name: int(rest.split()[0]) for name, _, rest in (line.partition(":") for line in lines)}
-        return found["MemAvailable"] * 1024, found["MemTotal"] * 1024
+        kibibytes = {}
+        for line in lines:
+            name, _, rest = line.partition(":")
+            kibibytes[name] = int(rest.split()[0])
+        return kibibytes["MemAvailable"] * 1024, kibibytes["MemTotal"] * 1024
     except (OSError, KeyError, ValueError) as error:
         raise UnavailableError(f"Memory usage cannot be read from /proc/meminfo: {error}") from error
 

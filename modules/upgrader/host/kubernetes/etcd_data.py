@@ -10,8 +10,8 @@ from pathlib import Path
 
 _PAGE = struct.Struct("<8xHHI")  # flags, number of elements, further pages
 _META = struct.Struct("<16xI4xI4xQ24xQ")  # magic number, page size, root page, transaction
-_BRANCH = struct.Struct("<IIQ")
-_LEAF = struct.Struct("<4xIII")  # offset, key size, and child page or value size
+_BRANCH = struct.Struct("<IIQ")  # offset, key size, child page
+_LEAF = struct.Struct("<4xIII")  # offset, key size, value size
 _BUCKET = struct.Struct("<Q8x")  # root page, or 0 if the page follows
 _MAGIC = 0xED0CDAED
 _IS_BRANCH = 1

@@ -45,8 +45,12 @@ def is_control_plane(layout: Layout) -> bool:
 def companions(layout: Layout) -> dict[str, Path]:
     """Return the installed kubeadm and kubectl by name. One beside the kubelet outranks those on the usual PATH."""
     places = (layout.executable.parent, *map(layout.below, COMMAND_ENVIRONMENT["PATH"].split(":")))
-    found = {name: next((one / name for one in places if (one / name).is_file()), None) for name in COMPANIONS}
-    return {name: path.resolve() if path.is_symlink() else path for name, path in found.items() if path}
+    installed = {}
+    for name in COMPANIONS:
+        path = next((place / name for place in places if (place / name).is_file()), None)
+        if path:
+            installed[name] = path.resolve() if path.is_symlink() else path
+    return installed
 
 
 def without_removed_flags(layout: Layout, flags: Sequence[str]) -> list[str]:

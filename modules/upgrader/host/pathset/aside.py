@@ -119,7 +119,9 @@ def _has_space(place: Path, needed: int) -> bool:
 
 
 def _sizes(directories: Iterable[Path]) -> list[tuple[int, str]]:
-    paths = (f"{parent}/{name}" for one in directories for parent, _, names in os.walk(one) for name in names)
+    paths = (
+        f"{parent}/{name}" for directory in directories for parent, _, names in os.walk(directory) for name in names
+    )
     return [(os.lstat(path).st_blocks * 512, path) for path in paths]
 
 

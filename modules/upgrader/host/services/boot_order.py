@@ -126,7 +126,9 @@ def _mount_units(host: Host) -> set[str]:
     disk = disk_of(host.layout)
     scopes = [disk.resolve(scope, set()) for scope in scopes_of(host.layout, disk, Unit()) if scope.role in NAMED]
     paths = {path for scope in scopes for path in scope.paths}
-    paths |= {path for scope in scopes for pattern in scope.patterns for path in disk.matches(pattern)}
+    for scope in scopes:
+        for pattern in scope.patterns:
+            paths.update(disk.matches(pattern))
     return {
         _mount_unit_name(mount_point)
         for mount_point in disk.mounts

@@ -49,7 +49,10 @@ def environment_files(unit: Unit, layout: Layout) -> list[Path]:
 
 def environment_of(unit: Unit, files: Sequence[Path]) -> dict[str, str]:
     """Return the unit's variables. Those of a file outrank `Environment=`, wherever the unit names the file."""
-    found = {name: value for name, _, value in (word.partition("=") for word in _split(unit.environment))}
+    found: dict[str, str] = {}
+    for assignment in _split(unit.environment):
+        name, _, value = assignment.partition("=")
+        found[name] = value
     for path in filter(Path.is_file, files):
         found.update(_assignments(path.read_bytes().decode(errors="replace")))
     unset = _split(unit.unset_environment)

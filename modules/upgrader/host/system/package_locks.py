@@ -59,7 +59,8 @@ def excluding_managers(layout: Layout) -> Iterator[str]:
     """Hold the package managers' locks. Yield an empty string, or else describe the manager that is at work."""
     with contextlib.ExitStack() as held:
         busy = busy_manager(layout)
-        for place in () if busy else _LOCKS:
+        locks_to_take = () if busy else _LOCKS
+        for place in locks_to_take:
             try:
                 fcntl.lockf(held.enter_context(layout.below(place).open("rb")), fcntl.LOCK_SH | fcntl.LOCK_NB)
             except FileNotFoundError:

@@ -94,7 +94,8 @@ class Comparison:
 
     def _line(self, keys: Keys) -> str:
         """Return a line such as `maxPods: 110 -> 50 [default -> 99-beehive.conf]`."""
-        (old, old_origin), (new, new_origin) = self._value(self._before, keys), self._value(self._after, keys)
+        old, old_origin = self._value(self._before, keys)
+        new, new_origin = self._value(self._after, keys)
         origins = " -> ".join(PurePosixPath(origin).name for origin in dict.fromkeys((old_origin, new_origin)))
         change = f"{self._shown(keys, old)} ->" if self._differs(keys) else "stays"
         return one_line(f"{show(keys)}: {change} {self._shown(keys, new)} [{origins}]")

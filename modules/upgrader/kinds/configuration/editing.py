@@ -65,7 +65,8 @@ def _set(own: Tree, keys: Keys, value: Any, program: Program) -> Tree:
     """Return the file's settings with the value. Raises RejectedError if the program would use another."""
     before = program.effective(own)
     if (whole := _without_index(keys)) != keys:  # A file replaces a list, so it needs the other items too.
-        keys, value = whole, tree.get(tree.put(before.values, keys, value), whole)
+        value = tree.get(tree.put(before.values, keys, value), whole)
+        keys = whole
     if value is not None and not any(program.conflicts(before, keys, value)):
         field = program.field_of(keys)
         # A value that is only the default is written, because another version may have another default.

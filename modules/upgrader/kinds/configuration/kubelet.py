@@ -31,7 +31,8 @@ class Kubelet(Program):
         super().__init__(sources)
         major, minor = (numbers(sources.version) or (0, kubelet_fields.NEWEST))[:2]
         self._minor = min(max(minor, kubelet_fields.OLDEST), kubelet_fields.NEWEST)
-        self.root, self.is_strict = schema.kubelet_root(self._minor), (major, minor) == (1, self._minor)
+        self.root = schema.kubelet_root(self._minor)
+        self.is_strict = (major, minor) == (1, self._minor)
         self._fields = schema.kubelet_fields_of(self._minor)
         self._flags = self._read_flags(sources.invocation.arguments)
 
@@ -194,7 +195,8 @@ def _flag_value(text: str, kind: str) -> Any:
         pairs = (re.split("[<=]", item, maxsplit=1) for item in items)
         return {pair[0].strip(): _flag_value(pair[-1].strip(), kind[1:-1]) for pair in pairs}
     if kind == "{[string]}":
-        return {name.strip(): [value.strip()] for name, _, value in (item.partition(":") for item in items)}
+        partitioned = (item.partition(":") for item in items)
+        return {name.strip(): [value.strip()] for name, _, value in partitioned}
     if "int" in kind and ":" not in kind:
         with contextlib.suppress(ValueError):
             return int(text, 8 if re.fullmatch("0[0-7]+", text) else 0)

@@ -32,8 +32,10 @@ def is_local(layout: Layout) -> bool:
 def sizes(layout: Layout) -> tuple[int, int]:
     """Return the bytes of a snapshot, and of the member's whole data directory."""
     directory = _option(layout, "--data-dir")
+    if not directory:
+        return 0, 0
     found = {}
-    for path in layout.below(directory).rglob("*") if directory else ():
+    for path in layout.below(directory).rglob("*"):
         with contextlib.suppress(OSError):  # etcd deletes its old files at any time.
             found[path.name] = path.stat().st_size
     return found.get("db", 0), sum(found.values())

@@ -56,7 +56,8 @@ class Dnf(Rpm):
             return self._with_dependencies(wanted, offered)
         available = self._available(names, "--refresh", *self._without_holds)
         builds = self._builds(names, version, (one for one, _ in available), "this host's repositories")
-        wanted = [self._choose(of_one, {repository for _, repository in available}) for of_one in builds]
+        repositories = {repository for _, repository in available}
+        wanted = [self._choose(of_one, repositories) for of_one in builds]
         plan = self._plan(wanted)
         if _excluded(plan, wanted):
             plan = self._plan_despite_holds(wanted, self._lifting_repositories(builds, available))
@@ -79,7 +80,11 @@ class Dnf(Rpm):
     def _builds(self, names: Sequence[str], version: str, among: Iterable[Package], source: str) -> list[list[Package]]:
         installed = [Package(name, found.version) for name, found in self.installed().items() if name in names]
         known = self._newest_first({*(one for one in among if one.name in names), *installed})
-        return [builds_of(name, version, [one.version for one in known if one.name == name], source) for name in names]
+        builds = []
+        for name in names:
+            versions = [package.version for package in known if package.name == name]
+            builds.append(builds_of(name, version, versions, source))
+        return builds
 
     def _choose(self, builds: Sequence[Package], repositories: Collection[str]) -> Package:
         """Prefer the releases of a version that the host allows, and let dnf choose by the repositories' priorities."""

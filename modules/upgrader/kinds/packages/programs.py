@@ -23,7 +23,9 @@ def copy_programs(host: Host, old: str, new: str, names: Collection[str]) -> Pat
     transaction = store.load(transaction_name(host, old, new))
     host.files.remove_tree(directory)
     host.files.directory(directory)
-    for stored in transaction.install if transaction else ():
+    if not transaction:
+        return directory
+    for stored in transaction.install:
         if stored.package.name in host.layout.packages and store.is_intact(stored):
             extract_programs(store.path(stored), names, directory)
     return directory

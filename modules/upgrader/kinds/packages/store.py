@@ -46,7 +46,8 @@ class Transaction(Struct, frozen=True, kw_only=True):
     @property
     def before(self) -> dict[str, str]:
         """Return the versions that it replaces, by name."""
-        return {one.name: one.version for one in (*(stored.package for stored in self.previous), *self.missing)}
+        previous = [stored.package for stored in self.previous]
+        return {package.name: package.version for package in (*previous, *self.missing)}
 
     @property
     def added(self) -> tuple[str, ...]:

@@ -52,7 +52,8 @@ class RebootWorkflow(Part):
         if error is None:
             self.record = replace(self.record, phase=Phase.START if self.record.phase is Phase.PREPARE else Phase.DONE)
             return
-        self._code, self._reason = ReasonCode.REBOOT_FAILED, describe_error(error)
+        self._code = ReasonCode.REBOOT_FAILED
+        self._reason = describe_error(error)
         try:
             if self.record.reboot_from in ("", self.host.boot()):
                 self._stay_up(error)

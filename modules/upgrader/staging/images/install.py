@@ -96,7 +96,9 @@ class Staging:
     def __exit__(self, kind: type[BaseException] | None, error: BaseException | None, at: TracebackType | None) -> None:
         for staged in self.files:
             staged.close()
-        for directory in [] if self._done else reversed(self.made):
+        if self._done:
+            return
+        for directory in reversed(self.made):
             with contextlib.suppress(OSError):
                 directory.rmdir()
 

@@ -107,7 +107,8 @@ class LayerSource:
                 return Layer(await self._patiently(lambda: self._rebuild(patch)), diff_id, diff_id)
             except _DeltaError as error:
                 self._failed(error.reason)
-                self._done, self._total = before, self._total + blob.size - patch.blob.size
+                self._done = before
+                self._total += blob.size - patch.blob.size
         return Layer(await self._transfer(blob), blob.digest, diff_id)
 
     async def _rebuild(self, patch: Patch) -> Extent:

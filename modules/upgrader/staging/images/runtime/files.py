@@ -89,7 +89,8 @@ def _plain(node: yaml.Node) -> Any:
         if key.tag != _MERGE:
             result[str(key.value)] = _plain(value)
             continue
-        for merged in reversed(value.value) if isinstance(value, yaml.SequenceNode) else [value]:
+        merged_nodes = value.value if isinstance(value, yaml.SequenceNode) else [value]
+        for merged in reversed(merged_nodes):
             if not isinstance(merged, yaml.MappingNode):
                 raise InvalidError(f"line {key.start_mark.line + 1} merges something that is not a mapping")
             result |= _plain(merged)

@@ -76,8 +76,12 @@ def _certificates(directory: Path) -> _Host:
 def _tls_choices(host: _Host, directory: Path) -> list[Tls]:
     """Return the settings with each client certificate. Go offers the one that the server asks for; Python has one."""
     tls = Tls(ca_files=tuple(directory / name for name in _as_tuple(host.ca)), verify=not host.skip_verify)
-    pairs = [[directory / name for name in _as_tuple(pair) if name] for pair in _as_tuple(host.client)]
-    return [replace(tls, certificate=one[0], key=one[1] if one[1:] else None) for one in pairs if one] or [tls]
+    choices = []
+    for pair in _as_tuple(host.client):
+        paths = [directory / name for name in _as_tuple(pair) if name]
+        if paths:
+            choices.append(replace(tls, certificate=paths[0], key=paths[1] if len(paths) > 1 else None))
+    return choices or [tls]
 
 
 def _source(url: str, host: _Host, tls: Tls, repository: Repository, settings: Registries) -> RegistrySource:
