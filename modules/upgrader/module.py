@@ -108,8 +108,12 @@ class Upgrader:
         self._boundary = ErrorBoundary("the inventory", environment, logging.getLogger(__name__))
         self._downloaded: Counter[str] = Counter()
         self.metrics = ModuleMetrics(*metrics.ALL)
-        self.metrics.derived(metrics.DOWNLOADED, lambda: {(one,): self._downloaded[one] for one in metrics.SOURCES})
-        self.metrics.derived(metrics.DELTAS, lambda: {(one,): self._downloaded[one] for one in metrics.DELTA_RESULTS})
+        self.metrics.derived(
+            metrics.DOWNLOADED, lambda: {(source,): self._downloaded[source] for source in metrics.SOURCES}
+        )
+        self.metrics.derived(
+            metrics.DELTAS, lambda: {(result,): self._downloaded[result] for result in metrics.DELTA_RESULTS}
+        )
         self._has_connected = False
         """Whether there has been a session with the cloud. Until then, nobody needs a description of the host."""
         self._described: HostDescribed | None = None
@@ -218,10 +222,10 @@ class Upgrader:
             if not self._has_connected:
                 return
             with self._boundary.guarding():
-                found = await anyio.to_thread.run_sync(self._describer.describe, health, abandon_on_cancel=True)
-                if found != self._described:
-                    self._described = found
-                    endpoint.publish(found)
+                description = await anyio.to_thread.run_sync(self._describer.describe, health, abandon_on_cancel=True)
+                if description != self._described:
+                    self._described = description
+                    endpoint.publish(description)
 
     def _begin(self, group: anyio.abc.TaskGroup, endpoint: Endpoint, task: Task) -> None:
         current = self._task

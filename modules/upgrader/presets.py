@@ -127,6 +127,6 @@ def preset_of(target: Target) -> str:
 
 def guess_preset(target: Target) -> str:
     """Return the name of the preset for the program that the target's service or executable names, or ""."""
-    by_service = next((name for name, one in PRESETS.items() if one.target.service == target.service), "")
+    by_service = next((name for name, preset in PRESETS.items() if preset.target.service == target.service), "")
     program = PurePosixPath(target.executable).name
     return by_service or (program if program in (EDGECORE, KUBELET) else BEEHIVE if target.control else "")

@@ -44,19 +44,21 @@ def one_line(text: str) -> str:
 def without_secrets(text: str) -> str:
     """Redact values that look like passwords, tokens or keys, and keep the names that precede them."""
     for pattern in _SECRETS:
-        text = pattern.sub(lambda found: (found[1] if found.re.groups else "") + _HIDDEN, text)
+        text = pattern.sub(lambda match: (match[1] if match.re.groups else "") + _HIDDEN, text)
     return text
 
 
 def arguments_of(argv: Sequence[str]) -> set[str]:
     """Return what may be secret in a command line: all but the program, its subcommands and the names of its flags."""
-    found: set[str] = set()
+    secrets: set[str] = set()
     for argument in itertools.dropwhile(_SUBCOMMAND.fullmatch, argv[1:]):
         value = argument
         if argument.startswith("-"):
             value = argument.partition("=")[2] if argument.startswith("--") else argument[2:]
-        found |= {value} if " " in value else parts_of(value)  # The parts of a script are the messages that it prints.
-    return found
+        secrets |= (
+            {value} if " " in value else parts_of(value)
+        )  # The parts of a script are the messages that it prints.
+    return secrets
 
 
 def parts_of(value: str) -> set[str]:

@@ -113,7 +113,7 @@ class Describer:
 
 def verified_version(host: Host) -> str:
     """Return the target's version. During an attempt that is the earlier one, since the new one may be rolled back."""
-    undecided = next((one for one in all_records(host.layout).values() if one.result is None), None)
+    undecided = next((record for record in all_records(host.layout).values() if record.result is None), None)
     return undecided.plan.from_version if undecided else host.current_or_none().version
 
 
@@ -129,8 +129,8 @@ def _signature(host: Host, pid: int) -> object:
 
 def changed_at(path: Path) -> tuple[int, int] | None:
     with contextlib.suppress(OSError):
-        found = path.stat()
-        return found.st_ino, found.st_ctime_ns
+        file_status = path.stat()
+        return file_status.st_ino, file_status.st_ctime_ns
     return None
 
 

@@ -69,7 +69,7 @@ def host_state(host: Host, now: float) -> HostState:
 
 def recent_logs(host: Host, lines: int) -> LogLines:
     """Return the last log lines of the latest keadm run, followed by those of the target service. Blocks."""
-    found: list[str] = []
+    log_lines: list[str] = []
     records = list(host_records(host.layout).values())
     services = [host.service]
     if records:
@@ -77,8 +77,8 @@ def recent_logs(host: Host, lines: int) -> LogLines:
         with contextlib.suppress(BeehiveError):
             services.insert(0, host.tool_unit(plan.uid, plan.attempt))
     for service in services:
-        found += (f"{service.name}: {line}" for line in _tail(host, service, lines))
-    return LogLines(tuple(without_secrets("\n".join(found)).split("\n")) if found else ())
+        log_lines += (f"{service.name}: {line}" for line in _tail(host, service, lines))
+    return LogLines(tuple(without_secrets("\n".join(log_lines)).split("\n")) if log_lines else ())
 
 
 def _tail(host: Host, service: Service, lines: int) -> list[str]:

@@ -79,10 +79,10 @@ class StepRunner:
         if task.spec.from_backup or load_request(host.layout, task.uid, task.attempt):
             return
         is_repair = task.spec.work is None and (host.layout.control or not host.current_or_none().running)
-        for one in self._invalid:
-            if not is_repair or one.text is None or "signature" in f"{one.name} {one.text}".lower():
+        for drop_in in self._invalid:
+            if not is_repair or drop_in.text is None or "signature" in f"{drop_in.name} {drop_in.text}".lower():
                 advice = "run `beehive config check` on the host, correct the file, and restart beehive-edge"
-                raise RejectedError(f"{one.name} is invalid, and may hold a safeguard; {advice}")
+                raise RejectedError(f"{drop_in.name} is invalid, and may hold a safeguard; {advice}")
 
     def _check_probes(self) -> None:
         """Raise RejectedError if a probe could not verify the change. A rollback or a begun attempt goes on."""
@@ -103,7 +103,11 @@ class StepRunner:
         is_upgrade = task.spec.work is None  # keadm then starts the target itself, and cannot defer in mid-attempt.
         if not (task.spec.from_backup or load_request(host.layout, task.uid, task.attempt)):
             hosts = self._installed().values()
-            reboots.check_return(one for one in hosts if not (is_upgrade and one.service.name == host.service.name))
+            reboots.check_return(
+                target_host
+                for target_host in hosts
+                if not (is_upgrade and target_host.service.name == host.service.name)
+            )
         return host.config.reboot_timeout + (reboots.max_wait(host.config) if is_upgrade else 0.0)
 
     async def _wait(self, task: Task, subject: str) -> Outcome:

@@ -113,23 +113,23 @@ class TargetHealth:
             return self._fail(health.state, f"did not recover within {timeout:g} s of {cause}: {health.reason}")
         return health
 
-    def _settle(self, found: Health, now: float) -> None:
+    def _settle(self, observed: Health, now: float) -> None:
         """Take a worse state at once, and a better one when it has lasted. That time doubles with each relapse."""
-        worse = _SEVERITY.index(found.state) - _SEVERITY.index(self.health.state)
+        worse = _SEVERITY.index(observed.state) - _SEVERITY.index(self.health.state)
         if worse > 0:
             is_relapse = now - self._worsened_at < _CALM
             self._hold = min(_MAX_HOLD, max(_MIN_HOLD, 2 * self._hold) if is_relapse else self._host.config.soak)
-            self.health = found
+            self.health = observed
             self._worsened_at = now
             self._better_since = math.inf
         elif self._worsened_at == -math.inf:
-            self.health = found
-        elif worse == 0 or found.state == UNKNOWN_HEALTH:
+            self.health = observed
+        elif worse == 0 or observed.state == UNKNOWN_HEALTH:
             self._better_since = math.inf
         else:
             self._better_since = min(self._better_since, now)
             if now - self._better_since >= self._hold:
-                self.health = found
+                self.health = observed
                 self._better_since = math.inf
 
     def _look(self, now: float, *, is_watched: bool, is_verified: bool) -> Health | None:
@@ -158,7 +158,7 @@ class TargetHealth:
             self._ticks = start_ticks(self._status.pid)
             if (before.run, before.pid) != (self._status.run, self._status.pid):
                 self.runs += bool(self._status.pid)
-                self._probes = tuple(one for one in self._host.probes(self._status) if one.is_local)
+                self._probes = tuple(probe for probe in self._host.probes(self._status) if probe.is_local)
                 self._passed = set()
                 self._errors = {}
                 self._failures = Counter()
@@ -187,7 +187,7 @@ class TargetHealth:
         return False
 
     def _run_probes(self, status: Status, *, with_commands: bool) -> None:
-        for probe in (one for one in self._probes if with_commands or one.kind != COMMAND):
+        for probe in (candidate for candidate in self._probes if with_commands or candidate.kind != COMMAND):
             try:
                 if probe.kind == COMMAND:
                     run_command_probe(self._host, probe)
@@ -205,7 +205,7 @@ class TargetHealth:
     def _judge_probes(self, status: Status) -> Health | None:
         """Return the worst result. An unknown one outranks `Degraded`, with which a change goes on."""
         results = [self._judge(probe, error, status) for probe, error in self._errors.items()]
-        by_state = {one.state: one for one in reversed(results) if one}
+        by_state = {health.state: health for health in reversed(results) if health}
         if worst := by_state.get(UNHEALTHY):
             if self._host.services.status(self._host.service).stopping:  # A slow stop outlasts the probes.
                 return _health(UNKNOWN_HEALTH, "it is starting or stopping")
@@ -226,9 +226,9 @@ class TargetHealth:
         return _health(UNHEALTHY, f"fails probe {probe.name}: {error.reason}") if is_certain else None
 
     def _fail(self, state: str, reason: str) -> Health:
-        found = _health(state, reason)
-        self._failure = found.reason
-        return found
+        health = _health(state, reason)
+        self._failure = health.reason
+        return health
 
 
 def _health(state: str, reason: str) -> Health:

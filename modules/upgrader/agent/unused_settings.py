@@ -51,7 +51,9 @@ def _given(target: Target | NamedTarget) -> dict[str, object]:
     blank = type(target)()
     fields = msgspec.structs.fields(target)
     return {
-        one.encode_name: value for one in fields if (value := getattr(target, one.name)) != getattr(blank, one.name)
+        field.encode_name: value
+        for field in fields
+        if (value := getattr(target, field.name)) != getattr(blank, field.name)
     }
 
 
@@ -118,17 +120,19 @@ def _of_allow_lists(hosts: Mapping[str, Host]) -> Unused:
 
 def _of_signatures(images: Images, hosts: Mapping[str, Host]) -> Unused:
     """Yield the entries that cover none of the images that this host installs."""
-    allowed = [one for host in hosts.values() for one in host.config.images.allow]
-    allowed += [_example(one.replace("{tag}", "v1")) for host in hosts.values() for one in host.config.target.images]
+    allowed = [entry for host in hosts.values() for entry in host.config.images.allow]
+    allowed += [
+        _example(image.replace("{tag}", "v1")) for host in hosts.values() for image in host.config.target.images
+    ]
     for pattern, keys in images.signatures.items():
-        if not any(_may_overlap(replace(images, signatures={pattern: keys}), pattern, one) for one in allowed):
+        if not any(_may_overlap(replace(images, signatures={pattern: keys}), pattern, entry) for entry in allowed):
             advice = "write it as in that target's `allow`, where * matches within one path component only"
             yield f"upgrader.images.signatures[{pattern}]", f"it matches no image that a target allows; {advice}"
 
 
 def _may_overlap(images: Images, pattern: str, allowed: str) -> bool:
     if "*" in pattern and "*" in allowed:
-        starts = sorted((one.partition("*")[0] for one in (pattern, allowed)), key=len)
+        starts = sorted((expression.partition("*")[0] for expression in (pattern, allowed)), key=len)
         if starts[1].startswith(starts[0]) and (
             "**" in f"{pattern} {allowed}" or pattern.count("/") == allowed.count("/")
         ):

@@ -188,14 +188,14 @@ def save_record(files: Files, layout: Layout, key: str, record: Record) -> None:
 
 def all_records(layout: Layout, work: str = "") -> dict[str, Record]:
     """Return the target's records of one work, by default of its upgrades and rollbacks, by key and oldest first."""
-    found = host_records(layout).items()
-    return {key: record for key, record in found if record.target == layout.target and record.plan.work == work}
+    records = host_records(layout).items()
+    return {key: record for key, record in records if record.target == layout.target and record.plan.work == work}
 
 
 def host_records(layout: Layout) -> dict[str, Record]:
     """Return the readable records of all targets by key, oldest first."""
-    found = {path.stem: record for path in layout.records.glob("*.json") if (record := _read(path))}
-    return dict(sorted(found.items(), key=lambda item: (item[1].number, item[1].began)))
+    records = {path.stem: record for path in layout.records.glob("*.json") if (record := _read(path))}
+    return dict(sorted(records.items(), key=lambda item: (item[1].number, item[1].began)))
 
 
 def assign_number(layout: Layout, record: Record) -> Record:
@@ -217,7 +217,7 @@ def unreported_records(layout: Layout) -> dict[str, Record]:
 
 def unacknowledged_record(layout: Layout) -> Record | None:
     """Return the record of the latest job attempt if the cloud has not yet responded to the POST of its result."""
-    last = next((one for one in reversed(host_records(layout).values()) if one.plan.job), None)
+    last = next((record for record in reversed(host_records(layout).values()) if record.plan.job), None)
     return last if last and last.plan.is_posted and last.result and last.reported and not last.acknowledged else None
 
 

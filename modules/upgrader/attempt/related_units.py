@@ -20,7 +20,7 @@ class RelatedUnits(Part):
 
     def sharing(self) -> list[Service]:
         """Return the services of `alsoRestart` that were running before the change."""
-        return [one for one in self._services()[1:] if systemd.unit_name(one) in self.record.dependents]
+        return [service for service in self._services()[1:] if systemd.unit_name(service) in self.record.dependents]
 
     def _services(self) -> list[Service]:
         names = self.layout.also_restart if self.plan.changes_program and self.host.has_systemd else ()
@@ -34,7 +34,7 @@ class RelatedUnits(Part):
     def note(self) -> None:
         """Persist the units that the stop will take down, because afterwards nothing shows that they were running."""
         try:
-            found = self.host.stopped_with(self._services()[1:])
+            dependents = self.host.stopped_with(self._services()[1:])
             if self._may_block:
                 activation.allow_blocking(self.host.services, self._services())
         except (UnavailableError, OSError) as error:
@@ -42,8 +42,8 @@ class RelatedUnits(Part):
                 raise
             keadm_log.warning("the dependent units cannot be listed: %s", error)
             return
-        if not set(found) <= set(self.record.dependents):
-            self.record = replace(self.record, dependents=tuple(sorted({*found, *self.record.dependents})))
+        if not set(dependents) <= set(self.record.dependents):
+            self.record = replace(self.record, dependents=tuple(sorted({*dependents, *self.record.dependents})))
             self.attempt.save_if_possible()
 
     def stop(self, service: Service) -> Status:
@@ -52,8 +52,8 @@ class RelatedUnits(Part):
             activation.block()
         triggers = activation.triggers_of(self._services()) if self.host.has_systemd and self.record.dependents else []
         systemd.stop_units(triggers, wait=False)  # A unit whose stop is queued starts nothing.
-        for other in self._services()[1:]:
-            self.host.services.stop(replace(service, name=other.name))
+        for sibling in self._services()[1:]:
+            self.host.services.stop(replace(service, name=sibling.name))
         status = self.host.services.stop(service)
         systemd.stop_units(triggers, wait=True)
         self._report_killed(service)
@@ -61,7 +61,7 @@ class RelatedUnits(Part):
 
     def _report_killed(self, service: Service) -> None:
         """Report the units that stopped together with the service, if systemd had to kill them."""
-        stopped_directly = {systemd.unit_name(other) for other in self._services()}
+        stopped_directly = {systemd.unit_name(member) for member in self._services()}
         names = [name for name in self.record.dependents if name not in stopped_directly]
         if self.host.has_systemd:
             for description in systemd.killed_at_stop(names):
@@ -76,19 +76,19 @@ class RelatedUnits(Part):
         if self._may_block:
             activation.unblock()
         if sockets := self.closed_sockets():
-            for one in self._services():  # A service that has hit its start limit would make its socket fail again.
-                self.host.services.forget(one)
+            for member in self._services():  # A service that has hit its start limit would make its socket fail again.
+                self.host.services.forget(member)
             systemd.start_units(sockets)
-        for other in self.sharing():  # Members of one cluster may wait for each other.
-            self.host.services.launch(other)
+        for sibling in self.sharing():  # Members of one cluster may wait for each other.
+            self.host.services.launch(sibling)
         self.host.services.start(service)
-        for other in self.sharing():
-            if self.host.services.status(other).starting:
-                self.host.services.start(replace(service, name=other.name))
+        for sibling in self.sharing():
+            if self.host.services.status(sibling).starting:
+                self.host.services.start(replace(service, name=sibling.name))
 
     def start_rest(self) -> None:
         """Start the other units that the stop took down. The service's own result does not depend on them."""
-        self._launch({systemd.unit_name(one) for one in self.sharing()})
+        self._launch({systemd.unit_name(service) for service in self.sharing()})
 
     def finish(self, *, has_failed: bool) -> None:
         """Leave nothing blocked, and after a failed rollback start what can be started. This raises no error."""

@@ -48,8 +48,8 @@ def _explain_fallback(record: Record, fallback: Fallback) -> str:
     """Explain why the host runs an older backup. That it does is never truncated."""
     outcome = f"; restored the last healthy backup, {record.plan.backup}, with its data"
     causes = [sanitised(cause) for cause in (record.reason, f"rollback: {fallback.error}") if cause]
-    each = (MAX_REASON - len(outcome)) // len(causes) - 2
-    return "; ".join(shortened(cause, each) for cause in causes) + outcome
+    length_per_cause = (MAX_REASON - len(outcome)) // len(causes) - 2
+    return "; ".join(shortened(cause, length_per_cause) for cause in causes) + outcome
 
 
 def _explain_failure(record: Record, installed: str, running: str, repair: str) -> str:

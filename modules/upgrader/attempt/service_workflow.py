@@ -245,8 +245,8 @@ class ServiceWorkflow(Part):
         if not self.plan.changes_program or self.host.config.target.reboot == "Never":
             return
         is_untouched = self.record.starts <= 1 and not self.record.boots
-        if is_untouched and (found := reboots.inhibitor(self.host)) and reboots.is_wanted(self.host):
-            raise reboots.BlockedError(found)
+        if is_untouched and (inhibitor := reboots.inhibitor(self.host)) and reboots.is_wanted(self.host):
+            raise reboots.BlockedError(inhibitor)
 
     def _stop(self) -> None:
         self._related.note()

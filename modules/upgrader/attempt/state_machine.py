@@ -143,7 +143,7 @@ def _reason(record: Record, result: Result, row: Row, problem: str | None) -> st
 
 
 def _describe_interruption(record: Record) -> str:
-    what = "upgrade" if record.plan.changes_program else "update"
+    operation = "upgrade" if record.plan.changes_program else "update"
     if record.starts > 1 and record.phase not in UNDO:
-        return f"the {what} was interrupted {record.starts - 1} times, last in {record.phase.value}"
-    return f"the {what} was interrupted"
+        return f"the {operation} was interrupted {record.starts - 1} times, last in {record.phase.value}"
+    return f"the {operation} was interrupted"

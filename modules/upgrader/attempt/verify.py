@@ -118,8 +118,8 @@ def _verify_run(
     sharing: Sequence[Service],
 ) -> None:
     first = _until_active(host, version)
-    others = [(host.with_service(one), f"{version} in {one.name}") for one in sharing]
-    firsts = [_until_active(other, subject, runs_target=False) for other, subject in others]
+    others = [(host.with_service(service), f"{version} in {service.name}") for service in sharing]
+    firsts = [_until_active(sibling, subject, runs_target=False) for sibling, subject in others]
     on_active()
     health = _Health(host, version, probes(first) if callable(probes) else probes, first)
     health.wait_until_passing()
@@ -131,10 +131,10 @@ def _verify_run(
     if not same(running, version):
         raise RejectedError(f"{host.service.name} runs {running}, not {version}")
     health.soak()
-    for (other, subject), status in zip(others, firsts, strict=True):
-        _check(other, subject, status)
-        if other.replaced_executable(status):
-            raise RejectedError(f"{other.service.name} still runs the program that was replaced")
+    for (sibling, subject), status in zip(others, firsts, strict=True):
+        _check(sibling, subject, status)
+        if sibling.replaced_executable(status):
+            raise RejectedError(f"{sibling.service.name} still runs the program that was replaced")
     last = host.services.status(host.service)
     if not host.runs_installed(last):
         raise RejectedError(f"{host.service.name} does not run the program at {host.layout.executable}")
@@ -235,5 +235,5 @@ def _check(host: Host, version: str, first: Status) -> None:
 
 def _exit_error(host: Host, version: str, status: Status) -> RejectedError:
     log = host.log_tail(host.service, _LINES)
-    what = f"was restarted {status.restarts} times" if status.restarts else describe_exit(status)
-    return RejectedError(with_last_log_line(f"{version} {what}", log))
+    ending = f"was restarted {status.restarts} times" if status.restarts else describe_exit(status)
+    return RejectedError(with_last_log_line(f"{version} {ending}", log))

@@ -53,7 +53,11 @@ def resolve_paths(config: Config, services: ServiceManager) -> Config:
 
 def _program(config: Config, unit: Unit, name: str) -> str:
     """Return the path of the unit's program with this name. A wrapper such as `sh -c` has it among its arguments."""
-    paths = [word for word in (unit.starts, *unit.argv) if word.startswith("/") and PurePosixPath(word).name == name]
+    paths = [
+        argument
+        for argument in (unit.starts, *unit.argv)
+        if argument.startswith("/") and PurePosixPath(argument).name == name
+    ]
     return next((path for path in paths if path == unit.starts or Layout(config).below(path).is_file()), "")
 
 
@@ -74,8 +78,8 @@ def _of_preset(config: Config, services: ServiceManager) -> Target:
     if target.config == preset.target.config and (path := flag(unit.argv, *names)).startswith("/"):
         target = replace(target, config=path)
     if layout.runs_kubeadm:  # As `files`, kubeadm and kubectl are backed up and restored with the kubelet.
-        found = kubeadm.companions(Layout(replace(config, target=target))).values()
-        programs = (f"/{one.relative_to(layout.root)}" for one in found if one.is_relative_to(layout.root))
+        companions = kubeadm.companions(Layout(replace(config, target=target))).values()
+        programs = (f"/{path.relative_to(layout.root)}" for path in companions if path.is_relative_to(layout.root))
         target = replace(target, files=tuple(dict.fromkeys((*target.files, *programs))))
     return _of_rancher(target, preset, layout, unit) if preset.data_dir else target
 
@@ -84,8 +88,8 @@ def _of_rancher(target: Target, preset: presets.Preset, layout: Layout, unit: Un
     """Complete the target of K3s or RKE2 from the program's own options."""
     options = Options(layout.below(target.config) if target.config else None, unit.argv)
     if target.files == preset.target.files:  # RKE2 has its .env beside its unit, wherever that was installed.
-        beside = [str(PurePosixPath(one).with_suffix(".env")) for one in unit.files[:1] if "rke2" in target.preset]
-        named = [one for one in unit.environment_files if PurePosixPath(one).name == f"{target.service}.env"]
+        beside = [str(PurePosixPath(path).with_suffix(".env")) for path in unit.files[:1] if "rke2" in target.preset]
+        named = [path for path in unit.environment_files if PurePosixPath(path).name == f"{target.service}.env"]
         target = replace(target, files=tuple(dict.fromkeys((*target.files, *beside, *named))))
     if not target.data_dir:
         target = replace(target, data_dir=_data_dir(target, layout, unit, options).rstrip("/") or preset.data_dir)
@@ -103,13 +107,13 @@ def _of_rancher(target: Target, preset: presets.Preset, layout: Layout, unit: Un
 
 def _data_dir(target: Target, layout: Layout, unit: Unit, options: Options) -> str:
     """Return the data directory that K3s or RKE2 was given. Flags outrank the environment, and that the files."""
-    found = [options.get("data-dir")]
+    candidates = [options.get("data-dir")]
     for pattern in target.files:
         with contextlib.suppress(OSError):
             text = layout.below(pattern).read_text(encoding="utf-8", errors="replace")
-            found += re.findall(r"""^(?:K3S|RKE2)_DATA_DIR=["']?([^"'\n]*)""", text, re.MULTILINE)
-    found.append(flag(unit.argv, "-d", "--data-dir"))
-    return next((path for path in reversed(found) if path.startswith("/")), "")
+            candidates += re.findall(r"""^(?:K3S|RKE2)_DATA_DIR=["']?([^"'\n]*)""", text, re.MULTILINE)
+    candidates.append(flag(unit.argv, "-d", "--data-dir"))
+    return next((path for path in reversed(candidates) if path.startswith("/")), "")
 
 
 def _runtime_image(options: Options) -> str:
@@ -122,7 +126,7 @@ def _runtime_image(options: Options) -> str:
 def _server_url(options: Options, port: int, *, is_movable: bool) -> str:
     """Return where a server answers. RKE2 has a fixed port."""
     ports = (options.get("supervisor-port"), options.get("https-listen-port")) if is_movable else ()
-    given = (int(one) for one in ports if one.isdecimal() and int(one))
+    given = (int(text) for text in ports if text.isdecimal() and int(text))
     return listener_url("https", options.get("bind-address"), next(given, port))
 
 

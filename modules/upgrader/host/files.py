@@ -138,24 +138,24 @@ class Files(files.Files):
 
     def give(self, path: Path, access: tuple[int, int, int], attributes: Attributes, mtime: int | None) -> None:
         """Give the path itself exactly this owner, group and mode, these attributes and this time. Raises OSError."""
-        found = path.lstat()
+        status = path.lstat()
         (user, group, mode) = access
-        is_syncable = stat.S_ISREG(found.st_mode) or stat.S_ISDIR(found.st_mode)
+        is_syncable = stat.S_ISREG(status.st_mode) or stat.S_ISDIR(status.st_mode)
         descriptor = os.open(path, (os.O_RDONLY if is_syncable else os.O_PATH) | os.O_NOFOLLOW | os.O_CLOEXEC)
         file = descriptor if is_syncable else path
         try:
             # A new owner removes capabilities and the set-user-ID bit, and an ACL changes the mode.
-            if os.geteuid() == 0 and (found.st_uid, found.st_gid) != (user, group):
+            if os.geteuid() == 0 and (status.st_uid, status.st_gid) != (user, group):
                 os.chown(file, user, group, follow_symlinks=is_syncable)
             present = attributes_of(file)
             for name in dict(present).keys() - dict(attributes).keys() - {_LABEL}:
                 os.removexattr(file, name, follow_symlinks=is_syncable)
             for name, value in set(attributes) - set(present):
                 os.setxattr(file, name, value, follow_symlinks=is_syncable)
-            if not stat.S_ISLNK(found.st_mode):
+            if not stat.S_ISLNK(status.st_mode):
                 Path(f"/proc/self/fd/{descriptor}").chmod(mode)
             if mtime is not None:
-                os.utime(file, ns=(found.st_atime_ns, mtime), follow_symlinks=is_syncable)
+                os.utime(file, ns=(status.st_atime_ns, mtime), follow_symlinks=is_syncable)
             if is_syncable:
                 self._sync_file(descriptor, path)
         except OSError as error:
@@ -292,9 +292,9 @@ def attributes_of(file: Path | str | int) -> Attributes:
     return tuple((name, os.getxattr(file, name, follow_symlinks=follow)) for name in names)
 
 
-def same_attributes(found: Attributes, wanted: Attributes) -> bool:
+def same_attributes(actual: Attributes, wanted: Attributes) -> bool:
     """Return whether a file has the wanted attributes. An SELinux label can be changed, but not removed."""
-    return wanted in (found, tuple(one for one in found if one[0] != _LABEL))
+    return wanted in (actual, tuple(attribute for attribute in actual if attribute[0] != _LABEL))
 
 
 def _copy_content(source: int, target: int) -> None:
@@ -328,15 +328,15 @@ def _copy_range(source: int, target: int, start: int, end: int) -> None:
 
 
 def _adopt(like: Path | int, descriptor: int) -> None:
-    found = os.stat(like)  # noqa: PTH116 - it may be a descriptor
+    status = os.stat(like)  # noqa: PTH116 - it may be a descriptor
     if os.geteuid() == 0:
         # The agent lacks CAP_CHOWN. The backup's manifest records the owner instead.
         with contextlib.suppress(PermissionError):
-            os.fchown(descriptor, found.st_uid, found.st_gid)
+            os.fchown(descriptor, status.st_uid, status.st_gid)
     with contextlib.suppress(OSError):  # A new file has inherited the default ACL of its directory.
         for name in set(os.listxattr(descriptor)).intersection(_ACLS):
             os.removexattr(descriptor, name)
-    os.fchmod(descriptor, found.st_mode & 0o7777)
+    os.fchmod(descriptor, status.st_mode & 0o7777)
     # The file system may lack extended attributes, or a security label may be protected.
     with contextlib.suppress(OSError):
         for name in os.listxattr(like):

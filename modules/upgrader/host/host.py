@@ -95,9 +95,9 @@ class Host:
 
     def with_service(self, service: Service) -> "Host":
         """Return this host with another service that runs the same program."""
-        other = copy.copy(self)
-        other.service = service
-        return other
+        clone = copy.copy(self)
+        clone.service = service
+        return clone
 
     def is_installed(self) -> bool:
         """Return False only if the target is known to be absent: it has no program, no backup and no process."""
@@ -115,8 +115,8 @@ class Host:
         if not self.has_systemd:
             return self.services.dependents(self.service)
         held = [*activation.triggers_of((self.service, *others)), *map(systemd.unit_name, others)]
-        found = {*self.services.dependents(self.service), *systemd.stopped_with(held)}
-        return tuple(sorted(found - {systemd.unit_name(self.service)}))
+        unit_names = {*self.services.dependents(self.service), *systemd.stopped_with(held)}
+        return tuple(sorted(unit_names - {systemd.unit_name(self.service)}))
 
     def version_of(self, program: Path, staged: str = "") -> str:
         """Return the version of the installed or running program, or of the one in the `staged` version's directory.
@@ -139,8 +139,8 @@ class Host:
         key = unit_key(uid, attempt)
         program = self.config.tool or module_command("modules.upgrader.tool")
         argv = (*program, "upgrade", "edge", "--force", "--request", str(self.layout.request(key)))
-        ours = str(Path(modules.__file__).parents[1])  # Let the child import the same code as this process.
-        path = os.pathsep.join((ours, *filter(None, (os.environ.get("PYTHONPATH"),))))
+        import_root = str(Path(modules.__file__).parents[1])  # Let the child import the same code as this process.
+        path = os.pathsep.join((import_root, *filter(None, (os.environ.get("PYTHONPATH"),))))
         return Service(f"beehive-tool@{key}", argv, _TOOL_RESTARTS, () if self.config.tool else (("PYTHONPATH", path),))
 
     def back_up(self, version: str, *, healthy: bool | None = None, attempt: str = "") -> Backup:

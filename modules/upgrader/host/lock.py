@@ -122,17 +122,17 @@ def _who_holds(path: Path) -> Holder | None:
 
 def _take(path: Path, holder: Holder) -> Lock:
     """Acquire the lock or raise Busy. Retries briefly, because `current_holder` also takes the lock for a moment."""
-    found = Holder()
+    current_holder = Holder()
     for _ in range(_TRIES):
         if lending := _who_holds(_aside(path)):  # The usual path must stay free for KubeEdge's keadm.
-            found = lending
+            current_holder = lending
             time.sleep(_RETRY_DELAY)
             continue
         descriptor = os.open(path, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC | os.O_NOFOLLOW, 0o600)
         try:
             fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
         except BlockingIOError:
-            found = _read(descriptor)
+            current_holder = _read(descriptor)
             os.close(descriptor)
             time.sleep(_RETRY_DELAY)
             continue
@@ -141,9 +141,9 @@ def _take(path: Path, holder: Holder) -> Lock:
             with contextlib.suppress(FileNotFoundError):
                 _aside(path).unlink()  # Left by a holder that was killed inside `lend_lock`.
             return Lock(path, descriptor)
-        found = lending or found
+        current_holder = lending or current_holder
         os.close(descriptor)  # The previous holder deleted or renamed the file between the open and the flock.
-    raise Busy(found, holder.since)
+    raise Busy(current_holder, holder.since)
 
 
 def _aside(path: Path) -> Path:
@@ -153,10 +153,10 @@ def _aside(path: Path) -> Path:
 def _is_still(path: Path, descriptor: int) -> bool:
     try:
         named = path.stat(follow_symlinks=False)
-        ours = os.fstat(descriptor)
+        opened = os.fstat(descriptor)
     except FileNotFoundError:
         return False
-    return (named.st_dev, named.st_ino) == (ours.st_dev, ours.st_ino)
+    return (named.st_dev, named.st_ino) == (opened.st_dev, opened.st_ino)
 
 
 def _read(descriptor: int) -> Holder:

@@ -33,10 +33,10 @@ def seen(path: Path, *, follow: bool = True) -> Path:
         return path
     of_host = _INIT / "root" / (real(path) if follow else real(path.parent) / path.name).relative_to("/")
     try:
-        found = of_host.lstat()
+        host_status = of_host.lstat()
     except OSError:
         return path
     with contextlib.suppress(OSError):
-        if os.path.samestat(found, path.stat(follow_symlinks=follow)):
+        if os.path.samestat(host_status, path.stat(follow_symlinks=follow)):
             return path
     return of_host

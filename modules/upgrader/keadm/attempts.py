@@ -79,7 +79,7 @@ def finish(host: Host, executor: Executor, *, undo: bool = False) -> AttemptResu
         with contextlib.suppress(OSError):  # On failure, a later run writes the report again.
             save_record(host.files, host.layout, executor.key, executor.record)
     prune_records(host.files, host.layout, KEPT)
-    if changes_program and all(one.number <= executor.record.number for one in all_records(host.layout).values()):
+    if changes_program and all(record.number <= executor.record.number for record in all_records(host.layout).values()):
         prune_versions(host, executor.record.plan)  # An earlier attempt does not know which versions are needed now.
     return result
 

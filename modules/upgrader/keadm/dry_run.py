@@ -86,12 +86,12 @@ def _describe_staging(host: Host, version: str, image: str, pin: str) -> tuple[l
         return [f"download the packages of {version} and of the installed version from this host's repositories"], 0
     request = stager.pinned_request(image, version, pin)
     stager.check_policy(host.config.images, request, host.layout.target)
-    found = asyncio.run(stager.find(host, request))
-    if isinstance(found, stager.Extracted):
+    release = asyncio.run(stager.find(host, request))
+    if isinstance(release, stager.Extracted):
         if not host.layout.packages:
             stager.check_program(host, version)
-        return [f"use the program already staged from {found.image}"], 0
-    return [f"fetch {found.reference} from {found.source}: {found.size / _MB:.1f} MB"], found.size
+        return [f"use the program already staged from {release.image}"], 0
+    return [f"fetch {release.reference} from {release.source}: {release.size / _MB:.1f} MB"], release.size
 
 
 def rollback(host: Host, to: str, *, keeps_data: bool = False) -> list[str]:
@@ -99,8 +99,8 @@ def rollback(host: Host, to: str, *, keeps_data: bool = False) -> list[str]:
     _check_free(host)
     saved = load_backup(host.layout, to)
     preview = preview_rollback(host, saved, Occasion.of_request(keeps_data=keeps_data))
-    what = _describe_differences(host, saved, preview)
-    stop, change, start = _describe_restart(host, f"restore from {host.layout.backup(to)}: {what}")
+    differences = _describe_differences(host, saved, preview)
+    stop, change, start = _describe_restart(host, f"restore from {host.layout.backup(to)}: {differences}")
     installed = host.installed_or_none()
     before = [
         *_warnings(*preview.warnings),
@@ -159,9 +159,9 @@ def config_update(host: Host, fields: dict[str, str]) -> list[str]:
     config = plan.ConfigPlan(fields=fields, location=location.locate(host))
     version = host.current().version
     planning.check_host(host, config)
-    found = planning.preview(host, config, version)
-    lines = [f"  {line}" for line in found.lines]
-    if not found.restarts:
+    preview = planning.preview(host, config, version)
+    lines = [f"  {line}" for line in preview.lines]
+    if not preview.restarts:
         return ["nothing, because the configuration already has these values", *lines]
     stop, change, start = _describe_restart(host, f"back up and edit {config.location.path}", of_program=False)
     return [
@@ -213,7 +213,7 @@ def _origin(job: str, attempt: int) -> str:
 def _describe_restart(host: Host, change: str, *, of_program: bool = True) -> list[str]:
     name = host.service.name
     soak = host.soak()
-    dependents = ", ".join(host.stopped_with([Service(one) for one in host.layout.also_restart if of_program]))
+    dependents = ", ".join(host.stopped_with([Service(name) for name in host.layout.also_restart if of_program]))
     probes = ", ".join(probe.name for probe in host.probes(host.services.status(host.service)))
     stop = f"stop {name}" + (f", and with it {dependents}, which will be started again" if dependents else "")
     start = f"start {name}, which must stay up for {soak:g} s without a restart"

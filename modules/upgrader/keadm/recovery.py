@@ -62,33 +62,33 @@ def command(arguments: argparse.Namespace, config: Config) -> int:
     if why is Trigger.TOOL_FAILED and _keadm_restarts(host):
         return EXIT_OK
     with _lock(host, open_records(host.layout)):
-        found = open_records(host.layout)
+        unfinished = open_records(host.layout)
         if why is Trigger.TOOL_FAILED:
             _roll_back(host)
         finish_interrupted(host)
-    if found:  # Otherwise a keadm that fails while posting would trigger recovery in an endless loop.
+    if unfinished:  # Otherwise a keadm that fails while posting would trigger recovery in an endless loop.
         _retry_cloud_report(host)
     return EXIT_OK
 
 
 def _target_is_running(host: Host) -> bool:
     """Return whether an unfinished attempt's service is up, as when this unit was installed after the boot."""
-    found = [host_of(host, record) for record in open_records(host.layout).values()]
+    hosts = [host_of(host, record) for record in open_records(host.layout).values()]
     with contextlib.suppress(UnavailableError):
-        return any(own.services.status(own.service).active for own in found)
+        return any(own.services.status(own.service).active for own in hosts)
     return False
 
 
 def at_boot(host: Host) -> int:
     """Run the on-disk phases of unfinished attempts, then queue keadm's units. Errors must not stop the boot."""
     code = EXIT_OK
-    found = open_records(host.layout)
+    unfinished = open_records(host.layout)
     if host.layout.etc.is_dir():  # Otherwise nothing has ever run here, and the lock cannot be created.
-        code = _recover_all(host, found)
-    for record in found.values():
+        code = _recover_all(host, unfinished)
+    for record in unfinished.values():
         launch_keadm(host, record)
     _repair_boot_order(host)
-    if not found:
+    if not unfinished:
         _retry_cloud_report(host)
     return code
 
@@ -102,11 +102,11 @@ def _repair_boot_order(host: Host) -> None:
                 host.services.launch(service)
 
 
-def _recover_all(host: Host, found: Mapping[str, Record]) -> int:
+def _recover_all(host: Host, unfinished: Mapping[str, Record]) -> int:
     problems: list[Exception] = []
-    with _collect_errors(problems), _lock(host, found):
+    with _collect_errors(problems), _lock(host, unfinished):
         _sweep(host)
-        for key, record in found.items():
+        for key, record in unfinished.items():
             with _collect_errors(problems):
                 own = host_of(host, record)
                 stopped = Host(own.config, files=host.files, services=_StoppedServices(own.services))
@@ -128,9 +128,9 @@ def _collect_errors(problems: list[Exception]) -> Iterator[None]:
         problems.append(error)
 
 
-def _lock(host: Host, found: Mapping[str, Record]) -> contextlib.AbstractContextManager[object]:
+def _lock(host: Host, unfinished: Mapping[str, Record]) -> contextlib.AbstractContextManager[object]:
     """Lock the host in the name of the attempt, so that the agent waits for recovery as it would for keadm."""
-    return lock_host(host, "Recover", next((record.plan for record in found.values()), None))
+    return lock_host(host, "Recover", next((record.plan for record in unfinished.values()), None))
 
 
 def _sweep(host: Host) -> None:
@@ -192,8 +192,8 @@ class _StoppedServices:
 
 def _keadm_restarts(host: Host) -> bool:
     """Return whether systemd will restart keadm. From version 254 on, it triggers recovery after every failure."""
-    found = open_records(host.layout).values()
-    return any(unit_runs(host_of(host, one), one.plan.uid, one.plan.attempt) for one in found)
+    unfinished = open_records(host.layout).values()
+    return any(unit_runs(host_of(host, record), record.plan.uid, record.plan.attempt) for record in unfinished)
 
 
 def _roll_back(host: Host) -> None:

@@ -53,10 +53,10 @@ def find(config: Config) -> Endpoint:
         if host.layout.executable.exists() and not installed:
             installed.append(_of(kind, host, ()))
     sockets = map(Layout(config).below, _USUAL)
-    found = installed or [Endpoint(socket, "a usual path") for socket in sockets if socket.is_socket()]
-    if not found:
+    candidates = installed or [Endpoint(socket, "a usual path") for socket in sockets if socket.is_socket()]
+    if not candidates:
         raise RejectedError(f"this host has no EdgeCore, kubelet, K3s or RKE2, and no socket at {', '.join(_USUAL)}")
-    return found[0]
+    return candidates[0]
 
 
 def _programs(config: Config) -> Iterator[tuple[str, Host]]:
@@ -83,12 +83,12 @@ def _of(kind: str, host: Host, running: Sequence[str]) -> Endpoint:
     elif kind in presets.KUBELETS:
         files = kubelet_files(layout, argv)
         pairs = zip(_FLAGS, _FIELDS, strict=True)
-        given = [flag(argv, f"--{one}") or _setting(layout, files, key) for one, key in pairs]
+        given = [flag(argv, f"--{option}") or _setting(layout, files, key) for option, key in pairs]
         default = _CONTAINERD
     else:
         options = Options(layout.config, argv)
         has_docker = "--docker" in argv or is_true(options.get("docker"))
-        given = [options.get(one) for one in _FLAGS]
+        given = [options.get(option) for option in _FLAGS]
         default = _K3S_DOCKER if has_docker else _K3S
     address = next(filter(None, given), default)
     name = host.service.name
@@ -99,10 +99,10 @@ def _of(kind: str, host: Host, running: Sequence[str]) -> Endpoint:
 
 def _setting(layout: Layout, files: Sequence[Path | None], path: str) -> str:
     """Return the text at a dotted path in the last of the files that has it."""
-    found = ""
+    setting = ""
     for file in filter(None, files):
         value = RuntimeFiles(layout.root).read(file, load_yaml)
         for key in path.split("."):
             value = value.get(key) if isinstance(value, dict) else None
-        found = value if isinstance(value, str) else found
-    return found
+        setting = value if isinstance(value, str) else setting
+    return setting

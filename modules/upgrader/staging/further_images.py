@@ -59,8 +59,8 @@ async def stage(host: Host, version: str, access: Access) -> CheckFailure | None
             image=image.repository.name, version=version, tag=image.tag, pin=image.pin, architecture=host_architecture()
         )
         try:
-            found = await stager.resolve_image(host, request, access)
-            spaces = await anyio.to_thread.run_sync(_disk_space, host, version, found.size)
+            resolved = await stager.resolve_image(host, request, access)
+            spaces = await anyio.to_thread.run_sync(_disk_space, host, version, resolved.size)
             if failure := check_disk_space(spaces):
                 return failure
             await _download(host, image, request, access)
@@ -89,7 +89,7 @@ async def _download(host: Host, image: Tagged, request: ImageRequest, access: Ac
     temporary = archive.with_name(f".{archive.name}.new")
     await anyio.to_thread.run_sync(host.files.directory, archive.parent)
     try:
-        found = await save(
+        resolved = await save(
             request,
             temporary,
             await anyio.to_thread.run_sync(stager.sources_of, host.config, request),
@@ -98,7 +98,7 @@ async def _download(host: Host, image: Tagged, request: ImageRequest, access: Ac
             signers=await anyio.to_thread.run_sync(signing.signers_of, host.config.images, request.image),
         )
         digest = await anyio.to_thread.run_sync(digest_of, temporary)
-        staged = _Staged(image.name, image.pin, digest, found.manifest_digest or "", found.evidence)
+        staged = _Staged(image.name, image.pin, digest, resolved.manifest_digest or "", resolved.evidence)
         await anyio.to_thread.run_sync(host.files.rename, temporary, archive)
         await anyio.to_thread.run_sync(host.files.replace, archive.with_suffix(".json"), msgspec.json.encode(staged))
     finally:

@@ -42,7 +42,9 @@ def sources(config: Config, repository: Repository) -> list[RegistrySource]:
         certificate=Path(mirror.certificate),
         check_dates=time.time() >= mirror.valid_from,  # An earlier clock is wrong, as for the websocket.
     )
-    return [RegistrySource(host=one, namespace=repository.host, tls=tls, is_hub=True) for one in mirror.addresses]
+    return [
+        RegistrySource(host=address, namespace=repository.host, tls=tls, is_hub=True) for address in mirror.addresses
+    ]
 
 
 def _path(config: Config) -> Path:

@@ -22,7 +22,7 @@ def requires_signature(images: Images, image: str) -> bool:
 def signers_of(images: Images, image: str) -> tuple[Signers, ...]:
     """Return the keys of each entry that matches the image. Blocks. Raises RejectedError if a key cannot be used."""
     repository = parse_repository(image)
-    found = []
+    required = []
     for pattern, files in images.signatures.items():
         if not _applies(pattern, repository):
             continue
@@ -35,8 +35,8 @@ def signers_of(images: Images, image: str) -> tuple[Signers, ...]:
             except (OSError, ValueError) as error:
                 why = error.strerror if isinstance(error, OSError) else error
                 raise RejectedError(f"The key {file} of {setting} cannot be used: {why}.") from None
-        found.append(Signers(setting, tuple(keys)))
-    return tuple(found)
+        required.append(Signers(setting, tuple(keys)))
+    return tuple(required)
 
 
 def _applies(pattern: str, repository: Repository) -> bool:

@@ -140,17 +140,17 @@ async def find(host: Host, request: ImageRequest, access: Access | None = None) 
     if staged and not refusal and request.pin and request.pin in (staged.manifest_digest, staged.index_digest):
         return staged
     try:
-        found = await resolve_image(host, request, access)
+        resolved = await resolve_image(host, request, access)
     except (UnavailableError, HubRefusedError) as error:
         if refusal and isinstance(error, UnavailableError):
             raise type(error)(f"{refusal} {error.reason}", error.retry_after) from None
         if staged and not refusal and not request.pin and staged.image == in_full(request.image, request.version):
             return staged
         raise
-    if not (staged and staged.manifest_digest and staged.manifest_digest == found.manifest_digest):
-        return found
-    evidence = found.evidence if found.evidence.signatures else staged.evidence
-    return replace(staged, index_digest=found.index_digest or staged.index_digest, evidence=evidence)
+    if not (staged and staged.manifest_digest and staged.manifest_digest == resolved.manifest_digest):
+        return resolved
+    evidence = resolved.evidence if resolved.evidence.signatures else staged.evidence
+    return replace(staged, index_digest=resolved.index_digest or staged.index_digest, evidence=evidence)
 
 
 async def stage(host: Host, request: ImageRequest, access: Access | None = None) -> Extracted:
@@ -299,7 +299,7 @@ def load_extracted(layout: Layout, version: str) -> Extracted | None:
 def extracted_digests(layout: Layout) -> set[str]:
     """Return the digests of all staged binaries, as recorded in their manifests."""
     manifests = layout.upgrades.glob(f"[!.]*/{MANIFEST}")
-    return {found.program for path in manifests if (found := read_json(path, Extracted))}
+    return {extracted.program for path in manifests if (extracted := read_json(path, Extracted))}
 
 
 def sources_of(config: Config, request: ImageRequest) -> list[Source]:
@@ -311,7 +311,9 @@ def sources_of(config: Config, request: ImageRequest) -> list[Source]:
         sources.append(LayoutSource(directory=Path(images.layout)))
     if images.archive:
         sources.append(ArchiveSource(file=Path(images.archive)))
-    sources += [RegistrySource(host=one.host, prefix=one.prefix, mirrors=one.only_for) for one in images.mirrors]
+    sources += [
+        RegistrySource(host=mirror.host, prefix=mirror.prefix, mirrors=mirror.only_for) for mirror in images.mirrors
+    ]
     repository = parse_repository(request.image)
     hub = hub_mirror.sources(config, repository)
     if not images.containerd:
@@ -396,18 +398,18 @@ async def ensure_staged(
     """
     check_policy(host.config.images, request, host.layout.target)
     access = access or access_of(host.config)
-    request, found = await _find_bound(host, request, access, builds)
-    size = 0 if isinstance(found, Extracted) else found.size
+    request, release = await _find_bound(host, request, access, builds)
+    size = 0 if isinstance(release, Extracted) else release.size
     if failure := check_disk_space(await anyio.to_thread.run_sync(disk_space, host, request.version, size)):
         return failure
-    if not isinstance(found, Extracted):
-        found = await stage(host, request, access)
-    elif found != await anyio.to_thread.run_sync(read_manifest, host.layout, request.version):
-        await anyio.to_thread.run_sync(_save, host.files, host.layout.upgrade(request.version), found)
-    _check_bound(found, request, builds)
+    if not isinstance(release, Extracted):
+        release = await stage(host, request, access)
+    elif release != await anyio.to_thread.run_sync(read_manifest, host.layout, request.version):
+        await anyio.to_thread.run_sync(_save, host.files, host.layout.upgrade(request.version), release)
+    _check_bound(release, request, builds)
     if not host.layout.packages:
         await anyio.to_thread.run_sync(check_program, host, request.version)
-    return found
+    return release
 
 
 async def _find_bound(
@@ -418,16 +420,16 @@ async def _find_bound(
     A source may hold the same program under other digests or under none, so a missing digest is no error yet. Without a
     build of its own architecture, the host follows the index that another architecture has resolved.
     """
-    found = await find(host, request, access)
-    own = next((one for one in builds if one.architecture == request.architecture), None)
+    release = await find(host, request, access)
+    own = next((build for build in builds if build.architecture == request.architecture), None)
     digests = [own.index, own.manifest] if own else [build.index for build in builds]
     pins = [digest for digest in digests if digest]
-    is_staged = own is not None and isinstance(found, Extracted) and _content(found) == own.program
-    if not is_staged and {found.manifest_digest, found.index_digest}.isdisjoint(pins):
+    is_staged = own is not None and isinstance(release, Extracted) and _content(release) == own.program
+    if not is_staged and {release.manifest_digest, release.index_digest}.isdisjoint(pins):
         for pinned in (replace(request, pin=pin) for pin in pins):
             with contextlib.suppress(RejectedError, UnavailableError):
                 return pinned, await find(host, pinned, access)
-    return request, found
+    return request, release
 
 
 def _check_bound(staged: Extracted, request: ImageRequest, builds: Sequence[Build]) -> None:

@@ -140,9 +140,9 @@ class Backups(Part):
 
     def _backup_of_job(self) -> BackupWriter | None:
         """Return the backup that this attempt has already made, if it is intact."""
-        found = read_manifest(self.layout.backup(self.plan.from_version))
+        manifest = read_manifest(self.layout.backup(self.plan.from_version))
         with contextlib.suppress(RejectedError):
-            if found and found.attempt == self.attempt.key and found.executable.sha256 == self.plan.old_digest:
+            if manifest and manifest.attempt == self.attempt.key and manifest.executable.sha256 == self.plan.old_digest:
                 return self._reopen()
         return None
 

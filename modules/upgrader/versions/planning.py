@@ -130,8 +130,8 @@ def _with_usable_backup(host: Host, record: Record) -> Record:
     try:
         backup = load_backup(host.layout, plan.backup, first_backup(host.layout, plan))
     except RejectedError as error:
-        if not host.is_healthy() and (other := fall_back(host, record, error.reason)):
-            return other
+        if not host.is_healthy() and (with_fallback := fall_back(host, record, error.reason)):
+            return with_fallback
         raise
     return replace(record, plan=replace(plan, old_digest=backup.executable.sha256))
 
@@ -187,14 +187,14 @@ def repair_command(host: Host, backup: str) -> str:
 
 def matches_latest_backup(host: Host, installed: str) -> bool:
     """Return whether the newest backup contains exactly the installed binary."""
-    found = _backups(host, replaced=False)
-    return bool(found) and found[-1][1] == installed and found[-1][2] == host.program.digest()
+    backups = _backups(host, replaced=False)
+    return bool(backups) and backups[-1][1] == installed and backups[-1][2] == host.program.digest()
 
 
 def latest_backup(host: Host) -> str:
     """Return the version of the newest intact backup that no rollback made, or an empty string."""
-    found = _backups(host, replaced=False)
-    return found[-1][1] if found else ""
+    backups = _backups(host, replaced=False)
+    return backups[-1][1] if backups else ""
 
 
 def last_backup(host: Host, installed: str) -> str:
@@ -218,13 +218,13 @@ def _backups(host: Host, *, replaced: bool = True) -> list[tuple[tuple[int, int]
 
     With `replaced=False`, backups made by a rollback are left out.
     """
-    found = []
+    backups = []
     for directory in host.layout.backups.glob("[!.]*"):
         with contextlib.suppress(RejectedError, OSError):
             saved = load_backup(host.layout, directory.name)
             if replaced or not saved.replaced:
-                found.append((sort_key(directory / MANIFEST), directory.name, saved.executable.sha256))
-    return sorted(found)
+                backups.append((sort_key(directory / MANIFEST), directory.name, saved.executable.sha256))
+    return sorted(backups)
 
 
 def begun_from(host: Host, uid: str, attempt: int, version: str) -> str:

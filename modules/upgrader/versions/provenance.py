@@ -12,13 +12,15 @@ from modules.upgrader.attempt.record import Plan, Record
 def list_changes(records: Iterable[Record]) -> list[Plan]:
     """Return the plans of the attempts that left their new version running, in the order of the records."""
     return [
-        one.plan for one in records if one.result and one.result.ok and same(one.result.to_version, one.plan.to_version)
+        record.plan
+        for record in records
+        if record.result and record.result.ok and same(record.result.to_version, record.plan.to_version)
     ]
 
 
 def find_installation(changes: list[Plan]) -> Installation | None:
     """Return the last of these changes that a rollout made."""
-    plan = next((one for one in reversed(changes) if one.origin), None)
+    plan = next((change for change in reversed(changes) if change.origin), None)
     if plan is None or plan.origin is None:
         return None
     return replace(plan.origin, from_version=plan.from_version, result=SUCCEEDED, runs=plan.to_version)

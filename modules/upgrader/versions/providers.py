@@ -41,18 +41,18 @@ def is_builtin(plan: Plan) -> bool:
 def replace_program(host: Host, plan: Plan) -> Plan:
     """Install the new binary and return the plan updated with its digest. Raises RejectedError or OSError."""
     if is_builtin(plan):
-        found = host.program.swap(host.layout.artefact(plan.to_version), plan.to_version, like_installed=True)
+        digest = host.program.swap(host.layout.artefact(plan.to_version), plan.to_version, like_installed=True)
         expected = "what was written; the disk is faulty"
     else:
         _run_provider(host, plan)
         host.files.sync_all()  # The binary must be durable before the record says it is installed.
-        found = host.program.digest()
+        digest = host.program.digest()
         expected = "the program of the image that was checked"
-        if found == plan.old_digest != plan.new_digest:
+        if digest == plan.old_digest != plan.new_digest:
             raise RejectedError(f"{plan.tool} exited successfully but did not replace the program")
-    if plan.new_digest and found != plan.new_digest:
+    if plan.new_digest and digest != plan.new_digest:
         raise RejectedError(f"{host.layout.executable} is not {expected}")
-    return replace(plan, new_digest=found)
+    return replace(plan, new_digest=digest)
 
 
 def check_provider(host: Host, tool: str, version: str) -> None:

@@ -52,7 +52,7 @@ def prune_staged(host: Host, installed: str, version: str) -> None:
     This also covers cancelled upgrades, which never reach the cleanup at the end of an attempt.
     """
     coming = checked_version(version)
-    others = [other for other in list_versions(host.layout.upgrades) if other != coming]
+    others = [staged for staged in list_versions(host.layout.upgrades) if staged != coming]
     needed = {coming, checked_version(installed)} | _needed_versions(host)
     _remove_versions(host.files, host.layout.upgrades, versions_to_delete([coming, *others], needed))
 

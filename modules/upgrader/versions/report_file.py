@@ -53,15 +53,15 @@ def report_of(plan: Plan, result: AttemptResult) -> Report:
     return msgspec.structs.replace(done, error_message=result.reason or msgspec.UNSET)
 
 
-def encode(what: Report) -> bytes:
+def encode(report: Report) -> bytes:
     """Encode a report as JSON."""
-    return msgspec.json.encode(what)
+    return msgspec.json.encode(report)
 
 
-def write_report(files: Files, layout: Layout, what: Report) -> None:
+def write_report(files: Files, layout: Layout, report: Report) -> None:
     """Replace the report file atomically. Only root can read it, whereas KubeEdge uses mode 0755."""
     files.directory(layout.report.parent)
-    files.replace(layout.report, encode(what))
+    files.replace(layout.report, encode(report))
 
 
 _ENDS_IN = {Phase.START: Phase.DONE, Phase.VERIFY: Phase.DONE} | dict.fromkeys(UNDO, Phase.ROLLED_BACK)

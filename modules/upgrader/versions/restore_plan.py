@@ -184,7 +184,9 @@ class RestorePlanner:
         preset = presets.PRESETS.get(presets.preset_of(self._host.config.target))
         if preset is None or role not in (covered.CONFIG, covered.FILES):
             return False
-        is_setting = role == covered.CONFIG or any(fnmatch.fnmatchcase(path, one) for one in preset.target.files)
+        is_setting = role == covered.CONFIG or any(
+            fnmatch.fnmatchcase(path, pattern) for pattern in preset.target.files
+        )
         return Path(path).stem == JOBS_DROP_IN or (self._occasion.is_requested and is_setting)
 
     def databases(self) -> list[str]:

@@ -99,10 +99,10 @@ def _directories(host: Host) -> list[Path]:
         return []
     command_lines = (host.config.target.snapshot, host.services.unit(host.service).argv)
     given = (Options(layout.config, argv).get(name) for argv in command_lines for name in ("etcd-snapshot-dir", "dir"))
-    return [*(layout.below(one) for one in given if one), (layout.data_dir / _SQLITE_COPY).parent]
+    return [*(layout.below(directory) for directory in given if directory), (layout.data_dir / _SQLITE_COPY).parent]
 
 
 def _snapshots(directories: list[Path]) -> set[tuple[int, Path]]:
     """Return the time and path of each complete snapshot."""
-    paths = (path for one in directories for path in one.glob("pre-upgrade-*") if path.suffix != ".part")
+    paths = (path for directory in directories for path in directory.glob("pre-upgrade-*") if path.suffix != ".part")
     return {(path.stat().st_mtime_ns, path) for path in paths if path.is_file() and path.stat().st_size}

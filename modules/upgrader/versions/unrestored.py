@@ -39,10 +39,10 @@ class Data(Struct, frozen=True):
 def unrestored_data(layout: Layout, backup: Backup) -> Data | None:
     """Return the data of this backup's version that an earlier attempt failed to restore, if it is elsewhere."""
     places = (layout.backup(backup.version), layout.unrestored, layout.last_good)
-    marked = ((one, path) for path in places if (path / UNRESTORED).exists() and (one := read_manifest(path)))
-    for one, path in sorted(marked, key=lambda item: -item[0].number):
-        if one.paths and same(one.version, backup.version):
-            return None if path == places[0] else Data(path, one.paths, (path / MANIFEST).stat().st_mtime)
+    marked = ((manifest, path) for path in places if (path / UNRESTORED).exists() and (manifest := read_manifest(path)))
+    for manifest, path in sorted(marked, key=lambda item: -item[0].number):
+        if manifest.paths and same(manifest.version, backup.version):
+            return None if path == places[0] else Data(path, manifest.paths, (path / MANIFEST).stat().st_mtime)
     for key, record in reversed(all_records(layout).items()):
         version = record.plan.to_version if record.plan.is_rollback else record.plan.from_version
         if record.result and same(version, backup.version) and (data := copy_beside(layout, key, record, backup)):
@@ -73,18 +73,20 @@ def prune_unrestored(files: Files, layout: Layout, ended: Record, *, restored: b
     failed = is_reverted(ended.plan) or ended.fallback or (ended.phase is Phase.ROLLBACK_FAILED and not restored)
     if ended.plan.keeps_data:  # It has not restored the data that a failed rollback left.
         return
-    if failed or any(one.number > ended.number for one in records.values()):
+    if failed or any(record.number > ended.number for record in records.values()):
         return
     accessed = bool(section.restored) and section.saved != RUNNING and not ended.data_untouched
     supersedes = accessed or ended.phase is Phase.DONE or ended.plan.is_rollback
-    copies = [layout.saved_database(key) for key, one in records.items() if supersedes or one.number == ended.number]
+    copies = [
+        layout.saved_database(key) for key, record in records.items() if supersedes or record.number == ended.number
+    ]
     _delete(files, layout, copies, section.restored, everything=supersedes)
 
 
 def _delete(files: Files, layout: Layout, copies: list[Path], restored: tuple[str, ...], *, everything: bool) -> None:
     with contextlib.suppress(OSError):  # The next attempt retries the removal.
         marks = layout.backups.glob(f"*/{UNRESTORED}")
-        for path in (*copies, *(one for one in marks if everything or one.parent.name in restored)):
+        for path in (*copies, *(mark for mark in marks if everything or mark.parent.name in restored)):
             if path.exists():
                 files.discard(path)
         if everything and layout.unrestored.exists():

@@ -89,14 +89,16 @@ class Backup(Struct, frozen=True):
     @property
     def executable(self) -> SavedFile:
         """Return the saved binary, which every complete backup has."""
-        found = self.file("executable")
-        assert found
-        return found
+        saved = self.file("executable")
+        assert saved
+        return saved
 
     def summary(self) -> str:
         """Return a summary such as `3 files, 41.0 MB`."""
         kept = [file for file in (*self.files, *self.further) if file.name]
-        count, size = (self.paths.count, self.paths.size) if self.paths else (len(kept), sum(one.size for one in kept))
+        count, size = (
+            (self.paths.count, self.paths.size) if self.paths else (len(kept), sum(file.size for file in kept))
+        )
         return f"{count} files, {size / 1_000_000:.1f} MB"
 
 
@@ -152,7 +154,7 @@ def _verify_paths(path: Path, stored: Backup, backup: Backup, *, whole: bool) ->
         return backup
     verified = {file.name: file for file in (*backup.files, *backup.further)}
     entries = {entry.path: entry for entry in backup.paths.entries}
-    for entry in (one for one in entries_of(path, backup.paths) if one.is_file):
+    for entry in (listed for listed in entries_of(path, backup.paths) if listed.is_file):
         file = verified.get(entry.copy.partition("/")[0])
         if file is None and whole:
             verified_copy(path, entry)

@@ -68,7 +68,7 @@ class BackupWriter:
         self.backup = backup
         self.saver = Saver(files, directory, backup.paths)
         self._names = {
-            one.path: one.copy for one in self.saver.entries.values() if not one.copy.startswith(f"{COPIES}/")
+            entry.path: entry.copy for entry in self.saver.entries.values() if not entry.copy.startswith(f"{COPIES}/")
         }
         self._taken = {MANIFEST, COPIES, UNRESTORED, NEEDS_NEWER.name, layout.program, *self._names.values()}
 
@@ -151,7 +151,7 @@ class BackupWriter:
             kept = layout.unrestored
         elif path.exists() and not (path / MANIFEST).exists():  # KubeEdge's keadm or an administrator has made it.
             names = (path.with_name(f".{path.name}{'.foreign' * count}") for count in itertools.count(1))
-            kept = next(one for one in names if not one.exists())
+            kept = next(candidate for candidate in names if not candidate.exists())
         files.remove_tree(path.with_name(f".{path.name}.new"))
         if (kept or path).exists():
             files.discard_tree(kept or path)
@@ -194,7 +194,9 @@ class BackupWriter:
             if shown(origin) == origin and len(os.fsencode(name)) <= _MAX_NAME:
                 if not self._names.get(real := disk.real(origin)):
                     candidates = itertools.chain([name], (f"{number}-{name}" for number in itertools.count(2)))
-                    self._names[real] = next(one for one in candidates if one not in self._taken and one[:1] != ".")
+                    self._names[real] = next(
+                        candidate for candidate in candidates if candidate not in self._taken and candidate[:1] != "."
+                    )
                     self._taken.add(self._names[real])
                 yield role, origin, real
 

@@ -51,7 +51,7 @@ def disk_of(layout: Layout, process: Path = Path("/proc/self")) -> Disk:
     replaced = [Path(whole.real(layout.origin(path))) for path in (layout.executable, *layout.companions)]
     own = (layout.state, layout.logs, layout.identity, layout.lock, layout.report)
     own_in_etc = (layout.etc / name for name in ("backup", "upgrade", "targets"))
-    beside = (f"{one.parent}/.{one.name}.{suffix}" for one in replaced for suffix in ("new", "previous"))
+    beside = (f"{path.parent}/.{path.name}.{suffix}" for path in replaced for suffix in ("new", "previous"))
     work = [layout.origin(layout.directory / WORK)] if layout.directory else []
     excluded = (*map(layout.origin, (*own, *own_in_etc)), *beside, *work, *_cluster_data(layout))
     return Disk(layout.root, (*excluded, *excluded_paths(layout, whole)), process)
@@ -81,7 +81,7 @@ def scopes_of(layout: Layout, disk: Disk, unit: Unit) -> tuple[Scope, ...]:
         Scope(DATABASE, (database, *(logs_of(disk.real(database)) if has_logs else ())) if database else ()),
         Scope(CONFIG, (layout.origin(layout.config),) if layout.config else ()),
         *(_unit_scopes(layout.service, unit) if unit.files or unit.enablement else ()),
-        Scope(FILES, tuple(one for one in layout.file_patterns if one not in patterns), patterns),
+        Scope(FILES, tuple(path for path in layout.file_patterns if path not in patterns), patterns),
         Scope(RELEASE_LIST, (layout.origin(layout.directory / release_list.NAME),) if layout.directory else ()),
         Scope(DIRECTORY, (layout.origin(layout.directory),) if layout.directory else ()),
     )
@@ -91,13 +91,13 @@ def scopes_of(layout: Layout, disk: Disk, unit: Unit) -> tuple[Scope, ...]:
 def _unit_scopes(service: str, unit: Unit) -> Iterator[Scope]:
     """Cover the files that systemd has read, and the places in which it would find others after a reload."""
     name = service.partition("@")[0]
-    own = [f"{one}.service" for one in dict.fromkeys((service, f"{name}@" if "@" in service else service))]
-    own += [f"{one}.{suffix}" for one in own for suffix in ("d", "wants", "requires")]
+    own = [f"{stem}.service" for stem in dict.fromkeys((service, f"{name}@" if "@" in service else service))]
+    own += [f"{unit_name}.{suffix}" for unit_name in own for suffix in ("d", "wants", "requires")]
     shared = ["service.d", *(f"{name[: at + 1]}.service.d" for at, letter in enumerate(name) if letter == "-")]
     read = (path for path in unit.files if Path(path).parent.name not in shared)
-    yield Scope(UNIT, (*read, *(f"{place}/{one}" for place in UNIT_DIRECTORIES for one in own)))
-    yield Scope(RUNTIME_UNIT, tuple(f"{place}/{one}" for place in _RUNTIME_DIRECTORIES for one in own))
-    yield Scope(SHARED_UNIT, tuple(f"{place}/{one}" for place in UNIT_DIRECTORIES for one in shared))
+    yield Scope(UNIT, (*read, *(f"{place}/{unit_name}" for place in UNIT_DIRECTORIES for unit_name in own)))
+    yield Scope(RUNTIME_UNIT, tuple(f"{place}/{unit_name}" for place in _RUNTIME_DIRECTORIES for unit_name in own))
+    yield Scope(SHARED_UNIT, tuple(f"{place}/{unit_name}" for place in UNIT_DIRECTORIES for unit_name in shared))
 
 
 def _has_tool(layout: Layout) -> bool:
@@ -119,7 +119,7 @@ def chosen_paths(target: Target) -> list[tuple[str, str]]:
     """Return those of `named_paths` that are no defaults. A default names a file that a host need not have."""
     preset = presets.PRESETS.get(presets.preset_of(target))
     defaults = (*named_paths(Target()), *(named_paths(preset.target) if preset else ()))
-    return [one for one in named_paths(target) if one not in defaults]
+    return [named for named in named_paths(target) if named not in defaults]
 
 
 def contents(layout: Layout, disk: Disk) -> Iterator[tuple[str, str, os.stat_result]]:
@@ -129,8 +129,10 @@ def contents(layout: Layout, disk: Disk) -> Iterator[tuple[str, str, os.stat_res
 
 def size_of_installed(layout: Layout, process: Path = Path("/proc/self")) -> int:
     """Return the size in bytes of a backup of the installed version. The holes of sparse files need no space."""
-    found = (one for _, _, one in contents(layout, disk_of(layout, process)) if stat.S_ISREG(one.st_mode))
-    return sum(max(one.st_blocks * 512, min(one.st_size, _BLOCK)) for one in found)
+    regular_files = (
+        status for _, _, status in contents(layout, disk_of(layout, process)) if stat.S_ISREG(status.st_mode)
+    )
+    return sum(max(status.st_blocks * 512, min(status.st_size, _BLOCK)) for status in regular_files)
 
 
 def size_of_data(layout: Layout) -> int:

@@ -63,8 +63,8 @@ def _present_path(disk: Disk, origin: str) -> str:
 
 def _entry(role: str, file: SavedFile, path: str, copy: Path, present: Path) -> Entry:
     """The agent could not give every attribute to its copy, so those of the present file complete them."""
-    found = copy.stat()
-    user, group, mode = file.access or (found.st_uid, found.st_gid, stat.S_IMODE(found.st_mode))
+    status = copy.stat()
+    user, group, mode = file.access or (status.st_uid, status.st_gid, stat.S_IMODE(status.st_mode))
     attributes = dict(attributes_of(present))
     attributes |= {name: value for name, value in attributes_of(copy) if name != "security.selinux"}
     access = (stat.S_IFREG | mode, user, group)
@@ -75,6 +75,6 @@ def _entry(role: str, file: SavedFile, path: str, copy: Path, present: Path) -> 
         None,
         tuple(sorted(attributes.items())),
         copy=file.name,
-        size=found.st_size,
+        size=status.st_size,
         sha256=file.sha256,
     )

@@ -77,7 +77,7 @@ def _check_link(host: Host, disk: Disk, link: str) -> None:
             f"{link} in {host.layout.setting}.link is not a symlink to a directory; rename the installation, and make "
             "a symlink to it there"
         )
-    if mount := next((one for one in sorted(disk.mounts) if one.startswith(f"{tree}/")), ""):
+    if mount := next((mount_point for mount_point in sorted(disk.mounts) if mount_point.startswith(f"{tree}/")), ""):
         raise RejectedError(f"{shown(mount)} is mounted below {link}, which an upgrade replaces; mount it elsewhere")
 
 
@@ -107,9 +107,9 @@ def _check_owners(disk: Disk, named: str) -> None:
     *links, real = disk.chain(named, passed)
     replaced = disk.stat(real) or disk.stat(str(Path(real).parent))
     for link in (*links, *sorted(passed)):
-        if replaced and (found := disk.stat(link)) and found.st_uid not in (0, os.geteuid(), replaced.st_uid):
+        if replaced and (symlink := disk.stat(link)) and symlink.st_uid not in (0, os.geteuid(), replaced.st_uid):
             raise RejectedError(
-                f"{shown(link)} is a symlink of user {found.st_uid}, who does not own {shown(real)}; if that is the "
+                f"{shown(link)} is a symlink of user {symlink.st_uid}, who does not own {shown(real)}; if that is the "
                 f"file to replace, run: chown -h root {shown(link)}"
             )
 
@@ -133,7 +133,7 @@ def _check_companion(host: Host, disk: Disk, named: str) -> None:
     kept = [disk.real(path) for role, path in others if role != covered.COMPANIONS or Path(path) != Path(named)]
     written = set(_open_for_writing(host.services.status(host.service).pid))
     contents = disk.walk([Scope(covered.FILES, (real,))])
-    kept += [path for path, _, found in contents if (found.st_dev, found.st_ino) in written]
+    kept += [path for path, _, file_status in contents if (file_status.st_dev, file_status.st_ino) in written]
     if inner := next((path for path in (*kept, *sorted(disk.mounts)) if is_within(path, (real,))), ""):
         raise RejectedError(
             f"{named} in {layout.setting}.companions is replaced as a whole, but holds {shown(inner)}; list only the "
@@ -177,15 +177,15 @@ def _check_contents(host: Host, disk: Disk) -> None:
     flags_of = functools.lru_cache(maxsize=256)(lambda path: _flags(disk.at(path)))
     has_shares = any(is_remote(disk.file_system(path)) for path in ("/", *disk.mounts))
     tried_owners: set[tuple[int, int, int]] = set()
-    for path, role, found in disk.walk(scopes, covered.NAMED):
+    for path, role, status in disk.walk(scopes, covered.NAMED):
         if path in SYSTEM_DIRECTORIES or path.startswith(("/proc/", "/sys/")):
             raise RejectedError(f"{host.layout.setting}.{role} leads to {shown(path)}; name only this service's files")
-        if stat.S_ISLNK(found.st_mode) and role == covered.DATABASE:
+        if stat.S_ISLNK(status.st_mode) and role == covered.DATABASE:
             _check_link_in_database(host, disk, path, roots)
-        elif stat.S_ISREG(found.st_mode) or stat.S_ISDIR(found.st_mode):
-            _check_flags(path, flags_of, is_file=stat.S_ISREG(found.st_mode))
+        elif stat.S_ISREG(status.st_mode) or stat.S_ISDIR(status.st_mode):
+            _check_flags(path, flags_of, is_file=stat.S_ISREG(status.st_mode))
             if has_shares and is_remote(disk.file_system(path)):
-                _check_share(disk, path, found, tried_owners)
+                _check_share(disk, path, status, tried_owners)
 
 
 def _check_link_in_database(host: Host, disk: Disk, path: str, roots: set[str]) -> None:
@@ -325,15 +325,17 @@ def check_left_behind(host: Host, version: str) -> str:
     tree = disk.real(layout.origin(layout.link))
     written = set(_open_for_writing(status.pid))
     started = now - host.age(status) + 1  # The start time is rounded, and may closely follow the installation.
-    for path, role, found in covered.contents(layout, disk):
+    for path, role, file_status in covered.contents(layout, disk):
         if role != covered.PROGRAM:
             break
         if not path.startswith(f"{tree}/") or "/__pycache__" in path:
             continue
         name = path.removeprefix(f"{tree}/")
         is_left = not os.path.lexists(layout.artefact(version) / name)
-        is_data = (found.st_dev, found.st_ino) in written or (is_left and 0 < started < found.st_mtime <= now + 1)
-        if is_data and stat.S_ISREG(found.st_mode):
+        is_data = (file_status.st_dev, file_status.st_ino) in written or (
+            is_left and 0 < started < file_status.st_mtime <= now + 1
+        )
+        if is_data and stat.S_ISREG(file_status.st_mode):
             link = layout.origin(layout.link)
             raise RejectedError(
                 f"{link}/{shown(name)} is written while {host.service.name} runs, and an upgrade would leave it "
@@ -350,7 +352,7 @@ def _open_for_writing(pid: int) -> Iterator[tuple[int, int]]:
         for descriptor in Path(f"/proc/{pid}/fd").iterdir():
             with contextlib.suppress(OSError):
                 if descriptor.lstat().st_mode & stat.S_IWUSR:
-                    yield (found := descriptor.stat()).st_dev, found.st_ino
+                    yield (status := descriptor.stat()).st_dev, status.st_ino
         if pid <= 1:
             return
         for children in Path(f"/proc/{pid}/task").glob("*/children"):
@@ -364,12 +366,12 @@ def needs_keadm(host: Host) -> bool:
         return True
     own = covered.disk_of(host.layout)
     count = 0
-    for path, role, found in covered.contents(host.layout, _disk(host)):
+    for path, role, status in covered.contents(host.layout, _disk(host)):
         seen = own.stat(path)
         count = count + (role in covered.NAMED)
-        if not (seen and os.path.samestat(seen, found)) or found.st_mode & (stat.S_ISUID | stat.S_ISGID):
+        if not (seen and os.path.samestat(seen, status)) or status.st_mode & (stat.S_ISUID | stat.S_ISGID):
             return True
-        if count > MAX_NAMED_FILES or (role in covered.NAMED and stat.S_ISDIR(found.st_mode)):
+        if count > MAX_NAMED_FILES or (role in covered.NAMED and stat.S_ISDIR(status.st_mode)):
             return True
         if role == covered.DATABASE and not os.access(own.at(path), os.W_OK):  # SQLite writes in order to read.
             return True

@@ -19,7 +19,7 @@ def rollback_points(layout: Layout) -> dict[Path, Backup]:
     """
     directories = (*layout.backups.glob("[!.]*"), layout.last_good)
     newest_first = sorted(directories, key=lambda directory: sort_key(directory / MANIFEST), reverse=True)
-    return {one: backup for one in newest_first if (backup := read_manifest(one)) and backup.is_rollback_point}
+    return {path: backup for path in newest_first if (backup := read_manifest(path)) and backup.is_rollback_point}
 
 
 def last_known_good(layout: Layout) -> set[str]:
@@ -34,8 +34,8 @@ def last_known_good(layout: Layout) -> set[str]:
 
 def note_health(files: Files, layout: Layout, path: Path, *, healthy: bool) -> None:
     """Record whether the content of the backup at `path` runs well. A failure to do so must not fail an attempt."""
-    found = read_manifest(path)
-    if found and found.is_rollback_point != healthy:
+    manifest = read_manifest(path)
+    if manifest and manifest.is_rollback_point != healthy:
         with contextlib.suppress(RejectedError, OSError):
-            backup = load_backup(layout, found.version, path, whole=False)  # KubeEdge's keadm may replace files.
+            backup = load_backup(layout, manifest.version, path, whole=False)  # KubeEdge's keadm may replace files.
             files.replace(path / MANIFEST, encode_manifest(replace(backup, healthy=healthy)))

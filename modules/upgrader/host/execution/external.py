@@ -105,4 +105,4 @@ def placeholders(layout: Layout, version: str, image: str) -> dict[str, str]:
 
 def fill_placeholders(argument: str, values: Mapping[str, str]) -> str:
     """Substitute placeholders in a single pass, so that values from a job are never treated as templates."""
-    return re.sub(r"\{(\w+)\}", lambda found: values.get(found[1], found[0]), argument)
+    return re.sub(r"\{(\w+)\}", lambda match: values.get(match[1], match[0]), argument)

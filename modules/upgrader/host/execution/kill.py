@@ -131,7 +131,7 @@ def _has_mark(path: Path, key: str) -> bool:
         return False
 
 
-def _send(process: Process, what: signal.Signals) -> None:
+def _send(process: Process, signal_number: signal.Signals) -> None:
     """Signal a process through a pidfd, so that a reused PID is never signalled."""
     with contextlib.suppress(ProcessLookupError):
         try:
@@ -140,10 +140,10 @@ def _send(process: Process, what: signal.Signals) -> None:
             if error.errno != errno.ENOSYS:
                 raise
             if _is_running(process):  # Linux before 5.3 has no pidfd.
-                os.kill(process.pid, what)
+                os.kill(process.pid, signal_number)
             return
         try:
             if _is_running(process):
-                syscalls.signal_process(handle, what)
+                syscalls.signal_process(handle, signal_number)
         finally:
             os.close(handle)

@@ -67,18 +67,20 @@ output, so that a process which goes on writing neither gets SIGPIPE nor fills a
 
 def login_environment(layout: Layout) -> dict[str, str]:
     """Return the variables that root has after a login, before a shell reads its profile."""
-    found = COMMAND_ENVIRONMENT | {"USER": "root", "LOGNAME": "root"}
+    environment = COMMAND_ENVIRONMENT | {"USER": "root", "LOGNAME": "root"}
     with contextlib.suppress(KeyError):
         account = pwd.getpwuid(0)
-        found |= {"HOME": account.pw_dir, "SHELL": account.pw_shell}
+        environment |= {"HOME": account.pw_dir, "SHELL": account.pw_shell}
     for place in _ENVIRONMENT_FILES:
         with contextlib.suppress(OSError):
             for line in os.fsdecode(layout.below(place).read_bytes()).splitlines():
                 name, equals, value = line.strip().removeprefix("export ").partition("=")
                 if equals and is_variable(name):
-                    found[name] = re.sub(r"""^(["'])(.*)\1$""", r"\2", value)
-    directories = f"{COMMAND_ENVIRONMENT['PATH']}:{found['PATH']}".split(":")
-    return found | {"PATH": ":".join(dict.fromkeys(one for one in directories if one.startswith("/")))}
+                    environment[name] = re.sub(r"""^(["'])(.*)\1$""", r"\2", value)
+    directories = f"{COMMAND_ENVIRONMENT['PATH']}:{environment['PATH']}".split(":")
+    return environment | {
+        "PATH": ":".join(dict.fromkeys(directory for directory in directories if directory.startswith("/")))
+    }
 
 
 def is_variable(name: str) -> bool:

@@ -164,6 +164,6 @@ def _compile(*, landlock: bool) -> bytes:
         library.seccomp_release(context)
 
 
-def _check(result: int, what: str) -> None:
+def _check(result: int, subject: str) -> None:
     if result < 0:
-        raise RejectedError(f"the sandbox cannot be built: {_LIBRARY} rejects {what}: {os.strerror(-result)}")
+        raise RejectedError(f"the sandbox cannot be built: {_LIBRARY} rejects {subject}: {os.strerror(-result)}")

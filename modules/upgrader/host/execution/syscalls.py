@@ -54,18 +54,18 @@ def open_process(pid: int) -> int:
     return os.pidfd_open(pid) if hasattr(os, "pidfd_open") else _call(_PIDFD_OPEN, pid, 0)
 
 
-def signal_process(descriptor: int, what: signal.Signals) -> None:
+def signal_process(descriptor: int, signal_number: signal.Signals) -> None:
     """Send a signal to the process that a descriptor from `open_process` refers to."""
     if hasattr(signal, "pidfd_send_signal"):
-        signal.pidfd_send_signal(descriptor, what)
+        signal.pidfd_send_signal(descriptor, signal_number)
     else:
-        _call(_PIDFD_SEND_SIGNAL, descriptor, what, 0, 0)
+        _call(_PIDFD_SEND_SIGNAL, descriptor, signal_number, 0, 0)
 
 
 def _call(*arguments: int | bytes) -> int:
     import ctypes  # noqa: PLC0415 - an idle agent does not need it
 
-    words = (ctypes.c_long(one) if isinstance(one, int) else one for one in arguments)
+    words = (ctypes.c_long(argument) if isinstance(argument, int) else argument for argument in arguments)
     result: int = ctypes.CDLL(None, use_errno=True).syscall(*words)
     if result < 0:
         raise OSError(ctypes.get_errno(), os.strerror(ctypes.get_errno()))

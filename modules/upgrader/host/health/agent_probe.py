@@ -68,7 +68,7 @@ def _version(line: bytes, nonce: str, path: Path) -> str:
         response = _Response()
     if response.nonce != nonce:
         raise RejectedError(f"{path} sent an invalid response")
-    found = version_in(response.version)
-    if not found:
+    version = version_in(response.version)
+    if not version:
         raise RejectedError(f"{path} reports no version")
-    return found
+    return version

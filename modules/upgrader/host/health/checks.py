@@ -82,9 +82,9 @@ def check_load(measured: Mapping[str, float], limits: Limits) -> CheckFailure | 
     """
     allowed = {"cpu": limits.cpu_percent, "mem": limits.mem_percent, "disk": limits.disk_percent}
     over = [
-        f"{what}: {percent:.1f} % used, {allowed[what.partition(' ')[0]]:g} % allowed"
-        for what, percent in measured.items()
-        if percent > allowed[what.partition(" ")[0]]
+        f"{resource}: {percent:.1f} % used, {allowed[resource.partition(' ')[0]]:g} % allowed"
+        for resource, percent in measured.items()
+        if percent > allowed[resource.partition(" ")[0]]
     ]
     return CheckFailure(ReasonCode.CHECK_FAILED, "; ".join(over)) if over else None
 
@@ -95,7 +95,7 @@ def check_disk_space(disk_space: Sequence[DiskSpace]) -> CheckFailure | None:
         needed = sum(space.needs.values())
         if space.free < needed:
             unit, name = (_GIB, "GiB") if needed >= _GIB else (_MIB, "MiB")
-            parts = ", ".join(f"{what} {size / unit:.1f}" for what, size in space.needs.items())
+            parts = ", ".join(f"{purpose} {size / unit:.1f}" for purpose, size in space.needs.items())
             text = (
                 f"disk: {space.free / unit:.1f} {name} free on {space.path}, {needed / unit:.1f} {name} needed: {parts}"
             )

@@ -63,12 +63,12 @@ def _programs(disk: Disk, argv: Sequence[str]) -> Iterator[str]:
             yield script
         elif name.endswith("sh"):  # It is the text of `sh -c`.
             for command in re.split(r"[;&|()`\n]", script):
-                yield from _programs(disk, [word.strip("'\"") for word in command.split()])
+                yield from _programs(disk, [argument.strip("'\"") for argument in command.split()])
 
 
-def _is_wrapper_option(word: str) -> bool:
+def _is_wrapper_option(argument: str) -> bool:
     """Return whether a word is a flag, a duration, a priority or a variable, and so not yet the wrapped command."""
-    return word.startswith("-") or word[:1].isdigit() or "=" in word
+    return argument.startswith("-") or argument[:1].isdigit() or "=" in argument
 
 
 def _file_status(disk: Disk, path: str) -> os.stat_result | None:

@@ -42,14 +42,14 @@ def check_service(host: Host) -> None:
     name = host.service.name
     executable = host.layout.executable
     setting = host.layout.setting
-    other = _other_program(host)
-    if unit.starts and not _starts_target(host, unit, runs_target=other == ""):
+    other_program = _other_program(host)
+    if unit.starts and not _starts_target(host, unit, runs_target=other_program == ""):
         raise RejectedError(
             f"{name}.service starts {unit.starts}, not {executable}; set {setting}.executable to the program"
         )
-    if other:
+    if other_program:
         raise RejectedError(
-            f"{name} runs {other}, not {executable}; restart the service, make a wrapper use exec, or set "
+            f"{name} runs {other_program}, not {executable}; restart the service, make a wrapper use exec, or set "
             f"{setting}.executable or runsFrom"
         )
     _check_sharing(host)
@@ -88,9 +88,9 @@ def _check_sharing(host: Host) -> None:
             f"{', '.join(unlisted)} would go on running the old version; add `alsoRestart: "
             f"[{', '.join((*layout.also_restart, *unlisted))}]` to {layout.setting}"
         )
-    for other in (host.with_service(Service(name)) for name in layout.also_restart if host.has_systemd):
-        if other.status().active:
-            _check_main_process(other, _check_unit(other))
+    for sibling in (host.with_service(Service(name)) for name in layout.also_restart if host.has_systemd):
+        if sibling.status().active:
+            _check_main_process(sibling, _check_unit(sibling))
 
 
 def kubeadm_advice(host: Host) -> str:
@@ -191,7 +191,7 @@ def _starts_target(host: Host, unit: Unit, *, runs_target: bool) -> bool:
             words += re.findall(r"/[\w./+@-]+", head.decode("utf-8", "replace"))
             if runs_target:
                 return True
-    if any(view.real(layout.below(str(Path(directory_of(unit), word)))) == target for word in words):
+    if any(view.real(layout.below(str(Path(directory_of(unit), argument)))) == target for argument in words):
         return True
     if "/" not in unit.starts:  # systemd has looked for it in its own list of directories.
         return runs_target or unit.starts == layout.executable.name

@@ -150,8 +150,8 @@ def _read_lease(probe: ProbeSpec) -> datetime:
     except sqlite3.Error as error:
         raise UnavailableError(f"the Lease in {path} cannot be read: {error}") from error
     # The row holds CloudCore's latest response, which either wraps the Lease or is an error.
-    if found := re.search(r'"renewTime": *"([^"]+)"', str(rows[0][0])):
-        return datetime.fromisoformat(found[1])
+    if match := re.search(r'"renewTime": *"([^"]+)"', str(rows[0][0])):
+        return datetime.fromisoformat(match[1])
     raise UnavailableError("CloudCore's last response contained no Lease")
 
 

@@ -43,15 +43,15 @@ def _memory() -> tuple[int, int]:
 
 def disk_percent(path: Path) -> float:
     """Return the usage in percent of the file system that holds `path`, computed as `df` does."""
-    found = _file_system(path)
-    used = found.f_blocks - found.f_bfree
-    return 100.0 * used / (used + found.f_bavail) if used + found.f_bavail else 100.0
+    usage = _file_system(path)
+    used = usage.f_blocks - usage.f_bfree
+    return 100.0 * used / (used + usage.f_bavail) if used + usage.f_bavail else 100.0
 
 
 def disk_free(path: Path) -> int:
     """Return the available bytes on the file system that holds `path`, which need not exist yet."""
-    found = _file_system(path)
-    return found.f_bavail * found.f_frsize
+    usage = _file_system(path)
+    return usage.f_bavail * usage.f_frsize
 
 
 def _file_system(path: Path) -> os.statvfs_result:

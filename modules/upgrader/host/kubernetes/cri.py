@@ -163,16 +163,16 @@ class Cri:
 
     async def file_systems(self) -> list[Path]:
         """Return the directories in which the runtime unpacks images."""
-        found = await self._query(f"{_IMAGES}/ImageFsInfo", _Empty(), _FileSystems)
-        return [Path(one.mount_point.text) for one in found.of_images if one.mount_point]
+        response = await self._query(f"{_IMAGES}/ImageFsInfo", _Empty(), _FileSystems)
+        return [Path(file_system.mount_point.text) for file_system in response.of_images if file_system.mount_point]
 
     async def labelled_as_pinned(self) -> set[str]:
         """Return the names that have containerd's label. Another runtime has none."""
         try:
-            found = await self._query(f"{_RECORDS}/List", _Text(f'labels."{PIN_LABEL}"==pinned'), _Names)
+            response = await self._query(f"{_RECORDS}/List", _Text(f'labels."{PIN_LABEL}"==pinned'), _Names)
         except UnsupportedError:
             return set()
-        return {one.text for one in found.images}
+        return {image.text for image in response.images}
 
     async def label_as_pinned(self, name: str) -> None:
         """Set containerd's label, because the CRI has no call that pins. Another runtime raises UnsupportedError."""

@@ -35,12 +35,14 @@ class _Database:
         self._descriptor = descriptor
         first = _META.unpack(os.pread(descriptor, _META.size, 0))
         second = _META.unpack(os.pread(descriptor, _META.size, first[1]))
-        _, self._size, self._root, _ = max((one for one in (first, second) if one[0] == _MAGIC), key=lambda one: one[3])
+        _, self._size, self._root, _ = max(
+            (meta for meta in (first, second) if meta[0] == _MAGIC), key=lambda meta: meta[3]
+        )
 
     def get(self, bucket: bytes, key: bytes) -> bytes:
-        found = self._find(self._page(self._root), bucket)
-        (root,) = _BUCKET.unpack_from(found)
-        return self._find(self._page(root) if root else found[_BUCKET.size :], key)
+        bucket_data = self._find(self._page(self._root), bucket)
+        (root,) = _BUCKET.unpack_from(bucket_data)
+        return self._find(self._page(root) if root else bucket_data[_BUCKET.size :], key)
 
     def _page(self, number: int) -> bytes:
         further = _PAGE.unpack(os.pread(self._descriptor, _PAGE.size, number * self._size))[2]

@@ -56,7 +56,7 @@ def companions(layout: Layout) -> dict[str, Path]:
 def without_removed_flags(layout: Layout, flags: Sequence[str]) -> list[str]:
     """Leave out the kubelet's flags that `kubeadm upgrade` takes out of its own file when they become obsolete."""
     own = layout.below(FLAGS).read_text(encoding="utf-8", errors="replace") if is_managed(layout) else ""
-    return [word for word in flags if not (word.startswith(_REMOVED_FLAGS) and word in own)]
+    return [argument for argument in flags if not (argument.startswith(_REMOVED_FLAGS) and argument in own)]
 
 
 def manifest_path(layout: Layout, component: str) -> Path:
@@ -79,8 +79,8 @@ def version_in_manifest(layout: Layout, component: str) -> str:
 
 def lagging_version(layout: Layout, version: str) -> str:
     """Return the version of a control-plane component that is older than `version`, or an empty string."""
-    found = (version_in_manifest(layout, one) for one in COMPONENTS) if layout.runs_kubeadm else ()
-    return next((one for one in found if is_version(one) and is_newer(version, one)), "")
+    versions = (version_in_manifest(layout, component) for component in COMPONENTS) if layout.runs_kubeadm else ()
+    return next((present for present in versions if is_version(present) and is_newer(version, present)), "")
 
 
 def begun_path(layout: Layout) -> Path:
@@ -92,5 +92,7 @@ def unfinished_upgrade(layout: Layout, kubelet: str) -> Begun | None:
     """Return the begun upgrade, unless the manifests and the kubelet's version show that it was completed by hand."""
     if (begun := read_json(begun_path(layout), Begun)) is None:
         return None
-    versions = (kubelet, *(version_in_manifest(layout, one) for one in COMPONENTS))
-    return None if all(same(one, begun.version) or is_newer(one, begun.version) for one in versions) else begun
+    versions = (kubelet, *(version_in_manifest(layout, component) for component in COMPONENTS))
+    return (
+        None if all(same(version, begun.version) or is_newer(version, begun.version) for version in versions) else begun
+    )

@@ -49,9 +49,9 @@ def check_kubelet(host: Host, program: Path, from_kubeadm: bytes | None = None) 
         flags = kubeadm.without_removed_flags(host.layout, flags)
     if flags:  # It parses them all before it prints its version.
         output = sandboxed_output(program, ("--version", *flags), host.config.version_timeout)
-        if found := _REJECTED_FLAG.search(output):
+        if rejection := _REJECTED_FLAG.search(output):
             advice = kubeadm_advice(host) or f"correct that in {host.service.name}.service or its environment files"
-            raise RejectedError(f"the new kubelet would not start: {found[0]}; {advice}")
+            raise RejectedError(f"the new kubelet would not start: {rejection[0]}; {advice}")
     if not invocation.doubt and (from_kubeadm or not host.layout.runs_kubeadm) and _validates(program):
         _check_settings(host, program, invocation, flags, from_kubeadm)
 
@@ -72,8 +72,8 @@ def _check_settings(
     with _copies(main, drop_ins) as (overrides, descriptors):
         arguments = ("--version=false", *flags, *overrides, *_STOP)  # An error may quote the first one.
         output = sandboxed_output(program, arguments, host.config.version_timeout, descriptors)
-    if found := _REJECTED_SETTING.search(output):
-        cause = _END_OF_CAUSE.split(found[1], maxsplit=1)[0].replace('\\"', '"')
+    if rejection := _REJECTED_SETTING.search(output):
+        cause = _END_OF_CAUSE.split(rejection[1], maxsplit=1)[0].replace('\\"', '"')
         place = "the ConfigMap kubelet-config" if from_kubeadm else "its configuration"
         if "not run on a host using cgroup v1" in cause:
             problem = f"this host has cgroup v1; boot it with cgroup v2, or set failCgroupV1: false in {place}"

@@ -29,9 +29,11 @@ class Options:
         self._argv = argv
         self._values: dict[str, object] = {}
         drop_ins = sorted(config.with_name(f"{config.name}.d").glob("*")) if config else []
-        for path in filter(None, (config, *(one for one in drop_ins if one.suffix.lower() in (".yaml", ".yml")))):
-            found = read_yaml(path)  # The program itself does not start with an invalid file.
-            self._values |= found if isinstance(found, dict) else {}
+        for path in filter(
+            None, (config, *(drop_in for drop_in in drop_ins if drop_in.suffix.lower() in (".yaml", ".yml")))
+        ):
+            document = read_yaml(path)  # The program itself does not start with an invalid file.
+            self._values |= document if isinstance(document, dict) else {}
 
     def get(self, name: str) -> str:
         """Return an option's value as text, or an empty string if it is not set."""

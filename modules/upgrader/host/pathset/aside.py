@@ -24,7 +24,9 @@ def directories_in(home: Path) -> list[Path]:
 
 def next_directory(home: Path) -> str:
     """Return the name of the directory for another rollback."""
-    return f"rollback-{1 + max((int(one.name.partition('-')[2]) for one in directories_in(home)), default=0)}"
+    return (
+        f"rollback-{1 + max((int(directory.name.partition('-')[2]) for directory in directories_in(home)), default=0)}"
+    )
 
 
 class Aside:
@@ -40,14 +42,14 @@ class Aside:
 
     def keep(self, source: Path, path: str, *, by_copy: bool = False) -> None:
         """Keep a file or a symlink, which stays where it is. Other types hold no data. Raises OSError."""
-        found = source.lstat()
-        if stat.S_IFMT(found.st_mode) not in (stat.S_IFREG, stat.S_IFLNK):
+        status = source.lstat()
+        if stat.S_IFMT(status.st_mode) not in (stat.S_IFREG, stat.S_IFLNK):
             return
         try:
             if place := self._place(source, path):
                 self._files.directory(place.parent)
                 self._touched.add(place.parent)
-                self._put(source, place, found, by_copy=by_copy)
+                self._put(source, place, status, by_copy=by_copy)
         except OSError as error:
             if not is_full(error):
                 raise
@@ -62,8 +64,8 @@ class Aside:
         """Return a free place, or None if the file is kept already. One attempt can restore several times."""
         for number in itertools.count(1):
             place = self.directory / (f"again-{number}" if number > 1 else "") / path.lstrip("/")
-            parents = itertools.takewhile(lambda one: one != self.directory, place.parents)
-            if place.parent not in self._touched and any(one.is_symlink() or one.is_file() for one in parents):
+            parents = itertools.takewhile(lambda parent: parent != self.directory, place.parents)
+            if place.parent not in self._touched and any(parent.is_symlink() or parent.is_file() for parent in parents):
                 continue
             if not os.path.lexists(place):
                 return place
@@ -71,15 +73,15 @@ class Aside:
                 break
         return None
 
-    def _put(self, source: Path, place: Path, found: os.stat_result, *, by_copy: bool) -> None:
-        if stat.S_ISLNK(found.st_mode):
+    def _put(self, source: Path, place: Path, status: os.stat_result, *, by_copy: bool) -> None:
+        if stat.S_ISLNK(status.st_mode):
             self._files.link(place, os.readlink(source))
             return
-        if not by_copy and found.st_nlink == 1:  # Through another name, the kept file could still change.
+        if not by_copy and status.st_nlink == 1:  # Through another name, the kept file could still change.
             with contextlib.suppress(OSError):
                 self._files.hard_link(source, place)
                 return
-        if disk_free(place.parent) - found.st_blocks * 512 < self._reserve:
+        if disk_free(place.parent) - status.st_blocks * 512 < self._reserve:
             self.is_incomplete = True
             return
         temporary = place.with_name(".beehive.new")
@@ -114,8 +116,8 @@ class Aside:
 
 
 def _has_space(place: Path, needed: int) -> bool:
-    found = os.statvfs(place)
-    return disk_free(place) >= needed and (found.f_favail >= min(100, found.f_files // 10))
+    usage = os.statvfs(place)
+    return disk_free(place) >= needed and (usage.f_favail >= min(100, usage.f_files // 10))
 
 
 def _sizes(directories: Iterable[Path]) -> list[tuple[int, str]]:

@@ -170,34 +170,36 @@ class Differences:
         inodes = dict[object, int]()
         for entry in entries:
             if entry.shared and entry.shared[2] > names[entry.shared]:
-                found = self.disk.stat(entry.path)
-                if found and found.st_ino == entry.shared[1] and found.st_nlink > 1:
-                    inodes[entry.shared] = found.st_ino
+                status = self.disk.stat(entry.path)
+                if status and status.st_ino == entry.shared[1] and status.st_nlink > 1:
+                    inodes[entry.shared] = status.st_ino
         return inodes
 
     def _can_return(self, entry: Entry, missing: Collection[str]) -> bool:
         """Only its listener can make a socket again, and a directory may have been excluded since it was saved."""
-        is_excluded = any(one in missing and one in self.disk.excluded for one in (entry.path, *ancestors(entry.path)))
+        is_excluded = any(
+            path in missing and path in self.disk.excluded for path in (entry.path, *ancestors(entry.path))
+        )
         return not (is_excluded or stat.S_ISSOCK(entry.mode))
 
     def paths(self) -> dict[str, str]:
         """Return the role of each path that would be written or removed."""
-        return {one.path: one.role for one in (*self.wrong, *self.missing)} | self.added
+        return {entry.path: entry.role for entry in (*self.wrong, *self.missing)} | self.added
 
-    def _compare(self, entry: Entry, found: os.stat_result) -> None:
+    def _compare(self, entry: Entry, status: os.stat_result) -> None:
         if entry.is_directory:
             self.directories.append(entry)
             return
-        has_outside_name = self._with_outside_name.get(entry.shared) == found.st_ino
+        has_outside_name = self._with_outside_name.get(entry.shared) == status.st_ino
         is_pinned = (
-            entry.is_file and stat.S_ISREG(found.st_mode) and (has_outside_name or entry.path in self.disk.mounts)
+            entry.is_file and stat.S_ISREG(status.st_mode) and (has_outside_name or entry.path in self.disk.mounts)
         )
-        is_alike = has_metadata(self.disk, entry, found)
-        has_new_name = found.st_nlink > (entry.shared[2] if entry.shared else 1)  # A chmod would change that one too.
+        is_alike = has_metadata(self.disk, entry, status)
+        has_new_name = status.st_nlink > (entry.shared[2] if entry.shared else 1)  # A chmod would change that one too.
         if (
-            self._has_content(entry, found)
+            self._has_content(entry, status)
             and (is_alike or is_pinned or not has_new_name)
-            and self._claim(entry, found)
+            and self._claim(entry, status)
         ):
             self.altered += [] if is_alike else [entry]
             return
@@ -205,26 +207,27 @@ class Differences:
         if is_pinned:
             self.in_place.add(entry.path)
 
-    def _has_content(self, entry: Entry, found: os.stat_result) -> bool:
+    def _has_content(self, entry: Entry, status: os.stat_result) -> bool:
         place = self.disk.at(entry.path)
-        if stat.S_IFMT(found.st_mode) != stat.S_IFMT(entry.mode):
+        if stat.S_IFMT(status.st_mode) != stat.S_IFMT(entry.mode):
             return False
         if not entry.is_file:
-            return os.readlink(place) == entry.link if entry.link else found.st_rdev == entry.device
+            return os.readlink(place) == entry.link if entry.link else status.st_rdev == entry.device
         return (
-            found.st_size == entry.size and (self._known.get(stamp_of(found)) or digest_of(Path(place))) == entry.sha256
+            status.st_size == entry.size
+            and (self._known.get(stamp_of(status)) or digest_of(Path(place))) == entry.sha256
         )
 
-    def _claim(self, entry: Entry, found: os.stat_result) -> bool:
+    def _claim(self, entry: Entry, status: os.stat_result) -> bool:
         """Return whether the path shares its inode with the same paths as before, among those seen so far."""
         file = identity_of(entry)
-        if self._with_outside_name.get(entry.shared, found.st_ino) != found.st_ino:
+        if self._with_outside_name.get(entry.shared, status.st_ino) != status.st_ino:
             return False
-        if found.st_nlink > 1 and self._owners.setdefault((found.st_dev, found.st_ino), file) != file:
+        if status.st_nlink > 1 and self._owners.setdefault((status.st_dev, status.st_ino), file) != file:
             return False
         if not entry.shared:
             return True
-        return os.path.samestat(os.lstat(self.disk.at(self.intact.setdefault(file, entry.path))), found)
+        return os.path.samestat(os.lstat(self.disk.at(self.intact.setdefault(file, entry.path))), status)
 
 
 def identity_of(entry: Entry) -> object:
@@ -232,10 +235,10 @@ def identity_of(entry: Entry) -> object:
     return (entry.shared[:2], entry.sha256) if entry.shared else entry.path
 
 
-def has_metadata(disk: Disk, entry: Entry, found: os.stat_result) -> bool:
+def has_metadata(disk: Disk, entry: Entry, status: os.stat_result) -> bool:
     """Return whether the path has the entry's owner, mode, time and attributes."""
     return (
-        (found.st_mode, found.st_uid, found.st_gid) == (entry.mode, entry.user, entry.group)
-        and entry.mtime in (None, found.st_mtime_ns)
+        (status.st_mode, status.st_uid, status.st_gid) == (entry.mode, entry.user, entry.group)
+        and entry.mtime in (None, status.st_mtime_ns)
         and same_attributes(attributes_of(disk.at(entry.path)), entry.attributes)
     )

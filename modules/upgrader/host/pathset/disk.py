@@ -27,12 +27,12 @@ def ancestors(path: str) -> Iterator[str]:
 
 def is_within(path: str, places: Collection[str]) -> bool:
     """Return whether the path is one of these places, or lies below one."""
-    return path in places or any(one in places for one in ancestors(path))
+    return path in places or any(ancestor in places for ancestor in ancestors(path))
 
 
-def stamp_of(found: os.stat_result) -> int:
+def stamp_of(status: os.stat_result) -> int:
     """Return a number that identifies a file and the time of its last change, which no program can set."""
-    return found.st_ctime_ns << 128 | found.st_dev << 64 | found.st_ino
+    return status.st_ctime_ns << 128 | status.st_dev << 64 | status.st_ino
 
 
 class Disk:
@@ -62,8 +62,8 @@ class Disk:
 
     def type_of(self, path: str) -> int:
         """Return the path's type, such as `stat.S_IFDIR`, or 0 if it does not exist."""
-        found = self.stat(path)
-        return stat.S_IFMT(found.st_mode) if found else 0
+        status = self.stat(path)
+        return stat.S_IFMT(status.st_mode) if status else 0
 
     def names(self, path: str) -> list[str]:
         """Return the names in a directory, or none if there is no directory."""
@@ -72,10 +72,10 @@ class Disk:
         except _GONE:
             return []
 
-    def entry(self, path: str, role: str, found: os.stat_result) -> Entry:
+    def entry(self, path: str, role: str, status: os.stat_result) -> Entry:
         """Return the entry of a path, without its content."""
-        link = self.link_text(path) if stat.S_ISLNK(found.st_mode) else ""
-        return entry_of(path, role, found, attributes_of(self.at(path)), link)
+        link = self.link_text(path) if stat.S_ISLNK(status.st_mode) else ""
+        return entry_of(path, role, status, attributes_of(self.at(path)), link)
 
     def link_text(self, path: str) -> str:
         """Return the content of a symlink."""
@@ -99,7 +99,7 @@ class Disk:
     def file_system(self, path: str) -> str:
         """Return the type of the file system that holds the path, such as `ext4`, or an empty string."""
         places = (self._root + path, *ancestors(self._root + path), "/")
-        return next((self._all_mounts[one].file_system for one in places if one in self._all_mounts), "")
+        return next((self._all_mounts[place].file_system for place in places if place in self._all_mounts), "")
 
     def volumes_of(self, scopes: Iterable[Scope]) -> set[str]:
         """Return the mount points above and within resolved scopes, except for those that only a sandbox has made."""
@@ -157,14 +157,18 @@ class Disk:
 
     def matches(self, pattern: str) -> list[str]:
         """Return the existing paths that a pattern matches. `*` also matches a leading dot."""
-        found = [""]
+        paths = [""]
         for part in reversed(_reversed_parts(pattern)):
-            found = [path for path in found if not self._is_loop(path)]
+            paths = [path for path in paths if not self._is_loop(path)]
             if glob.has_magic(part):
-                found = [f"{one}/{name}" for one in found for name in fnmatch.filter(self.names(self.real(one)), part)]
+                paths = [
+                    f"{parent}/{name}"
+                    for parent in paths
+                    for name in fnmatch.filter(self.names(self.real(parent)), part)
+                ]
             else:
-                found = [f"{one}/{part}" for one in found if self.stat(f"{self.real(one)}/{part}")]
-        return found
+                paths = [f"{parent}/{part}" for parent in paths if self.stat(f"{self.real(parent)}/{part}")]
+        return paths
 
     def _is_loop(self, path: str) -> bool:
         try:
@@ -219,7 +223,12 @@ class Disk:
                 real = self.chain(f"{parent}/*", passed)[-1].removesuffix("/*")
                 patterns.append(f"{glob.escape(real)}/{last}")
                 named += [f"{real}/{name}" for name in fnmatch.filter(self.link_names(real), last)]
-        paths = (path for one in named for path in reversed(self.trusted_chain(one, passed)) if path != "/dev/null")
+        paths = (
+            path
+            for named_path in named
+            for path in reversed(self.trusted_chain(named_path, passed))
+            if path != "/dev/null"
+        )
         return Scope(scope.role, tuple(dict.fromkeys(paths)), tuple(dict.fromkeys(patterns)))
 
     def walk(
@@ -234,19 +243,21 @@ class Disk:
         for scope in scopes:
             is_open = functools.cache(lambda parent: self.real(parent) == parent and not is_within(parent, roots))
             is_excluded = functools.cache(lambda parent: is_within(parent, self.excluded))
-            for path in sorted((*scope.paths, *(one for pattern in scope.patterns for one in self.matches(pattern)))):
+            for path in sorted(
+                (*scope.paths, *(match for pattern in scope.patterns for match in self.matches(pattern)))
+            ):
                 parent = dirname(path)
                 if path in taken or is_within(path, skipped) or not is_open(parent):
                     continue
                 taken.add(path)
-                found = self.stat(path)
-                is_directory = found is not None and stat.S_ISDIR(found.st_mode)
-                if found is None or (is_directory and is_excluded(parent)):
+                status = self.stat(path)
+                is_directory = status is not None and stat.S_ISDIR(status.st_mode)
+                if status is None or (is_directory and is_excluded(parent)):
                     continue
                 if is_directory:
                     roots.add(path)
                 if roles is None or scope.role in roles:
-                    yield path, scope.role, found
+                    yield path, scope.role, status
                     yield from self._below(path, scope.role, taken) if is_directory else ()
 
     def _below(self, top: str, role: str, taken: set[str]) -> Iterator[tuple[str, str, os.stat_result]]:
@@ -262,11 +273,11 @@ class Disk:
                     if (path := f"{directory}/{name}") in taken:
                         continue
                     try:
-                        found = os.lstat(name, dir_fd=descriptor)
+                        status = os.lstat(name, dir_fd=descriptor)
                     except FileNotFoundError:  # The service is running.
                         continue
-                    yield path, role, found
-                    if stat.S_ISDIR(found.st_mode):
+                    yield path, role, status
+                    if stat.S_ISDIR(status.st_mode):
                         directories.append(path)
             finally:
                 os.close(descriptor)

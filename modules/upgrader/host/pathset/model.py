@@ -80,7 +80,7 @@ def entries_of(directory: Path, listing: Listing) -> Iterator[Entry]:
         return
     if digest_of(directory / listing.index) != listing.index_sha256:
         raise damaged(directory, listing.index)
-    outdated = {*listing.removed, *(one.path for one in listing.entries)}
+    outdated = {*listing.removed, *(entry.path for entry in listing.entries)}
     decode = msgspec.json.Decoder(Entry).decode
     with (directory / listing.index).open("rb") as lines:
         for line in lines:
@@ -130,16 +130,18 @@ def unescaped(text: str) -> str:
 def translated(listing: Listing, change: Callable[[str], str]) -> Listing:
     """Return the listing with all its names `escaped` or `unescaped`."""
 
-    def each(names: tuple[str, ...]) -> tuple[str, ...]:
+    def change_all(names: tuple[str, ...]) -> tuple[str, ...]:
         return tuple(map(change, names))
 
     return replace(
         listing,
-        scopes=tuple(Scope(one.role, each(one.paths), each(one.patterns)) for one in listing.scopes),
-        entries=tuple(_translated(one, change) for one in listing.entries),
-        parents=tuple(_translated(one, change) for one in listing.parents),
-        removed=each(listing.removed),
-        mounts=each(listing.mounts),
+        scopes=tuple(
+            Scope(scope.role, change_all(scope.paths), change_all(scope.patterns)) for scope in listing.scopes
+        ),
+        entries=tuple(_translated(entry, change) for entry in listing.entries),
+        parents=tuple(_translated(entry, change) for entry in listing.parents),
+        removed=change_all(listing.removed),
+        mounts=change_all(listing.mounts),
         volumes=listing.volumes and tuple((change(path), change(identity)) for path, identity in listing.volumes),
     )
 
@@ -159,12 +161,12 @@ def _translated(entry: Entry, change: Callable[[str], str]) -> Entry:
     )
 
 
-def entry_of(path: str, role: str, found: os.stat_result, attributes: Attributes, link: str = "") -> Entry:
+def entry_of(path: str, role: str, status: os.stat_result, attributes: Attributes, link: str = "") -> Entry:
     """Return the entry of a path, without its content."""
-    is_shared = found.st_nlink > 1 and not stat.S_ISDIR(found.st_mode)
-    shared = (found.st_dev, found.st_ino, found.st_nlink) if is_shared else None
-    access = _shared_access(found.st_mode, found.st_uid, found.st_gid)
-    return Entry(path, role, *access, found.st_mtime_ns, _shared_attributes(attributes), link, found.st_rdev, shared)
+    is_shared = status.st_nlink > 1 and not stat.S_ISDIR(status.st_mode)
+    shared = (status.st_dev, status.st_ino, status.st_nlink) if is_shared else None
+    access = _shared_access(status.st_mode, status.st_uid, status.st_gid)
+    return Entry(path, role, *access, status.st_mtime_ns, _shared_attributes(attributes), link, status.st_rdev, shared)
 
 
 @functools.lru_cache(maxsize=64)

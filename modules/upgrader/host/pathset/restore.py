@@ -28,14 +28,14 @@ class Restorer:
     """Removes the differences. `making_space` runs a write, and repeats it if it can free space at no loss."""
 
     def __init__(
-        self, files: Files, found: Differences, aside: Aside, making_space: Callable[[Callable[[], None]], None]
+        self, files: Files, differences: Differences, aside: Aside, making_space: Callable[[Callable[[], None]], None]
     ) -> None:
         self._files = files
-        self._found = found
+        self._differences = differences
         self._aside = aside
         self._making_space = making_space
         self._touched: set[str] = set()
-        self._outdated = {entry.path for entry in found.wrong}
+        self._outdated = {entry.path for entry in differences.wrong}
         self._sources: dict[str, Path] = {}
         self._errors: dict[str, OSError] = {}
 
@@ -44,18 +44,27 @@ class Restorer:
 
         A path that fails does not stop the others. The first OSError is raised at the end.
         """
-        found = self._found
+        differences = self._differences
         # Directories come first, and symlinks last, so that none leads to something incomplete.
-        wanted = sorted((*found.wrong, *found.missing), key=lambda one: one.path)
-        wanted.sort(key=lambda one: (not one.is_directory, bool(one.link), one.path not in found.in_place))
+        wanted = sorted((*differences.wrong, *differences.missing), key=lambda entry: entry.path)
+        wanted.sort(
+            key=lambda entry: (not entry.is_directory, bool(entry.link), entry.path not in differences.in_place)
+        )
         for entry in wanted:
-            if entry.is_file and (copy := verified_copy(found.directory, entry)) != found.directory / entry.copy:
+            if (
+                entry.is_file
+                and (copy := verified_copy(differences.directory, entry)) != differences.directory / entry.copy
+            ):
                 self._sources[entry.path] = copy
         self._set_aside()
         for entry in (*self._missing_parents(), *wanted):
             self._attempt(entry.path, partial(self._with_space, entry))
         self._sync()
-        for entry in (*found.altered, *found.directories, *(one for one in reversed(wanted) if one.is_directory)):
+        for entry in (
+            *differences.altered,
+            *differences.directories,
+            *(created for created in reversed(wanted) if created.is_directory),
+        ):
             self._attempt(entry.path, partial(self._correct_metadata, entry))
         self._aside.leave_reserve()
         for error in self._errors.values():
@@ -71,7 +80,7 @@ class Restorer:
             self._errors[path] = error
 
     def _at(self, path: str) -> Path:
-        return Path(self._found.disk.at(path))
+        return Path(self._differences.disk.at(path))
 
     @contextlib.contextmanager
     def _pinned(self, path: str) -> Iterator[Path]:
@@ -81,17 +90,20 @@ class Restorer:
 
     def _correct_metadata(self, entry: Entry) -> None:
         with self._pinned(entry.path) as place:
-            if not has_metadata(self._found.disk, entry, place.lstat()):
+            if not has_metadata(self._differences.disk, entry, place.lstat()):
                 self._give(place, entry)
 
     def _set_aside(self) -> None:
         """Keep all that will go, and remove what was added. A database needs its log until it is replaced."""
-        found = self._found
-        for path in (*found.added, *(one.path for one in found.wrong if one.role != "executable" or not one.link)):
+        differences = self._differences
+        for path in (
+            *differences.added,
+            *(entry.path for entry in differences.wrong if entry.role != "executable" or not entry.link),
+        ):
             if not path.endswith(f"/{TEMPORARY}"):
                 self._attempt(path, partial(self._keep, path))
         self._aside.sync()
-        for path in sorted(found.added, reverse=True):
+        for path in sorted(differences.added, reverse=True):
             owner = path.rpartition("-")[0]
             if not (owner in self._outdated and path in logs_of(owner) and self._at(path).is_file()):
                 self._attempt(path, partial(self._remove, path))
@@ -99,15 +111,15 @@ class Restorer:
 
     def _keep(self, path: str) -> None:
         with self._pinned(path) as place:
-            self._aside.keep(place, path, by_copy=path in self._found.in_place)
+            self._aside.keep(place, path, by_copy=path in self._differences.in_place)
 
     def _remove(self, path: str) -> None:
-        is_directory = self._found.disk.type_of(path) == stat.S_IFDIR
+        is_directory = self._differences.disk.type_of(path) == stat.S_IFDIR
         if is_directory and path in self._touched:
             self._files.sync(self._at(path))
         with self._pinned(path) as place:
             (self._files.remove_directory if is_directory else self._files.remove)(place)
-        self._found.added.pop(path, None)
+        self._differences.added.pop(path, None)
         self._touched.discard(path)
         self._touched.add(os.path.dirname(path))
 
@@ -117,10 +129,12 @@ class Restorer:
         self._touched.clear()
 
     def _missing_parents(self) -> list[Entry]:
-        found = self._found
-        needed = {one for entry in found.missing for one in ancestors(entry.path)}
-        parents = (entry for entry in found.listing.parents if not is_within(entry.path, found.skipped))
-        return [entry for entry in parents if (entry.link or entry.path in needed) and not found.disk.stat(entry.path)]
+        differences = self._differences
+        needed = {ancestor for entry in differences.missing for ancestor in ancestors(entry.path)}
+        parents = (entry for entry in differences.listing.parents if not is_within(entry.path, differences.skipped))
+        return [
+            entry for entry in parents if (entry.link or entry.path in needed) and not differences.disk.stat(entry.path)
+        ]
 
     def _with_space(self, entry: Entry) -> None:
         """Put one entry back. On a full disk, give up kept files, and then the files that are yet to be replaced."""
@@ -138,19 +152,19 @@ class Restorer:
         self._outdated.discard(entry.path)
 
     def _remove_outdated(self, place: Path) -> None:
-        for path in (*(self._outdated - self._found.in_place), *self._found.added):
-            status = self._found.disk.stat(path)
+        for path in (*(self._outdated - self._differences.in_place), *self._differences.added):
+            status = self._differences.disk.stat(path)
             if status and status.st_dev == place.stat().st_dev and not is_within(path, self._errors):
                 self._remove(path)
         self._sync()
 
     def _source(self, entry: Entry) -> Path:
-        return self._sources.get(entry.path) or self._found.directory / entry.copy
+        return self._sources.get(entry.path) or self._differences.directory / entry.copy
 
     def _put(self, entry: Entry) -> None:
         self._make_directory(os.path.dirname(entry.path))
         with self._pinned(entry.path) as place:
-            if entry.path in self._found.in_place:
+            if entry.path in self._differences.in_place:
                 self._remove_logs(entry.path)
                 self._files.copy(self._source(entry), place)
                 self._give(place, entry)
@@ -159,14 +173,14 @@ class Restorer:
                 self._give(place, replace(entry, mode=entry.mode | stat.S_IRWXU) if entry.role else entry)
             else:
                 self._replace(place, entry)
-        if entry.path not in self._found.in_place:
+        if entry.path not in self._differences.in_place:
             self._files.sync(self._at(entry.path).parent)
         if entry.shared:
-            self._found.intact.setdefault(identity_of(entry), entry.path)
+            self._differences.intact.setdefault(identity_of(entry), entry.path)
 
     def _make_directory(self, path: str) -> None:
         """Create a missing directory that the set does not describe, as in the backups of releases up to 0.4.0."""
-        if self._found.disk.stat(path):
+        if self._differences.disk.stat(path):
             return
         self._make_directory(os.path.dirname(path))
         with self._pinned(path) as place:
@@ -187,13 +201,13 @@ class Restorer:
     def _remove_logs(self, path: str) -> None:
         """SQLite must never apply the log of the replaced database to the restored one."""
         for log in logs_of(path):
-            if log in self._found.added:
+            if log in self._differences.added:
                 self._remove(log)
         self._sync()
 
     def _create(self, place: Path, entry: Entry) -> None:
-        if other := self._found.intact.get(identity_of(entry)):
-            with self._pinned(other) as source:
+        if intact_path := self._differences.intact.get(identity_of(entry)):
+            with self._pinned(intact_path) as source:
                 self._files.hard_link(source, place)
         elif entry.is_file:
             self._files.copy(self._source(entry), place)

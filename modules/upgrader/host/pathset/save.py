@@ -89,8 +89,8 @@ class Saver:
         The caller then stores the listing and calls `commit`. Raises BeehiveError or OSError, which ends this object.
         """
         passed: set[str] = set()
-        kept = {one.role: one for one in self.listing.scopes if roles is not None and one.role not in roles}
-        scopes = tuple(kept.get(one.role) or disk.resolve(one, passed) for one in selection.scopes)
+        kept = {scope.role: scope for scope in self.listing.scopes if roles is not None and scope.role not in roles}
+        scopes = tuple(kept.get(scope.role) or disk.resolve(scope, passed) for scope in selection.scopes)
         gone = {path for path, entry in self.entries.items() if entry.role not in kept}
         logs = database.logs_of(selection.sqlite) if selection.sqlite else ()
 
@@ -107,12 +107,12 @@ class Saver:
 
         def scan() -> Iterator[tuple[str, str]]:
             """Yield the changed paths, but save small files here, which is quicker than in a thread."""
-            for path, role, found in disk.walk(scopes, roles):
-                if self._stamps.get(path) == stamp_of(found):
+            for path, role, status in disk.walk(scopes, roles):
+                if self._stamps.get(path) == stamp_of(status):
                     gone.discard(path)
                 elif path in logs or path in selection.sources:
                     continue
-                elif found.st_size < _SMALL:
+                elif status.st_size < _SMALL:
                     note(save((path, role)))
                 else:
                     yield path, role
@@ -162,11 +162,11 @@ class Saver:
         """Return the path's entry, or None if the running service has removed it."""
         now = time.time_ns()
         source = selection.sources.get(path)
-        found = disk.stat(path)
+        status = disk.stat(path)
         has_changed = self._stamps.pop(path, None) is not None
         try:
-            if not source and not (found and stat.S_ISREG(found.st_mode)):
-                return self._entry_without_content(disk, path, role, found, now)
+            if not source and not (status and stat.S_ISREG(status.st_mode)):
+                return self._entry_without_content(disk, path, role, status, now)
             # The owner and the content come from one descriptor, because the service can replace the path at any time.
             descriptor = os.open(
                 source or disk.at(path), os.O_RDONLY | os.O_NONBLOCK | (0 if source else os.O_NOFOLLOW)
@@ -175,19 +175,19 @@ class Saver:
             self._stamps.pop(path, None)
             return None
         try:
-            found = _status_of_file(descriptor, path)
+            status = _status_of_file(descriptor, path)
             if not (source or _is_in_place(descriptor, disk.at(path), stopped=stopped)):
                 return None
-            entry = entry_of(path, role, found, attributes_of(descriptor))
+            entry = entry_of(path, role, status, attributes_of(descriptor))
             name = selection.names.get(path, "")
             if path == selection.sqlite and (not stopped or database.has_log(disk.at(path))):
                 return self._store(entry, name, lambda to: database.write_copy(self._files, Path(disk.at(path)), to))
-            if _is_settled(disk, path, found, now) and not (stopped and has_changed):  # A flush adds to the downtime.
+            if _is_settled(disk, path, status, now) and not (stopped and has_changed):  # A flush adds to the downtime.
                 with contextlib.suppress(OSError):
-                    self._flush(descriptor, found, stopped=stopped)
-                    self._stamps[path] = stamp_of(found)
+                    self._flush(descriptor, status, stopped=stopped)
+                    self._stamps[path] = stamp_of(status)
             content = Path(f"/proc/self/fd/{descriptor}")
-            present = None if has_changed and not name else self._present(entry, name, content, found.st_size)
+            present = None if has_changed and not name else self._present(entry, name, content, status.st_size)
             return present or self._store(entry, name, lambda to: self._files.copy(content, to))
         finally:
             os.close(descriptor)
@@ -243,8 +243,8 @@ class Saver:
     def _above(self) -> set[str]:
         """Return the directories above the set, and the symlinks that earlier updates have passed."""
         holders = {path.rpartition("/")[0] for path in self.entries} - self.entries.keys()
-        links = {one.path for one in self.listing.parents if one.link}
-        return links | {one for holder in holders for one in ancestors(f"{holder}/")}
+        links = {parent.path for parent in self.listing.parents if parent.link}
+        return links | {ancestor for holder in holders for ancestor in ancestors(f"{holder}/")}
 
     def _listed(self, disk: Disk, scopes: tuple[Scope, ...], passed: set[str]) -> Listing:
         listing = self.listing
@@ -255,14 +255,16 @@ class Saver:
             listing = replace(listing, index=index, index_sha256=digest_of(self.directory / index))
             self._amended = set()
         above = passed | self._above()
-        found = ((path, disk.stat(path)) for path in sorted(above) if path not in entries)
+        parent_statuses = ((path, disk.stat(path)) for path in sorted(above) if path not in entries)
         sizes = [entry.size for entry in entries.values() if entry.copy]
         return replace(
             listing,
             scopes=scopes,
             entries=tuple(entries[path] for path in sorted(self._amended) if path in entries),
             removed=tuple(path for path in sorted(self._amended) if path not in entries),
-            parents=tuple(replace(disk.entry(path, "", status), mtime=None) for path, status in found if status),
+            parents=tuple(
+                replace(disk.entry(path, "", status), mtime=None) for path, status in parent_statuses if status
+            ),
             mounts=tuple(sorted(path for path in disk.mounts if path in above or path in entries)),
             volumes=tuple((path, disk.identity(path)) for path in sorted(disk.volumes_of(scopes))),
             count=len(sizes),
@@ -288,9 +290,9 @@ def _is_in_place(descriptor: int, place: str, *, stopped: bool) -> bool:
     return is_in_place
 
 
-def _is_settled(disk: Disk, path: str, found: os.stat_result, now: int) -> bool:
+def _is_settled(disk: Disk, path: str, status: os.stat_result, now: int) -> bool:
     """Return whether any later change will give the path another stamp. `now` is from before its status was read."""
-    return now - found.st_ctime_ns > SETTLED_NS and disk.file_system(path) in RELIABLE_TIMES
+    return now - status.st_ctime_ns > SETTLED_NS and disk.file_system(path) in RELIABLE_TIMES
 
 
 def remove_unused(files: Files, directory: Path, listing: Listing) -> None:

@@ -73,15 +73,17 @@ def _usable(source: Path, copy: Path, *, is_stranger: bool) -> Path:
         return source
     with source.open("rb") as reader, copy.open("wb") as writer:
         shutil.copyfileobj(reader, writer)
-        found = os.fstat(reader.fileno())
-    os.chown(copy, found.st_uid, found.st_gid)
-    copy.chmod(0o755 if is_stranger else found.st_mode & 0o777)
+        status = os.fstat(reader.fileno())
+    os.chown(copy, status.st_uid, status.st_gid)
+    copy.chmod(0o755 if is_stranger else status.st_mode & 0o777)
     return copy
 
 
 def _open_way(directory: Path) -> None:
     """Let every user reach a directory below a private one, such as /root. The rest of the private one is hidden."""
-    closed = next((one for one in reversed(directory.parents[:-1]) if not one.stat().st_mode & stat.S_IXOTH), None)
+    closed = next(
+        (parent for parent in reversed(directory.parents[:-1]) if not parent.stat().st_mode & stat.S_IXOTH), None
+    )
     if closed:
         (kept := _SCRATCH / "kept").mkdir()
         _mount(str(directory), kept, _MS_BIND | _MS_REC)

@@ -70,7 +70,7 @@ def _first_answer(host: HostParts, program: Path, question: Question, staged: st
                 break
     # The last way is the best for a binary, and the first for anything else.
     errors = errors[::-1] if _is_one_binary(host) else errors
-    raise next((one for one in errors if isinstance(one, NoVersionError)), errors[0])
+    raise next((failure for failure in errors if isinstance(failure, NoVersionError)), errors[0])
 
 
 def _is_one_binary(host: HostParts) -> bool:
@@ -118,9 +118,11 @@ def _launch(host: HostParts, unit: Unit, program: Path, question: Question) -> L
 def _interpreter(words: Sequence[str], directory: Path, program: Path) -> Sequence[str]:
     """Return the words of the unit's command that precede the program, without a shell that only starts them."""
     wanted = view.real(program)
-    before = words[: next((at for at, word in enumerate(words) if view.real(directory / word) == wanted), 0)]
+    before = words[: next((at for at, argument in enumerate(words) if view.real(directory / argument) == wanted), 0)]
     return before[
-        max((at for at, word in enumerate(before, 1) if word in ("-c", "-ec", "-lc", "exec", "&&")), default=0) :
+        max(
+            (at for at, argument in enumerate(before, 1) if argument in ("-c", "-ec", "-lc", "exec", "&&")), default=0
+        ) :
     ]
 
 
@@ -156,7 +158,11 @@ def _sources(host: HostParts, program: Path, staged: str) -> dict[str, str]:
         place = view.real(layout.executable)
         return {str(place): str(place if program == layout.executable else program)}
     sources = {layout.link or layout.executable: layout.artefact(staged)}
-    sources |= {one: layout.upgrade(staged) / one.name for one in layout.companions if view.seen(one).exists()}
+    sources |= {
+        companion: layout.upgrade(staged) / companion.name
+        for companion in layout.companions
+        if view.seen(companion).exists()
+    }
     if layout.directory:
         sources |= _staged_entries(layout, staged)
     return {str(view.real(place)): str(source) for place, source in sources.items()}

@@ -35,7 +35,7 @@ def record_version(files: Files, layout: Layout, version: str) -> None:
     """Note that the installed content has this version. Raises RejectedError or OSError."""
     if recorded_version(layout, layout.executable) != version:
         digest = _digest(layout, layout.executable)
-        others = [one for one in _load(layout).items() if one[0] != digest]
+        others = [entry for entry in _load(layout).items() if entry[0] != digest]
         files.replace(layout.recorded_versions, msgspec.json.encode(dict([*others[-_KEPT:], (digest, version)])))
 
 

@@ -66,7 +66,7 @@ def program_of(files: Files, layout: Layout, service: Callable[[], Account | Non
 
 def is_agent_tree(tree: Path) -> bool:
     """Return whether a directory among the agent's versions is one that the installer or a self-upgrade has made."""
-    name = found[1] if (found := _TREE.fullmatch(tree.name)) else tree.name
+    name = match[1] if (match := _TREE.fullmatch(tree.name)) else tree.name
     return is_version(name) and not tree.is_symlink() and (tree / "beehive").is_file()
 
 
@@ -193,7 +193,7 @@ class TreeProgram:
                 self._files.remove_tree(left)
 
     def prune_others(self, keep: int, newest_first: Sequence[str]) -> None:
-        needed = {one for one in (self._installed(), self._target_of(self._tool) if self._tool else None) if one}
+        needed = {tree for tree in (self._installed(), self._target_of(self._tool) if self._tool else None) if tree}
         others = sorted(tree for tree in self._own_trees() if tree not in needed)
         budget = max(0, keep - len(needed))
         if len(others) <= budget:
@@ -218,10 +218,15 @@ class TreeProgram:
         if not digest:
             raise RejectedError(f"There is no program at {source}")
         linked = filter(None, (self._installed(), self._target_of(self._tool) if self._tool else None))
-        if found := next(
-            (one for one in itertools.chain(linked, self._own_trees()) if digest_of_tree(one) == digest), None
+        if identical := next(
+            (
+                candidate
+                for candidate in itertools.chain(linked, self._own_trees())
+                if digest_of_tree(candidate) == digest
+            ),
+            None,
         ):
-            return found
+            return identical
         tree = self._trees / f"{version}-{_short(digest)}"
         while tree.exists() or tree.is_symlink():  # A changed directory may hold data, and processes may run from it.
             tree = tree.with_name(f"{tree.name}-again")
@@ -253,11 +258,19 @@ class TreeProgram:
 
         The proof is the digest in the name. Python's caches do not count as a change.
         """
-        found = sorted(self._trees.iterdir()) if self._trees.is_dir() else []
-        ours = (self._link.name, self._tool and self._tool.name)
-        used = [one.resolve() for one in found if one.is_symlink() and one.exists() and one.name not in ours]
-        for tree in found:
-            if tree.name.startswith(".") or tree.is_symlink() or any(one.is_relative_to(tree) for one in used):
+        entries = sorted(self._trees.iterdir()) if self._trees.is_dir() else []
+        own_links = (self._link.name, self._tool and self._tool.name)
+        used = [
+            entry.resolve()
+            for entry in entries
+            if entry.is_symlink() and entry.exists() and entry.name not in own_links
+        ]
+        for tree in entries:
+            if (
+                tree.name.startswith(".")
+                or tree.is_symlink()
+                or any(destination.is_relative_to(tree) for destination in used)
+            ):
                 continue
             name = _TREE.fullmatch(tree.name)
             digests = (_short(digest_of_tree(tree, without)) for without in ("", "__pycache__"))

@@ -60,8 +60,8 @@ class NoVersionError(RejectedError):
     def __init__(self, command: str, timeout: float, printed: Printed) -> None:
         self.timed_out = printed.code is None
         how = f"timed out after {timeout:g} s" if self.timed_out else f"exited with code {printed.code}"
-        what = f"{command} {how}" if self.timed_out else f"{command} {how} and printed no version"
-        super().__init__(with_last_log_line(what, up_to_complaint(printed.text)))
+        message = f"{command} {how}" if self.timed_out else f"{command} {how} and printed no version"
+        super().__init__(with_last_log_line(message, up_to_complaint(printed.text)))
 
 
 class Question(NamedTuple):
@@ -77,8 +77,8 @@ class Question(NamedTuple):
         failed = printed.code != 0
         if failed and self.is_guess:
             text = text.partition("\n")[0] if printed.code and "version" in self.arguments[0] else ""
-        if found := any_version_in(text, failed=failed):
-            return found
+        if version := any_version_in(text, failed=failed):
+            return version
         raise NoVersionError(f"{name} {self.arguments[0]}", timeout, printed)
 
 
@@ -176,7 +176,7 @@ def _matches(running: Path, pattern: str) -> bool:
     """Return whether a process's file matches a pattern. The kernel names it without the links that lead to it."""
     if fnmatchcase(str(running.readlink()), str(view.real(Path(pattern)))):
         return True
-    return any(os.path.exists(one) and running.samefile(one) for one in glob.iglob(pattern))  # noqa: PTH110, PTH207
+    return any(os.path.exists(path) and running.samefile(path) for path in glob.iglob(pattern))  # noqa: PTH110, PTH207
 
 
 def _version(descriptor: int, name: str, timeout: float, question: Question | None = None) -> str:
@@ -200,8 +200,8 @@ def _version(descriptor: int, name: str, timeout: float, question: Question | No
 def _query(descriptor: int, name: str, query: _Query, timeout: float) -> str:
     printed = _output(descriptor, name, query, timeout)
     part = query.pattern.search(printed.text)
-    if part and (found := version_in(part[0])):
-        return found
+    if part and (version := version_in(part[0])):
+        return version
     raise NoVersionError(f"{name} {query.arguments[0]}", timeout, printed)
 
 

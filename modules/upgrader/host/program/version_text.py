@@ -62,8 +62,8 @@ _CRASH = re.compile(r"Traceback \(|^panic:|^Exception in thread|^\s+at \S|^[\w.]
 
 def version_in(output: str) -> str:
     """Return the first version with three numbers (`KubeEdge v1.23.0` → `v1.23.0`), or an empty string."""
-    found = _THREE_NUMBERS.search(output)
-    return normalised(found[0]) if found else ""
+    match = _THREE_NUMBERS.search(output)
+    return normalised(match[0]) if match else ""
 
 
 def any_version_in(output: str, *, failed: bool = False) -> str:
@@ -83,29 +83,31 @@ def any_version_in(output: str, *, failed: bool = False) -> str:
 
 
 def _on_line(line: str, *, failed: bool) -> str:
-    found = [one for one in _ANY.finditer(line) if _is_plausible(one, failed=failed)]
-    if not found:
+    matches = [match for match in _ANY.finditer(line) if _is_plausible(match, failed=failed)]
+    if not matches:
         return ""
-    found = [one for one in found if line.count("(", 0, one.start()) <= line.count(")", 0, one.start())] or found
-    aside = _ASIDE.search(line, found[0].end())
-    labelled = (one for one in found if _is_labelled(one) and (aside is None or one.start() < aside.start()))
-    return normalised((found[0] if version_in(found[0][0]) else next(labelled, found[0]))[0])
+    matches = [
+        match for match in matches if line.count("(", 0, match.start()) <= line.count(")", 0, match.start())
+    ] or matches
+    aside = _ASIDE.search(line, matches[0].end())
+    labelled = (match for match in matches if _is_labelled(match) and (aside is None or match.start() < aside.start()))
+    return normalised((matches[0] if version_in(matches[0][0]) else next(labelled, matches[0]))[0])
 
 
-def _is_plausible(found: re.Match[str], *, failed: bool) -> bool:
-    before = found.string[: found.start()]
-    if _COMPLAINT.search(before) or _LEGAL.search(before) or not is_any_version(found[0]):
+def _is_plausible(match: re.Match[str], *, failed: bool) -> bool:
+    before = match.string[: match.start()]
+    if _COMPLAINT.search(before) or _LEGAL.search(before) or not is_any_version(match[0]):
         return False
-    if _is_labelled(found) or _THREE_NUMBERS.fullmatch(found[0]):
+    if _is_labelled(match) or _THREE_NUMBERS.fullmatch(match[0]):
         return True
-    parts = found[0].split(".")
+    parts = match[0].split(".")
     is_address = len(parts) == 4 and all(part.isdecimal() and int(part) < 256 for part in parts)
     is_time = before.strip() in ("(", "[")  # Logs begin their lines so.
-    return not (failed or is_time or _COMPLAINT.search(found.string) or (is_address and len(before.split()) > 1))
+    return not (failed or is_time or _COMPLAINT.search(match.string) or (is_address and len(before.split()) > 1))
 
 
-def _is_labelled(found: re.Match[str]) -> bool:
-    return found[0].startswith("v") or bool(_LABEL.search(found.string, 0, found.start()))
+def _is_labelled(match: re.Match[str]) -> bool:
+    return match[0].startswith("v") or bool(_LABEL.search(match.string, 0, match.start()))
 
 
 def up_to_complaint(output: str) -> list[str]:

@@ -26,7 +26,11 @@ def closed_sockets(services: Sequence[Service], names: Sequence[str]) -> list[st
     """Return those of the named units that are sockets of these services and do not listen."""
     sockets = systemd.show_units((name for name in names if name.endswith(".socket")), "Triggers")
     wanted = set(map(systemd.unit_name, services))
-    return [one["Id"] for one in sockets if wanted & systemd.names_in(one, "Triggers") and not systemd.is_active(one)]
+    return [
+        socket["Id"]
+        for socket in sockets
+        if wanted & systemd.names_in(socket, "Triggers") and not systemd.is_active(socket)
+    ]
 
 
 def allow_blocking(manager: ServiceManager, services: Sequence[Service]) -> None:

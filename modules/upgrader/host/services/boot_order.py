@@ -138,5 +138,5 @@ def _mount_units(host: Host) -> set[str]:
 
 def _mount_unit_name(mount_point: str) -> str:
     """Escape a mount point as `systemd-escape --path --suffix=mount` does."""
-    escaped = re.sub(rb"^\.|[^\w:./]", lambda odd: b"\\x%02x" % odd[0][0], os.fsencode(mount_point[1:]))
+    escaped = re.sub(rb"^\.|[^\w:./]", lambda match: b"\\x%02x" % match[0][0], os.fsencode(mount_point[1:]))
     return f"{escaped.decode().replace('/', '-')}.mount"

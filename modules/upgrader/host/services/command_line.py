@@ -38,25 +38,25 @@ def account_of(unit: Unit) -> tuple[int, int] | None:
 
 def environment_files(unit: Unit, layout: Layout) -> list[Path]:
     """Return the paths by which this process can read the unit's environment files."""
-    found = []
+    files = []
     for given in map(Path, unit.environment_files):
         pattern = given if given.is_relative_to(layout.root) else layout.below(str(given))
-        fixed = next(one for one in pattern.parents if not glob.has_magic(str(one)))
+        fixed = next(parent for parent in pattern.parents if not glob.has_magic(str(parent)))
         names = glob.glob(str(pattern.relative_to(fixed)), root_dir=view.seen(fixed))  # noqa: PTH207 - skips dot files
-        found += [view.seen(fixed / name) for name in sorted(names)]
-    return found
+        files += [view.seen(fixed / name) for name in sorted(names)]
+    return files
 
 
 def environment_of(unit: Unit, files: Sequence[Path]) -> dict[str, str]:
     """Return the unit's variables. Those of a file outrank `Environment=`, wherever the unit names the file."""
-    found: dict[str, str] = {}
+    variables: dict[str, str] = {}
     for assignment in _split(unit.environment):
         name, _, value = assignment.partition("=")
-        found[name] = value
+        variables[name] = value
     for path in filter(Path.is_file, files):
-        found.update(_assignments(path.read_bytes().decode(errors="replace")))
+        variables.update(_assignments(path.read_bytes().decode(errors="replace")))
     unset = _split(unit.unset_environment)
-    return {name: value for name, value in found.items() if name not in unset and f"{name}={value}" not in unset}
+    return {name: value for name, value in variables.items() if name not in unset and f"{name}={value}" not in unset}
 
 
 def _assignments(text: str) -> Iterator[tuple[str, str]]:
@@ -79,7 +79,7 @@ def expand(words: Sequence[str], environment: Mapping[str, str]) -> Iterator[str
         if re.fullmatch(r"\$\w+", word):
             yield from _split(environment.get(word[1:], ""))
         else:
-            yield re.sub(r"\$(?:(\$)|\{(\w+)\})", lambda found: found[1] or environment.get(found[2], ""), word)
+            yield re.sub(r"\$(?:(\$)|\{(\w+)\})", lambda match: match[1] or environment.get(match[2], ""), word)
 
 
 def _split(text: str) -> list[str]:

@@ -33,16 +33,18 @@ def next_invocation(host: Host) -> Invocation:
     environment = environment_of(unit, files)
     words = list(expand(unit.argv, environment)) if unit.argv else host.service.argv
     sources = (*map(host.layout.below, unit.files), *files)
-    found = Invocation(tuple(words[1:]), environment, unit.directory or "/", sources)
+    invocation = Invocation(tuple(words[1:]), environment, unit.directory or "/", sources)
     starts = unit.starts or next(iter(words), "")
     if not _is_program(host, starts):  # Only the process shows what a wrapper passes on.
-        found = replace(found, is_wrapped=True)
+        invocation = replace(invocation, is_wrapped=True)
         doubt = f"{PurePosixPath(starts).name} starts the program, and may give it other flags"
-        guess = _arguments_in(host, words) or found.arguments
-        return running_invocation(host, found) or replace(found, arguments=guess, doubt=doubt)
+        guess = _arguments_in(host, words) or invocation.arguments
+        return running_invocation(host, invocation) or replace(invocation, arguments=guess, doubt=doubt)
     if unit.needs_reload:
-        return replace(found, doubt="the unit has changed on disk, and systemctl daemon-reload may give it other flags")
-    return found
+        return replace(
+            invocation, doubt="the unit has changed on disk, and systemctl daemon-reload may give it other flags"
+        )
+    return invocation
 
 
 def running_invocation(host: Host, known: Invocation) -> Invocation | None:
@@ -59,11 +61,11 @@ def path_of(host: Host, given: str, directory: str = "/") -> Path:
 
 
 def _arguments_in(host: Host, words: Sequence[str]) -> tuple[str, ...] | None:
-    return next((tuple(words[at + 1 :]) for at, word in enumerate(words) if _is_program(host, word)), None)
+    return next((tuple(words[at + 1 :]) for at, argument in enumerate(words) if _is_program(host, argument)), None)
 
 
-def _is_program(host: Host, word: str) -> bool:
+def _is_program(host: Host, argument: str) -> bool:
     program = host.layout.executable
-    if not word.startswith("/"):
-        return word == program.name
-    return os.path.realpath(path_of(host, word)) == os.path.realpath(program)
+    if not argument.startswith("/"):
+        return argument == program.name
+    return os.path.realpath(path_of(host, argument)) == os.path.realpath(program)

@@ -10,13 +10,13 @@ _INHIBITOR = re.compile(rf" {_TEXT} {_TEXT} {_TEXT} {_TEXT} \d++ (\d++)")
 
 def read_blockers(reply: str) -> list[str]:
     """Describe the inhibitors that block a shutdown, from a reply to `ListInhibitors`. Raises UnavailableError."""
-    found = _INHIBITOR.findall(reply)
-    if reply.split()[:2] != ["a(ssssuu)", str(len(found))]:
+    inhibitors = _INHIBITOR.findall(reply)
+    if reply.split()[:2] != ["a(ssssuu)", str(len(inhibitors))]:
         raise UnavailableError("logind's list of inhibitors cannot be read; see systemd-inhibit --list")
     return [
         f"{_unescaped(who)} (pid {pid}) inhibits a reboot: {_unescaped(why)}"
-        for what, who, why, mode, pid in found
-        if "shutdown" in what.split(":") and mode.startswith("block")  # systemd 257 adds block-weak.
+        for operations, who, why, mode, pid in inhibitors
+        if "shutdown" in operations.split(":") and mode.startswith("block")  # systemd 257 adds block-weak.
     ]
 
 

@@ -72,8 +72,8 @@ class ProcessServices:
         spec = self._spec(service)
         _rotate(log)
         state = str(self._state_file(service))
-        what = {"argv": service.argv, "log": str(log), "state": state, "restarts": service.restarts}
-        files.write(spec, msgspec.json.encode({**what, "no_restart": _FINAL_EXIT_CODES}), 0o600)
+        parameters = {"argv": service.argv, "log": str(log), "state": state, "restarts": service.restarts}
+        files.write(spec, msgspec.json.encode({**parameters, "no_restart": _FINAL_EXIT_CODES}), 0o600)
         _supervise(service, spec, {_MEMBER: state})
 
     def launch(self, service: Service) -> None:

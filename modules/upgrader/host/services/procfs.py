@@ -157,9 +157,9 @@ def _named_paths(pid: int) -> Iterator[str]:
     """Yield each word of the command line as a path, also from within `--data=PATH` or a shell's command."""
     directory = _link_text(_PROC / str(pid) / "cwd")
     arguments = _read(pid, "cmdline")
-    for word in {*arguments.split("\0"), *re.split(r"""[\0\s=<>;|&"'(),]""", arguments)}:
-        if word:
-            yield os.path.normpath(Path(directory, word))
+    for argument in {*arguments.split("\0"), *re.split(r"""[\0\s=<>;|&"'(),]""", arguments)}:
+        if argument:
+            yield os.path.normpath(Path(directory, argument))
 
 
 def _control_group(pid: int) -> str:

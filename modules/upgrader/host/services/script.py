@@ -13,12 +13,12 @@ from modules.upgrader.host.layout import Layout
 def named_files(pid: int, directory: Path | None = None) -> Iterator[Path]:
     """Yield the real path of each word of a process's command line, by default from its own directory."""
     with contextlib.suppress(OSError):
-        for word in os.fsdecode(Path(f"/proc/{pid}/cmdline").read_bytes()).split("\0"):
-            if word.startswith("/"):
-                yield view.real(Path(word))
-            elif word and not word.startswith("-"):
+        for argument in os.fsdecode(Path(f"/proc/{pid}/cmdline").read_bytes()).split("\0"):
+            if argument.startswith("/"):
+                yield view.real(Path(argument))
+            elif argument and not argument.startswith("-"):
                 with contextlib.suppress(OSError):
-                    yield view.real((directory or Path(f"/proc/{pid}/cwd").readlink()) / word)
+                    yield view.real((directory or Path(f"/proc/{pid}/cwd").readlink()) / argument)
 
 
 def replaced_file(pid: int, executable: Path) -> Path | None:
@@ -43,7 +43,8 @@ def is_changed(layout: Layout, pid: int, age: float) -> bool:
         if str(view.real(path)) in _open_files(pid):
             return started < view.seen(path).stat().st_mtime <= now
         changes = (
-            view.seen(one, follow=False).lstat().st_ctime for one in (view.real(path), path, layout.link or path)
+            view.seen(candidate, follow=False).lstat().st_ctime
+            for candidate in (view.real(path), path, layout.link or path)
         )
         return any(started < change <= now for change in changes)
     return False
@@ -51,9 +52,9 @@ def is_changed(layout: Layout, pid: int, age: float) -> bool:
 
 def _open_files(pid: int) -> dict[str, Path]:
     """Return the process's descriptors by the names of their files."""
-    found = {}
+    descriptors = {}
     with contextlib.suppress(OSError):
         for descriptor in Path(f"/proc/{pid}/fd").iterdir():
             with contextlib.suppress(OSError):
-                found[str(descriptor.readlink())] = descriptor
-    return found
+                descriptors[str(descriptor.readlink())] = descriptor
+    return descriptors

@@ -19,14 +19,14 @@ def sharing_services(host: Host) -> list[str]:
     if not (host.layout.is_own and host.has_systemd):
         return []
     programs = {view.real(path) for path in (host.layout.executable, *host.layout.companions)}
-    found = []
+    sharing = []
     for pid, name in processes_of_services():
         if name != host.service.name and not programs.isdisjoint(_files_run_by(host, pid)):
             with contextlib.suppress(RejectedError):  # A name that Beehive cannot use is still reported.
                 if (status := host.services.status(Service(name))).pid != pid or status.starting:
                     continue  # It is a client, or a task that will end.
-            found.append(name)
-    return sorted(set(found))
+            sharing.append(name)
+    return sorted(set(sharing))
 
 
 def processes_of_services() -> Iterator[tuple[int, str]]:

@@ -184,7 +184,7 @@ class SystemdServices:
 
     def unit(self, service: Service) -> Unit:
         unit = read_unit(_show(_UNIT_PROPERTIES, service))
-        if not any("$" in word for word in unit.argv):
+        if not any("$" in argument for argument in unit.argv):
             return unit
         inherited = _properties(_query(("systemctl", "show", "--property=Environment"))).get("Environment", "")
         return replace(unit, environment=f"{inherited} {unit.environment}")
@@ -210,16 +210,16 @@ class SystemdServices:
         seen = {unit_name(service)}
         names = [unit_name(service)]
         while names:
-            found: set[str] = set()
+            starters: set[str] = set()
             for unit in show_units(names, "UnitFileState", *_STARTED_BY):
                 name = unit.get("Id", "")
                 state = unit.get("UnitFileState")
                 if state == "enabled" or name == default or name.endswith(".device"):
                     return True
                 if state not in _GONE_AT_BOOT:
-                    found |= names_in(unit, *_STARTED_BY)
-            names = sorted(found - seen)
-            seen |= found
+                    starters |= names_in(unit, *_STARTED_BY)
+            names = sorted(starters - seen)
+            seen |= starters
         return False
 
     def reboot_blockers(self) -> list[str]:
@@ -339,7 +339,7 @@ def show_units(names: Iterable[str], *properties: str) -> list[dict[str, str]]:
     if not (wanted := list(names)):
         return []
     text = _query(("systemctl", "show", f"--property={','.join(('Id', 'ActiveState', *properties))}", "--", *wanted))
-    return [_properties(one) for one in text.split("\n\n")]
+    return [_properties(block) for block in text.split("\n\n")]
 
 
 def names_in(unit: dict[str, str], *properties: str) -> set[str]:
@@ -372,9 +372,9 @@ def stopped_with(names: Sequence[str]) -> list[str]:
     seen = set(names)
     while units := show_units(names, *_STOPPED_WITH):  # The stop also propagates through units that are not running.
         running += [unit["Id"] for unit in units if is_active(unit) and "Id" in unit]
-        found = {name for unit in units for name in names_in(unit, *_STOPPED_WITH)}
-        names = sorted(found - seen)
-        seen |= found
+        dependents = {name for unit in units for name in names_in(unit, *_STOPPED_WITH)}
+        names = sorted(dependents - seen)
+        seen |= dependents
     return running
 
 
@@ -420,7 +420,10 @@ def launch_transient(service: Service, properties: Sequence[str], argv: Sequence
     options = ("--quiet", "--no-block", "--collect", f"--unit={unit_name(service)}")
     _show("Id", service)  # Waits until systemd responds.
     try:
-        _run(("systemd-run", *options, *(f"--property={one}" for one in properties), "--", *argv), _COMMAND_TIMEOUT)
+        _run(
+            ("systemd-run", *options, *(f"--property={setting}" for setting in properties), "--", *argv),
+            _COMMAND_TIMEOUT,
+        )
     except UnavailableError as error:
         raise UnavailableError(f"systemd-run {error.reason.rpartition(argv[-1])[2].strip()}") from error
 
@@ -489,7 +492,7 @@ def read_unit(text: str) -> Unit:
         files=tuple(file for file in files if file and not file.startswith("/run/")),
         enablement=shown.get("UnitFileState", ""),
         starts=started,
-        argv=tuple(word.strip("\"';") for word in words),
+        argv=tuple(argument.strip("\"';") for argument in words),
         problem=_unit_problem(shown),
         environment=shown.get("Environment", ""),
         environment_files=tuple(re.findall(r"(?m)^EnvironmentFiles?=(.*) \(ignore_errors=\w+\)$", text)),

@@ -76,7 +76,9 @@ def tied_packages(name: str) -> list[str]:
     if name not in packages:
         return [name]
     first = packages[name]
-    siblings = [other for other in packages.values() if (other.source, other.version) == (first.source, first.version)]
+    siblings = [
+        package for package in packages.values() if (package.source, package.version) == (first.source, first.version)
+    ]
     tied = [first]
     for package in tied:  # The list grows, so indirect ties are followed too.
         for sibling in siblings:

@@ -93,10 +93,10 @@ def check_return(hosts: Iterable[Host]) -> None:
 def inhibitor(host: Host) -> str:
     """Describe an inhibitor that blocks a reboot, or return an empty string. Before 257, logind lets root pass it."""
     try:
-        found = host.services.reboot_blockers()
+        blockers = host.services.reboot_blockers()
     except UnavailableError as error:
         return error.reason
-    return sanitised("; ".join(found))
+    return sanitised("; ".join(blockers))
 
 
 def obstacle(host: Host) -> str:
@@ -119,18 +119,18 @@ def reboot(host: Host, wait: float = 0.0, before: Callable[[], None] = lambda: N
     limit = host.config.reboot_timeout
     host.files.sync_all()
     while True:
-        if not (found := obstacle(host)):
-            with excluding_managers(host.layout) as found:  # logind may delay the shutdown for minutes.
-                if not found:
+        if not (blocker := obstacle(host)):
+            with excluding_managers(host.layout) as blocker:  # logind may delay the shutdown for minutes.
+                if not blocker:
                     before()
                     keadm_log.info("rebooting the host")
                     host.services.reboot()
                     time.sleep(limit)
                     raise UnavailableError(f"the host did not go down within {limit:g} s (upgrader.rebootTimeout)")
         if time.monotonic() >= deadline:
-            raise BlockedError(f"not rebooted within {wait:.0f} s: {found}" if wait else found)
-        if found != reported:
-            keadm_log.info("waiting to reboot: %s", reported := found)
+            raise BlockedError(f"not rebooted within {wait:.0f} s: {blocker}" if wait else blocker)
+        if blocker != reported:
+            keadm_log.info("waiting to reboot: %s", reported := blocker)
         time.sleep(min(_POLL, wait))
 
 

@@ -59,27 +59,27 @@ class Comparison:
     def _side_effects(self) -> list[Keys]:
         before = self._before
         after = self._after
-        found = [one.keys for one in tree.differences(before.effective.values, after.effective.values)]
-        answered = (one.keys for one in tree.differences(before.answer.values, after.answer.values))
-        found += [keys for keys in answered if before.answer.covers(keys) and after.answer.covers(keys)]
-        return [keys for keys in dict.fromkeys(found) if keys not in self.fields and self._differs(keys)]
+        changed = [difference.keys for difference in tree.differences(before.effective.values, after.effective.values)]
+        answered = (difference.keys for difference in tree.differences(before.answer.values, after.answer.values))
+        changed += [keys for keys in answered if before.answer.covers(keys) and after.answer.covers(keys)]
+        return [keys for keys in dict.fromkeys(changed) if keys not in self.fields and self._differs(keys)]
 
     def caveats(self, *, restarts: bool = True) -> tuple[str, ...]:
         """Return what was not verified, and what else limits the effect of the job."""
         before = self._before
         sources = self._program.sources
-        found = []
+        caveats = []
         if not (restarts or before.is_active):
-            found.append(f"not verified: {sources.name} is not running")
+            caveats.append(f"not verified: {sources.name} is not running")
         if restarts and before.edited:
-            found.append(
+            caveats.append(
                 f"not verified: the earlier values; {before.edited} changed after {sources.name} had started, "
                 "and the restart applies that too"
             )
         if sources.invocation.doubt:
-            found.append(f"not verified: {sources.invocation.doubt}")
-        found += self._program.caveats(before.effective, self._after.effective, self.fields)
-        return tuple(dict.fromkeys(map(one_line, found)))[:_MAX_CAVEATS]
+            caveats.append(f"not verified: {sources.invocation.doubt}")
+        caveats += self._program.caveats(before.effective, self._after.effective, self.fields)
+        return tuple(dict.fromkeys(map(one_line, caveats)))[:_MAX_CAVEATS]
 
     def lines(self, *, restarts: bool = True) -> tuple[str, ...]:
         """Describe the job's fields, every other value that the restart changes, and the caveats."""

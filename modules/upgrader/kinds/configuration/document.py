@@ -33,7 +33,7 @@ def rewrite(content: bytes, wanted: Tree) -> bytes:
     if tree.same(current, wanted):
         return content
     text = content.decode("utf-8-sig")
-    newline = found[0] if (found := _NEWLINE.search(text)) else "\n"
+    newline = match[0] if (match := _NEWLINE.search(text)) else "\n"
     text = _NEWLINE.sub("\n", text)
     is_json = tree.as_json(content) is not None
     text = _as_json(text, wanted) if is_json else _as_yaml(text, current, wanted)
@@ -67,8 +67,8 @@ def _as_json(text: str, wanted: Tree) -> str:
 
 def _as_yaml(text: str, current: Tree, wanted: Tree) -> str:
     text += "\n" if text and not text.endswith("\n") else ""
-    head = found[0] if (found := _HEAD.match(text)) else ""
-    end = found.start() if (found := _TAIL.search(text, len(head))) else len(text)
+    head = match[0] if (match := _HEAD.match(text)) else ""
+    end = match.start() if (match := _TAIL.search(text, len(head))) else len(text)
     body = text[len(head) : end]
     tail = text[end:]
     parser = _parser(body)
@@ -105,7 +105,7 @@ def _parser(body: str) -> YAML:
 def _update(node: Any, current: Any, wanted: Any) -> None:
     """Change a map or list of the document from `current` to `wanted`, and leave equal values alone."""
     is_list = isinstance(wanted, list)
-    old, new = (dict(enumerate(one)) if is_list else one for one in (current, wanted))
+    old, new = (dict(enumerate(collection)) if is_list else collection for collection in (current, wanted))
     for key in [key for key in new if key not in old or not tree.same(old[key], new[key])]:
         _set_entry(node, key, old, new[key], is_list=is_list)
     for key in reversed([key for key in old if key not in new and (is_list or key in node)]):

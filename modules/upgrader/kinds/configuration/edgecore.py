@@ -37,15 +37,15 @@ class EdgeCore(Program):
         return (numbers(self.sources.version) or ())[:2]
 
     def effective(self, own: Tree) -> Effective:
-        found = Effective()
-        found.put((), defaults(), DEFAULT)
+        effective = Effective()
+        effective.put((), defaults(), DEFAULT)
         for path, settings in self._files(own).items():
             # Go ignores the case of a key, and decodes the keys in their sorted order.
             for written, value in sorted(tree.leaves(settings), key=lambda leaf: leaf[0]):
                 keys = schema.exact_case(self.root, written)
                 if value is not None or _is_cleared_by_null(keys):
-                    found.put(keys, value, path)
-        return found
+                    effective.put(keys, value, path)
+        return effective
 
     def _requires_known(self, path: str, own: Tree) -> bool:
         """A newer EdgeCore also has the fields that its file has."""
@@ -57,21 +57,21 @@ class EdgeCore(Program):
             raise RejectedError(f"EdgeCore {self.sources.version} accepts {_IGNORED[-1]}, but does not use it")
         return super().assign(own, keys, value)
 
-    def caveats(self, before: Effective, found: Effective, fields: Sequence[Keys]) -> Iterator[str]:
+    def caveats(self, before: Effective, effective: Effective, fields: Sequence[Keys]) -> Iterator[str]:
         for keys in fields:
             # EdgeCore writes its fields to its file, which is all that shows those of an older version.
             is_listed = schema.type_at(self.root, keys) != schema.ANY and self._version > edgecore_fields.VERSION
             is_written = self._version < edgecore_fields.VERSION and before.origin(keys) != DEFAULT
             if not (is_listed or is_written or self._version == edgecore_fields.VERSION):
                 yield f"not verified: that EdgeCore {self.sources.version} has the field {show(keys)}"
-            if keys[0] == "modules" and keys[2:] != ("enable",) and found.get((*keys[:2], "enable")) is False:
+            if keys[0] == "modules" and keys[2:] != ("enable",) and effective.get((*keys[:2], "enable")) is False:
                 yield f"{show(keys[:2])} is not enabled, so its settings have no effect yet"
         inner = [keys[len(_KUBELET) :] for keys in fields if keys[: len(_KUBELET)] == _KUBELET]
-        yield from runtime_caveats(found.get(_KUBELET), inner)
+        yield from runtime_caveats(effective.get(_KUBELET), inner)
 
-    def configz(self, found: Effective) -> str:
-        address, port = (found.get((*_KUBELET, name)) for name in ("address", "readOnlyPort"))
-        is_served = found.get(("modules", "edged", "enable")) and port
+    def configz(self, effective: Effective) -> str:
+        address, port = (effective.get((*_KUBELET, name)) for name in ("address", "readOnlyPort"))
+        is_served = effective.get(("modules", "edged", "enable")) and port
         return f"{listener_url('http', str(address), port)}/configz" if is_served else ""
 
 

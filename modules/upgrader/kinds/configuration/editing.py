@@ -44,7 +44,7 @@ def update(content: bytes, fields: Mapping[str, str], rules: Rules) -> Edit:
     program = rules.program
     seen: dict[Keys, str] = {}
     resolved = [(path, *_resolve_path(path, wanted, rules)) for path in fields]
-    for path, keys, kind in sorted(resolved, key=lambda one: [f"{key:>3}" for key in one[1]]):
+    for path, keys, kind in sorted(resolved, key=lambda resolution: [f"{key:>3}" for key in resolution[1]]):
         with _naming(path):
             if seen.setdefault(keys, path) != path:
                 raise RejectedError(f"this is the same field as {seen[keys][:_MAX_PATH]}")
@@ -101,7 +101,7 @@ def undo(content: bytes, earlier: Edit, rules: Rules) -> Edit:
     """Take back an earlier change for a rollback job. Raises RejectedError if one of its fields has changed since."""
     program = rules.program
     current = tree.load(content)
-    old, new = (program.effective(tree.load(one)) for one in (earlier.before, earlier.after))
+    old, new = (program.effective(tree.load(version)) for version in (earlier.before, earlier.after))
     restored = take_back(content, earlier)
     wanted = tree.load(restored)
     requested = []
@@ -126,16 +126,16 @@ def undo(content: bytes, earlier: Edit, rules: Rules) -> Edit:
     return Edit(content, _rewrite(restored, _with_defaults(wanted, requested, old, program)), tuple(requested))
 
 
-def _is_result_of(change: Difference, found: Effective, program: Program) -> bool:
+def _is_result_of(change: Difference, effective: Effective, program: Program) -> bool:
     """Return whether a value that outranks the file is the one that taking back the change is meant to give."""
-    return is_append(change.keys) or not any(program.conflicts(found, change.keys, change.old))
+    return is_append(change.keys) or not any(program.conflicts(effective, change.keys, change.old))
 
 
 def _with_defaults(own: Tree, fields: Sequence[Keys], old: Effective, program: Program) -> Tree:
     """Write those earlier defaults that no longer apply, such as eviction thresholds beside a later one."""
-    found = program.effective(own)
+    effective = program.effective(own)
     for keys in fields:
-        if found.get(keys) is None and old.get(keys) is not None and old.origin(keys) == DEFAULT:
+        if effective.get(keys) is None and old.get(keys) is not None and old.origin(keys) == DEFAULT:
             own = program.assign(own, keys, old.get(keys))
     return own
 
@@ -191,14 +191,14 @@ def observe(content: bytes, edit: Edit) -> tuple[bool, bool]:
         changes = differences(edit)
     except RejectedError:
         return False, False
-    old = all(_is_alike(tree.entry(current, one.keys), one.old) for one in changes)
-    return old, all(_is_alike(tree.entry(current, one.keys), one.new) for one in changes)
+    old = all(_is_alike(tree.entry(current, change.keys), change.old) for change in changes)
+    return old, all(_is_alike(tree.entry(current, change.keys), change.new) for change in changes)
 
 
 def differences(edit: Edit) -> list[Difference]:
     """Return the values of the file that an edit changes."""
-    found = tree.differences(tree.load(edit.before), tree.load(edit.after))
-    return [one for one in found if not _is_header(one)]
+    changes = tree.differences(tree.load(edit.before), tree.load(edit.after))
+    return [change for change in changes if not _is_header(change)]
 
 
 def _is_header(change: Difference) -> bool:
@@ -227,13 +227,13 @@ def _holds(value: Any, expected: Any) -> bool:
     return _is_alike(value, expected) or (value is None and not expected)
 
 
-def _is_alike(one: Any, other: Any) -> bool:
+def _is_alike(left: Any, right: Any) -> bool:
     """A program that rewrites its file spells `5m` as `5m0s`, and may write `null` for what was not set."""
-    if isinstance(one, dict) and isinstance(other, dict):
-        return all(_is_alike(one.get(key), other.get(key)) for key in one | other)
-    if isinstance(one, list) and isinstance(other, list):
-        return len(one) == len(other) and all(map(_is_alike, one, other))
-    return tree.same(one, other) if values.seconds(one) is None else values.seconds(one) == values.seconds(other)
+    if isinstance(left, dict) and isinstance(right, dict):
+        return all(_is_alike(left.get(key), right.get(key)) for key in left | right)
+    if isinstance(left, list) and isinstance(right, list):
+        return len(left) == len(right) and all(map(_is_alike, left, right))
+    return tree.same(left, right) if values.seconds(left) is None else values.seconds(left) == values.seconds(right)
 
 
 def _check_allowed(keys: Keys, rules: Rules, *, any_item: bool = False) -> None:

@@ -37,7 +37,7 @@ class Effective:
     def put(self, keys: Keys, value: Any, origin: str) -> None:
         """Replace a value, or remove it if it is None."""
         self.values = tree.put(self.values, keys, value)
-        self._origins = {known: one for known, one in self._origins.items() if known[: len(keys)] != keys}
+        self._origins = {known: source for known, source in self._origins.items() if known[: len(keys)] != keys}
         self._origins[keys] = origin
 
     def merge(self, settings: Tree, origin: str) -> None:
@@ -78,23 +78,26 @@ class Program:
 
     def effective(self, own: Tree) -> Effective:
         """Return what the program uses if the edited file has these settings."""
-        found = Effective()
+        effective = Effective()
         for path, settings in self._files(own).items():
-            found.merge(settings, path)
-        return found
+            effective.merge(settings, path)
+        return effective
 
     def as_found(self) -> Effective:
         """Return what the program uses with its files as they were found."""
         return self.effective(self.sources.files.get(self.sources.own, {}))
 
     def _files(self, own: Tree) -> dict[str, Tree]:
-        return {path: own if path == self.sources.own else other for path, other in self.sources.files.items()}
+        return {path: own if path == self.sources.own else settings for path, settings in self.sources.files.items()}
 
     def resolve(self, path: str, own: Tree) -> tuple[Keys, str]:
         """Return the keys and the type of a job's field. Raises RejectedError."""
         keys, kind = schema.resolve(path, self.root, strict=self._requires_known(path, own))
         if kind == schema.ANY:
-            value = next((one for file in self._files(own).values() if (one := tree.get(file, keys)) is not None), None)
+            value = next(
+                (candidate for file in self._files(own).values() if (candidate := tree.get(file, keys)) is not None),
+                None,
+            )
             kind = next((name for known, name in _FILE_TYPES if isinstance(value, known)), kind)
         return keys, kind
 
@@ -110,20 +113,20 @@ class Program:
         changed: Tree = tree.put(own, keys, value)
         return changed
 
-    def equal(self, keys: Keys, one: Any, other: Any) -> bool:
+    def equal(self, keys: Keys, left: Any, right: Any) -> bool:
         """Return whether two values of a field mean the same to the program."""
         kind = schema.type_at(self.root, keys)
         is_member = bool(schema.fields_of(schema.type_at(self.root, keys[:-1])))
-        return tree.same(*(values.normalised(value, kind, is_member=is_member) for value in (one, other)))
+        return tree.same(*(values.normalised(value, kind, is_member=is_member) for value in (left, right)))
 
-    def conflicts(self, found: Effective, keys: Keys, value: Any) -> Iterator[Keys]:
+    def conflicts(self, effective: Effective, keys: Keys, value: Any) -> Iterator[Keys]:
         """Yield the fields at or below `keys` that do not have the value. Defaults may complete a map or a section."""
         wanted = dict(tree.leaves(value, keys))
-        for field in wanted | dict(tree.leaves(found.get(keys), keys)):
+        for field in wanted | dict(tree.leaves(effective.get(keys), keys)):
             expected = tree.get(value, field[len(keys) :])
-            is_default = expected is None and found.origin(field) == DEFAULT
-            is_parent = isinstance(found.get(field), dict) or isinstance(expected, dict)
-            if not (is_default or is_parent or self.equal(field, found.get(field), expected)):
+            is_default = expected is None and effective.origin(field) == DEFAULT
+            is_parent = isinstance(effective.get(field), dict) or isinstance(expected, dict)
+            if not (is_default or is_parent or self.equal(field, effective.get(field), expected)):
                 yield field
 
     def outranks(self, origin: str) -> bool:
@@ -131,9 +134,9 @@ class Program:
         paths = [*self.sources.files, self.sources.own]
         return origin.startswith("-") or origin in paths[paths.index(self.sources.own) + 1 : -1]
 
-    def refusal(self, found: Effective, keys: Keys) -> RejectedError:
+    def refusal(self, effective: Effective, keys: Keys) -> RejectedError:
         """Explain why the edited file does not decide this field."""
-        origin = found.origin(keys)
+        origin = effective.origin(keys)
         if origin.startswith("-"):
             return RejectedError(f"the service's flag {origin} outranks the file; remove the flag first")
         if self.outranks(origin):
@@ -141,14 +144,14 @@ class Program:
         if self.sources.own not in self.sources.files:
             return RejectedError(f"{self.sources.name} does not read {self.sources.own}")
         if origin in (DEFAULT, self.sources.own):
-            shown = tree.shown(keys, tree.disclosed(keys, found.get(keys), self.root))
+            shown = tree.shown(keys, tree.disclosed(keys, effective.get(keys), self.root))
             return RejectedError(f"{self.sources.name} would use {shown} instead")
         return RejectedError(f"{origin} sets {schema.show(keys)}; remove it there, or give it a value")
 
-    def caveats(self, _before: Effective, _found: Effective, _fields: Sequence[Keys]) -> Iterator[str]:
+    def caveats(self, _before: Effective, _effective: Effective, _fields: Sequence[Keys]) -> Iterator[str]:
         """Yield what these rules cannot establish about the fields of a job."""
         yield f"not verified: that {self.sources.name} uses these values; Beehive knows only its file"
 
-    def configz(self, _found: Effective) -> str:
+    def configz(self, _effective: Effective) -> str:
         """Return the URL at which the program shows its configuration, or an empty string."""
         return ""

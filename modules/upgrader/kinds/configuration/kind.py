@@ -61,13 +61,13 @@ async def _check(step: Step) -> Outcome:
         return Outcome()
     await step.require_free()
     await anyio.to_thread.run_sync(step.require_decided)
-    found = await anyio.to_thread.run_sync(_preview, host, step.task.spec)
-    if not found.restarts:
-        reason = "; ".join(("the configuration already has these values", *found.caveats))
-        return Outcome(False, ReasonCode.UNCHANGED, reason, changes=found.lines)
+    preview = await anyio.to_thread.run_sync(_preview, host, step.task.spec)
+    if not preview.restarts:
+        reason = "; ".join(("the configuration already has these values", *preview.caveats))
+        return Outcome(False, ReasonCode.UNCHANGED, reason, changes=preview.lines)
     if failure := await anyio.to_thread.run_sync(step.check_usage):
         return Outcome(False, failure.code, failure.reason)
-    return Outcome(reason="; ".join(found.caveats), changes=found.lines)
+    return Outcome(reason="; ".join(preview.caveats), changes=preview.lines)
 
 
 async def _back_up(step: Step) -> Outcome:

@@ -38,96 +38,96 @@ class Kubelet(Program):
 
     def effective(self, own: Tree) -> Effective:
         files = self._files(own)
-        found = self._of_main(files.pop(self.sources.main)) if self.sources.main else self._without_main()
+        effective = self._of_main(files.pop(self.sources.main)) if self.sources.main else self._without_main()
         if files:
-            self._apply_drop_ins(found, files)
+            self._apply_drop_ins(effective, files)
         for keys, (flag, value) in self._flags.items():
             if keys == _GATES:
-                found.merge({keys[0]: value}, flag)
+                effective.merge({keys[0]: value}, flag)
             else:
-                found.put(keys, value, flag)
-        return found
+                effective.put(keys, value, flag)
+        return effective
 
     def _of_main(self, settings: Tree) -> Effective:
-        found = Effective()
+        effective = Effective()
         path = self.sources.main
         for keys, value in tree.leaves(settings):
             if value is not None and schema.exact_case(self.root, keys) == keys and keys[0] not in HEADER:
                 if value and isinstance(value, str) and keys in self._fields and self._fields[keys].is_path:
-                    found.put(keys, _absolute(value, posixpath.dirname(path)), path)
+                    effective.put(keys, _absolute(value, posixpath.dirname(path)), path)
                 else:
-                    found.put(keys, value, path)
-        self._apply_defaults(found)
+                    effective.put(keys, value, path)
+        self._apply_defaults(effective)
         merges = ("mergeDefaultEvictionSettings",)
-        if tree.get(settings, _EVICTION) is None or (merges in self._fields and found.get(merges)):
+        if tree.get(settings, _EVICTION) is None or (merges in self._fields and effective.get(merges)):
             for keys, value in tree.leaves(self._fields[_EVICTION].default, _EVICTION):
-                if found.get(keys) is None:
-                    found.put(keys, value, DEFAULT)
-        return found
+                if effective.get(keys) is None:
+                    effective.put(keys, value, DEFAULT)
+        return effective
 
     def _without_main(self) -> Effective:
         """Without --config, a kubelet has no eviction thresholds, and lets everybody in."""
-        found = Effective()
+        effective = Effective()
         for keys, field in self._fields.items():
             if field.without_file is not None:
-                found.put(keys, field.without_file, DEFAULT)
-        self._apply_defaults(found)
-        return found
+                effective.put(keys, field.without_file, DEFAULT)
+        self._apply_defaults(effective)
+        return effective
 
-    def _apply_drop_ins(self, found: Effective, files: dict[str, Tree]) -> None:
-        for keys, value in tree.leaves(found.values):
+    def _apply_drop_ins(self, effective: Effective, files: dict[str, Tree]) -> None:
+        for keys, value in tree.leaves(effective.values):
             if value == []:  # The kubelet encodes what it has read so far, which omits empty lists.
-                found.put(keys, None, DEFAULT)
+                effective.put(keys, None, DEFAULT)
         for path, settings in files.items():
-            found.merge({key: value for key, value in settings.items() if key not in HEADER}, path)
+            effective.merge({key: value for key, value in settings.items() if key not in HEADER}, path)
         # The merged text is decoded in the order of its keys, whose case no longer matters.
-        for keys, value in tree.leaves(found.values):
+        for keys, value in tree.leaves(effective.values):
             if (exact := schema.exact_case(self.root, keys)) != keys:
-                if show(keys) > show(exact) or not self._is_encoded(found, exact):
-                    found.put(exact, value, found.origin(keys))
-                found.put(keys, None, DEFAULT)
-        self._apply_defaults(found)
+                if show(keys) > show(exact) or not self._is_encoded(effective, exact):
+                    effective.put(exact, value, effective.origin(keys))
+                effective.put(keys, None, DEFAULT)
+        self._apply_defaults(effective)
 
-    def _is_encoded(self, found: Effective, keys: Keys) -> bool:
+    def _is_encoded(self, effective: Effective, keys: Keys) -> bool:
         """Return whether the merged text has this key. Of the main file, Go omits most zeros, but no duration."""
         field = self._fields.get(keys)
-        value = found.get(keys)
-        is_of_drop_in = found.origin(keys) not in (DEFAULT, self.sources.main)
+        value = effective.get(keys)
+        is_of_drop_in = effective.origin(keys) not in (DEFAULT, self.sources.main)
         if field is None or field.default is not None or is_of_drop_in or keys in _ZERO_ENCODED:
             return value is not None
         return bool(value) or field.type == "duration" or keys in _ALWAYS_ENCODED
 
-    def _apply_defaults(self, found: Effective) -> None:
-        update = found.get(("nodeStatusUpdateFrequency",))
-        parallel = found.get(("maxParallelImagePulls",))
+    def _apply_defaults(self, effective: Effective) -> None:
+        update = effective.get(("nodeStatusUpdateFrequency",))
+        parallel = effective.get(("maxParallelImagePulls",))
         dependent: dict[Keys, Any] = {_EVICTION: None}
         if values.seconds(update):
             dependent["nodeStatusReportFrequency",] = update
         if isinstance(parallel, int) and parallel > 1:
             dependent["serializeImagePulls",] = False
-        gates = self._flags.get(_GATES, ("", {}))[1] | (found.get(_GATES) or {})
+        gates = self._flags.get(_GATES, ("", {}))[1] | (effective.get(_GATES) or {})
         for keys, field in self._fields.items():
             default = dependent.get(keys, field.default)
             is_enabled = field.gate is None or gates.get(*field.gate)
-            if default is not None and is_enabled and _is_unset(found.get(keys), field):
-                found.put(keys, default, DEFAULT)
+            if default is not None and is_enabled and _is_unset(effective.get(keys), field):
+                effective.put(keys, default, DEFAULT)
 
     def _read_flags(self, arguments: Sequence[str]) -> dict[Keys, tuple[str, Any]]:
         """Return the flag and the value for each field that has one. A repeated flag extends its map or list."""
         by_flag = {field.flag: keys for keys, field in self._fields.items()}
-        found: dict[Keys, tuple[str, Any]] = {}
+        flags: dict[Keys, tuple[str, Any]] = {}
         for name, text in flags_of(arguments):
             if name == "seccomp-default" and _flag_value(text, "bool") is True:  # It can only turn the field on.
-                found["seccompDefault",] = f"--{name}", True
+                flags["seccompDefault",] = f"--{name}", True
             elif name and (keys := by_flag.get(name)):
                 kind = self._fields[keys].type
                 value = _taints(text) if name == "register-with-taints" else _flag_value(text, kind)
-                if keys in found and kind == "[string]":
-                    value = found[keys][1] + value
-                elif keys in found and isinstance(value, dict):
-                    value = found[keys][1] | value
-                found[keys] = f"--{name}", value
-        return found
+                if keys in flags and kind == "[string]":
+                    value = flags[keys][1] + value
+                elif keys in flags and isinstance(value, dict):
+                    value = flags[keys][1] | value
+                flags[keys] = f"--{name}", value
+        return flags
 
     def assign(self, own: Tree, keys: Keys, value: Any) -> Tree:
         changed = super().assign(own, keys, value)
@@ -138,14 +138,14 @@ class Kubelet(Program):
                 return super().assign(own, _EVICTION, self._fields[_EVICTION].default | {keys[-1]: value})
             return changed
         if isinstance(value, dict) and self._minor >= _MERGE_PATCH_SINCE:  # A drop-in's map is merged with the others.
-            found = self.effective(changed)
+            effective = self.effective(changed)
             is_map = not schema.fields_of(schema.type_at(self.root, keys))
-            for field, _ in tree.leaves(found.get(keys) or {}, keys):
-                if tree.get(changed, field) is None and (is_map or found.origin(field) != DEFAULT):
+            for field, _ in tree.leaves(effective.get(keys) or {}, keys):
+                if tree.get(changed, field) is None and (is_map or effective.origin(field) != DEFAULT):
                     changed = tree.put(changed, field, tree.NULL)
         return HEADER | changed
 
-    def caveats(self, _before: Effective, found: Effective, fields: Sequence[Keys]) -> Iterator[str]:
+    def caveats(self, _before: Effective, effective: Effective, fields: Sequence[Keys]) -> Iterator[str]:
         version = self.sources.version
         has_drop_in = self.sources.own != self.sources.main
         if not self.is_strict:
@@ -155,13 +155,13 @@ class Kubelet(Program):
         for keys in fields:
             if keys in self._fields and self._fields[keys].is_unused:
                 yield f"{show(keys)} has no effect in kubelet {version}"
-        yield from runtime_caveats(found.values, fields)
+        yield from runtime_caveats(effective.values, fields)
         if not has_drop_in:
             yield f"the kubelet has no --config-dir, so {self.sources.own} is edited, which kubeadm upgrade overwrites"
 
-    def configz(self, found: Effective) -> str:
-        url = listener_url("https", str(found.get(("address",))), found.get(("port",)))
-        return f"{url}/configz" if found.get(("enableServer",)) else ""
+    def configz(self, effective: Effective) -> str:
+        url = listener_url("https", str(effective.get(("address",))), effective.get(("port",)))
+        return f"{url}/configz" if effective.get(("enableServer",)) else ""
 
 
 def runtime_caveats(settings: Tree, fields: Sequence[Keys]) -> Iterator[str]:
@@ -179,9 +179,9 @@ def runtime_caveats(settings: Tree, fields: Sequence[Keys]) -> Iterator[str]:
 
 def flags_of(arguments: Sequence[str]) -> Iterator[tuple[str, str]]:
     """Yield the name and the text of each flag. A kubelet takes no other arguments, so any other word is a value."""
-    for word, following in zip(arguments, (*arguments[1:], "--"), strict=False):
-        if word.startswith("-") and not word[1:2].isdigit():
-            name, equals, text = re.sub(r"^-v(?=\d)", "v=", word).lstrip("-").partition("=")
+    for argument, following in zip(arguments, (*arguments[1:], "--"), strict=False):
+        if argument.startswith("-") and not argument[1:2].isdigit():
+            name, equals, text = re.sub(r"^-v(?=\d)", "v=", argument).lstrip("-").partition("=")
             has_value = not following.startswith("-") or following[1:2].isdigit()
             yield name.replace("_", "-"), text if equals else following if has_value else "true"
 

@@ -60,30 +60,30 @@ def find_later(layout: Layout, version: str, leaving: str) -> Iterator[tuple[Lat
         return
     for location, updates in _updates(layout).items():
         with contextlib.suppress(RejectedError, OSError):  # A damaged file is restored as it was saved.
-            found = without = read(location)
+            current = without = read(location)
             if copy := copy_of(layout, backup, Path(location.path)):
                 without = copy.read_bytes()
             else:  # No backup has this drop-in, so only the versions tell which updates came later.
                 for ran, edit in reversed(updates):
                     if is_newer(ran, version) or (same(ran, leaving) and not same(ran, version)):
                         without = editing.take_back(without, edit)
-            kept = editing.carry_over(found, without, [edit for _, edit in updates])
+            kept = editing.carry_over(current, without, [edit for _, edit in updates])
             if changes := editing.differences(Edit(without, kept)):
                 file = LaterFile(location, tuple(show(change.keys) for change in changes))
-                yield file, {_FOUND: found, _WITH: kept, _WITHOUT: without}
+                yield file, {_FOUND: current, _WITH: kept, _WITHOUT: without}
 
 
 def _updates(layout: Layout) -> dict[Location, list[tuple[str, Edit]]]:
     """Return the successful updates of each file, oldest first, with the version that ran."""
-    found: dict[Location, list[tuple[str, Edit]]] = {}
+    by_location: dict[Location, list[tuple[str, Edit]]] = {}
     for key, record in all_records(layout, WORK).items():
         if record.phase is Phase.DONE:
             with contextlib.suppress(RejectedError, OSError):
                 edit = load_edit(layout, key, record.plan)
                 place = config_of(record.plan).location
                 location = Location(path=place.path, is_drop_in=place.is_drop_in)
-                found.setdefault(location, []).append((record.plan.from_version, edit))
-    return found
+                by_location.setdefault(location, []).append((record.plan.from_version, edit))
+    return by_location
 
 
 class LaterSettings(Part, Restorer):
@@ -106,18 +106,18 @@ class LaterSettings(Part, Restorer):
 
     def _save(self) -> None:
         plan = self.plan
-        found = list(find_later(self.layout, plan.backup, plan.from_version))
+        later_files = list(find_later(self.layout, plan.backup, plan.from_version))
         self.record = self.record.with_section(_Section, later_files=())
         try:
-            for number, (_, contents) in enumerate(found):
+            for number, (_, contents) in enumerate(later_files):
                 for name, content in contents.items():
                     save_copy(self.host, self.attempt.key, f"{name}-{number}", content)
         except OSError:  # A full disk must not prevent the rollback.
-            fields = some([field for file, _ in found for field in file.fields])
+            fields = some([field for file, _ in later_files for field in file.fields])
             note = f"{SETTINGS_NOT_SAVED}{fields}"
             self.record = self.record.with_section(VersionSection, later_settings=note)
         else:
-            self.record = self.record.with_section(_Section, later_files=tuple(file for file, _ in found))
+            self.record = self.record.with_section(_Section, later_files=tuple(file for file, _ in later_files))
         self.attempt.save_if_possible()
 
     def _note(self, name: str, fields: list[str]) -> None:

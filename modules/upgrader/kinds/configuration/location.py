@@ -57,7 +57,7 @@ def locate(host: Host) -> Location:
             raise RejectedError(f"{host.service.name} reads no configuration file; start it with --config")
         raise RejectedError(f"{host.service.name} has no configuration file; name it in {host.layout.setting}.config")
     own = (layout.state, *map(layout.below, _OWN_DIRECTORIES))
-    is_own = any(path.resolve().is_relative_to(one.resolve()) for one in own)
+    is_own = any(path.resolve().is_relative_to(own_path.resolve()) for own_path in own)
     if is_own or kind == presets.BEEHIVE or layout.control:
         raise RejectedError("a job cannot change Beehive's own settings; use the chart's agent.config")
     return Location(path=str(path), is_drop_in=bool(drop_in), main=str(main) if main and drop_in else "")
@@ -179,10 +179,10 @@ def _drop_ins(own: Path | None) -> list[Path]:
     if own is None:
         return []
     if own.suffix == ".conf":
-        found = list(own.parent.rglob("*.conf"))
+        candidates = list(own.parent.rglob("*.conf"))
     else:
-        found = [path for path in own.parent.glob("*") if path.name.lower().endswith((".yaml", ".yml"))]
-    return sorted({own, *filter(Path.is_file, found)})
+        candidates = [path for path in own.parent.glob("*") if path.name.lower().endswith((".yaml", ".yml"))]
+    return sorted({own, *filter(Path.is_file, candidates)})
 
 
 def _name(host: Host) -> str:

@@ -40,7 +40,7 @@ def check_host(host: Host, config: ConfigPlan) -> None:
             "restart the service or put the running version back"
         )
     path = Path(config.location.path).resolve()
-    preflight.check_file(host, next(one for one in (path, *path.parents) if one.parent.exists()))
+    preflight.check_file(host, next(candidate for candidate in (path, *path.parents) if candidate.parent.exists()))
 
 
 class Preview(Struct, frozen=True):
@@ -74,7 +74,7 @@ def edit_of(host: Host, config: ConfigPlan, program: Program, content: bytes) ->
 
 def _earlier_edit(layout: Layout, config: ConfigPlan) -> Edit:
     """Return the last change that the job to be undone has left in this host's file."""
-    records = {key: one for key, one in all_records(layout, WORK).items() if one.plan.job == config.restores}
+    records = {key: record for key, record in all_records(layout, WORK).items() if record.plan.job == config.restores}
     for key, record in reversed(records.items()):
         plan = record.plan
         if record.phase is not Phase.ROLLED_BACK and plan.old_digest != plan.new_digest:

@@ -29,19 +29,21 @@ class Rancher(Program):
     hides_flags = True
 
     def effective(self, own: Tree) -> Effective:
-        found = Effective()
+        effective = Effective()
         invocation = self.sources.invocation
         for path, settings in self._files(own).items():
             for key, value in settings.items():
-                _apply(found, self.field_of((key,)), "" if value is None else value, path, appends=is_append((key,)))
+                _apply(
+                    effective, self.field_of((key,)), "" if value is None else value, path, appends=is_append((key,))
+                )
         for name, text in flags_of(invocation.arguments):
             field = self.field_of((name,))
-            _apply(found, field, text, f"--{field[0]}", appends=_is_repeatable(field))
+            _apply(effective, field, text, f"--{field[0]}", appends=_is_repeatable(field))
         for suffix, name in _VARIABLES.items():
             variable = f"{self.sources.name.upper()}_{suffix}"
-            if invocation.environment.get(variable) and found.get((name,)) is None:
-                found.put((name,), invocation.environment[variable], f"${variable}")
-        return found
+            if invocation.environment.get(variable) and effective.get((name,)) is None:
+                effective.put((name,), invocation.environment[variable], f"${variable}")
+        return effective
 
     def resolve(self, path: str, own: Tree) -> tuple[Keys, str]:
         keys, _ = super().resolve(path, own)
@@ -57,32 +59,34 @@ class Rancher(Program):
         if not is_append(keys):
             own = tree.put(own, (f"{keys[0]}+",), None)
         elif value is not None:
-            found = self.effective(own)
+            effective = self.effective(own)
             earlier = tree.items(tree.get(own, keys))
-            added = [item for item in tree.items(value) if next(self.conflicts(found, keys, item), None)]
+            added = [item for item in tree.items(value) if next(self.conflicts(effective, keys, item), None)]
             value = [item for item in earlier if item not in added] + added
         return super().assign(own, keys, value)
 
-    def equal(self, _keys: Keys, one: Any, other: Any) -> bool:
-        return _texts(one) == _texts(other)
+    def equal(self, _keys: Keys, left: Any, right: Any) -> bool:
+        return _texts(left) == _texts(right)
 
-    def conflicts(self, found: Effective, keys: Keys, value: Any) -> Iterator[Keys]:
+    def conflicts(self, effective: Effective, keys: Keys, value: Any) -> Iterator[Keys]:
         field = self.field_of(keys)
         if not is_append(keys):
-            yield from super().conflicts(found, field, value)
+            yield from super().conflicts(effective, field, value)
             return
-        present = _texts(found.get(field))
+        present = _texts(effective.get(field))
         wanted = _texts(value)
         has_names = str(field[0]).endswith(("-arg", "-label"))
         for item in wanted:
             # Of several arguments or labels with one name, the last counts.
-            rivals = [one for one in present if one == item or (has_names and _name(one) == _name(item))]
+            rivals = [
+                existing for existing in present if existing == item or (has_names and _name(existing) == _name(item))
+            ]
             if item not in rivals or rivals[-1] not in wanted:
                 yield field
 
-    def refusal(self, found: Effective, keys: Keys) -> RejectedError:
+    def refusal(self, effective: Effective, keys: Keys) -> RejectedError:
         """A list can have items of a later file and of a flag."""
-        origin = found.origin(keys)
+        origin = effective.origin(keys)
         for path, settings in self.sources.files.items():
             if (
                 origin.startswith("-")
@@ -90,9 +94,9 @@ class Rancher(Program):
                 and any(self.field_of((key,)) == keys for key in settings)
             ):
                 return RejectedError(f"{path} sets it too and is applied later, and so is the service's flag {origin}")
-        return super().refusal(found, keys)
+        return super().refusal(effective, keys)
 
-    def caveats(self, _before: Effective, _found: Effective, fields: Sequence[Keys]) -> Iterator[str]:
+    def caveats(self, _before: Effective, _effective: Effective, fields: Sequence[Keys]) -> Iterator[str]:
         yield f"not verified: {self.sources.name} cannot be asked for its options, and skips unknown ones"
         for keys in fields:
             if keys in (("node-label",), ("node-taint",)):
@@ -109,9 +113,9 @@ def skipped_options(log: Sequence[str]) -> set[Keys]:
     return {(name,) for name in re.findall(r"Unknown flag --?([\w.-]++) found in config", "\n".join(log))}
 
 
-def _apply(found: Effective, field: Keys, value: Any, origin: str, *, appends: bool) -> None:
-    earlier = tree.items(found.get(field)) if appends else []
-    found.put(field, earlier + tree.items(value) if appends or _is_repeatable(field) else value, origin)
+def _apply(effective: Effective, field: Keys, value: Any, origin: str, *, appends: bool) -> None:
+    earlier = tree.items(effective.get(field)) if appends else []
+    effective.put(field, earlier + tree.items(value) if appends or _is_repeatable(field) else value, origin)
 
 
 def _is_repeatable(field: Keys) -> bool:

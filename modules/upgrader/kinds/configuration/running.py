@@ -63,14 +63,14 @@ def observe(host: Host, planned: Program) -> Running:
         return Running(planned, planned.as_found(), is_active=False)
     seen = None if planned.hides_flags else running_invocation(host, sources.invocation)
     program = program_of(host, sources.own, seen, sources.version) if seen else planned
-    found = program.as_found()
+    effective = program.as_found()
     paths = [Path(path) for path in program.sources.files]
     paths += [path.parent for path in paths if str(path) != program.sources.main]  # A drop-in may have been removed.
     if planned.hides_flags or sources.invocation.is_wrapped:
         paths += sources.invocation.sources
     # A directory that simulates a host does not own this machine's ports.
-    answer = Answer() if host.layout.is_simulated else _ask(program, found)
-    return Running(program, found, True, answer, _edited_within(paths, host.age(status) - program.rewrites_for))
+    answer = Answer() if host.layout.is_simulated else _ask(program, effective)
+    return Running(program, effective, True, answer, _edited_within(paths, host.age(status) - program.rewrites_for))
 
 
 def _edited_within(paths: Iterable[Path], seconds: float) -> str:
@@ -84,11 +84,11 @@ def _edited_within(paths: Iterable[Path], seconds: float) -> str:
     return ""
 
 
-def _ask(program: Program, found: Effective) -> Answer:
+def _ask(program: Program, effective: Effective) -> Answer:
     """Ask without credentials. A kubelet that refuses still shows whether it accepts anonymous requests."""
     import http.client  # noqa: PLC0415 - an idle agent does not need it
 
-    if not (url := program.configz(found)):
+    if not (url := program.configz(effective)):
         return Answer()
     errors = (OSError, http.client.HTTPException, ValueError, LookupError, TypeError)
     with contextlib.suppress(*errors), http_get(url, _TIMEOUT) as response:

@@ -48,12 +48,12 @@ def kubelet_root(minor: int = kubelet_fields.NEWEST) -> str:
 @functools.cache
 def kubelet_fields_of(minor: int) -> dict[Keys, KubeletField]:
     """Return the fields and sections of a version that the table has."""
-    found: dict[Keys, KubeletField] = {}
+    fields: dict[Keys, KubeletField] = {}
     for first, last, path, kind, more in (line.split(maxsplit=4) for line in kubelet_fields.TABLE.splitlines()):
         if int(first) <= minor <= int(last):
             attributes = msgspec.json.decode(more) | {"type": kind.replace("section", kubelet_root(minor) + path)}
-            found[tuple(path.split("."))] = msgspec.convert(attributes, KubeletField)
-    return found
+            fields[tuple(path.split("."))] = msgspec.convert(attributes, KubeletField)
+    return fields
 
 
 def show(keys: Keys) -> str:
@@ -69,7 +69,7 @@ def fields_of(section: str) -> dict[str, str]:
         minor, _, path = section.removeprefix(_OF_KUBELET).partition(":")
         fields = kubelet_fields_of(int(minor)).items()
         return {str(keys[-1]): field.type for keys, field in fields if show(keys[:-1]) == path}
-    pairs = (word.partition(":") for word in SECTIONS.get(section, "").split())
+    pairs = (declaration.partition(":") for declaration in SECTIONS.get(section, "").split())
     return {name: kind or "string" for name, _, kind in pairs}
 
 
@@ -149,11 +149,11 @@ def _nearest(root: str, parent: Keys, section: str, name: str) -> str:
 
 def all_fields(section: str = EDGECORE, parent: Keys = ()) -> dict[Keys, str]:
     """Return the type of every field and section below a section. A list of sections appears with its first item."""
-    found: dict[Keys, str] = {}
+    kinds: dict[Keys, str] = {}
     for key, kind in fields_of(section).items():
-        found[*parent, key] = kind
-        found |= all_fields(kind, (*parent, key)) | all_fields(element_type(kind), (*parent, key, 0))
-    return found
+        kinds[*parent, key] = kind
+        kinds |= all_fields(kind, (*parent, key)) | all_fields(element_type(kind), (*parent, key, 0))
+    return kinds
 
 
 def _segments(path: str) -> list[str | int]:
@@ -161,9 +161,9 @@ def _segments(path: str) -> list[str | int]:
     end = 0
     text = text if text.startswith(("[", '"')) else f".{text}"
     segments: list[str | int] = []
-    while found := _SEGMENT.match(text, end):
-        end = found.end()
-        segments.append(int(found[1]) if found[1] else found[2] or found[3] or found[4])
+    while match := _SEGMENT.match(text, end):
+        end = match.end()
+        segments.append(int(match[1]) if match[1] else match[2] or match[3] or match[4])
     if end < len(text) or len(segments) > _MAX_DEPTH:
         raise RejectedError('this is not a path; write one like a.b, a.list[0] or a.map["key.with.dots"]')
     if any(isinstance(segment, int) and segment > _MAX_INDEX for segment in segments):

@@ -58,16 +58,18 @@ class Difference(NamedTuple):
 
 def load(content: bytes) -> Tree:
     """Parse a file as JSON, or else as YAML 1.1 like Go programs. Raises UnusableError, which quotes none of it."""
-    if (found := as_json(content)) is not None:
-        return found
+    if (from_json := as_json(content)) is not None:
+        return from_json
     try:
-        documents = [one for one in yaml.load_all(content.decode("utf-8-sig"), _Loader) if one is not None]
+        documents = [
+            document for document in yaml.load_all(content.decode("utf-8-sig"), _Loader) if document is not None
+        ]
     except UnicodeDecodeError:
         raise UnusableError("it is not UTF-8 text") from None
     except (yaml.YAMLError, ValueError, RecursionError) as error:
         mark = getattr(error, "problem_mark", None)
         raise UnusableError("it is not valid YAML" + (f" (line {mark.line + 1})" if mark else "")) from None
-    if len(documents) > 1 or not all(isinstance(one, dict) for one in documents):
+    if len(documents) > 1 or not all(isinstance(document, dict) for document in documents):
         raise UnusableError("it must hold one YAML map")
     return documents[0] if documents else {}
 
@@ -75,10 +77,10 @@ def load(content: bytes) -> Tree:
 def as_json(content: bytes) -> Tree | None:
     """Return the file's object if it is JSON, and otherwise None."""
     try:
-        found = json.loads(content, parse_float=Number)
+        document = json.loads(content, parse_float=Number)
     except (ValueError, RecursionError):
         return None
-    return found if isinstance(found, dict) else None
+    return document if isinstance(document, dict) else None
 
 
 def get(tree: Any, keys: Keys) -> Any:
@@ -137,13 +139,13 @@ def put(tree: Any, keys: Keys, value: Any, depth: int = 0) -> Any:
     return changed
 
 
-def same(one: Any, other: Any) -> bool:
+def same(left: Any, right: Any) -> bool:
     """Return whether two values are equal. Unlike in Python, `true` is not 1."""
-    if isinstance(one, dict) and isinstance(other, dict):
-        return one.keys() == other.keys() and all(same(one[key], other[key]) for key in one)
-    if isinstance(one, list) and isinstance(other, list):
-        return len(one) == len(other) and all(map(same, one, other))
-    return (one is other or one == other) and isinstance(one, bool) == isinstance(other, bool)
+    if isinstance(left, dict) and isinstance(right, dict):
+        return left.keys() == right.keys() and all(same(left[key], right[key]) for key in left)
+    if isinstance(left, list) and isinstance(right, list):
+        return len(left) == len(right) and all(map(same, left, right))
+    return (left is right or left == right) and isinstance(left, bool) == isinstance(right, bool)
 
 
 def differences(old: Any, new: Any, keys: Keys = ()) -> Iterator[Difference]:

@@ -67,9 +67,12 @@ def normalised(value: Any, kind: str, *, is_member: bool = False) -> Any:
         value = [normalised(item, element_type(kind)) for item in value]
     elif isinstance(value, dict):
         fields = fields_of(kind)
-        other = element_type(kind)
-        inner = {key: normalised(one, fields.get(key, other), is_member=key in fields) for key, one in value.items()}
-        value = {key: one for key, one in inner.items() if one is not None}
+        element_kind = element_type(kind)
+        inner = {
+            key: normalised(member, fields.get(key, element_kind), is_member=key in fields)
+            for key, member in value.items()
+        }
+        value = {key: member for key, member in inner.items() if member is not None}
     elif kind == "duration":  # `logging.flushFrequency` also takes nanoseconds.
         value = round(value if isinstance(value, int) else (seconds(value) or 0) * 1e9)
     return None if is_member and not value else value

@@ -122,8 +122,8 @@ class KubeadmChange(Part):
     def _check_manifests(self) -> None:
         if kubeadm.is_control_plane(self.layout):
             for component in kubeadm.COMPONENTS:
-                if not same(found := kubeadm.version_in_manifest(self.layout, component), self.plan.to_version):
-                    raise RejectedError(f"the manifest of {component} has {found or 'no image'} after the upgrade")
+                if not same(version := kubeadm.version_in_manifest(self.layout, component), self.plan.to_version):
+                    raise RejectedError(f"the manifest of {component} has {version or 'no image'} after the upgrade")
 
     # ---- Back and end -----------------------------------------------------------------------------------------------
 

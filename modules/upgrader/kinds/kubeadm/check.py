@@ -62,10 +62,10 @@ def _check_control_plane(tool: Kubeadm, report: Callable[[str], None]) -> None:
     if tool.applies and not tool.begun:
         report("running kubeadm upgrade plan")
         tool.plan()
-    found = endpoint.find(tool.host.config)
+    runtime = endpoint.find(tool.host.config)
     for image in _images(tool):
         report(f"providing {image}")
-        anyio.run(_provide_image, Cri(found.socket, found.origin), image)
+        anyio.run(_provide_image, Cri(runtime.socket, runtime.origin), image)
 
 
 def version_problem(wanted: str, cluster: str, api_server: str) -> str:
@@ -77,7 +77,7 @@ def version_problem(wanted: str, cluster: str, api_server: str) -> str:
     if not api_server:
         is_early = new[:2] > recorded[:2]
         return f"the control plane is at {cluster}; upgrade its nodes to {wanted} first" if is_early else ""
-    if newer := next((one for one in (cluster, api_server) if is_newer(one, wanted)), ""):
+    if newer := next((version for version in (cluster, api_server) if is_newer(version, wanted)), ""):
         return f"the control plane is at {newer}, newer than {wanted}; {NO_WAY_BACK}"
     old = min(recorded, numbers(api_server) or recorded)
     if new[1] > old[1] + 1:
@@ -88,10 +88,10 @@ def version_problem(wanted: str, cluster: str, api_server: str) -> str:
 def _disk_space(tool: Kubeadm) -> list[DiskSpace]:
     """Return what our snapshot and kubeadm's copy of etcd's data need. They may share a file system."""
     snapshot, data = etcd.sizes(tool.layout)
-    ours = tool.layout.etc
-    theirs = tool.layout.below(kubeadm.ETC)
+    own_etc = tool.layout.etc
+    kubeadm_etc = tool.layout.below(kubeadm.ETC)
     places: dict[int, tuple[Path, dict[str, int]]] = {}
-    for path, needs in ((ours, {"etcd snapshot": snapshot}), (theirs, {"kubeadm's copy of etcd": data})):
+    for path, needs in ((own_etc, {"etcd snapshot": snapshot}), (kubeadm_etc, {"kubeadm's copy of etcd": data})):
         reserve = {"reserve": tool.host.config.limits.reserve_bytes}
         places.setdefault(path.stat().st_dev, (path, reserve))[1].update(needs)
     return [DiskSpace(str(path), resources.disk_free(path), needs) for path, needs in places.values()]

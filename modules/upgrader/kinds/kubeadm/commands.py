@@ -57,7 +57,9 @@ def run(argv: Sequence[str | Path], environment: Mapping[str, str] | None = None
 
 
 def _name(argv: Sequence[str | Path]) -> str:
-    return " ".join((Path(argv[0]).name, *(word for word in map(str, argv[1:3]) if not word.startswith("-"))))
+    return " ".join(
+        (Path(argv[0]).name, *(argument for argument in map(str, argv[1:3]) if not argument.startswith("-")))
+    )
 
 
 def _explained(problem: str, output: str) -> ExplainedError:
@@ -123,9 +125,11 @@ class Kubeadm:
         It copies them into all three. A manifest says nothing about a variable that the component's `extraEnvs` or its
         patches have set, or that its patches may have removed.
         """
-        found = [_proxies(kubeadm.container(self.layout, one).get("env")) for one in kubeadm.COMPONENTS]
-        values: dict[str, list[str]] = {name: [] for own in found for name in own}
-        for component, section, own in zip(kubeadm.COMPONENTS, _SECTIONS, found, strict=True):
+        proxies_by_component = [
+            _proxies(kubeadm.container(self.layout, component).get("env")) for component in kubeadm.COMPONENTS
+        ]
+        values: dict[str, list[str]] = {name: [] for own in proxies_by_component for name in own}
+        for component, section, own in zip(kubeadm.COMPONENTS, _SECTIONS, proxies_by_component, strict=True):
             extra = _proxies((self.cluster.get(section) or {}).get("extraEnvs"))
             patches = self._patches_of(component)
             for name in values.keys() - extra.keys():
@@ -225,6 +229,6 @@ class Kubeadm:
 
 def _proxies(variables: object) -> dict[str, str]:
     """Return those of a container's variables that kubeadm takes for settings of a proxy."""
-    items = [one for one in variables if isinstance(one, dict)] if isinstance(variables, list) else []
-    found = {str(one.get("name")): str(one.get("value") or "") for one in items}
-    return {name: value for name, value in found.items() if name.lower().endswith("_proxy") and is_variable(name)}
+    items = [variable for variable in variables if isinstance(variable, dict)] if isinstance(variables, list) else []
+    values = {str(variable.get("name")): str(variable.get("value") or "") for variable in items}
+    return {name: value for name, value in values.items() if name.lower().endswith("_proxy") and is_variable(name)}

@@ -37,8 +37,8 @@ class Copies:
         """Save the files and a snapshot of etcd, and return a note on that. Raises RejectedError or OSError."""
         has_etcd = etcd.is_local(self._layout)
         self._save(self.backup, with_snapshot=has_etcd)
-        what = "an etcd snapshot and the certificates" if has_etcd else "the certificates, but no data of etcd,"
-        return f"{what} are in {self.backup}"
+        contents = "an etcd snapshot and the certificates" if has_etcd else "the certificates, but no data of etcd,"
+        return f"{contents} are in {self.backup}"
 
     def remember(self) -> None:
         """Save the files from which `repair` restores. Raises OSError."""
@@ -64,8 +64,8 @@ class Copies:
                 files.copy(path, copy)
             if with_snapshot:
                 files.make(temporary / "etcd.db", lambda path: etcd.save_snapshot(self._layout, path))
-            for one in (temporary, *filter(Path.is_dir, temporary.rglob("*"))):
-                files.sync(one)
+            for folder in (temporary, *filter(Path.is_dir, temporary.rglob("*"))):
+                files.sync(folder)
             files.replace_tree(temporary, directory)
         finally:
             files.remove_tree(temporary)
@@ -90,8 +90,8 @@ class Copies:
         """Make durable what kubeadm has written so far, before a new etcd can change its data."""
         with contextlib.suppress(OSError):  # kubeadm has just moved the file, and the next call sees the new one.
             for path in self._present(self._layout.root):
-                found = path.stat()
-                if self._synced.get(path) != (state := (found.st_ino, found.st_ctime_ns)):
+                status = path.stat()
+                if self._synced.get(path) != (state := (status.st_ino, status.st_ctime_ns)):
                     with path.open("rb") as file:
                         os.fsync(file.fileno())
                     self._files.sync(path.parent)

@@ -25,10 +25,12 @@ class Difference(NamedTuple):
 
 def differences(actual: object, generated: object) -> list[Difference]:
     """Return what was added or changed, and then what was removed."""
-    ours = dict(_values(actual))
-    theirs = dict(_values(generated))
-    found = (Difference(*key, ours.get(key), theirs.get(key)) for key in ours | theirs)
-    return [one for one in found if one.actual != one.generated]
+    actual_values = dict(_values(actual))
+    generated_values = dict(_values(generated))
+    candidates = (
+        Difference(*key, actual_values.get(key), generated_values.get(key)) for key in actual_values | generated_values
+    )
+    return [candidate for candidate in candidates if candidate.actual != candidate.generated]
 
 
 def _values(value: object, path: str = "") -> Iterator[tuple[tuple[str, str], object]]:
@@ -52,7 +54,7 @@ def _by_flag(command: list[object]) -> dict[str, list[str]]:
     """Group a command's words. One that is no flag belongs to the flag before it, or else to the program."""
     groups = defaultdict(list)
     flag = ""
-    for word in map(str, command):
-        flag = word.partition("=")[0] if word.startswith("-") else flag
-        groups[flag].append(word)
+    for argument in map(str, command):
+        flag = argument.partition("=")[0] if argument.startswith("-") else flag
+        groups[flag].append(argument)
     return groups

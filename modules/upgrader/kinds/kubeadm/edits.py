@@ -40,35 +40,35 @@ def check_edits(tool: Kubeadm) -> bytes:
     instance = tool.layout.below(_INSTANCE)
     own = _load(instance) if instance.exists() else {}
     generated = _kubelet_file(tool, tool.config_map("kubelet-config", "kubelet"), tool.patches) | own
-    found = [*_of_manifests(tool), *_of_kubelet(tool, generated, own)]
-    if found:
-        more = f" and {len(found) - 1} more" if len(found) > 1 else ""
+    edits = [*_of_manifests(tool), *_of_kubelet(tool, generated, own)]
+    if edits:
+        more = f" and {len(edits) - 1} more" if len(edits) > 1 else ""
         advice = "kubeadm would overwrite an edit; undo it, or put it into kubeadm's ConfigMap or patches"
-        raise ExplainedError(f"{advice}: {found[0]}{more}", found)
+        raise ExplainedError(f"{advice}: {edits[0]}{more}", edits)
     return yaml.safe_dump(generated).encode()
 
 
 def _of_kubelet(tool: Kubeadm, generated: dict[str, Any], own: dict[str, Any]) -> Iterator[str]:
     path = tool.layout.below(kubeadm.KUBELET_CONFIG)
     actual = _load(path)
-    found = differences(actual, generated)
+    edits = differences(actual, generated)
     if not (own.get(_RUNTIME) and actual.get(_RUNTIME)):  # Before 1.34, a flag of the kubelet names the runtime.
-        found = [one for one in found if one.path != _RUNTIME]
+        edits = [edit for edit in edits if edit.path != _RUNTIME]
     # A cluster on cgroup v1 must put this into the ConfigMap for the upgrade to 1.35 to deliver.
-    found = [one for one in found if one != Difference("failCgroupV1", "", None, False)]
-    if any(map(_may_be_notation, found)):
+    edits = [edit for edit in edits if edit != Difference("failCgroupV1", "", None, False)]
+    if any(map(_may_be_notation, edits)):
         with contextlib.suppress(ExplainedError):  # kubeadm rejects the host's file, so the differences are real.
-            real = {one.path for one in differences(_kubelet_file(tool, actual, None), generated)} | {_RUNTIME}
-            found = [one for one in found if one.path in real or not _may_be_notation(one)]
-    yield from (f"{path.name} {one.describe()}" for one in found)
+            real = {edit.path for edit in differences(_kubelet_file(tool, actual, None), generated)} | {_RUNTIME}
+            edits = [edit for edit in edits if edit.path in real or not _may_be_notation(edit)]
+    yield from (f"{path.name} {edit.describe()}" for edit in edits)
 
 
-def _may_be_notation(one: Difference) -> bool:
+def _may_be_notation(difference: Difference) -> bool:
     """Return whether both values may mean the same, as `1m` and `1m0s` do, or zero and nothing in some fields.
 
     They do if the difference disappears when kubeadm writes the host's own file again.
     """
-    values = (one.actual, one.generated)
+    values = (difference.actual, difference.generated)
     return all(value in _ZERO for value in values) or all(value and isinstance(value, str) for value in values)
 
 
@@ -91,20 +91,22 @@ def _of_manifests(tool: Kubeadm) -> Iterator[str]:
     generated = _generate(tool, _kubeadm_of(tool, version), phases, tool.patches, cluster)
     for component in (*kubeadm.COMPONENTS, *([kubeadm.ETCD] if has_etcd else [])):
         path = kubeadm.manifest_path(layout, component)
-        found = differences(_load(path), _generated_for(path, generated))
-        yield from (f"{path.name} {one.describe()}" for one in found if not _is_by_kubeadm(one, found))
+        edits = differences(_load(path), _generated_for(path, generated))
+        yield from (f"{path.name} {edit.describe()}" for edit in edits if not _is_by_kubeadm(edit, edits))
 
 
-def _is_by_kubeadm(one: Difference, found: Sequence[Difference]) -> bool:
+def _is_by_kubeadm(difference: Difference, all_differences: Sequence[Difference]) -> bool:
     """Return whether kubeadm itself may have written another value then than it does now."""
-    if one.path == "spec.containers[etcd].image":
+    if difference.path == "spec.containers[etcd].image":
         # Each patch release of kubeadm may choose another etcd, and an upgrade never goes back to an older one.
-        return str(one.actual).rpartition(":")[0] == str(one.generated).rpartition(":")[0]
-    if any(part in one.path for part in _TRUST_STORES):
-        name = one.path.rpartition("[")[2].partition("]")[0]
-        missing = [other for other in found if other.path.endswith(f"[{name}].name") and other.actual is None]
+        return str(difference.actual).rpartition(":")[0] == str(difference.generated).rpartition(":")[0]
+    if any(part in difference.path for part in _TRUST_STORES):
+        name = difference.path.rpartition("[")[2].partition("]")[0]
+        missing = [
+            related for related in all_differences if related.path.endswith(f"[{name}].name") and related.actual is None
+        ]
         return len(missing) == 2  # Both the volume and its mount are new.
-    return one.flag in _BOOTSTRAP_FLAGS
+    return difference.flag in _BOOTSTRAP_FLAGS
 
 
 def _kubeadm_of(tool: Kubeadm, version: str) -> Path:

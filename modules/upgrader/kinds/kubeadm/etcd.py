@@ -34,11 +34,11 @@ def sizes(layout: Layout) -> tuple[int, int]:
     directory = _option(layout, "--data-dir")
     if not directory:
         return 0, 0
-    found = {}
+    size_by_name = {}
     for path in layout.below(directory).rglob("*"):
         with contextlib.suppress(OSError):  # etcd deletes its old files at any time.
-            found[path.name] = path.stat().st_size
-    return found.get("db", 0), sum(found.values())
+            size_by_name[path.name] = path.stat().st_size
+    return size_by_name.get("db", 0), sum(size_by_name.values())
 
 
 def save_snapshot(layout: Layout, path: Path) -> None:

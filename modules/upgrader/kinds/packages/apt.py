@@ -90,12 +90,14 @@ class Apt(Dpkg):
             self._check_holds(self._simulate(wanted, [*options, "--ignore-hold"]), names)
         self._check_holds(output, names)
         refuse_removals(wanted, _REMOVES.findall(require_success(output)))
-        return list(dict.fromkeys((*(Package(*found) for found in _INSTALLS.findall(output.text)), *wanted)))
+        return list(dict.fromkeys((*(Package(*match) for match in _INSTALLS.findall(output.text)), *wanted)))
 
     def _choose(self, name: str, version: str, options: Sequence[str], source: str, hint: str) -> Package:
         """Choose among the builds of the version as apt does among all: by priority, and then the newest."""
         offers = self._offers(name, options)
-        best = max(builds_of(name, version, list(offers), source, hint), key=lambda one: offers[one.version].priority)
+        best = max(
+            builds_of(name, version, list(offers), source, hint), key=lambda build: offers[build.version].priority
+        )
         if offers[best.version].priority < 0:
             raise _forbidden(best)
         return best
@@ -111,12 +113,14 @@ class Apt(Dpkg):
 
     def _simulate(self, wanted: Sequence[Package], options: Sequence[str]) -> Output:
         """apt considers only the candidate of a dependency, so name each other version that a package needs exactly."""
-        named = {one.name: one.version for one in wanted}
+        named = {package.name: package.version for package in wanted}
         while True:
             specs = (f"{name}={version}" for name, version in named.items())
             output = self._commands.run("apt-get", *options, "--simulate", *_INSTALL, *specs)
-            needed = [Package(*found) for found in _NEEDS_EXACTLY.findall(output.text) if found[0] not in named]
-            exact = {one.name: one.version for one in needed if output.code and self._may_name(one, options)}
+            needed = [Package(*match) for match in _NEEDS_EXACTLY.findall(output.text) if match[0] not in named]
+            exact = {
+                package.name: package.version for package in needed if output.code and self._may_name(package, options)
+            }
             if not exact:
                 return output
             named |= exact
@@ -126,8 +130,8 @@ class Apt(Dpkg):
         offers = self._offers(dependency.name, options)
         if (own := offers.get(dependency.version)) is None:
             return False
-        preferred = [one for one in offers.values() if one.priority > own.priority]
-        if own.priority < 0 or any(one.is_pinned or own.is_pinned for one in preferred):
+        preferred = [offer for offer in offers.values() if offer.priority > own.priority]
+        if own.priority < 0 or any(offer.is_pinned or own.is_pinned for offer in preferred):
             raise _forbidden(dependency)
         return True
 
@@ -191,7 +195,7 @@ class Apt(Dpkg):
 
     def install(self, files: Mapping[Package, Path]) -> None:
         self._select({})  # apt does not read dpkg's journal.
-        had_broken_packages = not all(found.complete for found in self.installed().values())
+        had_broken_packages = not all(state.complete for state in self.installed().values())
         options = (
             *self._common_options(),
             *WITHOUT_SOURCES,
@@ -201,7 +205,9 @@ class Apt(Dpkg):
         )
         command = ("apt-get", *options, *_INSTALL, "--reinstall", "--no-remove", *map(str, files.values()))
         output = self._commands.change(command, UNATTENDED)
-        missing = files.keys() - {Package(name, one.version) for name, one in self.installed().items() if one.complete}
+        missing = files.keys() - {
+            Package(name, state.version) for name, state in self.installed().items() if state.complete
+        }
         if missing or not had_broken_packages:  # apt also tries to configure those, and they may fail again.
             require_change(output)
         if missing:

@@ -62,8 +62,8 @@ class Baseline:
         before = {path: _fingerprint(path) for path in sorted(paths)}
         self._files.remove_tree(self._directory)
         self._files.directory(self._directory)
-        for number, (path, found) in enumerate(before.items()):
-            if found not in ("", _OTHER):
+        for number, (path, fingerprint) in enumerate(before.items()):
+            if fingerprint not in ("", _OTHER):
                 self._copy(Path(path), self._directory / str(number))
         self._files.sync(self._directory)
         parents = {os.path.realpath(Path(path).parent) for path, fingerprint in before.items() if fingerprint}
@@ -105,7 +105,7 @@ class Baseline:
             path = Path(name).parent.resolve() / Path(name).name
             if not (path.parent.exists() or is_last):
                 continue
-            for parent in reversed([one for one in path.parents if not one.exists()]):
+            for parent in reversed([ancestor for ancestor in path.parents if not ancestor.exists()]):
                 parent.mkdir()
                 parent.chmod(0o755)
             with self._files.pinned(path) as place:
@@ -157,8 +157,8 @@ def _fingerprint(name: str) -> str:
         return f"link {path.readlink()}"
     if not path.is_file():
         return _OTHER if path.exists() else ""
-    found = path.stat()
-    return f"{digest_of(path)} {stat.S_IMODE(found.st_mode):o} {found.st_uid}:{found.st_gid}"
+    status = path.stat()
+    return f"{digest_of(path)} {stat.S_IMODE(status.st_mode):o} {status.st_uid}:{status.st_gid}"
 
 
 def _describe(name: str, before: Entry | None, now: Entry | None) -> str:

@@ -55,15 +55,15 @@ class Dnf(Rpm):
             wanted = [builds[0] for builds in self._builds(names, version, offered, "the image's /packages")]
             return self._with_dependencies(wanted, offered)
         available = self._available(names, "--refresh", *self._without_holds)
-        builds = self._builds(names, version, (one for one, _ in available), "this host's repositories")
+        builds = self._builds(names, version, (package for package, _ in available), "this host's repositories")
         repositories = {repository for _, repository in available}
-        wanted = [self._choose(of_one, repositories) for of_one in builds]
+        wanted = [self._choose(candidates, repositories) for candidates in builds]
         plan = self._plan(wanted)
         if _excluded(plan, wanted):
             plan = self._plan_despite_holds(wanted, self._lifting_repositories(builds, available))
         if not _SECTION.search(plan.text):
             refuse_held(
-                {one.rsplit("-", 2)[0] for one in _EXCLUDED_PACKAGE.findall(plan.errors)} - {*names}, self.suffix
+                {spec.rsplit("-", 2)[0] for spec in _EXCLUDED_PACKAGE.findall(plan.errors)} - {*names}, self.suffix
             )
         self._planned = _installs(plan)
         refuse_removals(wanted, self._removed(plan))
@@ -78,8 +78,8 @@ class Dnf(Rpm):
         return {(package, repository) for repository, _, rest in rows for package in parse_packages(rest)}
 
     def _builds(self, names: Sequence[str], version: str, among: Iterable[Package], source: str) -> list[list[Package]]:
-        installed = [Package(name, found.version) for name, found in self.installed().items() if name in names]
-        known = self._newest_first({*(one for one in among if one.name in names), *installed})
+        installed = [Package(name, state.version) for name, state in self.installed().items() if name in names]
+        known = self._newest_first({*(package for package in among if package.name in names), *installed})
         builds = []
         for name in names:
             versions = [package.version for package in known if package.name == name]
@@ -90,24 +90,30 @@ class Dnf(Rpm):
         """Prefer the releases of a version that the host allows, and let dnf choose by the repositories' priorities."""
         name = builds[0].name
         if len(builds) > 1:
-            visible = {one for one, _ in self._available([name], self._without_excludes_of + ",".join(repositories))}
-            builds = self._allowed(builds) or [one for one in builds if one in visible] or builds
+            visible = {
+                package for package, _ in self._available([name], self._without_excludes_of + ",".join(repositories))
+            }
+            builds = self._allowed(builds) or [build for build in builds if build in visible] or builds
         if len(builds) == 1:
             return builds[0]
-        plan = self._plan([Package(name, _pattern([one.version for one in builds]))], *self._without_holds)
-        return next((one for one in _rows(plan, removing=False) if one in builds), builds[0])
+        plan = self._plan([Package(name, _pattern([build.version for build in builds]))], *self._without_holds)
+        return next((package for package in _rows(plan, removing=False) if package in builds), builds[0])
 
     def _allowed(self, packages: Sequence[Package], *options: str) -> list[Package]:
         """Only an attempt to install shows version locks; `repoquery` ignores them."""
         excluded = _excluded(self._plan(packages, *options), packages) if packages else []
-        return [one for one in packages if one not in excluded]
+        return [package for package in packages if package not in excluded]
 
     def _lifting_repositories(
         self, builds: Sequence[Sequence[Package]], available: set[tuple[Package, str]]
     ) -> list[str]:
         """Return the option that an administrator passes for the repositories that exclude the target's packages."""
-        hidden = available - self._available([of_one[0].name for of_one in builds], f"{self._without_excludes_of}main")
-        repositories = {repository for package, repository in hidden if any(package in of_one for of_one in builds)}
+        hidden = available - self._available(
+            [candidates[0].name for candidates in builds], f"{self._without_excludes_of}main"
+        )
+        repositories = {
+            repository for package, repository in hidden if any(package in candidates for candidates in builds)
+        }
         return [self._without_excludes_of + ",".join(repositories)] if repositories else []
 
     def _plan_despite_holds(self, wanted: Sequence[Package], options: Sequence[str]) -> Output:
@@ -117,13 +123,13 @@ class Dnf(Rpm):
         named = list(wanted)
         plan = self._plan(wanted, *self._without_holds)
         while True:
-            others = [one for one in _installs(plan) if one not in named]
-            held = {one.name for one in {*others} - {*self._allowed(others, *options)}}
+            others = [package for package in _installs(plan) if package not in named]
+            held = {package.name for package in {*others} - {*self._allowed(others, *options)}}
             if not held:
                 return plan
-            versions = self._newest_first({one for one, _ in self._available(held, *self._without_holds)})
-            newest = {one.name: one for one in reversed(self._allowed(versions, *options))}
-            refuse_held(held - (newest.keys() - {one.name for one in named}), self.suffix)
+            versions = self._newest_first({package for package, _ in self._available(held, *self._without_holds)})
+            newest = {package.name: package for package in reversed(self._allowed(versions, *options))}
+            refuse_held(held - (newest.keys() - {package.name for package in named}), self.suffix)
             named += newest.values()
             plan = self._plan(named, *self._without_holds)
             if not _SECTION.search(plan.text):
@@ -136,7 +142,9 @@ class Dnf(Rpm):
         """dnf 4 prints a replaced package with its architecture, and dnf 5 also lists the earlier versions."""
         installed = self.installed()
         replaced = {name if name in installed else name.rpartition(".")[0] for name in _REPLACED.findall(plan.text)}
-        return (replaced | {one.name for one in _rows(plan, removing=True)}) - {one.name for one in _installs(plan)}
+        return (replaced | {package.name for package in _rows(plan, removing=True)}) - {
+            package.name for package in _installs(plan)
+        }
 
     def removals(self, files: Sequence[Path], remove: Sequence[str]) -> list[str]:
         self._refuse_kernels(files)
@@ -149,8 +157,10 @@ class Dnf(Rpm):
         names = [*map(str, files.values()), *(package.version.rpartition(":")[2] for package in files)]
         if plan.code != 1 or not any(name in line for name in names for line in plan.lines):
             require_success(plan)
-        unmatched = [one for one, file in files.items() if f"No match for argument: {file}" in plan.lines]  # dnf 4
-        return [one.name for one in (*_excluded(plan, files), *unmatched)]
+        unmatched = [
+            package for package, file in files.items() if f"No match for argument: {file}" in plan.lines
+        ]  # dnf 4
+        return [package.name for package in (*_excluded(plan, files), *unmatched)]
 
     def _dnf(self, *arguments: str | Path) -> Output:
         if not shutil.which(self.program, path=COMMAND_ENVIRONMENT["PATH"]):
@@ -171,7 +181,9 @@ class Dnf(Rpm):
                 self._download(package, directory)
             except RejectedError as error:
                 raise UnavailableError(f"{package} cannot be downloaded: {error.reason}") from None
-            self._downloaded |= {found: file for file in directory.glob("*.rpm") if (found := self.describe(file))}
+            self._downloaded |= {
+                described: file for file in directory.glob("*.rpm") if (described := self.describe(file))
+            }
         if package not in self._downloaded:
             raise UnavailableError(f"{package} is not in this host's repositories")
         return self._downloaded[package]
@@ -200,10 +212,10 @@ class Dnf(Rpm):
 
     def mark(self, wanted: Mapping[str, Entry], added: Collection[str]) -> None:
         """dnf remembers by its name why a package was installed, so only the new ones need a mark."""
-        for word, automatic in zip(self._marks, (False, True), strict=True):
+        for mark, automatic in zip(self._marks, (False, True), strict=True):
             if names := [name for name in added if wanted[name].automatic == automatic]:
                 options = ("--assumeyes", "--disablerepo=*", *self._without_holds)
-                require_success(self._commands.change((self.program, *options, "mark", word, *names), {}))
+                require_success(self._commands.change((self.program, *options, "mark", mark, *names), {}))
 
 
 class Dnf5(Dnf):
@@ -236,8 +248,8 @@ class Dnf5(Dnf):
 
 def host_dnf(commands: Commands, cache: Path, work: Path) -> Dnf:
     """Return the manager for what `dnf` is on this host. The two versions have separate version locks and marks."""
-    found = (shutil.which(name, path=COMMAND_ENVIRONMENT["PATH"]) for name in ("dnf", Dnf5.program))
-    program = Path(next(filter(None, found), "/")).resolve().name
+    locations = (shutil.which(name, path=COMMAND_ENVIRONMENT["PATH"]) for name in ("dnf", Dnf5.program))
+    program = Path(next(filter(None, locations), "/")).resolve().name
     return (Dnf5 if program == Dnf5.program else Dnf)(commands, cache, work)
 
 
@@ -263,6 +275,6 @@ def _excluded(plan: Output, packages: Iterable[Package]) -> list[Package]:
     """Return those of the packages that dnf reports as excluded."""
     text = "\n".join(plan.lines)
     specs = {"".join(groups) for groups in _EXCLUDED_ARGUMENT.findall(text)}
-    for found in _EXCLUDED_PACKAGE.findall(text):
-        specs |= {found, found.rpartition(".")[0]}
-    return [one for one in packages if spec_of(one) in specs]
+    for spec in _EXCLUDED_PACKAGE.findall(text):
+        specs |= {spec, spec.rpartition(".")[0]}
+    return [package for package in packages if spec_of(package) in specs]

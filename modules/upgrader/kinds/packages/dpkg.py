@@ -35,7 +35,9 @@ class Dpkg:
     """The part of Debian's `Manager` that needs no repository."""
 
     suffix = ".deb"
-    copy_suffixes: tuple[str, ...] = tuple(f".dpkg-{one}" for one in ("dist", "old", "new", "bak", "backup", "remove"))
+    copy_suffixes: tuple[str, ...] = tuple(
+        f".dpkg-{suffix}" for suffix in ("dist", "old", "new", "bak", "backup", "remove")
+    )
 
     def __init__(self, commands: Commands) -> None:
         self._commands = commands
@@ -43,14 +45,14 @@ class Dpkg:
     # ---- Queries ----------------------------------------------------------------------------------------------------
 
     def installed(self) -> dict[str, Installed]:
-        found = {}
+        packages = {}
         for line in require_success(self._commands.run("dpkg-query", "--show", f"--showformat={_STATUS}")).splitlines():
             name, architecture, version, status = line.split("\t")
             wanted, flag, state = status.split()
             if state not in ("not-installed", "config-files"):
                 complete = flag == "ok" and state in ("installed", "triggers-awaited", "triggers-pending")
-                found[self._name(name, architecture)] = Installed(version, complete, wanted == "hold")
-        return found
+                packages[self._name(name, architecture)] = Installed(version, complete, wanted == "hold")
+        return packages
 
     def describe(self, file: Path) -> Package | None:
         control = control_file(file, self._commands.timeout)
@@ -65,7 +67,7 @@ class Dpkg:
         return Package(self._name(name, architecture), version) if is_usable else None
 
     def held(self, files: Mapping[Package, Path]) -> list[str]:
-        return self._held_among(one.name for one in files)
+        return self._held_among(package.name for package in files)
 
     def _held_among(self, names: Iterable[str]) -> list[str]:
         return [name for name, entry in self.entries(list(names)).items() if entry.selection == "hold"]
@@ -74,7 +76,7 @@ class Dpkg:
         if not names:
             return {}
         automatic = self._apt_mark("showauto").split()
-        found = {}
+        entries = {}
         output = self._commands.run("dpkg-query", "--show", f"--showformat={_ENTRY}", *names)
         if output.code != 1:  # That only says that it does not know one of the names.
             require_success(output)
@@ -83,14 +85,14 @@ class Dpkg:
             name = self._name(package, architecture)
             (selection, _, state) = status.split()
             if name in names and (state != "not-installed" or selection == "hold"):
-                found[name] = Entry(
+                entries[name] = Entry(
                     version=version,
                     state=state,
                     selection=selection,
                     automatic=name in automatic,
                     configuration=tuple(sorted(line.strip() for line in files.splitlines())),
                 )
-        return found
+        return entries
 
     def configuration_files(self, names: Collection[str], files: Sequence[Path]) -> set[str]:
         records = (line for entry in self.entries(names).values() for line in entry.configuration)
@@ -109,11 +111,13 @@ class Dpkg:
         paths = {path for path in self._unlisted(files) if os.path.lexists(path) and not Path(path).is_dir()}
         owners = self._owners(paths)
         losing = {name for names in owners.values() for name in names} & self.installed().keys()
-        return Overlap(tuple(sorted(losing - {one.name for one in files})), tuple(sorted(paths - owners.keys())))
+        return Overlap(
+            tuple(sorted(losing - {package.name for package in files})), tuple(sorted(paths - owners.keys()))
+        )
 
     def _unlisted(self, files: Mapping[Package, Path]) -> set[str]:
         """Return the paths in the files that the installed versions of these packages do not have."""
-        names = self._qualified([one.name for one in files])
+        names = self._qualified([package.name for package in files])
         listed = set(self._commands.run("dpkg-query", "--listfiles", *names).text.splitlines())
         return {path for file in files.values() for path in paths_in(file, self._commands.timeout)} - listed
 
@@ -121,8 +125,8 @@ class Dpkg:
         patterns = [re.sub(r"[][*?\\]", r"\\\g<0>", path) for path in paths]
         owners = {}
         for start in range(0, len(patterns), _PATHS_PER_COMMAND):
-            found = self._commands.run("dpkg-query", "--search", *patterns[start : start + _PATHS_PER_COMMAND])
-            for line in found.text.splitlines():
+            output = self._commands.run("dpkg-query", "--search", *patterns[start : start + _PATHS_PER_COMMAND])
+            for line in output.text.splitlines():
                 if not line.startswith(("diversion by ", "local diversion ")):
                     names, _, path = line.partition(": ")
                     owners[path] = [self._name(*name.partition(":")[::2]) for name in names.split(", ")]
@@ -131,7 +135,7 @@ class Dpkg:
     def _qualified(self, names: Collection[str]) -> list[str]:
         """Return the host's packages among these, as dpkg needs them named if it has them for two architectures."""
         listed = self._commands.run("dpkg-query", "--show", "--showformat=${Package}:${Architecture}\n").text.split()
-        return [one for one in listed if self._name(*one.split(":")) in names]
+        return [qualified for qualified in listed if self._name(*qualified.split(":")) in names]
 
     def _setting(self, name: str) -> list[str]:
         """Return the items of a list in apt's configuration."""
@@ -189,9 +193,9 @@ class Dpkg:
 
     def mark(self, wanted: Mapping[str, Entry], added: Collection[str]) -> None:
         now = self.entries(wanted)
-        for word, automatic in (("auto", True), ("manual", False)):
+        for mark, automatic in (("auto", True), ("manual", False)):
             if names := [name for name in now if now[name].automatic != wanted[name].automatic == automatic]:
-                self._apt_mark(word, *names)
+                self._apt_mark(mark, *names)
         self._select({name: wanted[name].selection for name in now if wanted[name].selection})
 
     def lock_versions(self, names: Sequence[str]) -> None:
@@ -199,7 +203,10 @@ class Dpkg:
 
     def _select(self, selections: Mapping[str, str]) -> None:
         """Set selections. Like any write, this also merges the journal that an interrupted dpkg has left."""
-        lines = "".join(f"{one} {selections[self._name(*one.split(':'))]}\n" for one in self._qualified(selections))
+        lines = "".join(
+            f"{qualified} {selections[self._name(*qualified.split(':'))]}\n"
+            for qualified in self._qualified(selections)
+        )
         require_success(self._commands.run("dpkg", "--set-selections", stdin=lines, environment=UNATTENDED))
 
     def repair(self) -> None:
@@ -246,6 +253,6 @@ def _dpkg_cause(output: Output) -> str:
     first = next(
         (number for number, line in enumerate(lines) if line.startswith("dpkg: ") and "warning" not in line), 0
     )
-    said = f" ({lines[first - 1]})" if first and not lines[first - 1].endswith("...") else ""
+    preceding = f" ({lines[first - 1]})" if first and not lines[first - 1].endswith("...") else ""
     cause = re.sub(r"^dpkg: (error processing \w+ \S+ \S+: )?", "", " ".join(lines[first : first + 2]))
-    return f"{cause}{said}" or f"exit code {output.code}"
+    return f"{cause}{preceding}" or f"exit code {output.code}"

@@ -51,7 +51,7 @@ def _fetch_by_hand(host: Host, installed: str, version: str, digest: str) -> str
     packages = target.check_target(host, MANUAL_LIMIT)
     transaction = target.fetch_upgrade(host, packages, installed, version, from_image=bool(digest))
     check_packaged_kubelet(host, installed, version)
-    print(f"Downloaded {', '.join(str(one.package) for one in transaction.install) or 'no package'}.")
+    print(f"Downloaded {', '.join(str(stored.package) for stored in transaction.install) or 'no package'}.")
     if note := target.rollback_warning(transaction):
         print(f"Warning: {note}.", file=sys.stderr)
     return ""  # The program's digest is known only after the installation.

@@ -136,13 +136,13 @@ def _spelling(version: str) -> str:
 
 def builds_of(name: str, version: str, versions: Sequence[str], source: str, hint: str = "") -> list[Package]:
     """Return the builds of the job's version, in the given order. Raises RejectedError with the versions there are."""
-    builds = [one for one in dict.fromkeys(versions) if is_of_version(one, version)]
+    builds = [build for build in dict.fromkeys(versions) if is_of_version(build, version)]
     # To a package manager, `2.1.0-rc1` is a revision of 2.1.0, and so it is newer than the release.
-    builds = [one for one in builds if _PRERELEASE.search(version) or not _PRERELEASE.search(one)]
+    builds = [build for build in builds if _PRERELEASE.search(version) or not _PRERELEASE.search(build)]
     if builds:
-        return [Package(name, one) for one in builds]
-    found = f"found: {join_names(dict.fromkeys(versions))}" if versions else "found no version of it"
-    raise RejectedError(f"No package {name} of {version} is in {source}; {found}" + (f"; {hint}" if hint else ""))
+        return [Package(name, build) for build in builds]
+    available = f"found: {join_names(dict.fromkeys(versions))}" if versions else "found no version of it"
+    raise RejectedError(f"No package {name} of {version} is in {source}; {available}" + (f"; {hint}" if hint else ""))
 
 
 def refuse_removals(install: Iterable[Package], removed: Collection[str]) -> None:

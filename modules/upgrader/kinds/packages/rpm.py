@@ -37,11 +37,11 @@ class Rpm:
     # ---- Queries ----------------------------------------------------------------------------------------------------
 
     def installed(self) -> dict[str, Installed]:
-        found: dict[str, Installed] = {}
+        packages: dict[str, Installed] = {}
         for package in parse_packages(self._query("--all", f"--queryformat={_FORMAT}")):
             # An interrupted upgrade leaves both versions in the database.
-            found[package.name] = Installed(package.version, complete=package.name not in found)
-        return found
+            packages[package.name] = Installed(package.version, complete=package.name not in packages)
+        return packages
 
     def describe(self, file: Path) -> Package | None:
         text = self._query(f"--queryformat={_FORMAT}", "--package", file)
@@ -49,8 +49,8 @@ class Rpm:
 
     def entries(self, names: Collection[str]) -> dict[str, Entry]:
         return {
-            name: Entry(version=found.version, state="installed" if found.complete else "installed twice")
-            for name, found in self.installed().items()
+            name: Entry(version=state.version, state="installed" if state.complete else "installed twice")
+            for name, state in self.installed().items()
             if name in names
         }
 
@@ -63,7 +63,9 @@ class Rpm:
 
     def overlap(self, files: Mapping[Package, Path]) -> Overlap:
         """rpm never takes a file from another package."""
-        new = self._paths("--list", "--package", *files.values()) - self._paths("--list", *(one.name for one in files))
+        new = self._paths("--list", "--package", *files.values()) - self._paths(
+            "--list", *(package.name for package in files)
+        )
         return Overlap(paths=tuple(sorted(filter(os.path.lexists, new))))
 
     def _paths(self, *arguments: str | Path) -> set[str]:
@@ -76,28 +78,30 @@ class Rpm:
 
     @functools.cached_property
     def _architectures(self) -> list[str]:
-        found = re.search(r"^compatible archs\s*:(.*)", self._commands.run("rpm", "--showrc").text, re.MULTILINE)
-        return found[1].split() if found else ["noarch", platform.machine()]
+        match = re.search(r"^compatible archs\s*:(.*)", self._commands.run("rpm", "--showrc").text, re.MULTILINE)
+        return match[1].split() if match else ["noarch", platform.machine()]
 
     def _newest_first(self, packages: Iterable[Package]) -> list[Package]:
-        def compare(one: Package, other: Package) -> int:
-            script = f'%{{lua:print(rpm.vercmp("{other.version}", "{one.version}"))}}'
+        def compare(left: Package, right: Package) -> int:
+            script = f'%{{lua:print(rpm.vercmp("{right.version}", "{left.version}"))}}'
             return int(require_success(self._commands.run("rpm", "--eval", script)))
 
-        return sorted((one for one in packages if _VERSION.fullmatch(one.version)), key=functools.cmp_to_key(compare))
+        return sorted(
+            (package for package in packages if _VERSION.fullmatch(package.version)), key=functools.cmp_to_key(compare)
+        )
 
     def _with_dependencies(self, wanted: Sequence[Package], offered: Mapping[Package, Path]) -> list[Package]:
         """Add offered packages until rpm misses none. dnf would need a repository's metadata to choose among them."""
         chosen = list(wanted)
-        names = {one.name for one in wanted}
-        others = self._newest_first(one for one in offered if one.name not in names)
-        while files := [offered[one] for one in chosen if one in offered]:
+        names = {package.name for package in wanted}
+        others = self._newest_first(package for package in offered if package.name not in names)
+        while files := [offered[package] for package in chosen if package in offered]:
             needed = set(_NEEDED.findall(self._commands.run(*_UPGRADE, "--test", "--nosignature", *files).errors))
-            helpful = next((one for one in others if needed & self._provided(offered[one])), None)
+            helpful = next((package for package in others if needed & self._provided(offered[package])), None)
             if helpful is None:
                 break
             chosen.append(helpful)
-            others = [one for one in others if one.name != helpful.name]
+            others = [package for package in others if package.name != helpful.name]
         return chosen
 
     def _provided(self, file: Path) -> set[str]:
@@ -200,7 +204,7 @@ def preserve_files(directory: Path, find: Callable[[], Iterable[Path]]) -> Itera
     try:
         yield
     finally:
-        for copy in (one for one in walk(directory) if one.is_file()):
+        for copy in (entry for entry in walk(directory) if entry.is_file()):
             path = "/" / copy.relative_to(directory)
             if path.is_file() and digest_of(path) != digest_of(copy):
                 files.install(path, Path(f"{path}.rpmnew"))

@@ -52,7 +52,7 @@ class Transaction(Struct, frozen=True, kw_only=True):
     @property
     def added(self) -> tuple[str, ...]:
         """Return the packages of which no version was installed."""
-        return tuple(one.package.name for one in self.install if one.package.name not in self.before)
+        return tuple(stored.package.name for stored in self.install if stored.package.name not in self.before)
 
 
 class Unfinished(Struct, frozen=True):
@@ -109,7 +109,9 @@ class Store:
 
     def find(self, package: Package) -> Stored | None:
         """Return the package's file, if a transaction has an intact one."""
-        known = (stored for one in self.transactions() for stored in (*one.install, *one.previous))
+        known = (
+            stored for transaction in self.transactions() for stored in (*transaction.install, *transaction.previous)
+        )
         return next((stored for stored in known if stored.package == package and self.is_intact(stored)), None)
 
     def save(self, transaction: Transaction) -> None:
@@ -129,7 +131,7 @@ class Store:
     def transactions(self) -> list[Transaction]:
         """Return the readable transactions, the most recently saved first."""
         paths = sorted(self._transactions.glob("[!.]*.json"), key=lambda path: -path.stat().st_mtime_ns)
-        return [found for path in paths if (found := read_json(path, Transaction))]
+        return [transaction for path in paths if (transaction := read_json(path, Transaction))]
 
     def prune(self, is_needed: Callable[[str], bool]) -> None:
         """Delete the transactions whose names are not needed, and the files that no other one uses."""
@@ -140,7 +142,11 @@ class Store:
             for path in self._baselines.glob("*"):
                 if not self.load(path.name):
                     self._files.remove_tree(path)
-            used = {stored.file for one in self.transactions() for stored in (*one.install, *one.previous)}
+            used = {
+                stored.file
+                for transaction in self.transactions()
+                for stored in (*transaction.install, *transaction.previous)
+            }
             for path in self._pool.iterdir():
                 if path.name not in used:
                     self._files.remove(path)

@@ -57,7 +57,7 @@ class Packages:
             for program, kind in (("dpkg-query", Apt), ("rpm", host_dnf))
             if shutil.which(program, path=COMMAND_ENVIRONMENT["PATH"])
         ]
-        manager = next((one for one in managers if one.installed().keys() & set(names)), None)
+        manager = next((candidate for candidate in managers if candidate.installed().keys() & set(names)), None)
         if manager is None:
             raise RejectedError(
                 f"Neither dpkg nor rpm has {join_names(names)} installed; correct the target's `packages`"
@@ -71,7 +71,7 @@ class Packages:
         offered = None if files is None else self._describe(files)
         packages = self._manager.resolve(self._names, version, offered)
         if offered:
-            self._check_plan({one: offered[one] for one in packages if one in offered}, ())
+            self._check_plan({package: offered[package] for package in packages if package in offered}, ())
         return self._describe_changes(packages, ())
 
     def preview_earlier(self, version: str) -> list[str]:
@@ -79,11 +79,11 @@ class Packages:
         if (reversal := self._reversal("", version)) is None:
             return self.preview(version)
         self._check_plan(self._files(reversal.install), reversal.remove)
-        return self._describe_changes([one.package for one in reversal.install], reversal.remove)
+        return self._describe_changes([stored.package for stored in reversal.install], reversal.remove)
 
     def _describe_changes(self, install: Sequence[Package], remove: Sequence[str]) -> list[str]:
-        before = {name: found.version for name, found in self._manager.installed().items()}
-        after = {one.name: one.version for one in install} | dict.fromkeys(remove, "none")
+        before = {name: state.version for name, state in self._manager.installed().items()}
+        after = {package.name: package.version for package in install} | dict.fromkeys(remove, "none")
         return [f"{name} {before.get(name, 'none')} -> {version}" for name, version in sorted(after.items())]
 
     def fetch(
@@ -111,25 +111,33 @@ class Packages:
             return self._complete(reversal, {}, require_previous=require_previous)
 
     def _reversal(self, name: str, version: str) -> Transaction | None:
-        earlier = next((one for one in self._store.transactions() if self._leads_back(one, version)), None)
+        earlier = next(
+            (transaction for transaction in self._store.transactions() if self._leads_back(transaction, version)), None
+        )
         if earlier is None:
             return None
         installed = self._manager.installed()
-        replaced = {*(one.package.name for one in earlier.install), *earlier.remove}
+        replaced = {*(stored.package.name for stored in earlier.install), *earlier.remove}
         # A package that only lost files is left alone if the administrator has upgraded it since.
-        upgraded = {one for one in earlier.before.keys() & installed if installed[one].version != earlier.before[one]}
-        install = tuple(one for one in earlier.previous if one.package.name not in upgraded - replaced)
+        upgraded = {
+            package
+            for package in earlier.before.keys() & installed
+            if installed[package].version != earlier.before[package]
+        }
+        install = tuple(stored for stored in earlier.previous if stored.package.name not in upgraded - replaced)
         remove = tuple(added for added in earlier.added if added in installed)
         return Transaction(name=name, install=install, remove=remove, reverses=earlier.name)
 
     def _leads_back(self, earlier: Transaction, version: str) -> bool:
         """The listed packages may have had different versions. The transaction's name then has the program's."""
-        matches = {is_of_version(found, version) for package, found in earlier.before.items() if package in self._names}
+        matches = {
+            is_of_version(former, version) for package, former in earlier.before.items() if package in self._names
+        }
         has_left = matches == {True} or (True in matches and earlier.name.split("@")[1] == canonical(version))
         return has_left and not earlier.missing and all(map(self._store.is_intact, earlier.previous))
 
     def _files(self, packages: Sequence[Stored]) -> dict[Package, Path]:
-        return {one.package: self._store.path(one) for one in packages}
+        return {stored.package: self._store.path(stored) for stored in packages}
 
     def _describe(self, files: Sequence[Path]) -> dict[Package, Path]:
         own = (file for file in files if file.suffix == self._manager.suffix)
@@ -154,8 +162,8 @@ class Packages:
         installed = self._manager.installed()
         previous = []
         missing = []
-        names = dict.fromkeys((*(one.name for one in files), *plan.remove, *overlap.packages))
-        for package in (Package(one, installed[one].version) for one in names if one in installed):
+        names = dict.fromkeys((*(package.name for package in files), *plan.remove, *overlap.packages))
+        for package in (Package(name, installed[name].version) for name in names if name in installed):
             try:
                 previous.append(self._obtain(package, offered, is_installed=True))
             except UnavailableError as error:
@@ -172,7 +180,7 @@ class Packages:
     def _check_plan(self, files: Mapping[Package, Path], remove: Sequence[str]) -> None:
         """Require that the plan removes no other package, and changes no held one that the target does not list."""
         installed = self._manager.installed()
-        own = {*(one.name for one in files), *remove}
+        own = {*(package.name for package in files), *remove}
         is_broken = any(not installed[name].complete for name in own & installed.keys())
         if not files or (is_broken and self._store.unfinished()):  # Nothing can be resolved before the repair.
             return
@@ -182,8 +190,12 @@ class Packages:
     def _check_holds(
         self, files: Mapping[Package, Path], remove: Sequence[str], installed: Mapping[str, Installed]
     ) -> None:
-        present = {Package(name, found.version) for name, found in installed.items()}
-        others = {one: file for one, file in files.items() if one.name not in self._names and one not in present}
+        present = {Package(name, state.version) for name, state in installed.items()}
+        others = {
+            package: file
+            for package, file in files.items()
+            if package.name not in self._names and package not in present
+        }
         held = {name for name in installed.keys() & remove if installed[name].version_locked} - {*self._names}
         refuse_held(held.union(self._manager.held(others) if others else ()), self._manager.suffix)
 
@@ -202,10 +214,10 @@ class Packages:
 
     def _check_unchanged(self, transaction: Transaction) -> None:
         installed = self._manager.installed()
-        after = transaction.before | {one.package.name: one.package.version for one in transaction.install}
+        after = transaction.before | {stored.package.name: stored.package.version for stored in transaction.install}
         for name in sorted(after.keys() - transaction.remove):
-            found = installed[name].version if name in installed else None
-            if found not in (transaction.before.get(name), after[name]):
+            present = installed[name].version if name in installed else None
+            if present not in (transaction.before.get(name), after[name]):
                 raise RejectedError(f"The package {name} was changed after the check; start again")
 
     def _check_files(self, files: Sequence[Stored]) -> None:
@@ -263,7 +275,7 @@ class Packages:
         earlier = self._store.baseline(transaction.reverses).entries if transaction.reverses else {}
         added = [name for name in transaction.added if name not in earlier]
         wanted = {}
-        for name in (one.package.name for one in transaction.install):
+        for name in (stored.package.name for stored in transaction.install):
             original = earlier.get(name, Entry())
             latest = baseline.entries.get(name, original)
             automatic = original.automatic if name in self._names else name in added or latest.automatic
@@ -298,7 +310,7 @@ class Packages:
 
     def _is_undone(self, transaction: Transaction) -> bool:
         installed = self._manager.installed()
-        versions = {name: found.version for name, found in installed.items() if found.complete}
+        versions = {name: state.version for name, state in installed.items() if state.complete}
         return transaction.before.items() <= versions.items() and installed.keys().isdisjoint(transaction.added)
 
     def _force(
@@ -329,7 +341,11 @@ class Packages:
         self._check_files(install)
         earlier = self._store.unfinished()
         installed = self._manager.installed()
-        locked = (one.package.name for one in install if installed.get(one.package.name, Installed("")).version_locked)
+        locked = (
+            stored.package.name
+            for stored in install
+            if installed.get(stored.package.name, Installed("")).version_locked
+        )
         version_locks = tuple(sorted({*locked, *(earlier.version_locks if earlier else ())}))
         self._store.note(Unfinished(transaction.name, version_locks))
         try:

@@ -30,7 +30,7 @@ class ProgramChange(Part):
         target = self.host.config.target
         is_plain = target.format == "elf" and not (target.database or target.link or target.runs_from)
         # Its backup must also be complete before the stop. The presets' programs write no settings as they stop.
-        written = [one for one, _ in chosen_paths(target) if one == FILES or not preset_of(target)]
+        written = [setting for setting, _ in chosen_paths(target) if setting == FILES or not preset_of(target)]
         is_alone = not (target.companions or target.directory or target.also_restart)
         self.applies_while_running = is_plain and is_alone and not written and is_builtin(self.plan)
         self.applies_at_boot = is_builtin(self.plan)  # A provider may need other services, so the old binary boots.
@@ -48,12 +48,12 @@ class ProgramChange(Part):
         return self._directory or self._companions
 
     def observe(self) -> Observed:
-        found = self.backups.observe()
+        observed = self.backups.observe()
         digests = self.record.section(VersionSection).companions
         if not digests or self.record.phase is not Phase.SWAP:
-            return found
+            return observed
         digest = self._further_files.installed_digest()  # A mixture is neither version, and is rolled back.
-        return Observed(old=found.old and digest == digests[0], new=found.new and digest == digests[1])
+        return Observed(old=observed.old and digest == digests[0], new=observed.new and digest == digests[1])
 
     def prepare(self) -> None:
         plan = self.plan

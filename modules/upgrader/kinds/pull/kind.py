@@ -58,24 +58,26 @@ class PullStep:
             self._logins.forget(task.uid, task.attempt)
             await anyio.to_thread.run_sync(through_hub.clean_up, self._config)
         images = tuple(
-            ImageResult(image=one.image, status=FAILED, reason=outcome.reason) if one.status == PULLING else one
-            for one in self._results()
+            ImageResult(image=result.image, status=FAILED, reason=outcome.reason)
+            if result.status == PULLING
+            else result
+            for result in self._results()
         )
         return replace(step_done(task, outcome), images=images)
 
     async def _check(self) -> Outcome:
-        found = await anyio.to_thread.run_sync(endpoint.find, self._config)
-        places = await Cri(found.socket, found.origin).file_systems()
+        runtime = await anyio.to_thread.run_sync(endpoint.find, self._config)
+        places = await Cri(runtime.socket, runtime.origin).file_systems()
         failure = await anyio.to_thread.run_sync(_check_resources, self._config, self._task.spec.check_items, places)
         return Outcome(False, failure.code, failure.reason) if failure else Outcome()
 
     async def _pull(self) -> Outcome:
-        found = await anyio.to_thread.run_sync(endpoint.find, self._config)
+        runtime = await anyio.to_thread.run_sync(endpoint.find, self._config)
         timeout = self._task.spec.timeout_seconds
-        self._puller = Puller(self._config, found, self._work, timeout, self._wait, self._report, self._downloaded)
+        self._puller = Puller(self._config, runtime, self._work, timeout, self._wait, self._report, self._downloaded)
         await self._puller.run()
         results = self._results()
-        failed = [one for one in results if one.status == FAILED]
+        failed = [result for result in results if result.status == FAILED]
         if failed:
             raise RejectedError(f"{len(failed)} of {len(results)} images failed; {failed[0].image}: {failed[0].reason}")
         return Outcome()

@@ -139,7 +139,7 @@ class Puller:
                 group.cancel_scope.cancel()
             if not problems[-1]:
                 return
-        raise RejectedError("; ".join(shortened(one, MAX_REASON // len(problems) - 2) for one in problems))
+        raise RejectedError("; ".join(shortened(problem, MAX_REASON // len(problems) - 2) for problem in problems))
 
     async def _try(self, way: _Way, image: PodImage, label: str) -> str:
         """Return why the image did not arrive this way, or an empty string."""
@@ -201,7 +201,7 @@ class Puller:
         except RejectedError as error:
             return sanitised(f"not pinned: {error.reason}")
         for _ in range(math.ceil(self._pin_timeout / _POLL)):
-            if (found := await self._cri.image(image.name)) and found.pinned:
+            if (present := await self._cri.image(image.name)) and present.pinned:
                 return ""
             await anyio.sleep(_POLL)
         self._pin_timeout = _PIN_TIMEOUT / 10

@@ -56,10 +56,10 @@ async def load(
         image=image.repository.name, version="", tag=image.reference, pin=image.digest, architecture=host_architecture()
     )
     work = work_directory(config)
-    found = await resolve(request, sources, access=access, limits=_LIMITS, signers=signers)
-    await anyio.to_thread.run_sync(_prepare, config, unpacked_in, found.size)
+    resolved = await resolve(request, sources, access=access, limits=_LIMITS, signers=signers)
+    await anyio.to_thread.run_sync(_prepare, config, unpacked_in, resolved.size)
     archive = work / "image.tar"
-    names = (image.name, f"{image.repository.name}@{found.index_digest or found.manifest_digest}")
+    names = (image.name, f"{image.repository.name}@{resolved.index_digest or resolved.manifest_digest}")
     await save(request, archive, sources, work / "layers", access=access, limits=_LIMITS, signers=signers, names=names)
     ctr = await anyio.to_thread.run_sync(containerd.ctr_at, Path(config.root), endpoint.socket, endpoint.data_dir)
     snapshotter = f"--snapshotter={unpacked_in.name.removeprefix(_SNAPSHOTTER)}"

@@ -81,8 +81,8 @@ class RebootWorkflow(Part):
     def _prepare(self) -> None:
         if self._gives_up:
             raise RejectedError("keadm was interrupted repeatedly, and the host was not rebooted")
-        if found := reboots.obstacle(self.host):
-            raise reboots.BlockedError(found)
+        if obstacle := reboots.obstacle(self.host):
+            raise reboots.BlockedError(obstacle)
         for host in self._targets.values():  # This raises where `is_healthy` would take the service for stopped.
             host.services.status(host.service)
         healthy = tuple(name for name, host in self._targets.items() if host.is_healthy())
@@ -125,7 +125,10 @@ class RebootWorkflow(Part):
         config = self.host.config
         targets = Targets(self.host.config)
         settings = {name: targets.settings(name) for name in targets.names()}
-        hosts = {name: self.host if one == config else Host(one) for name, one in settings.items()}
+        hosts = {
+            name: self.host if target_config == config else Host(target_config)
+            for name, target_config in settings.items()
+        }
         return {name: host for name, host in hosts.items() if host.is_installed()}
 
     def _verify(self) -> None:

@@ -131,8 +131,8 @@ class DockerImages:
         body = read_all(self._files.find("manifest.json"), self._limits.document)
         for image in decode(_SAVED, body, f"manifest.json of {self.name}"):
             for name in image.repo_tags or ():
-                repository, _, found = name.rpartition(":")
-                if found == tag and parse_repository(repository) == self._repository:
+                repository, _, saved_tag = name.rpartition(":")
+                if saved_tag == tag and parse_repository(repository) == self._repository:
                     return image
         raise ImageNotFoundError(f"{self.name} has no {self._repository.name}:{tag}.")
 

@@ -24,12 +24,12 @@ def stores(root: Path, data_dir: str = "") -> Iterator[StoreSource]:
     """Yield the content store of each runtime that is installed. `data_dir` is that of the target. Blocks."""
     files = RuntimeFiles(root)
     own = containerd_config.load(files, files.below(containerd_config.CONFIG))
-    found: list[tuple[str, tuple[str, ...], str]] = [(own.root, ("ctr",), own.socket)]
+    candidates: list[tuple[str, tuple[str, ...], str]] = [(own.root, ("ctr",), own.socket)]
     for program in rancher.PROGRAMS:
         for data in rancher.data_directories(files, program, data_dir):
             ctr = ("k3s", "ctr") if program == "k3s" else (str(files.below(data) / "bin/ctr"),)
-            found.append((f"{data}/agent/containerd", ctr, _K3S_SOCKET))
-    for data, command, socket in found:
+            candidates.append((f"{data}/agent/containerd", ctr, _K3S_SOCKET))
+    for data, command, socket in candidates:
         directory = files.below(data) / _CONTENT
         try:
             if directory.is_dir():
@@ -75,7 +75,7 @@ class StoreImages(LayoutImages):
 
     def _entry(self, tag: str) -> Descriptor:
         name = f"{self._repository.name}:{tag}"
-        if (found := _listed(self._ctr, name)) is None:
+        if (listed := _listed(self._ctr, name)) is None:
             raise ImageNotFoundError(f"{self.name} has no {name}.")
-        media_type, digest = found
+        media_type, digest = listed
         return Descriptor(media_type, digest, self._files.find(f"blobs/{digest.replace(':', '/')}").size)

@@ -19,10 +19,10 @@ _MAX_WINDOW: Final = 1 << 27
 class Measured:
     """A stream wrapper that computes the digest of the data read and enforces a size limit."""
 
-    def __init__(self, read: Read, limit: int, what: str, checkpoint: Callable[[], None]) -> None:
+    def __init__(self, read: Read, limit: int, subject: str, checkpoint: Callable[[], None]) -> None:
         self._read = read
         self._limit = limit
-        self._what = what
+        self._subject = subject
         self._checkpoint = checkpoint
         self._hash = hashlib.sha256()
         self.size = 0
@@ -32,7 +32,7 @@ class Measured:
         self._hash.update(data)
         self.size += len(data)
         if self.size > self._limit:
-            raise RejectedError(f"{self._what} has more than the {self._limit:,} bytes that are allowed.")
+            raise RejectedError(f"{self._subject} has more than the {self._limit:,} bytes that are allowed.")
         if len(data) > CHECKPOINT_INTERVAL:
             self._checkpoint()
         return data
@@ -43,9 +43,9 @@ class Measured:
             pass
 
     def check(self, digest: str) -> None:
-        found = f"sha256:{self._hash.hexdigest()}"
-        if found != digest:
-            raise RejectedError(f"{self._what} has the digest {found}, not {digest} as its image says.")
+        actual = f"sha256:{self._hash.hexdigest()}"
+        if actual != digest:
+            raise RejectedError(f"{self._subject} has the digest {actual}, not {digest} as its image says.")
 
 
 CHECKPOINT_INTERVAL: Final = 4096

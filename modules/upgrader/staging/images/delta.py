@@ -115,5 +115,7 @@ def write_delta(delta: Delta, config: Descriptor) -> bytes:
 
 def best_patch(patches: Sequence[Patch], diff_id: str, layer: Descriptor, present: set[str]) -> Patch | None:
     """Return the smallest patch for a layer whose base files are all present, unless the layer itself is smaller."""
-    usable = (one for one in patches if one.diff_id == diff_id and present.issuperset(one.bases))
-    return min((one for one in usable if one.blob.size < layer.size), key=lambda one: one.blob.size, default=None)
+    usable = (patch for patch in patches if patch.diff_id == diff_id and present.issuperset(patch.bases))
+    return min(
+        (patch for patch in usable if patch.blob.size < layer.size), key=lambda patch: patch.blob.size, default=None
+    )

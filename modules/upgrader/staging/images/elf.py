@@ -50,8 +50,8 @@ def machine(header: bytes) -> Machine | None:
 
 def architecture_in(header: bytes) -> str | None:
     """Return the OCI architecture, without a variant, or None if the file is not an ELF executable."""
-    found = machine(header)
-    return found and _name(found)
+    built_for = machine(header)
+    return built_for and _name(built_for)
 
 
 def check_elf(header: bytes, path: str, architecture: str) -> None:
@@ -59,25 +59,25 @@ def check_elf(header: bytes, path: str, architecture: str) -> None:
     wanted = _MACHINES.get(architecture.partition("/")[0])
     if wanted is None:
         raise RejectedError(f"Programs for {architecture} cannot be recognised; set this file's check to 'any'.")
-    found = machine(header)
-    if found is None:
+    built_for = machine(header)
+    if built_for is None:
         raise RejectedError(f"{path} in the image is not an ELF executable; it cannot run on this host.")
-    if found != wanted:
-        raise RejectedError(f"{path} in the image is built for {_name(found)}, this host is {architecture}.")
+    if built_for != wanted:
+        raise RejectedError(f"{path} in the image is built for {_name(built_for)}, this host is {architecture}.")
 
 
 def host_architecture(shell: Path = Path("/bin/sh")) -> str:
     """Return the OCI architecture of this host's programs. A 64-bit kernel may run a 32-bit distribution."""
-    found = None
+    built_for = None
     with contextlib.suppress(OSError), shell.open("rb") as file:
-        found = machine(file.read(HEADER_SIZE))
-    if found not in _MACHINES.values() or found is None:
+        built_for = machine(file.read(HEADER_SIZE))
+    if built_for not in _MACHINES.values() or built_for is None:
         return architecture_of(platform.machine())
-    if found == _MACHINES["arm"]:
+    if built_for == _MACHINES["arm"]:
         return "arm/v6" if platform.machine() == "armv6l" else "arm/v7"
-    return _name(found)
+    return _name(built_for)
 
 
-def _name(found: Machine) -> str:
-    known = (name for name, machine_ in _MACHINES.items() if machine_ == found)
-    return next(known, f"ELF machine {found.number} ({found.bits} bit, {found.order}-endian)")
+def _name(built_for: Machine) -> str:
+    known = (name for name, machine_ in _MACHINES.items() if machine_ == built_for)
+    return next(known, f"ELF machine {built_for.number} ({built_for.bits} bit, {built_for.order}-endian)")

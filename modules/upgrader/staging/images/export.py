@@ -36,7 +36,7 @@ def write_archive(
     saved = {
         "Config": _path(content_digest(config)),
         "RepoTags": [name for name in names if "@" not in name],
-        "Layers": [_path(one.digest) for one in layers],
+        "Layers": [_path(layer.digest) for layer in layers],
     }
     small = {
         "manifest.json": msgspec.json.encode([saved]),

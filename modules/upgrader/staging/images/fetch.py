@@ -113,10 +113,10 @@ async def fetch(
 
     async def download(starts: Sequence[Path]) -> _Downloaded:
         async def use(images: Images) -> _Downloaded:
-            found = await _accepted(images, request, limits, signers)
-            source = LayerSource(images, found, work, stores, access, limits)
+            accepted = await _accepted(images, request, limits, signers)
+            source = LayerSource(images, accepted, work, stores, access, limits)
             layers = await source.layers(starts, whole=any(file.directory for file in wanted))
-            return _Downloaded(found, layers, images.received, source.delta)
+            return _Downloaded(accepted, layers, images.received, source.delta)
 
         return await _first(request, sources, access, limits, use)
 
@@ -159,13 +159,13 @@ async def save(
     stores = [StoreImages(source, repository, limits) for source in sources if isinstance(source, StoreSource)]
 
     async def use(images: Images) -> Resolved:
-        found = await _accepted(images, request, limits, signers)
-        documents = *(found.indexes if names else ()), found.body, await images.small(found.manifest.config)
-        layers = await LayerSource(images, found, work, stores, access, limits).layers((), whole=True)
-        named = names or [found.image.reference]
+        accepted = await _accepted(images, request, limits, signers)
+        documents = *(accepted.indexes if names else ()), accepted.body, await images.small(accepted.manifest.config)
+        layers = await LayerSource(images, accepted, work, stores, access, limits).layers((), whole=True)
+        named = names or [accepted.image.reference]
         cancelled = anyio.from_thread.check_cancelled
         await anyio.to_thread.run_sync(write_archive, to, named, documents, layers, cancelled)
-        return found.image
+        return accepted.image
 
     try:
         image = await _first(request, sources, access, limits, use)
@@ -195,10 +195,10 @@ async def _download_and_place(
 
 async def _accepted(images: Images, request: ImageRequest, limits: Limits, signers: Sequence[Signers]) -> Found:
     """Resolve the request at one source, and check the signatures that are required."""
-    found = await resolve_image(images, request, limits)
+    resolved = await resolve_image(images, request, limits)
     if not signers:
-        return found
-    return replace(found, image=replace(found.image, evidence=await verified(images, request, found, signers)))
+        return resolved
+    return replace(resolved, image=replace(resolved.image, evidence=await verified(images, request, resolved, signers)))
 
 
 async def _first(
@@ -259,10 +259,14 @@ def _final(
     """Return the error for a host that the hub refuses and that reaches no registry. Waiting would only hold a slot."""
     if refusal is None or isinstance(refusal, SignatureError):  # For a signature, the hub has asked the registry.
         return refusal
-    if access.reached or not all(isinstance(one, RejectedError | RegistryUnreachableError) for one in problems):
+    if access.reached or not all(isinstance(problem, RejectedError | RegistryUnreachableError) for problem in problems):
         return None
-    is_alone = all(isinstance(one, RejectedError) for one in problems)
-    return None if is_alone else HubRefusedError(" ".join(dict.fromkeys(one.reason for one in (refusal, *problems))))
+    is_alone = all(isinstance(problem, RejectedError) for problem in problems)
+    return (
+        None
+        if is_alone
+        else HubRefusedError(" ".join(dict.fromkeys(problem.reason for problem in (refusal, *problems))))
+    )
 
 
 def _serves(source: RegistrySource, repository: Repository, request: ImageRequest, access: Access) -> bool:

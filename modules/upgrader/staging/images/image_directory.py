@@ -26,7 +26,7 @@ class _Saved(Struct, rename="pascal"):
 def image_names(directory: Path) -> Iterator[str]:
     """Yield the full name of each image. A compressed archive has to be read to its end, so small files come first."""
     archives = [path for path in directory.rglob("[!.]*") if path.name.lower().endswith(_SUFFIXES) and path.is_file()]
-    for path in sorted(archives, key=lambda one: (one.suffix != ".tar", one.stat().st_size)):
+    for path in sorted(archives, key=lambda archive: (archive.suffix != ".tar", archive.stat().st_size)):
         for name in _listed(path):
             with contextlib.suppress(RejectedError):
                 yield parse_tagged(name).name

@@ -167,12 +167,12 @@ def fallback(reason: str) -> DeltaUse:
 
 
 def _by_digest(files: Sequence[Path]) -> dict[str, Path]:
-    found = {}
+    by_digest = {}
     for file in files:
         with contextlib.suppress(OSError):
             if file.is_file():
-                found[digest_of(file)] = file
-    return found
+                by_digest[digest_of(file)] = file
+    return by_digest
 
 
 def _mb(size: int) -> str:

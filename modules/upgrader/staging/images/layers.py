@@ -97,12 +97,12 @@ class Tree:
         if node.kind == "missing":
             raise RejectedError(f"{way} is a hard link to {_shown(node.target)}, which does not exist.")
         if node.kind != "file":
-            what = {
+            descriptions = {
                 "directory": "a directory",
                 "sparse": "a sparse file",
                 "special": "a device, pipe or unknown file type",
             }
-            raise RejectedError(f"{way} is {what.get(node.kind, node.kind)}, not a regular file.")
+            raise RejectedError(f"{way} is {descriptions.get(node.kind, node.kind)}, not a regular file.")
         if node.size > self._limits.file:
             raise RejectedError(f"{way} has {node.size:,} bytes, more than the {self._limits.file:,} that are allowed.")
         return node

@@ -87,28 +87,28 @@ class LayoutImages:
     def _entry(self, tag: str) -> Descriptor:
         entries = self._entries()
         named = [entry for entry in entries if fit(entry.annotations, self._repository, tag) == "name"]
-        found = named or [entry for entry in entries if fit(entry.annotations, self._repository, tag) == "tag"]
-        if not found:
+        matching = named or [entry for entry in entries if fit(entry.annotations, self._repository, tag) == "tag"]
+        if not matching:
             raise ImageNotFoundError(f"{self.name} has no {self._repository.name}:{tag}.")
-        if len({entry.digest for entry in found}) > 1:
+        if len({entry.digest for entry in matching}) > 1:
             raise RejectedError(f"{self.name} has several images under the name {self._repository.name}:{tag}.")
-        return found[0]
+        return matching[0]
 
     def _small(self, blob: Descriptor) -> bytes:
-        body = read_all(self._found(blob), self._limits.document)
+        body = read_all(self._blob_extent(blob), self._limits.document)
         if content_digest(body) != blob.digest:
             raise RejectedError(f"{self.name} holds a file that does not have its digest {blob.digest}.")
         return body
 
     def _layer(self, blob: Descriptor) -> Extent:
-        extent = self._found(blob)
+        extent = self._blob_extent(blob)
         with open_extent(extent) as read:
             measured = Measured(read, blob.size, "A layer of the image", anyio.from_thread.check_cancelled)
             measured.drain()
         measured.check(blob.digest)
         return extent
 
-    def _found(self, blob: Descriptor) -> Extent:
+    def _blob_extent(self, blob: Descriptor) -> Extent:
         extent = self._files.find(_blob_name(blob.digest))
         if extent.size != blob.size:
             raise RejectedError(f"{self.name} holds {extent.size:,} bytes where the manifest names {blob.size:,}.")

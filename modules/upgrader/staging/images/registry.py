@@ -92,8 +92,8 @@ class RegistryImages:
         async with self._http.get(f"blobs/{blob.digest}", {}) as response:
             body = await registry.read_bounded(response, self._limits.document)
         if len(body) != blob.size or content_digest(body) != blob.digest:
-            what = "a configuration" if blob.media_type in CONFIG_TYPES else "a blob"
-            raise RejectedError(f"{self.name} returned {what} that is not the one its manifest names.")
+            subject = "a configuration" if blob.media_type in CONFIG_TYPES else "a blob"
+            raise RejectedError(f"{self.name} returned {subject} that is not the one its manifest names.")
         return body
 
     async def layer(self, blob: Descriptor, work: Path) -> Extent:
@@ -160,8 +160,8 @@ def _continues(response: "httpx.Response", offset: int) -> bool:
     """Return whether the response resumes at `offset`. A server may answer a range request with the whole blob."""
     if response.status_code != 206:
         return False
-    found = _CONTENT_RANGE.fullmatch(response.headers.get("content-range", ""))
-    if not found or int(found[1]) != offset:
+    content_range = _CONTENT_RANGE.fullmatch(response.headers.get("content-range", ""))
+    if not content_range or int(content_range[1]) != offset:
         raise RegistryUnavailableError("The registry returned a different range of a layer than was requested.")
     return True
 

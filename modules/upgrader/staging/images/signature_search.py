@@ -62,9 +62,9 @@ async def verified(images: Images, request: ImageRequest, found: Found, required
     digest = found.image.manifest_digest
     refused = f"{images.name} cannot supply a signed {found.image.reference}"
     if digest is None or isinstance(images, StoreImages):
-        what = "'docker save'" if digest is None else "containerd"
+        store = "'docker save'" if digest is None else "containerd"
         raise SignatureError(
-            f"{refused}: {what} keeps no signatures, and {required[0].setting} requires one. Use a registry, the hub,"
+            f"{refused}: {store} keeps no signatures, and {required[0].setting} requires one. Use a registry, the hub,"
             " an OCI layout or an OCI archive."
         )
     search = _Search(images)
@@ -112,7 +112,7 @@ class _Search:
 
     async def _listed(self, entries: Sequence[Descriptor]) -> None:
         # cosign 3.0 lists its bundles under a wrong artifact type, so only the manifest itself tells what it is.
-        likely = [one for one in entries if one.media_type in MANIFEST_TYPES and not _is_attestation(one)]
+        likely = [entry for entry in entries if entry.media_type in MANIFEST_TYPES and not _is_attestation(entry)]
         likely.sort(key=_looks_like_signature)  # Other attachments must not crowd a signature out.
         for entry in likely[-_MAX_REFERRERS:]:
             with self._noting():
@@ -142,7 +142,7 @@ class _Search:
 
 
 def _looks_like_signature(entry: Descriptor) -> bool:
-    return _PREDICATE in (entry.annotations or {}) or any(word in (entry.artifact_type or "") for word in _MAKERS)
+    return _PREDICATE in (entry.annotations or {}) or any(maker in (entry.artifact_type or "") for maker in _MAKERS)
 
 
 def _is_attestation(entry: Descriptor) -> bool:
@@ -158,4 +158,4 @@ def _signatures(layer: Descriptor, body: bytes) -> list[Signature]:
     envelope = decode(_BUNDLES, body, "Its bundle").dsse_envelope
     if envelope is None or envelope.payload_type != IN_TOTO:
         return []
-    return [Signature("bundle", envelope.payload, one.sig) for one in envelope.signatures[:8]]
+    return [Signature("bundle", envelope.payload, signature.sig) for signature in envelope.signatures[:8]]

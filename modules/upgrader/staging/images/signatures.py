@@ -64,8 +64,10 @@ def check_signed(evidence: Evidence, manifest_digest: str, required: Sequence[Si
     """Require a signature for this manifest from each set of keys. Raises SignatureError, which holds a clause."""
     covering = _covering(evidence.indexes, manifest_digest)
     for signers in required:
-        trusted = [one for one in evidence.signatures if any(_verifies(key, one) for key in signers.keys)]
-        signed = {digest for one in trusted for digest in _subjects(one)}
+        trusted = [
+            signature for signature in evidence.signatures if any(_verifies(key, signature) for key in signers.keys)
+        ]
+        signed = {digest for signature in trusted for digest in _subjects(signature)}
         if signed & covering:
             continue
         if signed:
@@ -149,5 +151,5 @@ def _subjects(signature: Signature) -> list[str]:
         statement = msgspec.json.decode(signature.payload, type=_Statement)
     except (msgspec.DecodeError, UnicodeDecodeError, RecursionError):
         return []
-    digests = [f"sha256:{one.digest['sha256']}" for one in statement.subject if "sha256" in one.digest]
+    digests = [f"sha256:{subject.digest['sha256']}" for subject in statement.subject if "sha256" in subject.digest]
     return digests if statement.predicate_type == SIGN_PREDICATE else []

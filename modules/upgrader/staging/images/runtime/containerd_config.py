@@ -64,20 +64,25 @@ def load(files: RuntimeFiles, main: Path) -> Settings:
     registry: dict[str, Any] = {}
     queue = [main]
     for path in queue:
-        if found := files.read(path, _parse):
-            root = found.root or root
-            socket = found.socket() or socket
-            registry = _merged(registry, found.registry())
-            queue += [one for name in found.imports for one in _imported(files, path, name) if one not in queue]
+        if parsed := files.read(path, _parse):
+            root = parsed.root or root
+            socket = parsed.socket() or socket
+            registry = _merged(registry, parsed.registry())
+            queue += [
+                imported
+                for name in parsed.imports
+                for imported in _imported(files, path, name)
+                if imported not in queue
+            ]
     registries = msgspec.convert(registry, Registries)
     registries.tidy(files, main)
     return Settings(root, socket, registries)
 
 
 def _parse(data: bytes) -> _File:
-    found = msgspec.convert(load_toml(data), _File)
-    msgspec.convert(found.registry(), Registries)  # An error then names the file that has it.
-    return found
+    parsed = msgspec.convert(load_toml(data), _File)
+    msgspec.convert(parsed.registry(), Registries)  # An error then names the file that has it.
+    return parsed
 
 
 def _imported(files: RuntimeFiles, parent: Path, name: str) -> list[Path]:
@@ -99,14 +104,14 @@ def route(files: RuntimeFiles, main: Path, repository: Repository) -> Route | No
     settings = load(files, main).registries
     if settings.config_path or not settings.mirrors:
         roots = [files.below(path) for path in (settings.config_path or _DEFAULT_PATH).split(":") if path]
-        if found := hosts_directory.route(files, roots, repository, settings):
-            return found
+        if from_directory := hosts_directory.route(files, roots, repository, settings):
+            return from_directory
     mirror = settings.mirrors.get(repository.host) or settings.mirrors.get("*") or Mirror()
     mirrors = [_mirror(url, repository, settings) for url in mirror.endpoint]
     own = settings.config_of(repository.address)
     if not mirrors and own == HostConfig() and not settings.headers:
         return None
-    is_listed = any(not one.host for one in mirrors)
+    is_listed = any(not mirror.host for mirror in mirrors)
     return Route(mirrors, [] if is_listed else [origin_of(repository, settings, (own.tls or TlsFiles()).tls())])
 
 

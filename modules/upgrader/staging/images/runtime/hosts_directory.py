@@ -36,7 +36,7 @@ class _Host(Struct):
     host: "dict[str, _Host]" = {}
 
     def __post_init__(self) -> None:
-        self.capabilities = tuple(one.lower() for one in self.capabilities) or _CAPABILITIES
+        self.capabilities = tuple(capability.lower() for capability in self.capabilities) or _CAPABILITIES
         if unknown := set(self.capabilities) - set(_CAPABILITIES):
             raise InvalidError(f"{min(unknown)!r} is not a capability")
         for url in filter(None, (self.server, *self.host)):
@@ -47,17 +47,21 @@ def route(files: RuntimeFiles, roots: Sequence[Path], repository: Repository, se
     """Return the route that the first of the roots has for the repository, or None if none has one."""
     names = (re.sub(r":(\d+)$", r"_\1_", repository.host), repository.host, "_default")
     candidates = (root / name for root in roots for name in names)
-    directory = next((one for one in candidates if os.path.isdir(one)), None)  # noqa: PTH112 - it never raises
+    directory = next((candidate for candidate in candidates if os.path.isdir(candidate)), None)  # noqa: PTH112 - it never raises
     if directory is None:
         return None
     top = files.read(directory / "hosts.toml", _parse) or _certificates(directory)
 
     def sources(url: str, host: _Host) -> list[RegistrySource]:
         path = rewritten(repository.path, host.rewrite, files.note)
-        found = (_source(url, host, tls, repository, settings) for tls in _tls_choices(host, directory))
-        return [replace(one, path=path) if host.rewrite else one for one in found if "pull" in host.capabilities]
+        candidates = (_source(url, host, tls, repository, settings) for tls in _tls_choices(host, directory))
+        return [
+            replace(source, path=path) if host.rewrite else source
+            for source in candidates
+            if "pull" in host.capabilities
+        ]
 
-    return Route([one for url, host in top.host.items() for one in sources(url, host)], sources(top.server, top))
+    return Route([source for url, host in top.host.items() for source in sources(url, host)], sources(top.server, top))
 
 
 def _parse(data: bytes) -> _Host | None:
@@ -66,9 +70,9 @@ def _parse(data: bytes) -> _Host | None:
 
 def _certificates(directory: Path) -> _Host:
     """Describe Docker's layout: `*.crt` are authorities, and `*.cert` with `*.key` are client certificates."""
-    pairs = ((one, one.with_suffix(".key")) for one in sorted(directory.glob("*.cert")))
+    pairs = ((file, file.with_suffix(".key")) for file in sorted(directory.glob("*.cert")))
     return _Host(
-        ca=tuple(one.name for one in sorted(directory.glob("*.crt"))),
+        ca=tuple(file.name for file in sorted(directory.glob("*.crt"))),
         client=tuple((certificate.name, key.name if key.exists() else "") for certificate, key in pairs),
     )
 

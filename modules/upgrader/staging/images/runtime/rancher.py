@@ -41,12 +41,14 @@ def route(files: RuntimeFiles, program: str, repository: Repository, data_dir: s
     settings = files.read(path, parse_registries) or Registries()
     settings.tidy(files, path)
     for name in (repository.host, "*"):
-        if found := _route(files, settings, name, repository):
+        if configured := _route(files, settings, name, repository):
             is_closed = name in settings.mirrors and is_true(options.get("disable-default-registry-endpoint"))
-            return replace(found, origins=[]) if is_closed else found
+            return replace(configured, origins=[]) if is_closed else configured
     # The generated files also have what was given by a flag, by a template or by hand.
-    generated = (f"{one}/agent/etc/containerd/config.toml" for one in data_directories(files, program, data_dir))
-    config = next((one for one in map(files.below, generated) if os.path.exists(one)), None)  # noqa: PTH110
+    generated = (
+        f"{directory}/agent/etc/containerd/config.toml" for directory in data_directories(files, program, data_dir)
+    )
+    config = next((path for path in map(files.below, generated) if os.path.exists(path)), None)  # noqa: PTH110
     return containerd_config.route(files, config, repository) if config else None
 
 
@@ -67,7 +69,7 @@ def _route(files: RuntimeFiles, settings: Registries, name: str, repository: Rep
         origin_of(repository, settings, tls) if name == "*" else _endpoint(repository.address, repository, settings)
     )
     is_listed = bool(mirrors) and mirrors[-1] == origin
-    mirrors = [replace(one, path=path) if mirror.rewrite else one for one in mirrors]
+    mirrors = [replace(source, path=path) if mirror.rewrite else source for source in mirrors]
     return Route(mirrors, [] if is_listed else [origin])
 
 

@@ -44,13 +44,13 @@ def replace_all(pattern: str, text: str, replacement: str) -> str:
     return result + text[copied:]
 
 
-def _translated(found: re.Match[str]) -> str:
-    if found[1] is not None:
-        return re.escape(found[1])
-    return _CLASSES[found[2]] if found[2] else {r"\z": r"\Z", "(?<": "(?P<"}.get(found[0], found[0])
+def _translated(match: re.Match[str]) -> str:
+    if match[1] is not None:
+        return re.escape(match[1])
+    return _CLASSES[match[2]] if match[2] else {r"\z": r"\Z", "(?<": "(?P<"}.get(match[0], match[0])
 
 
 def _expanded(replacement: str, match: re.Match[str]) -> str:
     """Fill in `$1`, `${1}` and `$name`. A name is as long as possible, and an unknown one stands for nothing."""
     groups = {str(number): match[number] for number in range(match.re.groups + 1)} | match.groupdict()
-    return _REFERENCE.sub(lambda found: found[1] or groups.get(found[2] or found[3]) or "", replacement)
+    return _REFERENCE.sub(lambda reference: reference[1] or groups.get(reference[2] or reference[3]) or "", replacement)

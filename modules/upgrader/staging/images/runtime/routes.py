@@ -55,8 +55,8 @@ class HostConfig(Struct):
 
     def login(self) -> Credentials | None:
         """Return the credentials, if it has any. Raises ValueError if they are malformed."""
-        found = self.auth.credentials() if self.auth else None
-        return found if found and found.is_complete else None
+        credentials = self.auth.credentials() if self.auth else None
+        return credentials if credentials and credentials.is_complete else None
 
 
 class Registries(Struct):
@@ -77,7 +77,7 @@ class Registries(Struct):
                     split(endpoint, "https")
                 except InvalidError as error:
                     files.note(f"{path}: {error}; it is ignored.")
-                    mirror.endpoint = tuple(one for one in mirror.endpoint if one != endpoint)
+                    mirror.endpoint = tuple(url for url in mirror.endpoint if url != endpoint)
         for url, login in self.auths.items():
             address = url.rpartition("://")[2].partition("/")[0]
             self.configs[address] = HostConfig(login, self.config_of(address).tls)
