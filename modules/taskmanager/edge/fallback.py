@@ -9,13 +9,13 @@ from modules.taskmanager.edge.state import Decision, Moment, Record
 from modules.taskmanager.edge.state_machine import REPLACING_STEPS, end, with_result
 
 
-def encoding_problem(value: object) -> str:
-    """Return why the value cannot be encoded as JSON, or an empty string if it can."""
+def encoding_problem(value: object) -> str | None:
+    """Return why the value cannot be encoded as JSON, or None if it can."""
     try:
         msgspec.json.encode(value)
     except (TypeError, ValueError, OverflowError, msgspec.EncodeError) as error:
         return str(error) or type(error).__name__
-    return ""
+    return None
 
 
 def without_unencodable(before: Record, decision: Decision, problem: str, now: Moment) -> Decision:

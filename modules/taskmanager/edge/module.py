@@ -153,10 +153,10 @@ class EdgeTaskManager:
             seconds = min(self._config.save_retry_interval, seconds if seconds is not None else math.inf)
         self._timer_at = None if seconds is None else self._now().uptime + seconds
 
-    def _save(self, record: Record) -> str:
+    def _save(self, record: Record) -> str | None:
         """Save the record if it has changed. Return the error if that fails."""
         if record == self._saved:
-            return ""
+            return None
         try:
             self._journal.save(RECORD, stamped(record))
         except OSError as error:
@@ -167,7 +167,7 @@ class EdgeTaskManager:
             return problem
         self._saved = record
         self.warning = ""
-        return ""
+        return None
 
     def _discard_stale(self, record: Record) -> None:
         """Delete a saved record whose attempt has ended early, so that a restart does not go on to upgrade the host."""

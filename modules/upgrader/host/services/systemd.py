@@ -290,8 +290,8 @@ class SystemdServices:
         if not self._ended_at_once(service):
             raise UnavailableError(self._why(service, error.reason)) from error
 
-    def _start_timed_out(self, service: Service) -> str:
-        """Describe a start that exceeded the unit's own timeout, or return an empty string."""
+    def _start_timed_out(self, service: Service) -> str | None:
+        """Describe a start that exceeded the unit's own timeout, or return None."""
         with contextlib.suppress(UnavailableError):
             shown = _properties(_show("Result,TimeoutStartUSec", service))
             if shown.get("Result") == "timeout":
@@ -299,7 +299,7 @@ class SystemdServices:
                     f"{unit_name(service)} timed out: not ready after {shown.get('TimeoutStartUSec')} (TimeoutStartSec)"
                 )
                 return with_last_log_line(text, self.log_tail(service, _LOG_LINES))
-        return ""
+        return None
 
     def _ended_at_once(self, service: Service) -> bool:
         """Return whether the binary was executed and has already exited, which callers learn from the status."""

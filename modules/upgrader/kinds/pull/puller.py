@@ -102,12 +102,12 @@ class Puller:
         except _ERRORS as error:
             return ImageResult(image=written, status=FAILED, reason=sanitised(describe_error(error)))
 
-    async def _platform_problem(self, image: PodImage) -> str:
+    async def _platform_problem(self, image: PodImage) -> str | None:
         """A runtime chooses by platform from an index, but takes a single manifest whatever it is built for."""
         built = await self._cri.platform(image.name)
         own = architecture_of(platform.machine())
         if not built.architecture or can_run(built, own):
-            return ""
+            return None
         name = "/".join(filter(None, (built.os, built.architecture, built.variant)))
         return f"it is built for {name}, and this node is linux/{own}; publish it for this node's platform too"
 
@@ -135,18 +135,19 @@ class Puller:
         for way in ways:
             async with anyio.create_task_group() as group:
                 group.start_soon(self._keep_reporting, label)
-                problems.append(await self._try(way, image, label))
+                problem = await self._try(way, image, label)
                 group.cancel_scope.cancel()
-            if not problems[-1]:
+            if problem is None:
                 return
+            problems.append(problem)
         raise RejectedError("; ".join(shortened(problem, MAX_REASON // len(problems) - 2) for problem in problems))
 
-    async def _try(self, way: _Way, image: PodImage, label: str) -> str:
-        """Return why the image did not arrive this way, or an empty string."""
+    async def _try(self, way: _Way, image: PodImage, label: str) -> str | None:
+        """Return why the image did not arrive this way, or None."""
         try:
             with anyio.move_on_after(self._timeout) as scope:
                 await way(image, label, scope)
-                return ""
+                return None
         except _ERRORS as error:
             return without_secrets(one_line(_REPEATED_NAME.sub("", describe_error(error)))) or "no reason was given"
         return f"stopped after {self._timeout:g} s; raise timeoutSeconds if the link is slow"
@@ -192,8 +193,8 @@ class Puller:
             await anyio.sleep(_POLL)
         self._only_at_hub.add(image.repository.host)
 
-    async def _pin(self, image: PodImage) -> str:
-        """Pin the image, and return an empty string once the kubelet can see that. Otherwise say why it cannot."""
+    async def _pin(self, image: PodImage) -> str | None:
+        """Pin the image, and return None once the kubelet can see that. Otherwise say why it cannot."""
         try:
             await self._cri.label_as_pinned(image.name)
         except UnsupportedError:
@@ -202,7 +203,7 @@ class Puller:
             return sanitised(f"not pinned: {error.reason}")
         for _ in range(math.ceil(self._pin_timeout / _POLL)):
             if (present := await self._cri.image(image.name)) and present.pinned:
-                return ""
+                return None
             await anyio.sleep(_POLL)
         self._pin_timeout = _PIN_TIMEOUT / 10
         return "not pinned: this containerd ignores the label that pins an image; upgrade it to 1.7 or later"
