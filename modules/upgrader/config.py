@@ -277,7 +277,10 @@ def _package_problems(target: Target | NamedTarget) -> Iterator[tuple[str, str]]
 
 
 def _companion_problems(target: Target | NamedTarget) -> Iterator[tuple[str, str]]:
-    """The program and its companions are staged in one directory, together with some files of Beehive."""
+    """Yield a problem for each companion whose path is invalid or whose name is taken.
+
+    Names must be unique, because the program, its companions and some files of Beehive are staged in one directory.
+    """
     program = PurePosixPath(target.link).parent if target.link else PurePosixPath(target.executable or "")
     taken = {program.name, "manifest.json", "keadm", ".images"}
     for path in map(PurePosixPath, target.companions or ()):

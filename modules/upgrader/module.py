@@ -182,7 +182,7 @@ class Upgrader:
             self._endpoint.publish(self._described)
 
     async def _remember(self, mirror: HubMirror | None) -> None:
-        """Store what the hub has announced before the next message, which may begin a download."""
+        """Store the hub's mirror address now, because the next message may begin a download."""
         try:
             await anyio.to_thread.run_sync(hub_mirror.remember, self._config, mirror)
         except OSError as error:

@@ -75,7 +75,10 @@ def without_values(text: str, values: Iterable[str]) -> str:
 
 
 def _is_path(value: str) -> bool:
-    """A key in base64 can begin with a slash too, but not with the name of a directory."""
+    """Return whether the value is an absolute path whose first directory exists on this host.
+
+    A key in base64 can begin with a slash too, but not with the name of a directory.
+    """
     root, top, *_ = (*value.split("/"), "")
     return not root and bool(top) and " " not in value and os.path.isdir(f"/{top}")  # noqa: PTH112 - never raises
 

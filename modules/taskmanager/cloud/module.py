@@ -152,7 +152,7 @@ class CloudTaskManager:
             await self._term.dispatcher.defer(body)
 
     def _track(self, body: Message) -> None:
-        """Begin the terms, and note what lasts beyond them."""
+        """Start a new leader term if the message calls for one, and record the facts that outlast a term."""
         match body:
             case LeadershipChanged(until=until):
                 if self._leadership.update(until) is not Transition.RENEWED:

@@ -70,7 +70,10 @@ class CacheSync:
         return self._list_at is None
 
     async def ensure_sessions(self) -> bool:
-        """List the sessions if a whole hub has come or gone. If that fails, return False and list everything next."""
+        """Reload the list of connected nodes after a hub has joined or left.
+
+        Return whether the list is current. A failure schedules a full resync.
+        """
         if self._sessions_are_stale:
             online = await self._term.requests.response(ListOnline())
             if isinstance(online, Unreachable):

@@ -37,7 +37,7 @@ _replace = msgspec.structs.replace
 def resume(
     record: Record, observed: ObservedState | None, now: Moment, policy: Policy, restarted: bool = True
 ) -> Decision:
-    """Resume the current attempt. `evidence` is the host's state for `record.attempt`, or None without an attempt.
+    """Resume the current attempt. `observed` is the host's state for `record.attempt`, or None without an attempt.
 
     `restarted` is False if events were only missed. In that case nothing was interrupted, and an action inside this
     process is still running.

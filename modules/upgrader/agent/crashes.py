@@ -18,7 +18,7 @@ class CrashDetector:
     """Examines each end of one service once. It asks the service manager only after the process has changed."""
 
     def __init__(self, host: Host, *, has_changed: bool, judged_run: str) -> None:
-        """With `has_changed`, the service began without restarts at a change, so those before now count too."""
+        """Set `has_changed` if a change has reset the service's restart count, so that earlier restarts count too."""
         self.judged_run = judged_run
         """The last run that has ended in a crash, or has followed one. It is saved, so that no crash counts twice."""
         self._was_stopped = False
@@ -71,7 +71,10 @@ class CrashDetector:
         return new_ends
 
     def _restarts_count(self, status: Status) -> bool:
-        """Return whether the restarts from before the first observation say something about today's service."""
+        """Return whether restarts from before the first observation count as crashes.
+
+        They do if they followed a change, or if the process is younger than the soak time.
+        """
         return self._counts_earlier_restarts or self._host.age(status) < self._host.config.soak
 
     def _judge_end(self, end: RunEnd, status: Status, *, is_last: bool) -> str | None:
@@ -113,7 +116,10 @@ def _identify(status: Status) -> tuple[object, ...]:
 
 
 def _explains(ends: Sequence[RunEnd], previous: Status | None, status: Status) -> bool:
-    """Return whether the ends include each run that is known to be over. A journal may be off, full or rotated."""
+    """Return whether `ends` has a record for each run of the service that is known to be over.
+
+    Records can be missing because the journal is off, full or rotated.
+    """
     over = set()
     if previous is not None and previous.pid and (previous.run, previous.pid) != (status.run, status.pid):
         over.add(previous.run)

@@ -110,7 +110,7 @@ class HealthMonitor:
             self._questions[name] = request
 
     def forget_questions(self) -> None:
-        """Begin a new session, for which the answers of the last one say nothing."""
+        """Drop the cloud's health questions, because a new session with the cloud has begun."""
         self._questions = {}
         self._steady_since = self._clock()
 
@@ -210,7 +210,10 @@ class HealthMonitor:
         return None
 
     def _remember(self, name: str, host: Host, followed: _Followed, failure: str | None) -> None:
-        """Save the first failure, a later one for the cloud, or the fact that a crash was excused."""
+        """Save the target's first failure, or the fact that a crash was excused.
+
+        A later failure is saved only after a new request from the cloud.
+        """
         judged_run = followed.target.crashes.judged_run
         request = self._requests.get(name)
         if failure:
@@ -256,7 +259,10 @@ class HealthMonitor:
 
 
 def _is_change(record: Record) -> bool:
-    """Return whether the attempt has ended and has touched the service. A reboot replaces nothing that has failed."""
+    """Return whether the attempt has ended and has touched the service.
+
+    A reboot does not count as a change, because it does not replace a version that has failed.
+    """
     result = record.result
     if result is None or record.plan.work == _REBOOT:
         return False

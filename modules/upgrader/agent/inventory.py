@@ -93,7 +93,10 @@ class Describer:
         return self._reboot_pending
 
     def _owner(self, name: str, host: Host) -> str:
-        """The package managers are asked again only after the program's file has changed."""
+        """Return the package that owns the target's program, or an empty string.
+
+        The package managers are asked again only after the program's file has changed.
+        """
         signature = host.layout.executable, changed_at(host.layout.executable)
         if name not in self._owners or self._owners[name][0] != signature:
             self._owners[name] = signature, foreign_owner(host)

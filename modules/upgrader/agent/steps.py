@@ -69,10 +69,10 @@ class StepRunner:
         return outcome
 
     def _check_settings(self) -> None:
-        """Raise RejectedError, because a file that was left out may hold a safeguard.
+        """Raise RejectedError if a settings file was ignored as invalid, because it may hold a safeguard.
 
-        A rollback goes on. So do the repair of a service that is down and an upgrade of the agent, which may be too old
-        for the file, unless the file may require signatures.
+        A rollback and an attempt that has begun are always allowed. Unless the file may require signatures, so are the
+        repair of a service that is down, and an upgrade of the agent, which may be too old for the file.
         """
         host = self._host
         task = self._task

@@ -166,7 +166,10 @@ class TargetHealth:
         return self._status
 
     def _without_process(self, status: Status) -> Health | None:
-        """Tell a crash from a stop. A stop must last, because it may be a part of a restart or a shutdown."""
+        """Return the health of a service that has no process, or None if it is too early to tell.
+
+        A crash counts at once. A stop counts only if it lasts, because it may be a part of a restart or a shutdown.
+        """
         if status.starting or (status.active and not status.has_exited):
             return _health(UNKNOWN_HEALTH, "it is starting or stopping")
         if crash := self.crashes.find_crash(status):
@@ -178,7 +181,10 @@ class TargetHealth:
         return _health(DOWN, describe_exit(status) if status.has_exited else "is stopped") if is_certain else None
 
     def _is_recovery_due(self, now: float) -> bool:
-        """Return whether to run the commands of a target that is not healthy. The longer that lasts, the rarer."""
+        """Return whether it is time to run the command probes of an unhealthy target.
+
+        The interval grows with the time for which the target has been unhealthy.
+        """
         interval = min(_MAX_COMMAND_INTERVAL, (now - max(self._began, self._worsened_at)) / 10)
         is_due = self.is_undecided or now - self._commands_at >= interval
         if is_due and (self._is_recovering or any(probe.kind == COMMAND for probe in self._errors)):

@@ -60,7 +60,10 @@ def _given(target: Target | NamedTarget) -> dict[str, object]:
 def _of_own_target(
     config: Config, targets: Targets, enabled: Mapping[str, Host], installed: Mapping[str, Host]
 ) -> Unused:
-    """`upgrader.target` and `upgrader.images.allow` look like defaults for all targets, but describe only one."""
+    """Yield the settings of `upgrader.target` that have no effect, each with the reason.
+
+    `upgrader.target` and `upgrader.images.allow` look like defaults for all targets, but describe only one.
+    """
     own = targets.own
     given = {key: (f"upgrader.target.{key}", value) for key, value in _given(config.target).items()}
     if config.images.allow not in (Images().allow, ()):

@@ -96,7 +96,9 @@ class HookRunner(Part):
             raise failure
 
     def _environment(self, host: Host | None, point: str) -> dict[str, str]:
-        """The names do not begin with `BEEHIVE_`, which a hook that calls `beehive` would pass on as settings.
+        """Return the environment variables that describe the attempt to a hook.
+
+        The names do not begin with `BEEHIVE_`, which a hook that calls `beehive` would pass on as settings.
 
         The plan has no versions for a `host` that the caller names, so its hooks are given the one that is installed.
         """

@@ -49,7 +49,11 @@ def needs_revert(request: Request | None, record: Record | None) -> bool:
 
 
 def _fitting(remarks: Sequence[str], room: int) -> list[str]:
-    """Return the first remarks that fit. A remark is known by its first words, so only the very first is shortened."""
+    """Return the remarks that fit into `room` characters when they are joined.
+
+    Only the first one may be shortened. The others are kept whole or left out, because a remark is recognised by its
+    first words.
+    """
     fitting: list[str] = []
     for remark in remarks:
         if not fitting:

@@ -128,7 +128,11 @@ class ServiceWorkflow(Part):
         self._enter(state)
 
     def can_run_at_boot(self) -> bool:
-        """`afterInstall` may need other services, but a new version that is installed must not start without it."""
+        """Return whether the record's phase can run early in the boot, before any service.
+
+        A change with `afterInstall` hooks is not applied then: they may need other services, and the new version must
+        not start without them.
+        """
         if self.record.phase is Phase.SWAP and not self._is_applied:
             return self.change.applies_at_boot and not self.hooks.has(AFTER_INSTALL)
         return self.record.phase in _ON_DISK

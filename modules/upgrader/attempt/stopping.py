@@ -122,7 +122,7 @@ class Stopping(Part):
 
     @property
     def _has_processes(self) -> bool:
-        """Early in the boot, no service has run yet."""
+        """Return whether the service can have processes. Early in the boot, no service has run yet."""
         return self.host.has_systemd or isinstance(self.host.services, ProcessServices)
 
     def _members(self) -> list[Process]:

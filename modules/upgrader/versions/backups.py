@@ -200,9 +200,10 @@ class Backups(Part):
             self.attempt.save()
 
     def _back_up_replaced(self) -> None:
-        """A damaged version is skipped, and so is one without space; any other failure cancels the rollback.
+        """Complete the backup of the version that a requested rollback replaces.
 
-        A rollback that keeps the data is cancelled in any case.
+        If that version is damaged or the disk is full, the rollback goes on without this backup, unless it keeps the
+        data. Any other failure cancels the rollback.
         """
         writer = self._writer
         self._writer = None

@@ -240,9 +240,10 @@ def begun_from(host: Host, uid: str, attempt: int, version: str) -> str:
 
 
 def lost_from(host: Host, uid: str, attempt: int, version: str) -> str:
-    """Return the version from which an attempt began whose record is lost, or an empty string if it is not lost.
+    """Return the version from which an attempt began, if its record is lost. Otherwise return an empty string.
 
-    Without the request, the sign is that the host is at the target version while its latest backup is of another.
+    If the request is gone too, a record counts as lost when the host is at the attempt's version while its latest
+    backup is of another one.
     """
     if request := load_request(host.layout, uid, attempt):
         return request.from_version if has_lost_record(host, request) else ""

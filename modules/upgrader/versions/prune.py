@@ -104,6 +104,9 @@ class _Manifest(Struct):
 
 
 def _is_own(directory: Path) -> bool:
-    """A copy that an administrator has made under another name is not Beehive's to delete."""
+    """Return whether the directory is no symlink, and its manifest names no other version than its name does.
+
+    A copy that an administrator has made under another name is not Beehive's to delete.
+    """
     version = (read_json(directory / MANIFEST, _Manifest) or _Manifest()).version
     return not directory.is_symlink() and version.removeprefix("v") in ("", directory.name.removeprefix("v"))

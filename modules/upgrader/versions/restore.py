@@ -118,7 +118,7 @@ class Restore(Part):
         return bool(directory and is_own_change and not (directory / release_list.NAME).exists())
 
     def _restore_program(self) -> None:
-        """The program comes first, so that the old version can start even if the rest fails."""
+        """Restore the program. This comes first, so that the old version can start even if the rest fails."""
         backup = self._backup
         has_removed_link = self._remove_untrusted_parent()
         if backup.paths and (self.layout.link or has_removed_link or is_program_redirected(self.layout, backup)):

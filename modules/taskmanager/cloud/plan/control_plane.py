@@ -74,7 +74,10 @@ def _has_failed(entry: NodeEntry, job: NodeUpgradeJob) -> bool:
 
 
 def _after_unfinished(job: NodeUpgradeJob, unfinished_node: str, version: str, context: PlanContext) -> Wait | End:
-    """Wait for the node if this job will start it or has just done so, and otherwise skip."""
+    """Decide about a node while another control-plane node has not finished its upgrade.
+
+    The node waits if this job has an entry for the other one that is not Skipped. Otherwise it is skipped.
+    """
     reason = f"control-plane node {unfinished_node} has not finished its upgrade to {codes.clean_version(version)}"
     entry = next(
         (entry for entry in context.merged.get(job.metadata.uid, ()) if entry.node_name == unfinished_node), None

@@ -40,7 +40,10 @@ def expire(job: NodeUpgradeJob, entries: list[NodeEntry], context: PlanContext) 
 
 
 def _find_end(job: NodeUpgradeJob, entry: NodeEntry, context: PlanContext) -> End | None:
-    """Return why an assigned node is not started: an older agent has connected since, or a preparation step says so."""
+    """Return why an assigned node must end without being started, or None.
+
+    Either an agent that is too old has connected since the assignment, or a preparation step has ended the node.
+    """
     if not entry.revision and isinstance(decision := supports_rollback(job, entry, context), End):
         return decision
     if not entry.revision and (skip := outdated_agent(job, entry.node_name, context)):

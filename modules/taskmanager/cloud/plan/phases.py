@@ -122,8 +122,10 @@ def _open(job: NodeUpgradeJob, context: PlanContext) -> JobStatus:
 
 
 def _plan_auto_suspended(job: NodeUpgradeJob, context: PlanContext) -> JobStatus:
-    """The entries of such a job are not adopted and do not time out. An abort skips all open ones at once, since
-    Beehive started none of them.
+    """Return the next status of a job that Beehive has suspended automatically.
+
+    Its entries are not adopted and do not time out. An abort skips all open ones at once, since Beehive started none of
+    them.
     """
     entries = list(context.merged[job.metadata.uid])
     verify(job, entries, context)

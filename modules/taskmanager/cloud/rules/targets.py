@@ -29,7 +29,10 @@ def outdated_agent(job: NodeUpgradeJob, name: str, context: PlanContext) -> End 
 
 
 def misreads_version(job: NodeUpgradeJob, node: Node, context: PlanContext) -> End | None:
-    """Skip an agent that needs three numbers before its version is compared, because that may be a library's."""
+    """Skip a node whose agent is too old to read the job's version, if that does not have three numbers.
+
+    Such an agent looks only for three numbers, and so may have reported the version of a library.
+    """
     is_usual = not job.spec.target or work_of(job.spec) or is_version(job.spec.version)
     return None if is_usual or job.spec.is_rollback else outdated_agent(job, node.metadata.name, context)
 

@@ -149,7 +149,10 @@ def load_backup(layout: Layout, version: str, path: Path | None = None, *, whole
 
 
 def _verify_paths(path: Path, stored: Backup, backup: Backup, *, whole: bool) -> Backup:
-    """Verify the other copies, and return the backup with the entries of those that KubeEdge's keadm has replaced."""
+    """Verify the copies of the backup's saved paths, apart from the single files that are verified already.
+
+    Return the backup with updated entries for the files that KubeEdge's keadm has replaced.
+    """
     if backup.paths is None or (not whole and backup == stored):
         return backup
     verified = {file.name: file for file in (*backup.files, *backup.further)}

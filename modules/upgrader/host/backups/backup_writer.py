@@ -138,7 +138,11 @@ class BackupWriter:
         return self.backup
 
     def _vacate(self, path: Path) -> None:
-        """Remove the older backup, but keep data that is yet to be restored, and a rollback point if this is none."""
+        """Make room at `path` for the new backup, by deleting the old one or moving it aside.
+
+        The old one is kept if it has data that is yet to be restored, if it is a rollback point and the new one is not,
+        or if Beehive has not made it.
+        """
         files = self._files
         layout = self._layout
         old = read_manifest(path)

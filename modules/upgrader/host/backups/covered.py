@@ -116,7 +116,7 @@ def named_paths(target: Target) -> list[tuple[str, str]]:
 
 
 def chosen_paths(target: Target) -> list[tuple[str, str]]:
-    """Return those of `named_paths` that are no defaults. A default names a file that a host need not have."""
+    """Return the `named_paths` that the user has chosen. The defaults are left out, as a host need not have them."""
     preset = presets.PRESETS.get(presets.preset_of(target))
     defaults = (*named_paths(Target()), *(named_paths(preset.target) if preset else ()))
     return [named for named in named_paths(target) if named not in defaults]

@@ -29,9 +29,10 @@ def copy_of(layout: Layout, backup: Backup, path: Path) -> Path | None:
 
 
 def listing_of_files(disk: Disk, directory: Path, files: Iterable[tuple[str, SavedFile]]) -> Listing:
-    """Return the set of these files, each with its role.
+    """Return a listing for a backup of an earlier release, from its single files and their roles.
 
-    Those releases noted a directory as absent. Absence is therefore believed only of a database that is now a file.
+    Those releases recorded a directory as an absent file. A record of absence is therefore trusted only for a database
+    that is now a regular file.
     """
     scopes = []
     entries: dict[str, Entry] = {}
@@ -54,7 +55,10 @@ def listing_of_files(disk: Disk, directory: Path, files: Iterable[tuple[str, Sav
 
 
 def _present_path(disk: Disk, origin: str) -> str:
-    """Return where a file is now. An untrusted symlink in its place is replaced, and so is one that masks it."""
+    """Return the path to which a saved file is restored, after following trusted symlinks.
+
+    An untrusted symlink is not followed, and neither is one to /dev/null. The restore replaces such a link.
+    """
     if chain := disk.trusted_chain(origin, set()):
         return chain[0] if chain[-1] == "/dev/null" else chain[-1]
     link = disk.untrusted_link(str(Path(origin).parent))
@@ -62,7 +66,10 @@ def _present_path(disk: Disk, origin: str) -> str:
 
 
 def _entry(role: str, file: SavedFile, path: str, copy: Path, present: Path) -> Entry:
-    """The agent could not give every attribute to its copy, so those of the present file complete them."""
+    """Return the listing's entry for a file that an earlier release has saved.
+
+    The agent could not give every extended attribute to its copy, so the rest are taken from the present file.
+    """
     status = copy.stat()
     user, group, mode = file.access or (status.st_uid, status.st_gid, stat.S_IMODE(status.st_mode))
     attributes = dict(attributes_of(present))

@@ -102,7 +102,10 @@ def _check_directory(host: Host, disk: Disk, named: str) -> None:
 
 
 def _check_owners(disk: Disk, named: str) -> None:
-    """A service's user, who may own the program's directory, must not redirect an upgrade to another user's files."""
+    """Raise RejectedError if a symlink on the way to a file belongs to a user who does not own that file.
+
+    A service's user, who may own the program's directory, must not redirect an upgrade to another user's files.
+    """
     passed: set[str] = set()
     *links, real = disk.chain(named, passed)
     replaced = disk.stat(real) or disk.stat(str(Path(real).parent))
@@ -115,7 +118,7 @@ def _check_owners(disk: Disk, named: str) -> None:
 
 
 def _check_symlinks(host: Host, disk: Disk) -> None:
-    """A backup follows no untrusted symlink, so it would lack a path that the target names through one."""
+    """Raise RejectedError if the target names a path through an untrusted symlink, which no backup follows."""
     named_paths = [path for _, path in covered.named_paths(host.config.target) if not glob.has_magic(path)]
     for named in (host.layout.origin(host.layout.executable), *named_paths):
         if link := disk.untrusted_link(named):
@@ -126,7 +129,10 @@ def _check_symlinks(host: Host, disk: Disk) -> None:
 
 
 def _check_companion(host: Host, disk: Disk, named: str) -> None:
-    """An upgrade replaces a companion as a whole, so it must hold nothing else of the service."""
+    """Raise RejectedError if a companion contains a mount, or other files or data of the service.
+
+    An upgrade replaces a companion as a whole, so it must hold nothing else of the service.
+    """
     layout = host.layout
     real = disk.real(named)
     others = [(covered.PROGRAM, layout.origin(layout.executable)), *covered.named_paths(host.config.target)]
@@ -221,7 +227,10 @@ def _check_share(disk: Disk, path: str, status: os.stat_result, tried_owners: se
 
 
 def _check_flags(path: str, flags_of: Callable[[str], int], *, is_file: bool) -> None:
-    """Nothing can change an immutable file, so that one never needs to be restored."""
+    """Raise RejectedError if `chattr` flags let a file change, but would keep a rollback from replacing it.
+
+    An immutable file is accepted: nothing can change it, so it never needs to be restored.
+    """
     flags = flags_of(path)
     parent = path.rpartition("/")[0] or "/"
     if flags & _APPEND_ONLY or (is_file and not flags and flags_of(parent)):

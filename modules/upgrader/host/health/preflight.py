@@ -70,7 +70,7 @@ def _check_program_file(host: Host) -> None:
 
 
 def _check_main_process(host: Host, unit: Unit) -> None:
-    """Without one, nothing would show that the new version runs."""
+    """Raise RejectedError if the unit has no main process, because nothing would show that the new version runs."""
     status = host.services.status(host.service)
     is_settled = status.active and not (status.starting or status.signal) and status.exit_code is None
     if unit.kind == "oneshot" or (unit.kind == "forking" and is_settled and not status.pid):

@@ -65,7 +65,7 @@ class Differences:
         self._refuse_unwritable()
 
     def _avoid_obstacles(self, entries: Mapping[str, Entry], wanted: Wanted) -> set[str]:
-        """Return the places that must be left. Note those of them that concern a wanted path."""
+        """Return the places that a restore must not touch, and record those that concern a wanted path."""
         obstacles = find_obstacles(self.disk, self.listing, entries, wanted.covers)
         places = {*obstacles.refused, *obstacles.new_volumes}
         if not places:
@@ -86,7 +86,10 @@ class Differences:
         return places
 
     def _scan(self, unseen: dict[str, Entry], wanted: Wanted, skipped: set[str]) -> None:
-        """Sort the paths on the disk into the lists, and then the entries that were not seen there."""
+        """Compare each path on the disk with its saved entry, and record the differences.
+
+        The entries in `unseen` that are not found on the disk are handled last.
+        """
         disk = self.disk
         unsaved_mounts = {path for path in disk.mounts if path not in unseen}
         staying = {*disk.excluded, *skipped}
@@ -176,7 +179,11 @@ class Differences:
         return inodes
 
     def _can_return(self, entry: Entry, missing: Collection[str]) -> bool:
-        """Only its listener can make a socket again, and a directory may have been excluded since it was saved."""
+        """Return whether a missing entry can be restored.
+
+        A socket cannot, because only its listener can create it. Nor can a path in a missing directory that has been
+        excluded since the backup.
+        """
         is_excluded = any(
             path in missing and path in self.disk.excluded for path in (entry.path, *ancestors(entry.path))
         )

@@ -177,5 +177,5 @@ def _shared_attributes(attributes: Attributes) -> Attributes:
 
 @functools.lru_cache(maxsize=64)
 def _shared_access(mode: int, user: int, group: int) -> tuple[int, int, int]:
-    """Do the same for these numbers, each of which would take 32 bytes for each file."""
+    """Return a cached tuple of these numbers, each of which would otherwise take 32 bytes for each file."""
     return mode, user, group

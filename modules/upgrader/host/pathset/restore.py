@@ -71,7 +71,10 @@ class Restorer:
             raise error
 
     def _attempt(self, path: str, step: Callable[[], None]) -> None:
-        """Take a step for a path, unless an earlier one has failed for it or for a directory above it."""
+        """Run one step of restoring a path, and record its error instead of raising it.
+
+        The step is skipped if an earlier one has failed for this path or for a directory above it.
+        """
         if self._errors and is_within(path, self._errors):
             return
         try:
@@ -84,7 +87,10 @@ class Restorer:
 
     @contextlib.contextmanager
     def _pinned(self, path: str) -> Iterator[Path]:
-        """The service's user may own a directory above the path, and may have a process that swaps it for a symlink."""
+        """Yield a name for the path that stays in its directory, even if a parent is replaced meanwhile.
+
+        The service's user may own a directory above the path, and may have a process that swaps it for a symlink.
+        """
         with self._files.pinned(self._at(path)) as place:
             yield place
 
@@ -199,7 +205,7 @@ class Restorer:
                 self._files.remove(temporary)
 
     def _remove_logs(self, path: str) -> None:
-        """SQLite must never apply the log of the replaced database to the restored one."""
+        """Remove the log files of a replaced database, which SQLite must never apply to the restored one."""
         for log in logs_of(path):
             if log in self._differences.added:
                 self._remove(log)

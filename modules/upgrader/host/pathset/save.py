@@ -152,7 +152,10 @@ class Saver:
 
     @staticmethod
     def _each(save: Callable[[tuple[str, str]], Entry | None], paths: Iterator[tuple[str, str]]) -> Iterator[Entry]:
-        """Save all but the first few in threads, so that the search goes on and the file system combines syncs."""
+        """Call `save` for each path, and yield the entries.
+
+        All but the first few are saved in threads, so that the scan continues and the file system combines syncs.
+        """
         yield from filter(None, map(save, itertools.islice(paths, _FEW)))
         with ThreadPoolExecutor(_THREADS) as pool:
             while batch := list(pool.map(save, itertools.islice(paths, _BATCH))):
@@ -193,7 +196,10 @@ class Saver:
             os.close(descriptor)
 
     def _flush(self, descriptor: int, status: os.stat_result, *, stopped: bool) -> None:
-        """Make all pages of an open file clean. A file that has not changed since its file system was flushed is so."""
+        """Write an open file's dirty pages to disk, unless its file system was flushed after its last change.
+
+        After many single files, the whole file system is flushed instead, but only while the service still runs.
+        """
         if self._flushed_at.get(status.st_dev, 0) - status.st_ctime_ns > SETTLED_NS:
             return
         self._flushes += 1
@@ -291,7 +297,10 @@ def _is_in_place(descriptor: int, place: str, *, stopped: bool) -> bool:
 
 
 def _is_settled(disk: Disk, path: str, status: os.stat_result, now: int) -> bool:
-    """Return whether any later change will give the path another stamp. `now` is from before its status was read."""
+    """Return whether the file is old enough that any further change will alter its change time.
+
+    `now` must have been taken before the file's status was read.
+    """
     return now - status.st_ctime_ns > SETTLED_NS and disk.file_system(path) in RELIABLE_TIMES
 
 

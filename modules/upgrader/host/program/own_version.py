@@ -80,7 +80,11 @@ def _is_one_binary(host: HostParts) -> bool:
 
 
 def _ways(host: HostParts, program: Path, question: Question, staged: str) -> Iterator[Callable[[], str]]:
-    """A single binary mostly needs nothing else. Any other program could report the version of the wrong files."""
+    """Yield the ways to ask a program for its version, in the order in which to try them.
+
+    A single binary is first run on its own, as it mostly needs nothing else. Any other program is first run in its
+    place if possible, because it could otherwise report the version of the wrong files.
+    """
     layout = host.layout
     timeout = host.config.version_timeout
     alone = partial(version_of, view.seen(program), timeout, question)

@@ -40,7 +40,10 @@ def record_version(files: Files, layout: Layout, version: str) -> None:
 
 
 def _version_of_package(layout: Layout, program: Path) -> str | None:
-    """A process that still runs a replaced file does not have the version of the installed package."""
+    """Return the version of the package that has installed this program, or None.
+
+    A process that still runs a replaced file does not have the version of the installed package.
+    """
     is_packaged = layout.packages and program == layout.executable and not layout.is_simulated
     return installed_release(layout.packages[0]) if is_packaged else None
 

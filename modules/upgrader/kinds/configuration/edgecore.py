@@ -48,7 +48,10 @@ class EdgeCore(Program):
         return effective
 
     def _requires_known(self, path: str, own: Tree) -> bool:
-        """A newer EdgeCore also has the fields that its file has."""
+        """Return whether a job's field must be in our table of EdgeCore's fields.
+
+        An EdgeCore that is newer than the table may also be given any field that its file already has.
+        """
         keys = schema.resolve(path, self.root, strict=False)[0]
         return self._version <= edgecore_fields.VERSION or tree.get(own, keys) is None
 
@@ -76,7 +79,10 @@ class EdgeCore(Program):
 
 
 def _is_cleared_by_null(keys: Keys) -> bool:
-    """Go's `null` clears a list, a map or a pointer. A kubelet's field is one if its default does not replace zero."""
+    """Return whether `null` in the file clears this field, as it does for a list, a map or a pointer in Go.
+
+    A kubelet's field is taken for a pointer if it has a default that does not replace a zero value.
+    """
     field = schema.kubelet_fields_of(edgecore_fields.KUBELET_MINOR).get(keys[-1:]) if keys[:-1] == _KUBELET else None
     is_pointer = field is not None and field.default is not None and field.replaces != "zero"
     return is_pointer or schema.type_at(schema.EDGECORE, keys)[0] in "[{"

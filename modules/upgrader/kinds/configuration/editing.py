@@ -127,7 +127,10 @@ def undo(content: bytes, earlier: Edit, rules: Rules) -> Edit:
 
 
 def _is_result_of(change: Difference, effective: Effective, program: Program) -> bool:
-    """Return whether a value that outranks the file is the one that taking back the change is meant to give."""
+    """Return whether the effective configuration has the value that undoing this change should restore.
+
+    That is assumed for a key that appends to a list.
+    """
     return is_append(change.keys) or not any(program.conflicts(effective, change.keys, change.old))
 
 
@@ -178,7 +181,10 @@ def _put_like(wanted: Tree, keys: Keys, value: Any, model: Tree) -> Tree:
 
 
 def _with_header(wanted: Tree, model: Tree) -> Tree:
-    """A kubelet does not start with a drop-in that lacks its type."""
+    """Add `apiVersion` and `kind` to settings that are not empty, if `model` is a kubelet's configuration.
+
+    A kubelet does not start with a drop-in that lacks its type.
+    """
     return HEADER | wanted if wanted and model.get("kind") == HEADER["kind"] else wanted
 
 
@@ -208,7 +214,7 @@ def _is_header(change: Difference) -> bool:
 
 
 def _appended(change: Difference) -> list[Any]:
-    """Return the items that a change has added to a key with `+`, if that is all that it has done."""
+    """Return the items that a change has appended under a key that ends in `+`, or none if it did anything else."""
     old = tree.items(change.old)
     new = tree.items(change.new)
     return new[len(old) :] if is_append(change.keys) and new[: len(old)] == old else []
@@ -223,12 +229,18 @@ def _has_old(value: Any, change: Difference) -> bool:
 
 
 def _holds(value: Any, expected: Any) -> bool:
-    """When EdgeCore rewrites its file, it leaves out false, zero and empty values."""
+    """Return whether a value in the file is the expected one. A missing value matches an empty one.
+
+    When EdgeCore rewrites its file, it leaves out false, zero and empty values.
+    """
     return _is_alike(value, expected) or (value is None and not expected)
 
 
 def _is_alike(left: Any, right: Any) -> bool:
-    """A program that rewrites its file spells `5m` as `5m0s`, and may write `null` for what was not set."""
+    """Return whether two values are equal apart from their notation.
+
+    A program that rewrites its file spells `5m` as `5m0s`, and may write `null` for what was not set.
+    """
     if isinstance(left, dict) and isinstance(right, dict):
         return all(_is_alike(left.get(key), right.get(key)) for key in left | right)
     if isinstance(left, list) and isinstance(right, list):

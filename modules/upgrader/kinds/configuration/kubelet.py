@@ -66,7 +66,7 @@ class Kubelet(Program):
         return effective
 
     def _without_main(self) -> Effective:
-        """Without --config, a kubelet has no eviction thresholds, and lets everybody in."""
+        """Return the defaults of a kubelet without --config, which has no eviction thresholds and lets everybody in."""
         effective = Effective()
         for keys, field in self._fields.items():
             if field.without_file is not None:
@@ -89,7 +89,10 @@ class Kubelet(Program):
         self._apply_defaults(effective)
 
     def _is_encoded(self, effective: Effective, keys: Keys) -> bool:
-        """Return whether the merged text has this key. Of the main file, Go omits most zeros, but no duration."""
+        """Return whether this key is in the text that the kubelet produces when it merges its files.
+
+        When it encodes the main file, Go omits most zero values, but never a duration.
+        """
         field = self._fields.get(keys)
         value = effective.get(keys)
         is_of_drop_in = effective.origin(keys) not in (DEFAULT, self.sources.main)

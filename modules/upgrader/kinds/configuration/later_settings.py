@@ -51,9 +51,10 @@ class _Section(Struct, frozen=True):
 
 
 def find_later(layout: Layout, version: str, leaving: str) -> Iterator[tuple[LaterFile, dict[str, bytes]]]:
-    """Yield each such file with its content: as found, and restored with and without the fields.
+    """Yield each configuration file in which jobs have set fields that the backup of `version` lacks.
 
-    `leaving` is the version that a requested rollback replaces.
+    Each comes with three contents: the present one, the restored one with those fields, and the restored one without
+    them. `leaving` is the version that a requested rollback replaces.
     """
     backup = read_manifest(layout.backup(version))
     if backup is None:

@@ -85,7 +85,7 @@ class Rancher(Program):
                 yield field
 
     def refusal(self, effective: Effective, keys: Keys) -> RejectedError:
-        """A list can have items of a later file and of a flag."""
+        """Explain why the edited file does not decide this field. Both a later file and a flag can add to a list."""
         origin = effective.origin(keys)
         for path, settings in self.sources.files.items():
             if (

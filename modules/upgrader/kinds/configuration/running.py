@@ -74,7 +74,11 @@ def observe(host: Host, planned: Program) -> Running:
 
 
 def _edited_within(paths: Iterable[Path], seconds: float) -> str:
-    """A copy can keep its modification time, so the inode's counts. A time in the future shows a wrong clock."""
+    """Return the name of the first file that has changed in the last `seconds`, or an empty string.
+
+    The inode's change time counts, because a copy can keep its modification time. A time in the future is ignored, as
+    it only shows that the clock is wrong.
+    """
     now = time.time()
     since = now - seconds + 2 / os.sysconf("SC_CLK_TCK")  # The kernel rounds a process's start down to a tick.
     for path in paths:

@@ -43,7 +43,7 @@ def parse(text: str, kind: str, keys: Keys, *, strict: bool) -> Any:
 
 
 def _type_for(text: str, items: list[str] | None, kind: str) -> str:
-    """Let the text decide what the field's type leaves open."""
+    """Return the type as which to parse the text. If the field allows several types, the text's form decides."""
     if kind == OPTION:
         return ANY if items is None else "[string]"
     if kind == NUMBER:

@@ -171,9 +171,10 @@ class Kubeadm:
                 return
 
     def _ignored(self) -> str:
-        """Return the flag for the checks that the settings waive, and for those that fail in a healthy cluster.
+        """Return the --ignore-preflight-errors flag, for the checks that the settings waive or that fail needlessly.
 
-        One gives a Job 15 seconds on any node, even an offline one. Two look for a CoreDNS that is turned off.
+        CreateJob gives a Job 15 seconds on any node, even an offline one. The two CoreDNS checks fail in a cluster that
+        has CoreDNS turned off.
         """
         names = ["CreateJob", *self.host.config.target.ignore_preflight_errors]
         if (self.cluster.get("dns") or {}).get("disabled"):

@@ -96,7 +96,7 @@ def _of_manifests(tool: Kubeadm) -> Iterator[str]:
 
 
 def _is_by_kubeadm(difference: Difference, all_differences: Sequence[Difference]) -> bool:
-    """Return whether kubeadm itself may have written another value then than it does now."""
+    """Return whether a difference may come from an earlier run of kubeadm, and not from an edit by hand."""
     if difference.path == "spec.containers[etcd].image":
         # Each patch release of kubeadm may choose another etcd, and an upgrade never goes back to an older one.
         return str(difference.actual).rpartition(":")[0] == str(difference.generated).rpartition(":")[0]

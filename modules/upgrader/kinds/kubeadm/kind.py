@@ -51,7 +51,10 @@ def _with_kubeadm(
     inner: VersionKind, installer: Callable[[Attempt], Change], programs: type[StagedPrograms | PackagedPrograms]
 ) -> VersionKind:
     def workflow(attempt: Attempt, restorer: Restorer) -> ServiceWorkflow:
-        """It does not fall back to an older backup, whose kubelet may be too old for the cluster."""
+        """Return the workflow of an upgrade with kubeadm.
+
+        It does not fall back to an older backup, whose kubelet may be too old for the cluster.
+        """
         change = KubeadmChange(attempt, installer(attempt), programs(attempt))
         return ServiceWorkflow(attempt, change, VersionVerifier(attempt), restorer, amend_result=change.amend_result)
 

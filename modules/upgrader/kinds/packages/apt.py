@@ -112,7 +112,11 @@ class Apt(Dpkg):
         return offers
 
     def _simulate(self, wanted: Sequence[Package], options: Sequence[str]) -> Output:
-        """apt considers only the candidate of a dependency, so name each other version that a package needs exactly."""
+        """Simulate the installation, and return apt's output.
+
+        For a dependency, apt considers only its candidate version. If a package needs exactly another version, the
+        simulation is repeated with that version named.
+        """
         named = {package.name: package.version for package in wanted}
         while True:
             specs = (f"{name}={version}" for name, version in named.items())
@@ -167,7 +171,10 @@ class Apt(Dpkg):
         return self._problem
 
     def _update(self) -> Output:
-        """A new list starts from the host's Release file, so that apt refuses the same changes of a repository."""
+        """Run `apt-get update` on our own copy of the package lists.
+
+        A new list starts from the host's Release file, so that apt refuses the same changes of a repository.
+        """
         options = self._options(online=True)
         known = {file.name.rpartition("_")[0] for file in self._lists.glob("*Release")}
         for file in self._host_directory("Dir::State::Lists").glob("*Release*"):
@@ -184,7 +191,10 @@ class Apt(Dpkg):
         return ["-c", str(settings), *self._common_options(), *logs, *(caches if online else WITHOUT_SOURCES)]
 
     def _common_options(self) -> list[str]:
-        """apt's own user can neither read the store nor be given a directory in the agent's sandbox."""
+        """Create our cache directories, and return the options with which apt uses them and downloads as root.
+
+        apt's own user can neither read the store nor be given a directory in the agent's sandbox.
+        """
         archives = self._cache / "archives"
         for directory in (self._lists, archives):
             (directory / "partial").mkdir(parents=True, exist_ok=True)

@@ -120,7 +120,7 @@ class Baseline:
         return [_describe(name, self.entries.get(name), entries.get(name)) for name in names] if self.entries else []
 
     def changed_files(self, altered: set[str]) -> list[str]:
-        """Return the files that are not as before, given those that now differ from their packages'."""
+        """Return the files that differ from the baseline. `altered` are those that now differ from their packages."""
         changed = {path for path, before in self._saved.before.items() if _fingerprint(path) != before}
         return sorted(changed | (altered - self.paths)) if self.entries else []
 

@@ -50,7 +50,7 @@ class PackageChange(Part):
         return self._packages.load(self._name)
 
     def observe(self) -> Observed:
-        """An interrupted package manager has left neither state, whatever the program's file is."""
+        """Return whether the old or the new version is installed. After an interrupted package manager, neither is."""
         is_interrupted = Store(self.files, self.layout.package_store).is_interrupted(self._name)
         return Observed(old=False, new=False) if is_interrupted else self._backups.observe()
 
@@ -116,7 +116,10 @@ class PackageChange(Part):
     # ---- Back -------------------------------------------------------------------------------------------------------
 
     def restore(self) -> None:
-        """If the package manager fails, the backup is still restored, so that the service can run."""
+        """Restore the earlier packages, and then the backup.
+
+        If the package manager fails, the backup is still restored, so that the service can run.
+        """
         try:
             with self._starts_skipped():
                 has_program = self._restore_packages()
@@ -135,7 +138,10 @@ class PackageChange(Part):
             self._backups.restore(with_program=with_program)
 
     def _restore_packages(self) -> bool:
-        """Return whether the packages' program must stay, even if the backup has another build of its version."""
+        """Install the earlier packages, and return whether their program must stay.
+
+        It then stays even if the backup has another build of the same version.
+        """
         plan = self.plan
         transaction = self._transaction
         if plan.is_rollback and not is_reverted(plan):

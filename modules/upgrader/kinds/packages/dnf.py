@@ -100,14 +100,17 @@ class Dnf(Rpm):
         return next((package for package in _rows(plan, removing=False) if package in builds), builds[0])
 
     def _allowed(self, packages: Sequence[Package], *options: str) -> list[Package]:
-        """Only an attempt to install shows version locks; `repoquery` ignores them."""
+        """Return those of the packages that the host's excludes and version locks allow.
+
+        Only an attempt to install shows version locks; `repoquery` ignores them.
+        """
         excluded = _excluded(self._plan(packages, *options), packages) if packages else []
         return [package for package in packages if package not in excluded]
 
     def _lifting_repositories(
         self, builds: Sequence[Sequence[Package]], available: set[tuple[Package, str]]
     ) -> list[str]:
-        """Return the option that an administrator passes for the repositories that exclude the target's packages."""
+        """Return the option that lifts the excludes of those repositories that hide the target's packages, if any."""
         hidden = available - self._available(
             [candidates[0].name for candidates in builds], f"{self._without_excludes_of}main"
         )
@@ -117,7 +120,10 @@ class Dnf(Rpm):
         return [self._without_excludes_of + ",".join(repositories)] if repositories else []
 
     def _plan_despite_holds(self, wanted: Sequence[Package], options: Sequence[str]) -> Output:
-        """dnf cannot lift one package's hold. So lift all, and name an allowed version of each held dependency."""
+        """Plan an installation that lifts the holds on the wanted packages, and respects all others.
+
+        dnf cannot lift one package's hold. So all are lifted, and an allowed version of each held dependency is named.
+        """
         if options and not _excluded(plan := self._plan(wanted, *options), wanted):
             return plan
         named = list(wanted)
@@ -139,7 +145,10 @@ class Dnf(Rpm):
         return self._dnf("--assumeno", *options, "install", *map(spec_of, packages))
 
     def _removed(self, plan: Output) -> set[str]:
-        """dnf 4 prints a replaced package with its architecture, and dnf 5 also lists the earlier versions."""
+        """Return the names of the packages that a plan removes without installing another version of them.
+
+        dnf 4 prints a replaced package with its architecture, and dnf 5 also lists the earlier versions.
+        """
         installed = self.installed()
         replaced = {name if name in installed else name.rpartition(".")[0] for name in _REPLACED.findall(plan.text)}
         return (replaced | {package.name for package in _rows(plan, removing=True)}) - {
@@ -189,7 +198,10 @@ class Dnf(Rpm):
         return self._downloaded[package]
 
     def _download(self, package: Package, directory: Path) -> None:
-        """dnf 4 checks signatures only if it downloads a whole transaction."""
+        """Download the package into the directory, together with the rest of its planned transaction.
+
+        dnf 4 checks signatures only if it downloads a whole transaction.
+        """
         action, packages = ("install", self._planned) if package in self._planned else ("reinstall", [package])
         options = ("--assumeyes", *self._without_holds, "--downloadonly", f"--destdir={directory}")
         require_success(self._dnf(*options, action, *map(spec_of, packages)))
@@ -197,7 +209,7 @@ class Dnf(Rpm):
     # ---- Changes ----------------------------------------------------------------------------------------------------
 
     def install(self, files: Mapping[Package, Path]) -> None:
-        """rpm installs the files, because dnf refuses a module's package without the metadata of its repository."""
+        """Install the files with rpm, because dnf refuses a module's package without the metadata of its repository."""
         flags = re.findall(r"\w+", self._transaction_flags())
         self._upgrade(list(files.values()), [_RPM_OPTIONS[flag] for flag in flags if flag in _RPM_OPTIONS])
 
@@ -211,7 +223,10 @@ class Dnf(Rpm):
         return settings.get("main", "tsflags", fallback="")
 
     def mark(self, wanted: Mapping[str, Entry], added: Collection[str]) -> None:
-        """dnf remembers by its name why a package was installed, so only the new ones need a mark."""
+        """Mark the added packages as installed by the user or as dependencies.
+
+        dnf remembers by its name why a package was installed, so only the new ones need a mark.
+        """
         for mark, automatic in zip(self._marks, (False, True), strict=True):
             if names := [name for name in added if wanted[name].automatic == automatic]:
                 options = ("--assumeyes", "--disablerepo=*", *self._without_holds)
@@ -231,7 +246,10 @@ class Dnf5(Dnf):
         return super()._settings() | {"system_cachedir": self._cache, "skip_unavailable": False, "skip_broken": False}
 
     def _download(self, package: Package, directory: Path) -> None:
-        """dnf 5 checks signatures only when it installs, so rpm checks them if the repository requires that."""
+        """Download the package into the directory, and check its signature.
+
+        dnf 5 checks signatures only when it installs, so rpm checks them if the repository requires that.
+        """
         spec = spec_of(package)
         require_success(self._dnf("--assumeyes", *self._without_holds, "download", f"--destdir={directory}", spec))
         repositories = ",".join(repository for _, repository in self._available([spec], *self._without_holds))

@@ -164,8 +164,10 @@ class Dpkg:
             yield
 
     def force(self, files: Mapping[Package, Path]) -> None:
-        """dpkg does not order the files. It rejects a package that comes before one that it pre-depends on, and omits
-        the files that a version which is still installed has taken over. Each run therefore completes some more.
+        """Install the files with dpkg, and repeat that until all are complete.
+
+        dpkg does not order the files. It rejects a package that comes before one that it pre-depends on, and omits the
+        files that a version which is still installed has taken over. Each run therefore completes some more.
         """
         pending = dict(files)
         output = Output(0, "")

@@ -70,7 +70,10 @@ def _describe_rollback(host: Host, version: str) -> str:
 
 @contextlib.contextmanager
 def _previewing(host: Host) -> Iterator[tuple[Packages, Path]]:
-    """A dry run leaves nothing behind. Its files are not in /tmp, which is often in memory."""
+    """Yield the target's packages and a scratch directory for a dry run, which leaves nothing behind.
+
+    The directory is not in /tmp, which is often in memory.
+    """
     with tempfile.TemporaryDirectory(prefix="beehive-", dir="/var/tmp") as scratch:
         yield target.check_target(host, MANUAL_LIMIT, scratch=Path(scratch)), Path(scratch)
 

@@ -62,14 +62,17 @@ class Rpm:
         return set(re.findall(r"/.*", output.text))
 
     def overlap(self, files: Mapping[Package, Path]) -> Overlap:
-        """rpm never takes a file from another package."""
+        """Return the existing paths that the packages would newly own. rpm never takes a file from another package."""
         new = self._paths("--list", "--package", *files.values()) - self._paths(
             "--list", *(package.name for package in files)
         )
         return Overlap(paths=tuple(sorted(filter(os.path.lexists, new))))
 
     def _paths(self, *arguments: str | Path) -> set[str]:
-        """A ghost file, such as a log or a database, is listed by a package but never written by rpm."""
+        """Return the paths that an rpm query lists, without ghost files.
+
+        A ghost file, such as a log or a database, is listed by a package but never written by rpm.
+        """
         output = self._commands.run("rpm", "--query", "--nosignature", "--noghost", *arguments)
         return {line for line in output.text.splitlines() if line.startswith("/")}
 

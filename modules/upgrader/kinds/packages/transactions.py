@@ -129,7 +129,10 @@ class Packages:
         return Transaction(name=name, install=install, remove=remove, reverses=earlier.name)
 
     def _leads_back(self, earlier: Transaction, version: str) -> bool:
-        """The listed packages may have had different versions. The transaction's name then has the program's."""
+        """Return whether reversing an earlier transaction would install this version, and its files are still intact.
+
+        If the target's packages had different versions, the transaction's name tells that of the program.
+        """
         matches = {
             is_of_version(former, version) for package, former in earlier.before.items() if package in self._names
         }
@@ -144,7 +147,10 @@ class Packages:
         return {package: file for file in own if (package := self._manager.describe(file))}
 
     def _obtain(self, package: Package, offered: Mapping[Package, Path], *, is_installed: bool) -> Stored:
-        """The package manager's cache counts only for what is installed, as it also keeps files that were refused."""
+        """Put a package's file into the store, from the offered files, the cache or the repositories.
+
+        The package manager's cache counts only for what is installed, as it also keeps files that were refused.
+        """
         if package in offered:
             return self._store.add(package, offered[package])
         if stored := self._store.find(package):

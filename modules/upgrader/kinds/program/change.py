@@ -115,7 +115,10 @@ class ProgramChange(Part):
             raise RejectedError(problem)
 
     def _note_untouched_data(self) -> None:
-        """Other providers may start the service themselves."""
+        """Record that the new version has not touched the data yet.
+
+        That is known only with the built-in provider, because others may start the service themselves.
+        """
         self.record = replace(self.record, data_untouched=is_builtin(self.plan))
 
     def _check_staged(self) -> None:

@@ -15,7 +15,7 @@ from modules.upgrader.versions.workflow import version_workflow
 
 
 async def _warn_of_package(step: Step, _current: str) -> str:
-    """The image has all that is needed, but a package may own the program."""
+    """Return a warning if a package owns the program that the upgrade replaces, or else an empty string."""
     return await anyio.to_thread.run_sync(ownership_note, step.host)
 
 

@@ -103,7 +103,10 @@ class Puller:
             return ImageResult(image=written, status=FAILED, reason=sanitised(describe_error(error)))
 
     async def _platform_problem(self, image: PodImage) -> str | None:
-        """A runtime chooses by platform from an index, but takes a single manifest whatever it is built for."""
+        """Return why this node cannot run the image, or None if it can or the platform is unknown.
+
+        A runtime chooses by platform from an index, but takes a single manifest whatever it is built for.
+        """
         built = await self._cri.platform(image.name)
         own = architecture_of(platform.machine())
         if not built.architecture or can_run(built, own):
@@ -113,7 +116,10 @@ class Puller:
 
     @contextlib.asynccontextmanager
     async def _keeping_pins(self, image: PodImage) -> AsyncIterator[None]:
-        """containerd replaces the labels of each name that a pull or an import writes, including the digest's."""
+        """Pin again, at the end of the block, those names of the image that were pinned before it.
+
+        containerd replaces the labels of each name that a pull or an import writes, including the digest's.
+        """
         prefixes = (image.name, f"{image.repository.name}@", "sha256:")
         pinned = {name for name in await self._cri.labelled_as_pinned() if name.startswith(prefixes)}
         try:

@@ -44,7 +44,10 @@ class RebootWorkflow(Part):
         self._code = self._reason = ""
 
     def resume(self, *, undo: bool) -> None:
-        """With `undo`, the host is not rebooted, but a reboot that has happened is still verified."""
+        """Kill any leftover hook, and decide whether to give up the reboot.
+
+        With `undo`, the host is not rebooted, but a reboot that has happened is still verified.
+        """
         self._hooks.interrupt()
         self._gives_up = undo or self.record.starts > MAX_INTERRUPTIONS
 
@@ -62,7 +65,10 @@ class RebootWorkflow(Part):
         self.record = replace(self.record, phase=Phase.ROLLBACK_FAILED)
 
     def handle_unwritable(self, error: OSError) -> None:
-        """The host does not go down without a record. A result is left to the next run of keadm."""
+        """Fail the reboot, because the host must not go down without a record.
+
+        If it is the result that cannot be written, raise the error, and leave that to the next run of keadm.
+        """
         if self.record.result:
             raise error
         self.advance(error)
@@ -100,7 +106,10 @@ class RebootWorkflow(Part):
         self._may_reboot = True
 
     def _start(self) -> None:
-        """Only the run of keadm that has prepared the reboot asks for it. A later run verifies it."""
+        """Reboot the host, or verify the reboot that has happened.
+
+        Only the run of keadm that has prepared the reboot asks for it. A later run verifies it.
+        """
         if self._may_reboot:
             reboots.reboot(self.host)
         reboots.check_rebooted(self.host, self.record.reboot_from)

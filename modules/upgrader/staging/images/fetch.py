@@ -256,7 +256,10 @@ def _note_reached(source: Source, repository: Repository, access: Access) -> Non
 def _final(
     refusal: RejectedError | None, problems: Sequence[RejectedError | UnavailableError], access: Access
 ) -> RejectedError | None:
-    """Return the error for a host that the hub refuses and that reaches no registry. Waiting would only hold a slot."""
+    """Return the error with which to give up if the hub has refused the image and no registry is reachable.
+
+    Otherwise return None. Retrying in that situation would only hold one of the job's slots.
+    """
     if refusal is None or isinstance(refusal, SignatureError):  # For a signature, the hub has asked the registry.
         return refusal
     if access.reached or not all(isinstance(problem, RejectedError | RegistryUnreachableError) for problem in problems):

@@ -154,7 +154,7 @@ class CordonPatcher(PreparationStep):
             self._term.requests.look_up(partial(anyio.sleep, hangs_at - now), self._continue_after_hang)
 
     async def _continue_after_hang(self, _: None) -> None:
-        """Use the room that hanging patches have left in the window. That needs no reconcile."""
+        """Start more patches, because those that hang no longer count towards the window. That needs no reconcile."""
         self._awaits_hang = False
         self._start_patches()
 

@@ -16,7 +16,7 @@ _BY_DEFAULT = ", or set skipDrain; kubeadm nodes are drained when their minor ve
 
 
 def check_access(job: NodeUpgradeJob, nodes: Mapping[str, Node], ask: Callable[[], Result[object]]) -> Result[object]:
-    """Let a new job that drains any node begin only with the permission to evict Pods, which `ask` looks up."""
+    """Check that the controller may evict Pods, if a new job drains any node. `ask` looks up that permission."""
     drains = job.spec.drain or any(drain_of(job.spec, nodes.get(name)) for name in selected(job.spec, nodes))
     access = ask() if drains else OK
     if isinstance(access, Failed):
@@ -30,7 +30,10 @@ def is_drain_aborted(job: NodeUpgradeJob, node: Node | None) -> bool:
 
 
 def times_out_at(drain: Drain, entry: NodeEntry, resumed_at: float) -> float:
-    """Return when a drain fails that this leader has been able to work on since `resumed_at`."""
+    """Return the time at which a drain times out.
+
+    It gets a grace period after `resumed_at`, the time since which this leader has been able to work on it.
+    """
     return max(since(entry) + drain.timeout_seconds, resumed_at + min(drain.timeout_seconds, _GRACE_SECONDS))
 
 

@@ -105,7 +105,7 @@ def keeps_etcd_quorum(job: NodeUpgradeJob, entry: NodeEntry, context: PlanContex
 
 
 def _due_at(entry: NodeEntry, context: PlanContext) -> float:
-    """Return the time before which a probe says nothing about this node's start."""
+    """Return the earliest time of an etcd probe that may justify starting this node."""
     pending_since = since(entry)
     idle_since = context.facts(EtcdFacts).etcd_idle_since
     if pending_since > context.now:  # the clock has gone back

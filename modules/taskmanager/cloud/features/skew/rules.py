@@ -62,7 +62,10 @@ def check_skew(
 def _beyond_servers(
     new: Minor, node: Node, leads: bool, servers: Mapping[str, str], api_server: str | None
 ) -> Result[None]:
-    """Compare the new version with the oldest API server. A node that upgrades its own `leads` by a minor version."""
+    """Fail if the new version is ahead of the oldest API server.
+
+    With `leads`, the node upgrades its own API server, and may be one minor version ahead.
+    """
     versions = describe_servers(servers)
     if is_control_plane(node) and not leads:
         versions = {}
@@ -102,7 +105,10 @@ def keeps_version_skew(job: NodeUpgradeJob, entry: NodeEntry, context: PlanConte
 
 
 def _without_step(spec: NodeUpgradeJobSpec, node: Node) -> Decision:
-    """Wait if the policy applies, but the running version is unknown. A Node that is not Ready may be repaired."""
+    """Make a node wait if the skew policy applies to it, but its running version is unknown.
+
+    A Node that is not Ready may start, because the upgrade may repair it.
+    """
     target = target_of(node, spec.target)
     applies = target is not None and target.kubernetes and not spec.allow_version_skew and not spec.is_rollback
     is_unknown = applies and is_ready(node) and not running_minor(spec, node)
@@ -110,7 +116,10 @@ def _without_step(spec: NodeUpgradeJobSpec, node: Node) -> Decision:
 
 
 def _going_first(job: NodeUpgradeJob, goes_down: bool, context: PlanContext) -> list[str]:
-    """Return the job's unfinished nodes that lead in this direction: the control plane up, and the others down."""
+    """Return the job's unfinished nodes that must change before the others.
+
+    In an upgrade these are the control-plane nodes, and in a downgrade the workers.
+    """
     entries = context.merged[job.metadata.uid]
     nodes = [
         context.nodes[entry.node_name] for entry in entries if entry.phase in OPEN and entry.node_name in context.nodes

@@ -63,7 +63,7 @@ def explain_absence(job: NodeUpgradeJob, entry: NodeEntry, context: PlanContext)
 
 
 def watch(job: NodeUpgradeJob, entry: NodeEntry, context: PlanContext, seconds: float = 0.0) -> None:
-    """Have the host run all probes for this time, or else answer now."""
+    """Ask the host to run all probes for `seconds`, or with 0 to report the target's health at once."""
     if context.fleet.reported(entry.node_name) and _health(job, entry, context):
         request = WatchHealth(
             job=job.metadata.name,

@@ -91,7 +91,7 @@ def parse_registries(data: bytes) -> Registries:
 
 
 def _typed(value: Any, key: str = "") -> Any:
-    """Leave out what has no value, and convert the one Boolean setting."""
+    """Return parsed YAML without its empty values, and with `insecure_skip_verify` converted to a Boolean."""
     if isinstance(value, list):
         return [_typed(item) for item in value if item]
     if not isinstance(value, dict):
