@@ -42,7 +42,7 @@ async def test_report_is_stored_after_a_transient_rejection(environment: Environ
         await cluster.advance(10)
         assert (cluster.acknowledged(), cluster.cancelled()) == ([], [])
         cluster.intercept = None
-        await cluster.until(cluster.seen, "it stands", limit=BACK)
+        await cluster.until(cluster.acknowledged, "it stands", limit=BACK)
         assert cluster.entry("a").phase == "Successful"
 
 

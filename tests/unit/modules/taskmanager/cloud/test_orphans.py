@@ -83,7 +83,7 @@ async def test_success_is_acknowledged_only_once_the_history_is_written(cluster)
         await cluster.advance(30)
         assert cluster.acknowledged() == []
         cluster.intercept = None
-        await cluster.until(cluster.seen, "the report is acknowledged", limit=15)
+        await cluster.until(cluster.acknowledged, "the report is acknowledged", limit=15)
         assert cluster.history("a") == f"{OLD}->{NEW}"
 
 

@@ -191,4 +191,4 @@ async def test_slow_failure_does_not_lower_the_rate_limit(environment):
         await cluster.deliver("a", a_report(action="Check", uid=uid))
         await cluster.advance(0.5)
         cluster.intercept = None
-        await cluster.until(cluster.seen, "the write is repeated after its backoff", limit=2)
+        await cluster.until(cluster.acknowledged, "the write is repeated after its backoff", limit=2)

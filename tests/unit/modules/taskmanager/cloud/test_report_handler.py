@@ -444,6 +444,6 @@ async def test_ack_names_the_message_it_answers(environment: Environment) -> Non
     async with cluster.run_controller():
         await in_flight(cluster, "a")
         await cluster.deliver("a", success(**MINE), "message-17")
-        await cluster.until(cluster.seen, "it is acknowledged")
+        await cluster.until(cluster.acknowledged, "it is acknowledged")
         (seen,) = [one for one in cluster.peers.all_of(SendToNode) if isinstance(one.body, ReportAck)]
         assert (seen.answers, seen.body.lease_seconds) == ("message-17", 0.0)  # type: ignore[union-attr]

@@ -73,7 +73,7 @@ async def test_lease_loss_stops_renewing_node_leases(environment: Environment) -
 
     def stands(request: object) -> None:
         if isinstance(request, PatchJobStatus) and not turns:
-            turns.append(asyncio.create_task(stopped_until_granted_anew(cluster, cluster.seen)))
+            turns.append(asyncio.create_task(stopped_until_granted_anew(cluster, cluster.acknowledged)))
 
     async with cluster.run_controller(leads=False, inbox=10_000):
         cluster.lead(60)
