@@ -37,7 +37,7 @@ def test_answer_from_before_the_last_node_finished_does_not_count():
     before = {"uid-north": WorkloadAnswer(START, START)}
     job = settled(a_job("a", "b", wait_for=(ALERTS,)), nodes=NODES, workload_answers=before)
     assert running(job) == ["a"]
-    job = settled(job, nodes=NODES, said={"a": success()}, at=5, workload_answers=before)
+    job = settled(job, nodes=NODES, node_reports={"a": success()}, at=5, workload_answers=before)
     assert running(settled(job, nodes=NODES, at=8, workload_answers=before)) == []
     after = {"uid-north": WorkloadAnswer(START + 7, START + 7)}
     assert running(settled(job, nodes=NODES, at=8, workload_answers=after)) == ["b"]
@@ -45,7 +45,7 @@ def test_answer_from_before_the_last_node_finished_does_not_count():
 
 def test_pause_follows_each_node_but_does_not_precede_the_first():
     job = settled(a_job("a", "b", pause_seconds=60), nodes=NODES)
-    job = settled(job, nodes=NODES, said={"a": success()})
+    job = settled(job, nodes=NODES, node_reports={"a": success()})
     assert "b: pausing between nodes until" in settled(job, nodes=NODES, at=59).status.waiting
     assert running(settled(job, nodes=NODES, at=61)) == ["b"]
 
@@ -102,7 +102,7 @@ async def test_nodes_wait_uncordoned_and_share_one_query(environment):
     cluster = Cluster(environment, *names)
     answers = [QueryResult('ALERTS{alertname="Backup"}')]
     queries = []
-    async with cluster.planner():
+    async with cluster.run_controller():
         cluster.peers.answer(RunQuery, lambda request: queries.append(request) or answers[-1])
         cluster.connect(*names)
         cluster.apply(*names, concurrency=3, timeout_seconds=5, wait_for=(ALERTS,))
@@ -123,7 +123,7 @@ async def test_nodes_wait_uncordoned_and_share_one_query(environment):
 async def test_nodes_that_are_held_up_do_not_hide_one_that_may_start(environment):
     names = [f"edge-{number:02}" for number in range(45)]
     cluster = Cluster(environment, *names)
-    async with cluster.planner():
+    async with cluster.run_controller():
         cluster.peers.answer(ListObjects, lambda _: Objects(tuple(pod(name, name) for name in names[:-1])))
         cluster.connect(*names)
         cluster.apply(*names, wait_for=(ELSEWHERE,))
@@ -144,7 +144,7 @@ async def test_nodes_that_are_held_up_do_not_hide_one_that_may_start(environment
 )
 async def test_entry_without_objects(environment, listed, allow_empty, waiting):
     cluster = Cluster(environment, "a")
-    async with cluster.planner():
+    async with cluster.run_controller():
         cluster.peers.answer(ListObjects, lambda _: listed)
         cluster.connect("a")
         cluster.apply("a", wait_for=(WaitCondition(name="b", objects=PODS, expr="true", allow_empty=allow_empty),))
