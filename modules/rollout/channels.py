@@ -11,7 +11,8 @@ from beehive.errors import UnavailableError
 from modules.clients.net import http, proxy, trust
 from modules.rollout.config import Config
 
-_TIMEOUT, _CONNECT_TIMEOUT = 30.0, 10.0
+_TIMEOUT = 30.0
+_CONNECT_TIMEOUT = 10.0
 _REDIRECTS = (301, 302, 303, 307, 308)
 
 

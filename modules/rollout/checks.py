@@ -30,8 +30,12 @@ class Checks:
         group: TaskGroup,
         on_result: Callable[[], None],
     ) -> None:
-        self._query, self._interval, self._environment, self._metrics = query, interval, environment, metrics
-        self._group, self._on_result = group, on_result
+        self._query = query
+        self._interval = interval
+        self._environment = environment
+        self._metrics = metrics
+        self._group = group
+        self._on_result = on_result
         self._slots = asyncio.Semaphore(_MAX_CONCURRENT_QUERIES)
         self._tasks: dict[str, dict[tuple[str, float], anyio.TaskHandle[None]]] = {}
         self._results: dict[str, dict[str, CheckResult]] = {}
@@ -42,7 +46,8 @@ class Checks:
 
     def want(self, uid: str, queries: Collection[str], soak_end: float) -> None:
         """Poll these queries for the rollout, and forget its others."""
-        tasks, results = self._tasks.setdefault(uid, {}), self._results.setdefault(uid, {})
+        tasks = self._tasks.setdefault(uid, {})
+        results = self._results.setdefault(uid, {})
         wanted = {(query, soak_end) for query in queries}
         for key in tasks.keys() - wanted:
             tasks.pop(key).cancel()

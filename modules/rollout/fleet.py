@@ -76,7 +76,8 @@ class FleetView:
                 one.node: _Seen(one.epoch, one.inventory) for one in found.sessions
             }
         if self._node_events:
-            nodes, self._node_events = nodes | self._node_events, {}
+            nodes = nodes | self._node_events
+            self._node_events = {}
         changed = self._apply_nodes(nodes) | self._apply_sessions(sessions)
         if self._session_events:
             changed |= self._apply_sessions(self._session_events)

@@ -49,10 +49,12 @@ from modules.rollout.lookups import Lookups, ReadChannel
 from modules.rollout.reconciler import Reconciler
 
 _URGENT_DELAY = 0.05
-_ROUTINE_DELAY, _ROUTINE_DELAY_PER_NODE = 0.25, 0.0005
+_ROUTINE_DELAY = 0.25
+_ROUTINE_DELAY_PER_NODE = 0.0005
 _MAX_SLEEP = 60.0
 """The longest wait for a time on the wall clock, which may be changed."""
-_FIRST_BACKOFF, _MAX_BACKOFF = 0.5, 30.0
+_FIRST_BACKOFF = 0.5
+_MAX_BACKOFF = 30.0
 
 
 class _Milestones(NamedTuple):
@@ -106,7 +108,8 @@ class RolloutModule:
         query: Query | None = None,
         read_channel: ReadChannel | None = None,
     ) -> None:
-        self._config, self._environment = checked(config), environment
+        self._config = checked(config)
+        self._environment = environment
         self._query = query or functools.partial(prometheus.query, self._config.prometheus)
         self._read_channel = read_channel or functools.partial(channels.read, self._config)
         self._reconciler: Reconciler | None = None
@@ -131,7 +134,8 @@ class RolloutModule:
         """Receive events until the inbox is closed. Passes run in another task, so that the inbox does not fill up."""
         self._loop = asyncio.get_running_loop()
         async with anyio.create_task_group() as group:
-            interval, on_result = self._config.prometheus.interval, functools.partial(self._schedule, _URGENT_DELAY)
+            interval = self._config.prometheus.interval
+            on_result = functools.partial(self._schedule, _URGENT_DELAY)
             checks = Checks(self._query, interval, self._environment, self.metrics, group, on_result)
             lookups = Lookups(endpoint, self._read_channel, self._config.follow_interval, group, on_result)
             reconciler = self._reconciler = Reconciler(endpoint, self._environment, checks, lookups)
@@ -193,12 +197,15 @@ class RolloutModule:
 
         A job that completes needs none while another has yet to run out of nodes, because a pass follows then.
         """
-        status, rollout = job.status, (job.metadata.labels or {})[UID_LABEL]
+        status = job.status
+        rollout = (job.metadata.labels or {})[UID_LABEL]
         is_idle = job.spec.suspend and not status.in_progress
-        has_ended, generation = status.phase in (COMPLETED, FAILURE), max(1, status.observed_generation)
+        has_ended = status.phase in (COMPLETED, FAILURE)
+        generation = max(1, status.observed_generation)
         runs_out = has_ended or (status.phase == IN_PROGRESS and status.pending < job.spec.concurrency)
         state = _Milestones(rollout, has_ended, generation, status.failed + status.unknown, is_idle, runs_out)
-        before, self._milestones[job.metadata.uid] = self._milestones.get(job.metadata.uid, _Milestones(rollout)), state
+        before = self._milestones.get(job.metadata.uid, _Milestones(rollout))
+        self._milestones[job.metadata.uid] = state
         if status.phase == COMPLETED and state == before._replace(has_ended=True) and not job.spec.suspend:
             others = (one for one in self._milestones.values() if one.rollout == rollout and not one.is_idle)
             return not before.has_ended and all(one.runs_out for one in others)

@@ -36,7 +36,8 @@ def tls_context(config: Prometheus) -> ssl.SSLContext:
 
 def headers(config: Prometheus) -> dict[str, str]:
     """Return the headers of a request, with the login. Blocks. Raises UnavailableError."""
-    listed, login = _listed_headers(config.headers_file) if config.headers_file else {}, _login(config)
+    listed = _listed_headers(config.headers_file) if config.headers_file else {}
+    login = _login(config)
     if login and "authorization" in map(str.lower, listed):
         raise UnavailableError("rollout.prometheus.headersFile sets Authorization, so remove tokenFile or passwordFile")
     return listed | ({"Authorization": login} if login else {})
@@ -64,7 +65,8 @@ def _listed_headers(file: str) -> dict[str, str]:
     for number, line in enumerate(map(str.strip, _text("headersFile", file).splitlines()), 1):
         if not line or line.startswith("#"):
             continue
-        header, where = _HEADER.fullmatch(line), f"rollout.prometheus.headersFile, line {number}"
+        header = _HEADER.fullmatch(line)
+        where = f"rollout.prometheus.headersFile, line {number}"
         if not header:
             raise UnavailableError(f"{where}: write a header in ASCII, like X-Scope-OrgID: edge")
         if header[1].lower() in (*_SET_BY_THE_CLIENT, *map(str.lower, found)):

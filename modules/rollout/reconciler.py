@@ -50,7 +50,9 @@ _LARGE_FLEET = 20_000
 """The number of Nodes from which a rollout is planned in a thread, so that the event loop can still renew the Lease."""
 _WAITS_FOR_HUBS = 10
 """How many times a new leader of a large fleet postpones its first pass by a second."""
-_MAX_REQUESTS, _REQUESTS_AT_ONCE, _REQUEST_PAUSE = 20_000, 200, 0.05
+_MAX_REQUESTS = 20_000
+_REQUESTS_AT_ONCE = 200
+_REQUEST_PAUSE = 0.05
 """How many hosts are asked for their health in one pass, and between two pauses of so many seconds."""
 _PEER_ERRORS = (RequestTimeoutError, PeerFailedError, UndeliverableError, InboxFullError)
 _STOPPED = "/metadata/labels/" + api.STOPPED_LABEL.replace("/", "~1")
@@ -61,14 +63,17 @@ class Reconciler:
     """The reader and writer. It keeps no state that a new leader would need."""
 
     def __init__(self, endpoint: Endpoint, environment: Environment, checks: Checks, lookups: Lookups) -> None:
-        self._endpoint, self._environment, self._checks = endpoint, environment, checks
+        self._endpoint = endpoint
+        self._environment = environment
+        self._checks = checks
         self._lookups = lookups
         self._wanted_lookups: dict[str, tuple[Lookup, ...]] = {}
         """By UID of a rollout, the lookups of its last decision."""
         self._boundary = ErrorBoundary("a rollout", environment, _log)
         self._rejections: dict[str, str] = {}
         """By UID of a rollout, why the API server rejected its last new job."""
-        self.fleet, self._claims = FleetView(), Claims()
+        self.fleet = FleetView()
+        self._claims = Claims()
         self._indexes: dict[str, Indexes] = {}
         """By UID of a rollout, what the earlier passes have derived from its nodes."""
         self._expected: dict[str, NodeRollout] = {}
@@ -87,8 +92,13 @@ class Reconciler:
 
     def stand_by(self) -> None:
         """Forget everything, because another process may lead now."""
-        self.fresh, self.rollouts, self.error, self.wake_at, self._rejections = True, (), "", None, {}
-        self._expected, self._waits_left = {}, _WAITS_FOR_HUBS
+        self.fresh = True
+        self.rollouts = ()
+        self.error = ""
+        self.wake_at = None
+        self._rejections = {}
+        self._expected = {}
+        self._waits_left = _WAITS_FOR_HUBS
         self._forget_fleet()
         self._checks.keep(())
         self._poll_lookups(())
@@ -113,20 +123,24 @@ class Reconciler:
 
     async def reconcile(self) -> None:
         """Run one pass, and set `error` if anything failed."""
-        before, self.wake_at = self.error, None
+        before = self.error
+        self.wake_at = None
         try:
             errors = await self._reconcile_all()
         except _PEER_ERRORS as error:
-            errors, self.fresh = [str(error)], True
+            errors = [str(error)]
+            self.fresh = True
         self.error = errors[0] if errors else ""
         if self.error and self.error != before:
             _log.warning("%s", self.error)
 
     async def _reconcile_all(self) -> list[str]:
-        ask, fresh = self._endpoint.ask, self.fresh
+        ask = self._endpoint.ask
+        fresh = self.fresh
         listed = await ask(ListRollouts(fresh=fresh), _TIMEOUT)
         rollouts = self.rollouts = [one for one in listed.items if not one.metadata.deletion_timestamp]
-        uids, self.problem = {one.metadata.uid for one in rollouts}, listed.problem
+        uids = {one.metadata.uid for one in rollouts}
+        self.problem = listed.problem
         self._checks.keep(uids)
         self._poll_lookups(uids)
         self._expected = _by_uid(listed.items)
@@ -136,7 +150,8 @@ class Reconciler:
             return [listed.problem] if rollouts else []
         self.fresh = False
         jobs = (await ask(ListJobs(fresh=fresh), _TIMEOUT)).items
-        claimed, errors = await self._follow_fleet(rollouts, fresh=fresh), []
+        claimed = await self._follow_fleet(rollouts, fresh=fresh)
+        errors = []
         if self._waits_for_hubs():
             self.wake_at = self._environment.now() + 1.0
             return []

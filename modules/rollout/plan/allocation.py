@@ -79,9 +79,12 @@ def allocate(snapshot: Snapshot, *, exact: bool = False) -> list[Share]:
     Unless `exact` is set, the candidates are only counted, so the later stages' numbers are estimates. The nodes of a
     stage that was renamed or removed go to the first one that has room for them, so that the edit starts no more nodes.
     """
-    stages, rows = snapshot.rollout.spec.all_stages(), snapshot.status.stages or ()
-    homeless, free = _find_homeless(snapshot), _FreeNodes(snapshot)
-    shares, covered = [], 0
+    stages = snapshot.rollout.spec.all_stages()
+    rows = snapshot.status.stages or ()
+    homeless = _find_homeless(snapshot)
+    free = _FreeNodes(snapshot)
+    shares = []
+    covered = 0
     for stage, row in zip(stages, rows, strict=True):
         size = None if stage is stages[-1] else _find_size(stage, len(snapshot.selected), covered)
         limit = len(snapshot.nodes) if size is None else size
@@ -146,7 +149,8 @@ def _count_deleted(snapshot: Snapshot, stage: Stage) -> int:
 
 def _fill(snapshot: Snapshot, share: Share, row: StageStatus, free: _FreeNodes, room: int) -> Share:
     """Give a stage as many nodes as it has room for. Those that wait in its jobs keep their place."""
-    stage, nodes = share.stage, snapshot.index.nodes
+    stage = share.stage
+    nodes = snapshot.index.nodes
     pools = {pool for pool in free.counts if stage.name in pool.stages}
     in_jobs = [name for name in snapshot.find(QUEUED) if _queued_for(snapshot, name) == stage.name]
     queued = [name for name in in_jobs if nodes[name].pool in pools and name not in free.taken]

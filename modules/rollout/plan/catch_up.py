@@ -60,7 +60,8 @@ def advance(snapshot: Snapshot) -> Step:
         message = f"no node runs {snapshot.status.version} any more; these were changed by hand: {listed(changed)}"
         failure = Failure(stage=CATCH_UP_STAGE, reason=model.NODES_CHANGED, message=message)
         return Step(reason=failure.reason, failure=failure)
-    names, idle = snapshot.find(QUEUED, DUE), None
+    names = snapshot.find(QUEUED, DUE)
+    idle = None
     if any(map(snapshot.is_available, names)) and (idle := _wait_for_recovery(snapshot, counts[UPDATED])):
         names = list(health.find_broken(snapshot, names))  # The version may still repair these.
     step = _continue(snapshot, names) or idle or Step(reason=model.UP_TO_DATE, waiting=_explain(snapshot))

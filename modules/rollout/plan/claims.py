@@ -32,7 +32,8 @@ class Claims:
         ordered = sorted(rollouts, key=age)
         selections = list(map(_selection, ordered))
         if selections != self._selections:
-            self._selections, changed = selections, nodes
+            self._selections = selections
+            changed = nodes
             self._control_plane = {}
             self._by_uid = {
                 rollout.metadata.uid: Claim({}, {}, self._control_plane, self._server_rollouts) for rollout in ordered
@@ -40,7 +41,8 @@ class Claims:
         existing = {name: nodes[name] for name in changed if name in nodes}
         holders: dict[tuple[str, str], str] = {}
         for rollout in ordered:
-            claim, own = self._by_uid[rollout.metadata.uid], rollout.metadata.name
+            claim = self._by_uid[rollout.metadata.uid]
+            own = rollout.metadata.name
             for name in changed:
                 claim.nodes.pop(name, None)
                 claim.lost.pop(name, None)

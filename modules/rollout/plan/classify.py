@@ -31,7 +31,9 @@ from modules.rollout.plan.spread import place_of
 from modules.rollout.plan.state_index import Classified, Pool, StateIndex
 from modules.rollout.plan.via import Via
 
-UPDATED, IN_PROGRESS, FAILED = "Updated", "InProgress", "Failed"
+UPDATED = "Updated"
+IN_PROGRESS = "InProgress"
+FAILED = "Failed"
 DUE = "Due"
 """The node needs the version, and no job has it."""
 QUEUED = "Queued"
@@ -43,7 +45,9 @@ RETURNED = "Returned"
 CHANGED = "ChangedByHand"
 DECLINED = "Declined"
 """The node was skipped for a reason that another job would meet too."""
-HELD, NEWER, NO_TARGET = "Held", "Newer", "NoTarget"
+HELD = "Held"
+NEWER = "Newer"
+NO_TARGET = "NoTarget"
 SILENT = "Silent"
 """The host went away during its upgrade, and has not said how that ended."""
 RETRYING = "Retrying"
@@ -92,13 +96,20 @@ class Snapshot:
         changed: AbstractSet[str],
     ) -> None:
         """Classify the nodes whose facts have `changed`, or all of them if the rollout has."""
-        self.rollout, self.status, self.template = rollout, status, rollout.spec.template
-        self.owned, self.other_jobs, self.claim, self.observed = owned, other_jobs, claim, observed
-        self.nodes, self.selected = indexes.facts.nodes, claim.nodes
+        self.rollout = rollout
+        self.status = status
+        self.template = rollout.spec.template
+        self.owned = owned
+        self.other_jobs = other_jobs
+        self.claim = claim
+        self.observed = observed
+        self.nodes = indexes.facts.nodes
+        self.selected = claim.nodes
         self.is_paused = rollout.spec.suspend or status.held
         self.jobs = [one for one in owned if (one.revision, one.attempt) == (status.revision, status.attempt)]
         """The jobs of the current attempt."""
-        self._revision, self._reinstall = as_revision(status), frozenset(status.reinstall or ())
+        self._revision = as_revision(status)
+        self._reinstall = frozenset(status.reinstall or ())
         self._is_at_version = cache(lambda version: same(version, status.version))  # A fleet has few versions.
         self._is_newer = cache(lambda version: is_newer(version, status.version))
         self._stages = rollout.spec.all_stages()
@@ -124,8 +135,10 @@ class Snapshot:
             status.abandoned,
         )
         if inputs != indexes.states.inputs:
-            indexes.states, changed = StateIndex(inputs, rollout.metadata.name), self.nodes.keys()
-        self.facts, self.index = indexes.facts, indexes.states
+            indexes.states = StateIndex(inputs, rollout.metadata.name)
+            changed = self.nodes.keys()
+        self.facts = indexes.facts
+        self.index = indexes.states
         for name in changed | (self._reinstall ^ indexes.reinstall):
             self.index.put(name, self._describe(name) if name in self.nodes else None)
         indexes.reinstall = self._reinstall
@@ -149,7 +162,9 @@ class Snapshot:
 
     def find_stages(self, name: str) -> tuple[str, ...]:
         """Return the stages that the node's labels fit. One without a selector leaves out those of later selectors."""
-        node, found, is_reserved = self.nodes[name].node, [], False
+        node = self.nodes[name].node
+        found = []
+        is_reserved = False
         for stage in reversed(self._stages):
             if stage.selector is None:
                 fits = not is_reserved
@@ -179,7 +194,8 @@ class Snapshot:
 
     def find_unstarted(self, name: str) -> JobEntry | None:
         """Return the node's entry in a job of this attempt that has skipped it or has yet to start it."""
-        found, status = self.nodes[name].unstarted, self.status
+        found = self.nodes[name].unstarted
+        status = self.status
         is_current = found and (found.owned.revision, found.owned.attempt) == (status.revision, status.attempt)
         return found if is_current else None
 
@@ -188,7 +204,8 @@ class Snapshot:
 
         That is the version from before the first of this rollout's releases that did not complete.
         """
-        seen, uid = self.nodes[name], self.rollout.metadata.uid
+        seen = self.nodes[name]
+        uid = self.rollout.metadata.uid
         record = seen.record
         if record is None or same(seen.version, record.way_back):
             return ""
@@ -216,7 +233,8 @@ class Snapshot:
         """Return whether the node had the template's version before this rollout gave it the one that it runs."""
         if self.only_moves_forward:
             return False
-        seen, wanted = self.nodes[name], self.status.version
+        seen = self.nodes[name]
+        wanted = self.status.version
         for record in filter(None, (seen.record, seen.last_success)):
             if same(seen.version, record.runs or record.version) and same(wanted, record.from_version):
                 return True
@@ -228,7 +246,8 @@ class Snapshot:
 
     def explain(self, name: str) -> str:
         """Say why a node has failed or was skipped."""
-        record, unstarted = self.nodes[name].record, self.find_unstarted(name)
+        record = self.nodes[name].record
+        unstarted = self.find_unstarted(name)
         if cause := self.explain_skew(name):
             return cause
         if unstarted and unstarted.entry.phase != job_api.PENDING:
@@ -258,7 +277,8 @@ class Snapshot:
 
     def find_reason_code(self, name: str) -> str:
         """Return the code with which a node has failed or was skipped."""
-        record, unstarted = self.nodes[name].record, self.find_unstarted(name)
+        record = self.nodes[name].record
+        unstarted = self.find_unstarted(name)
         if unstarted and unstarted.entry.phase != job_api.PENDING:
             return unstarted.entry.reason_code
         return record.reason_code if record else ""
@@ -266,7 +286,8 @@ class Snapshot:
     # ---- the classification -----------------------------------------------------------------------------------------
 
     def _describe(self, name: str) -> Classified:
-        seen, is_selected = self.nodes[name], name in self.selected
+        seen = self.nodes[name]
+        is_selected = name in self.selected
         state, stage = self._classify(name, seen)
         is_reverting = is_selected and state in (IN_PROGRESS, QUEUED, DUE) and self.is_reverting(name)
         vacated = seen.erased.stage if seen.erased and self.is_of_attempt(seen.erased) else None
@@ -315,7 +336,8 @@ class Snapshot:
 
     def _classify_skew(self, seen: ObservedNode) -> str | None:
         """Return the state of a node that Kubernetes' version skew keeps from the version, or None."""
-        template, control_plane = self.template_for(seen), self.control_plane
+        template = self.template_for(seen)
+        control_plane = self.control_plane
         if self._explain_reach(seen):
             return OUT_OF_REACH
         if control_plane.is_selected:
@@ -345,7 +367,8 @@ class Snapshot:
 
     def _classify_skipped(self, name: str, found: JobEntry) -> str:
         """Return the state of a node that a gate has skipped. It is due again once that gate would let it pass."""
-        code, seen = found.entry.reason_code, self.nodes[name]
+        code = found.entry.reason_code
+        seen = self.nodes[name]
         if code in _OFFLINE_CODES:
             return DUE if self.is_available(name) else OFFLINE
         shown = running_version(seen.node, self.template.target)

@@ -19,7 +19,8 @@ def event(rollout: NodeRollout, reason: str, note: str, *, warning: bool = False
 
 def events(rollout: NodeRollout, new: RolloutStatus) -> Iterator[RecordEvent]:
     """Yield the Events for the change from the rollout's stored status to `new`."""
-    old, version = rollout.status, _version_of(rollout, new)
+    old = rollout.status
+    version = _version_of(rollout, new)
     if new.revision != old.revision:
         yield event(rollout, "RevisionStarted", f"revision {new.revision} brings {new.total:,} nodes to {version}")
         old = RolloutStatus(conditions=old.conditions)
@@ -50,7 +51,8 @@ def _interference_events(rollout: NodeRollout, old: RolloutStatus, new: RolloutS
             f"{new.changed_by_hand:,} nodes no longer run {version}, and are left alone until a retry or a new release"
         )
         yield event(rollout, model.NODES_CHANGED, note, warning=True)
-    was, conflict = condition(old.conditions or (), api.CONFLICT), condition(new.conditions or (), api.CONFLICT)
+    was = condition(old.conditions or (), api.CONFLICT)
+    conflict = condition(new.conditions or (), api.CONFLICT)
     if conflict and conflict.status == "True" and (was is None or was.status != "True"):
         yield event(rollout, api.CONFLICT, conflict.message, warning=True)
 

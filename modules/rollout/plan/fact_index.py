@@ -46,11 +46,13 @@ class FactIndex:
     ) -> set[str]:
         """Observe the nodes whose facts may have changed, and return their names."""
         if claim is not self._claim or unrecorded != self._unrecorded:
-            self._claim, self._unrecorded = claim, unrecorded
+            self._claim = claim
+            self._unrecorded = unrecorded
             self._stale.update(observed.nodes)
         self._update_jobs(owned)
         self._stale.update(*(names for at, names in self._expiring.items() if at <= observed.now))
-        changed, self._stale = self._stale, set()
+        changed = self._stale
+        self._stale = set()
         for name in changed:
             self._observe(name, rollout, observed, is_selected=name in claim.nodes)
         return changed
@@ -69,7 +71,8 @@ class FactIndex:
 
     def _observe(self, name: str, rollout: NodeRollout, observed: Observed, *, is_selected: bool) -> None:
         self._forget(name)
-        node, entries = observed.nodes.get(name), self._entries_of(name)
+        node = observed.nodes.get(name)
+        entries = self._entries_of(name)
         if node is None:
             if entries:
                 self._deleted.add(name)
@@ -100,15 +103,18 @@ class FactIndex:
                 del self._expiring[facts.valid_until]
 
     def _update_jobs(self, owned: Sequence[OwnedJob]) -> None:
-        former, self._jobs = self._jobs, {one.name: one for one in owned}
+        former = self._jobs
+        self._jobs = {one.name: one for one in owned}
         for name in former.keys() | self._jobs.keys():
-            old, new = former.get(name), self._jobs.get(name)
+            old = former.get(name)
+            new = self._jobs.get(name)
             if old is None or new is None or old.job is not new.job:
                 self._update_entries(name, old, new)
 
     def _update_entries(self, job: str, old: OwnedJob | None, new: OwnedJob | None) -> None:
         """Replace the entries of a job that was created, changed or deleted, and mark the nodes that this affects."""
-        before, after = _by_node(old), _by_node(new)
+        before = _by_node(old)
+        after = _by_node(new)
         affects_all = old is None or new is None or _shared_facts(old) != _shared_facts(new)
         for name in before.keys() - after.keys():
             del self._entries[name][job]

@@ -99,9 +99,11 @@ def find_failures(snapshot: Snapshot, row: StageStatus, names: Iterable[str]) ->
 
     On a node that had the version before this attempt, that counts from the stage's start, so a retry begins afresh.
     """
-    found, start = {}, seconds(row.start_time)
+    found = {}
+    start = seconds(row.start_time)
     for name in names:
-        health, record = snapshot.nodes[name].health, snapshot.nodes[name].record
+        health = snapshot.nodes[name].health
+        record = snapshot.nodes[name].record
         if health and health.failure and (health.failed_at >= start or (record and snapshot.is_of_attempt(record))):
             found[name] = health.failure
     return found
@@ -149,7 +151,9 @@ def build_requests(
 
     `questions` has the hosts that must also answer, each with the time from before which an answer does not count.
     """
-    meta, now, target = snapshot.rollout.metadata, snapshot.observed.now, snapshot.template.target or ""
+    meta = snapshot.rollout.metadata
+    now = snapshot.observed.now
+    target = snapshot.template.target or ""
     left = max(0.0, end - now) + WATCH_MARGIN
     watch = WatchHealth(job=meta.name, uid=meta.uid, target=target, sent_at=now, seconds=left)
     ask = replace(watch, needs_answer=True)

@@ -30,7 +30,10 @@ from modules.rollout.plan.model import JobChange, Step
 
 JOB_SIZE = 500
 """The most nodes in one job. Each status write rewrites the whole job, so the cost per node grows with its size."""
-SUSPEND, RESUME, CLOSE, ABORT = "Suspended", "Resumed", "Closed", "Aborted"
+SUSPEND = "Suspended"
+RESUME = "Resumed"
+CLOSE = "Closed"
+ABORT = "Aborted"
 """The changes to a job. `SUSPEND` and `CLOSE` are also the values of its `STOPPED_LABEL`."""
 _IDLE_SECONDS = 10.0
 """Seconds that the open jobs have to fill a free slot, before another job is opened for it."""
@@ -132,7 +135,8 @@ def build_job(
     reached: int = 0,
 ) -> NodeUpgradeJob:
     """Return the job that follows the attempt's `earlier` jobs. `tolerated` more nodes of its stage may fail."""
-    sequence, tolerated = status.last_job + 1, _UNLIMITED if tolerated is None else tolerated
+    sequence = status.last_job + 1
+    tolerated = _UNLIMITED if tolerated is None else tolerated
     labels = {
         api.ROLLOUT_LABEL: rollout.metadata.name,
         api.UID_LABEL: rollout.metadata.uid,
@@ -167,7 +171,8 @@ def is_outdated(owned: OwnedJob, jobs: Sequence[OwnedJob], status: RolloutStatus
 
     That is so if the template or the tolerance has changed, or if it has yet to start a node that it no longer should.
     """
-    job, failures = owned.job, count_failures(jobs, owned.stage)
+    job = owned.job
+    failures = count_failures(jobs, owned.stage)
     pending = [one.node_name for one in list_entries(job) if one.phase == PENDING]
     if not pending:
         return False
@@ -221,7 +226,8 @@ def change_of(owned: OwnedJob, *, close: bool, suspend: bool) -> JobChange | Non
     A job is closed in two steps, because an abort alone would also stop the nodes in progress. A job that somebody else
     has suspended is not resumed.
     """
-    job, stopped = owned.job, owned.stopped
+    job = owned.job
+    stopped = owned.stopped
     if job.spec.abort or job.metadata.deletion_timestamp:
         return None
     if close or stopped == CLOSE:

@@ -11,11 +11,20 @@ from beehive.api.nodeupgradejob import NodeUpgradeJob
 from beehive.messages.tasks import WatchHealth
 
 # The reasons for which a rollout waits.
-UPGRADING, SOAKING, CHECKING, AWAITING_APPROVAL = "Upgrading", "Soaking", "Checking", "AwaitingApproval"
-FINISHING, CATCHING_UP, UP_TO_DATE = "FinishingEarlierJobs", "CatchingUp", "AllStagesPassed"
-NO_NODE_UPGRADED, CHECK_UNAVAILABLE, JOB_REJECTED = "NoNodeUpgraded", "CheckUnavailable", "JobRejected"
-NODES_NOT_RETURNED, RESTORED = "NodesNotReturned", "Held"
-HEALTH_UNKNOWN, TARGETS_DOWN = "HealthUnknown", "TargetsDown"
+UPGRADING = "Upgrading"
+SOAKING = "Soaking"
+CHECKING = "Checking"
+AWAITING_APPROVAL = "AwaitingApproval"
+FINISHING = "FinishingEarlierJobs"
+CATCHING_UP = "CatchingUp"
+UP_TO_DATE = "AllStagesPassed"
+NO_NODE_UPGRADED = "NoNodeUpgraded"
+CHECK_UNAVAILABLE = "CheckUnavailable"
+JOB_REJECTED = "JobRejected"
+NODES_NOT_RETURNED = "NodesNotReturned"
+RESTORED = "Held"
+HEALTH_UNKNOWN = "HealthUnknown"
+TARGETS_DOWN = "TargetsDown"
 NODES_AWAY = "NodesAway"
 NODES_RECOVERING = "NodesRecovering"
 RETRYING = "Retrying"
@@ -23,11 +32,15 @@ WAITING_FOR_SERVERS = "WaitingForServers"
 VERSION_SKEW = "VersionSkew"
 HELD = HELD_UP_REASONS
 # The reasons for which a revision stops.
-TOO_MANY_FAILURES, NODES_UNHEALTHY = "TooManyFailures", "NodesUnhealthy"
-JOB_ABORTED, JOB_INVALID, UNDONE = "JobAborted", "JobInvalid", "Undone"
+TOO_MANY_FAILURES = "TooManyFailures"
+NODES_UNHEALTHY = "NodesUnhealthy"
+JOB_ABORTED = "JobAborted"
+JOB_INVALID = "JobInvalid"
+UNDONE = "Undone"
 NODES_CHANGED = "NodesChangedByHand"
 # The reasons with which a rollback ends.
-ROLLED_BACK, ROLLBACK_INCOMPLETE = "RolledBack", "RollbackIncomplete"
+ROLLED_BACK = "RolledBack"
+ROLLBACK_INCOMPLETE = "RollbackIncomplete"
 
 
 class CheckResult(Struct, frozen=True):

@@ -32,7 +32,8 @@ def continue_jobs(
     `queued` are the nodes that may go on waiting in its jobs. `tolerated` more nodes may fail, or any number if it is
     None. `build_spec` builds the next job, if nodes are left. `reached` is for its `REACHED_LABEL`.
     """
-    open_jobs, now = snapshot.find_open_jobs(stage), snapshot.observed.now
+    open_jobs = snapshot.find_open_jobs(stage)
+    now = snapshot.observed.now
     step = Step(
         reason=model.UPGRADING, waiting=describe_jobs(open_jobs), stage=stage, queued=queued, tolerated=tolerated
     )
@@ -54,7 +55,8 @@ def build_upgrade_spec(snapshot: Snapshot, names: Sequence[str]) -> NodeUpgradeJ
     that return to their former version get jobs of their own, so that no other node may be downgraded. So do the nodes
     that need the same entry of `via`.
     """
-    template, status = snapshot.template_for(snapshot.nodes[names[0]]), snapshot.status
+    template = snapshot.template_for(snapshot.nodes[names[0]])
+    status = snapshot.status
     is_pinned = status.digests is not None and template.version == snapshot.template.version
     pins = ImageDigests(digests=status.digests) if is_pinned else template.image_digest_gatter
 
@@ -69,7 +71,8 @@ def build_upgrade_spec(snapshot: Snapshot, names: Sequence[str]) -> NodeUpgradeJ
 
 def annotate_job(snapshot: Snapshot, names: Sequence[str]) -> dict[str, str]:
     """Return the annotations of a job for these nodes."""
-    status, previous = snapshot.status, defaultdict(list)
+    status = snapshot.status
+    previous = defaultdict(list)
     for name in names:
         if version := snapshot.find_way_back(name):
             previous[version].append(name)

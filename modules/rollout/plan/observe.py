@@ -90,7 +90,8 @@ def observe_node(
     started = unstarted = None
     for one in sorted(entries, key=lambda one: (one.owned.revision, one.owned.sequence, one.owned.stage)):
         if one.entry.phase != job_api.PENDING and _has_started(one.entry):
-            started, unstarted = one, None
+            started = one
+            unstarted = None
         else:
             unstarted = one
     seen = _observe_node(rollout, node, started, observed, unrecorded)
@@ -101,7 +102,8 @@ def observe_node(
 
 def _with_delays(seen: ObservedNode, observed: Observed) -> ObservedNode:
     """Add the facts that say whether a node is still given time, and when that ends."""
-    now, report_by = observed.now, None
+    now = observed.now
+    report_by = None
     retry_at = retries.find_retry_time(seen.record)
     ask_at = retries.find_recheck_time(seen.unstarted.entry) if seen.unstarted else None
     if seen.health and seen.health.host:
@@ -156,7 +158,8 @@ def _observe_node(
     observed: Observed,
     unrecorded: str,
 ) -> ObservedNode:
-    name, wanted = rollout.metadata.name, rollout.spec.template.target
+    name = rollout.metadata.name
+    wanted = rollout.spec.template.target
     target = target_of(node, wanted)
     shown = running_version(node, wanted)[: 2 * MAX_VERSION_LENGTH]
     history = history_of(node, wanted)
@@ -205,7 +208,8 @@ def _find_health(
         is_recreated = record is not None and "" < record.ended < (meta.creation_timestamp or "")
         is_lost = wanted or INVENTORY in (meta.annotations or {}) or (is_recreated and meta.name not in observed.online)
         return Health(reason="its inventory is missing or damaged") if is_lost else None, False
-    target, health = inventory.target(wanted), health_of(node, wanted, reported)
+    target = inventory.target(wanted)
+    health = health_of(node, wanted, reported)
     if target is None:
         is_lost = wanted or any(one.health for one in inventory.targets)
         return Health(reason="its agent no longer reports the target") if is_lost else None, False
@@ -269,7 +273,8 @@ def _find_version(
 
     The Node and the inventory follow an attempt with a delay, and a Node may show the version of another program.
     """
-    agent, left = target.version if target else "", record.runs
+    agent = target.version if target else ""
+    left = record.runs
     if not left:
         return agent if agent and freshness.is_settled else shown
     if record.shown and shown and not same(shown, left):

@@ -75,7 +75,8 @@ def _select_versions(follow: Follow, releases: Releases, answered: tuple[str, ..
 
 
 def _explain_nothing(rollout: NodeRollout, answered: tuple[str, ...]) -> str:
-    follow, template = rollout.spec.follow, rollout.spec.template
+    follow = rollout.spec.follow
+    template = rollout.spec.template
     assert follow
     if follow.channel:
         return (

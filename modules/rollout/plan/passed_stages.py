@@ -107,10 +107,13 @@ def _find_pause(snapshot: Snapshot, rows: Sequence[StageStatus], passed: Sequenc
 
 def _follow_recovery(snapshot: Snapshot, earlier: _Passed) -> Step:
     """Time the nodes that have crashed since their stage passed. The step has a reason until all have soaked again."""
-    row, length, now = earlier.row, earlier.share.stage.soak_seconds, snapshot.observed.now
+    row = earlier.row
+    length = earlier.share.stage.soak_seconds
+    now = snapshot.observed.now
     stored = {clock.name: clock for clock in row.soaks or ()}
     names = health.without_held(snapshot, (name for name in earlier.crashes if name not in (row.unhealthy_nodes or ())))
-    clocks, ends = [], {}
+    clocks = []
+    ends = {}
     for name in names:
         clock = _advance_recovery(snapshot, stored.get(name), name, length)
         clocks.append(clock)
@@ -135,7 +138,8 @@ def _follow_recovery(snapshot: Snapshot, earlier: _Passed) -> Step:
 
 def _advance_recovery(snapshot: Snapshot, clock: NodeSoak | None, name: str, length: int) -> NodeSoak:
     """Begin again after each further failure. The node has recovered once it answers as healthy after its soak."""
-    seen, now = snapshot.nodes[name], snapshot.observed.now
+    seen = snapshot.nodes[name]
+    now = snapshot.observed.now
     assert seen.health
     # Until the cloud has asked it, a restarted agent reports the time by its own clock, which may be far ahead.
     failed_at = seen.health.failed_at if seen.health.failed_at <= now + _CLOCK_SKEW else 0

@@ -54,7 +54,8 @@ def decide(
 def _decide_revision(snapshot: Snapshot) -> Decision:
     """Plan the revision whose version the snapshot's template has."""
     shares = allocate(snapshot)
-    status, step = snapshot.status, Step(reason="")
+    status = snapshot.status
+    step = Step(reason="")
     if status.failure is None:
         status, step = _advance(snapshot, shares)
     if status.failure is not None:

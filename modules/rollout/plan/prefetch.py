@@ -36,7 +36,8 @@ def plan_prefetch(snapshot: Snapshot, status: RolloutStatus, shares: Sequence[Sh
         for job in snapshot.other_jobs
         if _label(job, api.UID_LABEL) == snapshot.rollout.metadata.uid and _stage_of(job)
     ]
-    rows, index = status.stages or (), _next_stage(snapshot, status)
+    rows = status.stages or ()
+    index = _next_stage(snapshot, status)
     wanted = None if index is None else (str(status.revision), rows[index].name)
     current = [job for job in own if (_label(job, api.REVISION_LABEL), _stage_of(job)) == wanted]
     current = [job for job in current if has_template(job, status)]
@@ -64,7 +65,9 @@ def _build_next_job(
     covered = {name for job in current for name in job.spec.node_names or ()}
     if sum(is_candidate(snapshot, share, name) for name in covered) >= share.wanted:
         return None
-    rollout, revision, taken = snapshot.rollout, snapshot.status.revision, {job.metadata.name for job in own}
+    rollout = snapshot.rollout
+    revision = snapshot.status.revision
+    taken = {job.metadata.name for job in own}
     names = (prefetch_job_name(rollout, revision, number) for number in range(1, len(taken) + 2))
     labels = {
         api.ROLLOUT_LABEL: rollout.metadata.name,

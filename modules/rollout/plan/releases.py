@@ -83,8 +83,10 @@ def record(rollout: NodeRollout, status: RolloutStatus, choice: Choice, now: flo
 
 def _carry_over(rollout: NodeRollout, claim: Claim) -> Releases | None:
     """Return the stored releases, as far as they apply to the current spec. A plain rollout has none."""
-    spec, status = rollout.spec, rollout.status
-    start, target = canonical(spec.template.version), spec.template.target or ""
+    spec = rollout.spec
+    status = rollout.status
+    start = canonical(spec.template.version)
+    target = spec.template.target or ""
     stored = status.releases if status.releases and status.releases.target == target else None
     is_unedited = stored is not None and same(stored.start, start)
     if not spec.follow and not spec.via and not (stored and is_unedited and is_later(stored.goal, start)):
@@ -97,7 +99,8 @@ def _carry_over(rollout: NodeRollout, claim: Claim) -> Releases | None:
 
 def _list_taken(rollout: NodeRollout, stored: Releases | None, claim: Claim) -> list[str]:
     """Return the releases that the rollout has taken, and from which only an edit without `follow` leads back."""
-    spec, status = rollout.spec, rollout.status
+    spec = rollout.spec
+    status = rollout.status
     goals = []
     if stored and (spec.follow or same(stored.start, spec.template.version)):
         goals.append(stored.goal)
@@ -166,7 +169,8 @@ def _follow(rollout: NodeRollout, releases: Releases, claim: Claim, observed: Ob
     lookups = [offers.source_of(rollout)]
     if source is None or source.problem:
         return Choice(releases, tuple(lookups), source)
-    explanations, wake_times = [], []
+    explanations = []
+    wake_times = []
     for offer in reversed(releases.offered or ()):
         obstacle = _explain_refusal(rollout, offer, releases, claim)
         due_at = seconds(offer.since) + min_age
@@ -237,7 +241,8 @@ def _explain_turn(rollout: NodeRollout, offer: Offer, claim: Claim) -> str | Non
 
 def _next_version(rollout: NodeRollout, releases: Releases, claim: Claim, observed: Observed) -> str:
     """Return the first entry of `via` that the stages have yet to prove, or else the goal."""
-    stored, status = rollout.status.releases, rollout.status
+    stored = rollout.status.releases
+    status = rollout.status
     newest_proved = releases.proved[-1] if releases.proved else None
     steps = [
         entry

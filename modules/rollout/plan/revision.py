@@ -74,7 +74,8 @@ def was_changed_by_hand(seen: ObservedNode, version: str) -> bool:
 
 def _take_over(rollout: NodeRollout, owned: Sequence[OwnedJob], nodes: Nodes) -> RolloutStatus:
     """Return this object's own status, if it is new, was restored from a backup, or was written by Beehive 0.2.0."""
-    status, meta = rollout.status, rollout.metadata
+    status = rollout.status
+    meta = rollout.metadata
     if status.uid == meta.uid:
         return status
     former = _find_former_spec(rollout, owned) if status.revision and not status.uid else None
@@ -119,7 +120,8 @@ def _recover_status(rollout: NodeRollout, owned: Sequence[OwnedJob], nodes: Node
     release = api.release_id(template)
     revision, attempt, last = max(_list_attempts(rollout, owned, nodes), default=(0, 0, ""))
     if last != release:
-        revision, attempt = max(revision, rollout.status.revision) + 1, 1
+        revision = max(revision, rollout.status.revision) + 1
+        attempt = 1
     return RolloutStatus(revision=revision, attempt=attempt, release=release, version=canonical(template.version))
 
 
@@ -210,14 +212,16 @@ def _next_attempt(
 def _retry(status: RolloutStatus, nodes: Nodes, *, from_start: bool) -> RolloutStatus:
     """Forget the failure. If no node runs the version, begin again, with whichever build its tag has by now."""
     if not any(same(one.version, status.version) for one in nodes.values()):
-        status, from_start = replace(status, digests=None, builds=None), True
+        status = replace(status, digests=None, builds=None)
+        from_start = True
     kept = tuple(replace(row, reached=0) for row in status.stages or () if row.phase != api.FAILED and not from_start)
     return replace(status, failure=None, stages=kept, reinstall=_list_changed(nodes, status.version))
 
 
 def _list_changed(nodes: Nodes, version: str) -> tuple[str, ...] | None:
     """List the nodes that were changed by hand, as far as a status has room. The others need a further retry."""
-    names, room = [], _MAX_REINSTALL_BYTES
+    names = []
+    room = _MAX_REINSTALL_BYTES
     for name in sorted(name for name, seen in nodes.items() if was_changed_by_hand(seen, version)):
         if (room := room - len(name) - 3) < 0:
             break
@@ -229,7 +233,8 @@ def _has_version(seen: ObservedNode | None, status: RolloutStatus) -> bool:
     """Return whether a node has got the version again, so that a later loss of it is a new decision."""
     if seen is None or seen.is_in_progress:
         return False
-    record, current = seen.record, (status.uid, status.revision, status.attempt, SUCCEEDED)
+    record = seen.record
+    current = (status.uid, status.revision, status.attempt, SUCCEEDED)
     is_installed = record is not None and (record.uid, record.revision, record.attempt, record.result) == current
     return is_installed or same(seen.version, status.version)
 

@@ -36,7 +36,9 @@ def advance(snapshot: Snapshot, failure: Failure) -> Step:
     `failure` may be new, and so not yet in the snapshot's status.
     """
     versions = find_returning(snapshot, is_undo=failure.undone)
-    queued, due, obstacles = [], {}, defaultdict(list)
+    queued = []
+    due = {}
+    obstacles = defaultdict(list)
     for name, version in versions.items():
         if snapshot.nodes[name].is_in_progress:
             continue
@@ -98,7 +100,8 @@ def find_lasting_obstacle(snapshot: Snapshot, name: str, version: str) -> str:
 
 def _find_failed_try(snapshot: Snapshot, name: str) -> str:
     """Return why this attempt's rollback of the node has failed or was skipped, or an empty string."""
-    record, found = snapshot.nodes[name].record, snapshot.find_unstarted(name)
+    record = snapshot.nodes[name].record
+    found = snapshot.find_unstarted(name)
     if found and found.owned.stage == ROLLBACK_STAGE and found.entry.phase != job_api.PENDING:
         is_passing = found.entry.reason_code in (ReasonCode.NOT_CONNECTED, ReasonCode.NODE_HELD) or (
             found.entry.reason_code == ReasonCode.ABORTED and found.owned.stopped
@@ -148,8 +151,11 @@ def _build_spec(snapshot: Snapshot, due: Mapping[str, str], failure: Failure) ->
 
     With a drain, Nodes that are not Ready get jobs of their own without it, because no kubelet would end their Pods.
     """
-    template, nodes, names = snapshot.template, snapshot.observed.nodes, list(islice(due, JOB_SIZE))
-    ready, record = is_ready(nodes[names[0]]), snapshot.nodes[names[0]].record
+    template = snapshot.template
+    nodes = snapshot.observed.nodes
+    names = list(islice(due, JOB_SIZE))
+    ready = is_ready(nodes[names[0]])
+    record = snapshot.nodes[names[0]].record
     if template.drain is not None:
         names = list(takewhile(lambda name: is_ready(nodes[name]) == ready, names))
     version = Counter(due[name] for name in names).most_common(1)[0][0]

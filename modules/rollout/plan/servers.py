@@ -48,7 +48,8 @@ def have_taken(version: str, rollout: NodeRollout, claim: Claim) -> bool:
 
 def _has_yet_to_prove(rollout: NodeRollout, version: str) -> bool:
     """Return whether the rollout wants this version or has given it up, and has not completed it or a later one."""
-    status, template = rollout.status, api.as_followed(rollout).spec.template
+    status = rollout.status
+    template = api.as_followed(rollout).spec.template
     is_current = status.release == api.release_id(template)
     is_complete = is_current and not status.stage and status.failure is None
     if same(template.version, version):

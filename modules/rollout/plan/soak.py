@@ -107,7 +107,8 @@ def _confirm(
 ) -> Step:
     """Let the stage pass only if it would even though each host whose health is `unknown` had failed."""
     assert passing.row
-    now, end = snapshot.observed.now, passing.soak_end
+    now = snapshot.observed.now
+    end = passing.soak_end
     doubts = {name: why for name, why in unknown.items() if why != health.UNANSWERED}
     row = replace(row, asked_time=max(row.asked_time or rfc3339(now), rfc3339(end)))
     answers_due = seconds(row.asked_time) + _ANSWER_DELAY
@@ -135,7 +136,8 @@ def _name_absent(snapshot: Snapshot, step: Step, names: Sequence[str], progress:
 
 def _wait_or_pass(snapshot: Snapshot, stage: Stage, row: StageStatus, watched: Sequence[str], end: float) -> Step:
     """Return what a healthy stage whose soak lasts until `end` still waits for, or else that it has passed."""
-    now, is_paused = snapshot.observed.now, end == math.inf
+    now = snapshot.observed.now
+    is_paused = end == math.inf
     queries = tuple(check.query for check in stage.checks or ())
     wake_at = end if now < end and not is_paused else None
     step = Step(reason="", row=row, queries=queries, soak_end=0.0 if is_paused else end, wake_at=wake_at)
@@ -159,7 +161,8 @@ def _wait_or_pass(snapshot: Snapshot, stage: Stage, row: StageStatus, watched: S
 
 
 def _needs_approval(snapshot: Snapshot, stage: Stage) -> bool:
-    rollout, status = snapshot.rollout, snapshot.status
+    rollout = snapshot.rollout
+    status = snapshot.status
     if stage.approval != api.MANUAL or api.is_promoted(rollout, status, api.ALL_STAGES):
         return False
     return not api.is_approved(rollout, status, stage.name)
@@ -180,7 +183,8 @@ def _find_change(snapshot: Snapshot, names: Container[str]) -> str:
             continue
         is_imminent = is_open and job.spec.is_rollback and not job.spec.suspend
         for entry in list_entries(job):
-            name, phase = entry.node_name, entry.phase
+            name = entry.node_name
+            phase = entry.phase
             if name not in names or same(job.spec.version_for(name), snapshot.status.version):
                 continue
             node = snapshot.observed.nodes[name]

@@ -44,7 +44,9 @@ def measure(snapshot: Snapshot, row: StageStatus, starts: Mapping[str, str], len
     stride = 2 ** max(0, math.ceil(math.log2(len(starts) / _MAX_TIMED)))
     timed = [name for name in starts if stride == 1 or zlib.crc32(name.encode()) % stride == 0] or list(starts)
     stored = {clock.name: clock for clock in row.soaks or ()}
-    clocks, ends, full_ends = [], {}, []
+    clocks = []
+    ends = {}
+    full_ends = []
     for name in timed:
         seen = snapshot.nodes[name]
         if name not in stored and is_soaking(seen):

@@ -224,7 +224,8 @@ def _find_watched(snapshot: Snapshot, row: StageStatus, share: Share) -> list[st
         return names
     if not names and not any(name in snapshot.selected for name in share.find(*_UNPROVEN)):
         names = _find_in_scope(snapshot, share.stage, UPDATED)
-    nodes, start = snapshot.observed.nodes, row.start_time or rfc3339(snapshot.observed.now)
+    nodes = snapshot.observed.nodes
+    start = row.start_time or rfc3339(snapshot.observed.now)
     return [name for name in names if is_ready(nodes[name]) or ready_changed_at(nodes[name]) > start] or upgraded
 
 
@@ -284,7 +285,8 @@ def _explain_lost_nodes(snapshot: Snapshot, share: Share) -> str | None:
 
 
 def _explain_no_upgrade(snapshot: Snapshot, share: Share) -> str:
-    stage, start = share.stage, "no node was upgraded"
+    stage = share.stage
+    start = "no node was upgraded"
     if offline := share.find(OFFLINE):
         return f"{start}; waiting for an offline node to return: {listed(offline)}"
     if declined := share.find(DECLINED):

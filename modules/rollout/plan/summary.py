@@ -30,7 +30,8 @@ _replace = msgspec.structs.replace
 
 def summarise(snapshot: Snapshot, status: RolloutStatus, step: Step) -> RolloutStatus:
     """Return the status with everything that follows from its nodes, its stages, its failure and the current step."""
-    counts, claim = snapshot.count(), snapshot.claim
+    counts = snapshot.count()
+    claim = snapshot.claim
     stage = next((row.name for row in status.stages or () if row.phase != api.PASSED), "")
     status = _replace(status, stage=stage)
     phase, reason, waiting = _find_phase(snapshot.rollout, status, step)
@@ -110,7 +111,8 @@ def _find_stopped_phase(rollout: NodeRollout, failure: Failure, step: Step) -> t
 def _set_conditions(
     rollout: NodeRollout, status: RolloutStatus, claim: Claim, now: float, *, is_ready: bool
 ) -> RolloutStatus:
-    generation, conditions = rollout.metadata.generation, rollout.status.conditions or ()
+    generation = rollout.metadata.generation
+    conditions = rollout.status.conditions or ()
     for type_, value, reason, message in _list_conditions(rollout, status, claim, is_ready):
         new = Condition(
             type=type_,

@@ -17,7 +17,8 @@ from modules.taskmanager.cloud.rules.model import Plan
 from modules.taskmanager.cloud.rules.result import Ok, Result
 
 PERIOD_SECONDS = 10.0
-_MIN_NODES, _MAX_NODES = 20, 200
+_MIN_NODES = 20
+_MAX_NODES = 200
 _MAX_CONCURRENT_CHECKS = 2
 """Each may run a child process."""
 
