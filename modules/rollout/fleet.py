@@ -103,8 +103,6 @@ class FleetView:
                 self.requests.forget(name)
             if session is not None:
                 self.online.add(name)
-                self.reported[name], self._epochs[name] = (
-                    session.inventory or self.reported.get(name, ""),
-                    session.epoch,
-                )
+                self.reported[name] = session.inventory or self.reported.get(name, "")
+                self._epochs[name] = session.epoch
         return {name for name, inventory in before.items() if inventory != self.reported.get(name)}

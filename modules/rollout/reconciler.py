@@ -109,7 +109,9 @@ class Reconciler:
         self._lookups.want([lookup for lookups in self._wanted_lookups.values() for lookup in lookups])
 
     def _forget_fleet(self) -> None:
-        self.fleet, self._claims, self._indexes = FleetView(), Claims(), {}
+        self.fleet = FleetView()
+        self._claims = Claims()
+        self._indexes = {}
 
     async def shows_only_own_progress(self) -> bool:
         """Return whether the rollouts differ from those of the last pass only by the progress that it has written."""
@@ -245,9 +247,10 @@ class Reconciler:
             self.wake_at = self._environment.now() + 1.0
         elif isinstance(result, Rejected):
             await self._endpoint.send(event(rollout, "StatusRejected", result.reason, warning=True))
-        for one in events(rollout, decision.status) if isinstance(result, Patched) else ():
-            _log.info("rollout %s: %s: %s", meta.name, one.reason, one.note)
-            await self._endpoint.send(one)
+        if isinstance(result, Patched):
+            for one in events(rollout, decision.status):
+                _log.info("rollout %s: %s: %s", meta.name, one.reason, one.note)
+                await self._endpoint.send(one)
         return result
 
     async def _mark_original(self, rollout: NodeRollout) -> WriteResult | None:

@@ -113,7 +113,11 @@ def _find_homeless(snapshot: Snapshot) -> list[str]:
     """Return the nodes that were started by a stage which no longer exists."""
     labels = {*RESERVED_STAGES, *(stage.name for stage in snapshot.rollout.spec.all_stages())}
     removed = (by_state for label, by_state in snapshot.index.by_stage.items() if label not in labels)
-    return sorted(name for by_state in removed for state in STARTED_STATES for name in by_state[state])
+    names: list[str] = []
+    for by_state in removed:
+        for state in STARTED_STATES:
+            names.extend(by_state[state])
+    return sorted(names)
 
 
 def _find_members(snapshot: Snapshot, stage: Stage, row: StageStatus, homeless: list[str], limit: int) -> Share:
@@ -130,8 +134,11 @@ def _find_members(snapshot: Snapshot, stage: Stage, row: StageStatus, homeless: 
 
 def _count_from_jobs(snapshot: Snapshot, stage: Stage) -> int:
     """Count the nodes that have used up the stage's size, including those whose Node and job are both deleted."""
-    count = since = 0
-    for one in reversed(snapshot.jobs) if stage.size is not None else ():
+    if stage.size is None:
+        return 0
+    count = 0
+    since = 0
+    for one in reversed(snapshot.jobs):
         if one.stage == stage.name:
             since += one.job.status.successful
             count = max(count, one.reached_before + since)
