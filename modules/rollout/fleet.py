@@ -73,7 +73,7 @@ class FleetView:
             found = await endpoint.ask(ListOnline(), timeout)
             self.has_all_sessions = bool(found.open_since)
             sessions = dict.fromkeys(self.online) | {
-                one.node: _Seen(one.epoch, one.inventory) for one in found.sessions
+                session.node: _Seen(session.epoch, session.inventory) for session in found.sessions
             }
         if self._node_events:
             nodes = nodes | self._node_events

@@ -46,14 +46,14 @@ _MAX_ROLLOUTS = 20
 
 def by_phase(rollouts: Sequence[NodeRollout]) -> dict[Labels, float]:
     """Count rollouts by phase, including phases that have none."""
-    counted = Counter(one.status.phase for one in rollouts)
+    counted = Counter(rollout.status.phase for rollout in rollouts)
     return {(phase,): counted[phase] for phase in PHASES}
 
 
 def held(rollouts: Sequence[NodeRollout]) -> dict[Labels, float]:
     """Count the rollouts that may need an operator, by reason."""
-    counted = Counter(one.status.reason for one in rollouts)
-    conflicts = sum(one.status.conflicts > 0 for one in rollouts)
+    counted = Counter(rollout.status.reason for rollout in rollouts)
+    conflicts = sum(rollout.status.conflicts > 0 for rollout in rollouts)
     sources = (condition(rollout.status.conditions or (), SOURCE_AVAILABLE) for rollout in rollouts)
     counted[SOURCE_UNAVAILABLE] = sum(source is not None and source.status == "False" for source in sources)
     reasons = sorted((*HELD, NODES_AWAY, SOURCE_UNAVAILABLE))
@@ -69,4 +69,4 @@ def behind(rollouts: Sequence[NodeRollout]) -> dict[Labels, float]:
 def nodes(rollouts: Sequence[NodeRollout]) -> dict[Labels, float]:
     """Return the node counts of the oldest rollouts."""
     oldest = sorted(rollouts, key=age)[:_MAX_ROLLOUTS]
-    return {(one.metadata.name, state): getattr(one.status, state) for one in oldest for state in _STATES}
+    return {(rollout.metadata.name, state): getattr(rollout.status, state) for rollout in oldest for state in _STATES}

@@ -207,8 +207,10 @@ class RolloutModule:
         before = self._milestones.get(job.metadata.uid, _Milestones(rollout))
         self._milestones[job.metadata.uid] = state
         if status.phase == COMPLETED and state == before._replace(has_ended=True) and not job.spec.suspend:
-            others = (one for one in self._milestones.values() if one.rollout == rollout and not one.is_idle)
-            return not before.has_ended and all(one.runs_out for one in others)
+            siblings = (
+                sibling for sibling in self._milestones.values() if sibling.rollout == rollout and not sibling.is_idle
+            )
+            return not before.has_ended and all(sibling.runs_out for sibling in siblings)
         return state != before
 
     def _schedule(self, delay: float) -> None:

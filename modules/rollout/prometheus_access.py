@@ -61,7 +61,7 @@ def _login(config: Prometheus) -> str:
 
 
 def _listed_headers(file: str) -> dict[str, str]:
-    found: dict[str, str] = {}
+    by_name: dict[str, str] = {}
     for number, line in enumerate(map(str.strip, _text("headersFile", file).splitlines()), 1):
         if not line or line.startswith("#"):
             continue
@@ -69,10 +69,10 @@ def _listed_headers(file: str) -> dict[str, str]:
         where = f"rollout.prometheus.headersFile, line {number}"
         if not header:
             raise UnavailableError(f"{where}: write a header in ASCII, like X-Scope-OrgID: edge")
-        if header[1].lower() in (*_SET_BY_THE_CLIENT, *map(str.lower, found)):
+        if header[1].lower() in (*_SET_BY_THE_CLIENT, *map(str.lower, by_name)):
             raise UnavailableError(f"{where}: {header[1]} is set already; remove this line")
-        found[header[1]] = header[2]
-    return found
+        by_name[header[1]] = header[2]
+    return by_name
 
 
 def _text(setting: str, file: str) -> str:

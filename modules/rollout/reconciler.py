@@ -140,8 +140,10 @@ class Reconciler:
         ask = self._endpoint.ask
         fresh = self.fresh
         listed = await ask(ListRollouts(fresh=fresh), _TIMEOUT)
-        rollouts = self.rollouts = [one for one in listed.items if not one.metadata.deletion_timestamp]
-        uids = {one.metadata.uid for one in rollouts}
+        rollouts = self.rollouts = [
+            listed_rollout for listed_rollout in listed.items if not listed_rollout.metadata.deletion_timestamp
+        ]
+        uids = {listed_rollout.metadata.uid for listed_rollout in rollouts}
         self.problem = listed.problem
         self._checks.keep(uids)
         self._poll_lookups(uids)
@@ -187,7 +189,9 @@ class Reconciler:
             self.fleet.relist()
         changed = await self.fleet.refresh(self._endpoint, _TIMEOUT)
         self.node_count = len(self.fleet.nodes)
-        self._indexes = {one.metadata.uid: self._indexes.get(one.metadata.uid) or Indexes() for one in rollouts}
+        self._indexes = {
+            rollout.metadata.uid: self._indexes.get(rollout.metadata.uid) or Indexes() for rollout in rollouts
+        }
         for indexes in self._indexes.values():
             indexes.facts.mark_changed(changed)
         return self._claims.update(rollouts, self.fleet.nodes, changed)
@@ -248,9 +252,9 @@ class Reconciler:
         elif isinstance(result, Rejected):
             await self._endpoint.send(event(rollout, "StatusRejected", result.reason, warning=True))
         if isinstance(result, Patched):
-            for one in events(rollout, decision.status):
-                _log.info("rollout %s: %s: %s", meta.name, one.reason, one.note)
-                await self._endpoint.send(one)
+            for new_event in events(rollout, decision.status):
+                _log.info("rollout %s: %s: %s", meta.name, new_event.reason, new_event.note)
+                await self._endpoint.send(new_event)
         return result
 
     async def _mark_original(self, rollout: NodeRollout) -> WriteResult | None:
@@ -294,13 +298,16 @@ class Reconciler:
         request = DeleteJob(name=meta.name, uid=meta.uid, resource_version=meta.resource_version)
         return self._failed(f"job {meta.name} cannot be deleted", await self._endpoint.ask(request, _TIMEOUT))
 
-    def _failed(self, what: str, result: WriteResult) -> str:
+    def _failed(self, summary: str, result: WriteResult) -> str:
         self.fresh = self.fresh or isinstance(result, Unreachable)
-        return f"{what}: {result.reason}" if isinstance(result, Rejected | Unreachable) else ""
+        return f"{summary}: {result.reason}" if isinstance(result, Rejected | Unreachable) else ""
 
 
 def _by_uid(rollouts: Sequence[NodeRollout]) -> dict[str, NodeRollout]:
-    return {one.metadata.uid: replace(one, metadata=replace(one.metadata, resource_version="")) for one in rollouts}
+    return {
+        rollout.metadata.uid: replace(rollout, metadata=replace(rollout.metadata, resource_version=""))
+        for rollout in rollouts
+    }
 
 
 def _milestones(status: RolloutStatus) -> tuple[object, ...]:

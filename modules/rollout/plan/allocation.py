@@ -81,7 +81,7 @@ def allocate(snapshot: Snapshot, *, exact: bool = False) -> list[Share]:
     """
     stages = snapshot.rollout.spec.all_stages()
     rows = snapshot.status.stages or ()
-    homeless = _find_homeless(snapshot)
+    homeless = _find_of_removed_stages(snapshot)
     free = _FreeNodes(snapshot)
     shares = []
     covered = 0
@@ -109,7 +109,7 @@ def count_vacated(snapshot: Snapshot, share: Share) -> int:
     return share.counts[classify.SUPERSEDED] + snapshot.index.vacated[share.stage.name]
 
 
-def _find_homeless(snapshot: Snapshot) -> list[str]:
+def _find_of_removed_stages(snapshot: Snapshot) -> list[str]:
     """Return the nodes that were started by a stage which no longer exists."""
     labels = {*RESERVED_STAGES, *(stage.name for stage in snapshot.rollout.spec.all_stages())}
     removed = (by_state for label, by_state in snapshot.index.by_stage.items() if label not in labels)
@@ -137,11 +137,11 @@ def _count_from_jobs(snapshot: Snapshot, stage: Stage) -> int:
     if stage.size is None:
         return 0
     count = 0
-    since = 0
-    for one in reversed(snapshot.jobs):
-        if one.stage == stage.name:
-            since += one.job.status.successful
-            count = max(count, one.reached_before + since)
+    successes_since = 0
+    for owned in reversed(snapshot.jobs):
+        if owned.stage == stage.name:
+            successes_since += owned.job.status.successful
+            count = max(count, owned.reached_before + successes_since)
     return count
 
 
@@ -173,8 +173,8 @@ def _fill(snapshot: Snapshot, share: Share, row: StageStatus, free: _FreeNodes, 
 
 
 def _queued_for(snapshot: Snapshot, name: str) -> str:
-    found = snapshot.find_unstarted(name)
-    return found.owned.stage if found else ""
+    unstarted = snapshot.find_unstarted(name)
+    return unstarted.owned.stage if unstarted else ""
 
 
 def _priority(pool: Pool, stage: Stage) -> tuple[bool, bool, bool]:
@@ -184,8 +184,8 @@ def _priority(pool: Pool, stage: Stage) -> tuple[bool, bool, bool]:
 
 def is_candidate(snapshot: Snapshot, share: Share, name: str) -> bool:
     """Return whether the stage may put the node into a job."""
-    found = snapshot.index.nodes.get(name)
-    return found is not None and found.pool in share.pools and name not in share.excluded
+    classified = snapshot.index.nodes.get(name)
+    return classified is not None and classified.pool in share.pools and name not in share.excluded
 
 
 def choose(snapshot: Snapshot, share: Share, limit: int | None = None) -> list[str]:

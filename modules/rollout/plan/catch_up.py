@@ -128,10 +128,10 @@ def _explain(snapshot: Snapshot) -> str:
         ("newer, and left alone", snapshot.find(NEWER, SUPERSEDED)),
         (f"without the target {snapshot.template.target}", snapshot.find(NO_TARGET)),
     )
-    notes = [f"{what}: {describe_nodes(snapshot, names)}" for what, names in with_cause if names]
+    notes = [f"{heading}: {describe_nodes(snapshot, names)}" for heading, names in with_cause if names]
     if servers := wait_for_servers(snapshot):
         notes.append(servers.waiting)
-    notes += [f"{what}: {listed(names)}" for what, names in without_cause if names]
+    notes += [f"{heading}: {listed(names)}" for heading, names in without_cause if names]
     return "; ".join(notes)
 
 

@@ -106,7 +106,11 @@ class Snapshot:
         self.nodes = indexes.facts.nodes
         self.selected = claim.nodes
         self.is_paused = rollout.spec.suspend or status.held
-        self.jobs = [one for one in owned if (one.revision, one.attempt) == (status.revision, status.attempt)]
+        self.jobs = [
+            owned_job
+            for owned_job in owned
+            if (owned_job.revision, owned_job.attempt) == (status.revision, status.attempt)
+        ]
         """The jobs of the current attempt."""
         self._revision = as_revision(status)
         self._reinstall = frozenset(status.reinstall or ())
@@ -163,7 +167,7 @@ class Snapshot:
     def find_stages(self, name: str) -> tuple[str, ...]:
         """Return the stages that the node's labels fit. One without a selector leaves out those of later selectors."""
         node = self.nodes[name].node
-        found = []
+        fitting = []
         is_reserved = False
         for stage in reversed(self._stages):
             if stage.selector is None:
@@ -172,11 +176,11 @@ class Snapshot:
                 fits = is_in_scope(node, stage)
                 is_reserved = is_reserved or fits
             if fits:
-                found.append(stage.name)
-        return tuple(found)
+                fitting.append(stage.name)
+        return tuple(fitting)
 
     def find_open_jobs(self, stage: str) -> list[OwnedJob]:
-        return [one for one in self.jobs if one.stage == stage and one.is_open]
+        return [owned for owned in self.jobs if owned.stage == stage and owned.is_open]
 
     def is_available(self, name: str) -> bool:
         """Return whether a job would start the node instead of finding it offline."""
@@ -194,10 +198,13 @@ class Snapshot:
 
     def find_unstarted(self, name: str) -> JobEntry | None:
         """Return the node's entry in a job of this attempt that has skipped it or has yet to start it."""
-        found = self.nodes[name].unstarted
+        unstarted = self.nodes[name].unstarted
         status = self.status
-        is_current = found and (found.owned.revision, found.owned.attempt) == (status.revision, status.attempt)
-        return found if is_current else None
+        is_current = unstarted and (unstarted.owned.revision, unstarted.owned.attempt) == (
+            status.revision,
+            status.attempt,
+        )
+        return unstarted if is_current else None
 
     def find_way_back(self, name: str) -> str:
         """Return the version that an undo returns the node to, or an empty string if it leaves the node alone.
@@ -211,17 +218,17 @@ class Snapshot:
             return ""
         if record.stage == api.ROLLBACK_STAGE and not record.rollback:
             return ""  # A release up to 0.5.0 has run a rollback that keeps the data as a downgrade.
-        if not any(is_part_of(record, one, uid) for one in (self._revision, *(self.status.abandoned or ()))):
+        if not any(is_part_of(record, revision, uid) for revision in (self._revision, *(self.status.abandoned or ()))):
             return ""
         has_succeeded = record.result == installation.SUCCEEDED
         installed = (record.runs,) if has_succeeded else (record.version, record.from_version)
-        return record.way_back if any(same(seen.version, one) for one in installed) else ""
+        return record.way_back if any(same(seen.version, version) for version in installed) else ""
 
     def runs_own_release(self, name: str) -> bool:
         """Return whether the node runs a version that this rollout has installed, in any revision."""
         seen = self.nodes[name]
         records = filter(None, (seen.record, seen.last_success))
-        return any(one.result == installation.SUCCEEDED and same(seen.version, one.runs) for one in records)
+        return any(record.result == installation.SUCCEEDED and same(seen.version, record.runs) for record in records)
 
     def is_reverting(self, name: str) -> bool:
         """Return whether the template's version is the one from which an abandoned release has taken the node."""
@@ -238,9 +245,11 @@ class Snapshot:
         for record in filter(None, (seen.record, seen.last_success)):
             if same(seen.version, record.runs or record.version) and same(wanted, record.from_version):
                 return True
-            is_its_version = any(same(seen.version, one) for one in (record.version, record.from_version, record.runs))
+            is_from_record = any(
+                same(seen.version, version) for version in (record.version, record.from_version, record.runs)
+            )
             is_repeated = record.result != installation.SUCCEEDED and same(wanted, record.version)
-            if is_its_version and (is_repeated or same(wanted, record.previous)):
+            if is_from_record and (is_repeated or same(wanted, record.previous)):
                 return True
         return False
 
@@ -357,17 +366,17 @@ class Snapshot:
             return NEWER, None
         if state := self._classify_skew(seen):
             return state, None
-        found = self.find_unstarted(name)
-        if found is None or found.owned.stage == api.ROLLBACK_STAGE:
+        unstarted = self.find_unstarted(name)
+        if unstarted is None or unstarted.owned.stage == api.ROLLBACK_STAGE:
             return DUE, None
-        if found.entry.phase == job_api.PENDING:
-            return QUEUED if found.owned.may_start else DUE, None
-        state = FAILED if found.entry.phase == job_api.FAILURE else self._classify_skipped(name, found)
-        return state, None if state == DUE else found.owned.stage
+        if unstarted.entry.phase == job_api.PENDING:
+            return QUEUED if unstarted.owned.may_start else DUE, None
+        state = FAILED if unstarted.entry.phase == job_api.FAILURE else self._classify_skipped(name, unstarted)
+        return state, None if state == DUE else unstarted.owned.stage
 
-    def _classify_skipped(self, name: str, found: JobEntry) -> str:
+    def _classify_skipped(self, name: str, skipped: JobEntry) -> str:
         """Return the state of a node that a gate has skipped. It is due again once that gate would let it pass."""
-        code = found.entry.reason_code
+        code = skipped.entry.reason_code
         seen = self.nodes[name]
         if code in _OFFLINE_CODES:
             return DUE if self.is_available(name) else OFFLINE

@@ -25,8 +25,8 @@ def events(rollout: NodeRollout, new: RolloutStatus) -> Iterator[RecordEvent]:
         yield event(rollout, "RevisionStarted", f"revision {new.revision} brings {new.total:,} nodes to {version}")
         old = RolloutStatus(conditions=old.conditions)
     elif new.attempt > old.attempt:
-        what = "another rollback" if new.failure and new.failure.returns_nodes else f"attempt {new.attempt}"
-        yield event(rollout, "Retried", f"{what} of revision {new.revision} has started")
+        subject = "another rollback" if new.failure and new.failure.returns_nodes else f"attempt {new.attempt}"
+        yield event(rollout, "Retried", f"{subject} of revision {new.revision} has started")
     before = {row.name: row for row in old.stages or ()}
     for row in new.stages or ():
         yield from _stage_events(rollout, before.get(row.name) or StageStatus(name=row.name), row)

@@ -104,7 +104,7 @@ class FactIndex:
 
     def _update_jobs(self, owned: Sequence[OwnedJob]) -> None:
         former = self._jobs
-        self._jobs = {one.name: one for one in owned}
+        self._jobs = {owned_job.name: owned_job for owned_job in owned}
         for name in former.keys() | self._jobs.keys():
             old = former.get(name)
             new = self._jobs.get(name)

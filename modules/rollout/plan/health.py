@@ -38,8 +38,8 @@ def find_troubled(snapshot: Snapshot, stage: str | None = None) -> list[str]:
 
 def find_broken(snapshot: Snapshot, names: Iterable[str]) -> dict[str, str]:
     """Return the nodes whose target is down or unhealthy now, each with the reason."""
-    found = ((name, snapshot.nodes[name].health) for name in names)
-    return {name: health.reason for name, health in found if health and health.is_broken}
+    healths = ((name, snapshot.nodes[name].health) for name in names)
+    return {name: health.reason for name, health in healths if health and health.is_broken}
 
 
 def find_silent(snapshot: Snapshot, stage: str | None = None) -> list[str]:
@@ -99,32 +99,32 @@ def find_failures(snapshot: Snapshot, row: StageStatus, names: Iterable[str]) ->
 
     On a node that had the version before this attempt, that counts from the stage's start, so a retry begins afresh.
     """
-    found = {}
+    failures = {}
     start = seconds(row.start_time)
     for name in names:
         health = snapshot.nodes[name].health
         record = snapshot.nodes[name].record
         if health and health.failure and (health.failed_at >= start or (record and snapshot.is_of_attempt(record))):
-            found[name] = health.failure
-    return found
+            failures[name] = health.failure
+    return failures
 
 
 def find_unknown(snapshot: Snapshot, names: Iterable[str], end: float) -> dict[str, str]:
     """Return the nodes that have not shown a working target since this time, each with the reason."""
-    found = {}
+    reasons = {}
     for name in names:
         seen = snapshot.nodes[name]
         if seen.health is None:
             continue
         if name not in snapshot.observed.online:
-            found[name] = NOT_CONNECTED
+            reasons[name] = NOT_CONNECTED
         elif seen.presence is not Presence.PRESENT:
-            found[name] = f"its host is {seen.presence.value}"
+            reasons[name] = f"its host is {seen.presence.value}"
         elif not seen.health.is_working:
-            found[name] = seen.health.reason or "its agent gives no reason"
+            reasons[name] = seen.health.reason or "its agent gives no reason"
         elif not seen.can_answer or seen.health.asked_at < end:
-            found[name] = UNANSWERED
-    return found
+            reasons[name] = UNANSWERED
+    return reasons
 
 
 def explain(snapshot: Snapshot, reasons: Mapping[str, str]) -> str:
@@ -137,11 +137,17 @@ def describe_gaps(snapshot: Snapshot, names: Sequence[str], unknown: Iterable[st
     """Say what a soak of these nodes does not observe."""
     health = {name: snapshot.nodes[name].health for name in names}
     gaps = (
-        ("the target's health, as the agent is too old", [name for name, one in health.items() if one is None]),
+        (
+            "the target's health, as the agent is too old",
+            [name for name, target_health in health.items() if target_health is None],
+        ),
         ("the target's health, which is unknown", list(unknown)),
-        ("probes that already failed", [name for name, one in health.items() if one and one.state == DEGRADED]),
+        (
+            "probes that already failed",
+            [name for name, target_health in health.items() if target_health and target_health.state == DEGRADED],
+        ),
     )
-    return "; ".join(f"{what}, on {listed(nodes)}" for what, nodes in gaps if nodes)
+    return "; ".join(f"{subject}, on {listed(nodes)}" for subject, nodes in gaps if nodes)
 
 
 def build_requests(

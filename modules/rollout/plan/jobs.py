@@ -106,7 +106,7 @@ def _suffix(rollout: NodeRollout) -> str:
 def owned_jobs(rollout: NodeRollout, jobs: Iterable[NodeUpgradeJob]) -> list[OwnedJob]:
     """Return the rollout's jobs, oldest first. A copy that somebody made under another name is not one of them."""
     numbered = (api.REVISION_LABEL, api.SEQUENCE_LABEL, api.ATTEMPT_LABEL, api.MAX_FAILURES_LABEL)
-    found = []
+    owned = []
     for job in jobs:
         labels = job.metadata.labels or {}
         if labels.get(api.UID_LABEL) != rollout.metadata.uid:
@@ -115,8 +115,8 @@ def owned_jobs(rollout: NodeRollout, jobs: Iterable[NodeUpgradeJob]) -> list[Own
             revision, sequence, attempt, max_failures = (int(labels[key]) for key in numbered)
             stage = labels.get(api.STAGE_LABEL, "")
             if job.metadata.name == job_name(rollout, revision, stage, sequence):
-                found.append(OwnedJob(job, revision, sequence, attempt, stage, max_failures))
-    return sorted(found, key=lambda one: (one.revision, one.sequence))
+                owned.append(OwnedJob(job, revision, sequence, attempt, stage, max_failures))
+    return sorted(owned, key=lambda owned_job: (owned_job.revision, owned_job.sequence))
 
 
 def list_entries(job: NodeUpgradeJob) -> Sequence[NodeEntry]:
@@ -157,7 +157,7 @@ def build_job(
 
 def count_failures(jobs: Iterable[OwnedJob], stage: str) -> int:
     """Count the failures in an attempt's jobs that the task manager compares with the stage's `MAX_FAILURES_LABEL`."""
-    return sum(one.failures for one in jobs if one.stage == stage)
+    return sum(owned.failures for owned in jobs if owned.stage == stage)
 
 
 def has_template(job: NodeUpgradeJob, status: RolloutStatus) -> bool:
@@ -173,7 +173,7 @@ def is_outdated(owned: OwnedJob, jobs: Sequence[OwnedJob], status: RolloutStatus
     """
     job = owned.job
     failures = count_failures(jobs, owned.stage)
-    pending = [one.node_name for one in list_entries(job) if one.phase == PENDING]
+    pending = [entry.node_name for entry in list_entries(job) if entry.phase == PENDING]
     if not pending:
         return False
     tolerates_more = step.tolerated is not None and owned.max_failures > failures + step.tolerated
@@ -194,7 +194,7 @@ def next_job_at(open_jobs: Sequence[OwnedJob], concurrency: int, now: float) -> 
 
     It is due at once if they are about to run out of nodes, and after a delay if their nodes cannot start.
     """
-    active = [one.job for one in open_jobs if one.stopped != CLOSE]
+    active = [owned.job for owned in open_jobs if owned.stopped != CLOSE]
     if not active:
         return now
     if len(active) >= MAX_OPEN or any(job.spec.suspend or job.status.phase != IN_PROGRESS for job in active):

@@ -114,7 +114,7 @@ def find_failure(snapshot: Snapshot, stage: str, failed: Sequence[str], tolerate
         limit = f"more than the {tolerated:,} tolerated" if tolerated else "and no failure is tolerated"
         message = f"{len(failed):,} of {total:,} nodes failed, {limit}: {describe_nodes(snapshot, failed)}"
         return Failure(stage=stage, reason=model.TOO_MANY_FAILURES, message=message)
-    for owned in (one for one in snapshot.jobs if one.stage == stage):
+    for owned in (candidate for candidate in snapshot.jobs if candidate.stage == stage):
         job = owned.job
         if job.spec.abort and owned.stopped != CLOSE:
             return Failure(stage=stage, reason=model.JOB_ABORTED, message=f"job {owned.name} was aborted")

@@ -88,12 +88,14 @@ def observe_node(
     `unrecorded` is the status's `unrecordedVersion` if the rollout selects the node, and otherwise empty.
     """
     started = unstarted = None
-    for one in sorted(entries, key=lambda one: (one.owned.revision, one.owned.sequence, one.owned.stage)):
-        if one.entry.phase != job_api.PENDING and _has_started(one.entry):
-            started = one
+    for job_entry in sorted(
+        entries, key=lambda job_entry: (job_entry.owned.revision, job_entry.owned.sequence, job_entry.owned.stage)
+    ):
+        if job_entry.entry.phase != job_api.PENDING and _has_started(job_entry.entry):
+            started = job_entry
             unstarted = None
         else:
-            unstarted = one
+            unstarted = job_entry
     seen = _observe_node(rollout, node, started, observed, unrecorded)
     if unstarted and not _was_replaced(node, unstarted.entry):
         seen = replace(seen, unstarted=unstarted)
@@ -211,7 +213,7 @@ def _find_health(
     target = inventory.target(wanted)
     health = health_of(node, wanted, reported)
     if target is None:
-        is_lost = wanted or any(one.health for one in inventory.targets)
+        is_lost = wanted or any(listed.health for listed in inventory.targets)
         return Health(reason="its agent no longer reports the target") if is_lost else None, False
     if health and target.version and target.version != version and not same(target.version, version):
         return Health(reason=f"its agent reports {target.version}", host=health.host), bool(reported)
@@ -291,7 +293,7 @@ def _find_version(
 def _latest_in_history(node: Node, history: Sequence[tuple[str, str]], left: str) -> str:
     """Return the last version in the Node's history, or `left` while the history does not include that version."""
     upgrades = [new for _, new in history]
-    is_written = CORDON not in (node.metadata.annotations or {}) and any(same(one, left) for one in upgrades)
+    is_written = CORDON not in (node.metadata.annotations or {}) and any(same(version, left) for version in upgrades)
     return upgrades[-1] if is_written else left
 
 

@@ -38,7 +38,7 @@ def decide(
     `indexes` are those of the earlier passes. Without them, every node is observed and classified.
     """
     if problems := stored_problems(rollout.metadata.name, rollout.spec):
-        changes = (change_of(one, close=False, suspend=True) for one in owned_jobs(rollout, jobs) if one.is_open)
+        changes = (change_of(owned, close=False, suspend=True) for owned in owned_jobs(rollout, jobs) if owned.is_open)
         status = summary.summarise_invalid(rollout, problems, claim, observed.now)
         return Decision(status=status, changes=tuple(filter(None, changes)))
     choice = releases.choose(rollout, claim, observed)
@@ -85,7 +85,7 @@ def take_snapshot(
 ) -> Snapshot:
     """Observe and classify the nodes of a valid rollout."""
     owned = owned_jobs(rollout, jobs)
-    names = {one.name for one in owned}
+    names = {owned_job.name for owned_job in owned}
     indexes = indexes or Indexes()
     changed = indexes.facts.update(rollout, owned, claim, observed, find_unrecorded_version(rollout, owned))
     others = [job for job in jobs if job.metadata.name not in names]
@@ -187,8 +187,8 @@ def _recount_failure(snapshot: Snapshot, status: RolloutStatus, shares: Sequence
     if failure is None or failure.reason != model.TOO_MANY_FAILURES:
         return status
     for row, share in zip(status.stages or (), shares, strict=True):
-        if row.name == failure.stage and (found := stage.check_failures(snapshot, row, share)[0]):
-            message = summary.one_line(found.message) if found.reason == failure.reason else failure.message
+        if row.name == failure.stage and (recounted := stage.check_failures(snapshot, row, share)[0]):
+            message = summary.one_line(recounted.message) if recounted.reason == failure.reason else failure.message
             return replace(status, failure=replace(failure, message=message))
     return status
 
@@ -200,7 +200,7 @@ def _stop(snapshot: Snapshot, failure: Failure) -> Step:
 def _wait_for_other_jobs(snapshot: Snapshot, step: Step) -> Step:
     """Create nothing and conclude nothing while a job of another revision, attempt or stage is open."""
     current = snapshot.find_open_jobs(step.stage)
-    others = [one for one in snapshot.owned if one.is_open and one not in current]
+    others = [owned for owned in snapshot.owned if owned.is_open and owned not in current]
     if not others or step.reason == model.FINISHING:
         return step
     waiting = wait_for_jobs(others)
@@ -212,8 +212,8 @@ def _wait_for_other_jobs(snapshot: Snapshot, step: Step) -> Step:
 
 def _change_jobs(snapshot: Snapshot, step: Step) -> Iterator[JobChange]:
     current = snapshot.find_open_jobs(step.stage)
-    for one in snapshot.owned:
-        if one.is_open:
-            close = one not in current or is_outdated(one, snapshot.jobs, snapshot.status, step)
-            if change := change_of(one, close=close, suspend=snapshot.is_paused):
+    for owned in snapshot.owned:
+        if owned.is_open:
+            close = owned not in current or is_outdated(owned, snapshot.jobs, snapshot.status, step)
+            if change := change_of(owned, close=close, suspend=snapshot.is_paused):
                 yield change

@@ -31,10 +31,10 @@ def _is_needed(snapshot: Snapshot, owned: OwnedJob, unresolved: set[str]) -> boo
     entries = list_entries(owned.job)
     if owned.stage != CATCH_UP_STAGE and not all(entry.reason_code in _REPEATED for entry in entries):
         return True
-    return any(entry.node_name in unresolved and _is_last_word(snapshot, owned, entry.node_name) for entry in entries)
+    return any(entry.node_name in unresolved and _is_latest_skip(snapshot, owned, entry.node_name) for entry in entries)
 
 
-def _is_last_word(snapshot: Snapshot, owned: OwnedJob, name: str) -> bool:
+def _is_latest_skip(snapshot: Snapshot, owned: OwnedJob, name: str) -> bool:
     """Return whether no later job has skipped the node again."""
     unstarted = snapshot.find_unstarted(name)
     return unstarted is None or unstarted.owned.sequence <= owned.sequence

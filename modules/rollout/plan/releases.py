@@ -188,7 +188,7 @@ def _follow(rollout: NodeRollout, releases: Releases, claim: Claim, observed: Ob
                 obstacle = "begins once its image is available"
         obstacle = obstacle or _explain_turn(rollout, offer, claim)
         if obstacle is None:
-            later = tuple(other for other in releases.offered or () if is_later(other.version, offer.version))
+            later = tuple(offered for offered in releases.offered or () if is_later(offered.version, offer.version))
             return Choice(replace(releases, goal=offer.version, offered=later or None, next=""), tuple(lookups), source)
         explanations.append(f"{offer.version} {obstacle}")
     releases = replace(releases, next=one_line("; ".join(explanations)))

@@ -40,7 +40,7 @@ def update_status(rollout: NodeRollout, owned: Sequence[OwnedJob], nodes: Nodes)
     waiting = (name for name in status.reinstall or () if not _has_version(nodes.get(name), status))
     return replace(
         _learn_from_jobs(status, owned),
-        stages=tuple(rows.get(one.name) or StageStatus(name=one.name) for one in rollout.spec.all_stages()),
+        stages=tuple(rows.get(stage.name) or StageStatus(name=stage.name) for stage in rollout.spec.all_stages()),
         held=status.held and annotations.get(api.RESUMED) != rollout.metadata.uid,
         reinstall=tuple(waiting) or None,
     )
@@ -90,7 +90,7 @@ def _take_over(rollout: NodeRollout, owned: Sequence[OwnedJob], nodes: Nodes) ->
     status = replace(status, uid=meta.uid, adopted=True)
     revision = as_revision(status)
     others = {
-        name: one for name, one in nodes.items() if not (one.record and _installed(one.record, revision, meta.uid))
+        name: seen for name, seen in nodes.items() if not (seen.record and _installed(seen.record, revision, meta.uid))
     }
     return replace(status, reinstall=_list_changed(others, status.version))
 
@@ -103,7 +103,7 @@ def _find_former_spec(rollout: NodeRollout, owned: Sequence[OwnedJob]) -> NodeUp
     """Return a spec with the release of the revision that Beehive 0.2.0 left, or None if nothing shows it."""
     if not api.is_revised(rollout):
         return rollout.spec.template
-    specs = (one.job.spec for one in owned if one.revision == rollout.status.revision)
+    specs = (owned_job.job.spec for owned_job in owned if owned_job.revision == rollout.status.revision)
     return next((spec for spec in specs if not spec.is_rollback), None)
 
 
@@ -134,9 +134,9 @@ def _is_restored(rollout: NodeRollout) -> bool:
 
 def _list_attempts(rollout: NodeRollout, owned: Sequence[OwnedJob], nodes: Nodes) -> Iterator[tuple[int, int, str]]:
     """Yield the revision, attempt and release of each job and record. After a restore of etcd, they are ahead."""
-    yield from ((one.revision, one.attempt, release_of(one.job).id) for one in owned)
-    records = (one.record for one in nodes.values() if one.record and one.record.uid == rollout.metadata.uid)
-    yield from ((one.revision, one.attempt, one.release) for one in records)
+    yield from ((owned_job.revision, owned_job.attempt, release_of(owned_job.job).id) for owned_job in owned)
+    records = (seen.record for seen in nodes.values() if seen.record and seen.record.uid == rollout.metadata.uid)
+    yield from ((record.revision, record.attempt, record.release) for record in records)
 
 
 # ---- edits and requests ---------------------------------------------------------------------------------------------
@@ -148,7 +148,7 @@ def _begin_revision(
     template = rollout.spec.template
     return RolloutStatus(
         uid=status.uid,
-        revision=max((status.revision, *(one[0] for one in _list_attempts(rollout, owned, nodes)))) + 1,
+        revision=max((status.revision, *(attempt[0] for attempt in _list_attempts(rollout, owned, nodes)))) + 1,
         attempt=1,
         release=api.release_id(template),
         version=canonical(template.version),
@@ -165,10 +165,12 @@ def _list_abandoned(status: RolloutStatus, coming: str) -> tuple[Revision, ...]:
     Once a version has completed with any image, it is the way back for later versions.
     """
     is_undone = status.failure is not None and (status.failure.returns_nodes or status.failure.reason == model.UNDONE)
-    earlier = [replace(one, completed=one.completed and not is_undone) for one in status.abandoned or ()]
+    earlier = [replace(revision, completed=revision.completed and not is_undone) for revision in status.abandoned or ()]
     last = replace(as_revision(status), completed=bool(status.stages) and not status.stage and not is_undone)
-    proven = {one.version for one in (*earlier, last) if one.completed and not same(one.version, coming)}
-    return tuple(one for one in (*earlier, last) if one.version not in proven)
+    proven = {
+        revision.version for revision in (*earlier, last) if revision.completed and not same(revision.version, coming)
+    }
+    return tuple(revision for revision in (*earlier, last) if revision.version not in proven)
 
 
 def _follow_template(rollout: NodeRollout, status: RolloutStatus) -> RolloutStatus:
@@ -177,7 +179,10 @@ def _follow_template(rollout: NodeRollout, status: RolloutStatus) -> RolloutStat
     if status.revision_hash == current:
         return status
     named = {value.partition("/")[0] for value in (rollout.metadata.annotations or {}).values()}
-    earlier = (*(one for one in status.earlier_hashes or () if one in named), status.revision_hash)
+    earlier = (
+        *(earlier_hash for earlier_hash in status.earlier_hashes or () if earlier_hash in named),
+        status.revision_hash,
+    )
     return replace(status, revision_hash=current, earlier_hashes=tuple(filter(None, dict.fromkeys(earlier))) or None)
 
 
@@ -187,7 +192,7 @@ def _apply_requests(
     """Apply a retry or an undo. A retry waits for a rollback that is running."""
     failure = status.failure
     rolls_back = failure is not None and failure.returns_nodes
-    is_busy = rolls_back and (status.phase == api.ROLLING_BACK or any(one.is_open for one in owned))
+    is_busy = rolls_back and (status.phase == api.ROLLING_BACK or any(owned_job.is_open for owned_job in owned))
     if api.is_requested(rollout, status, api.RETRY) and not is_busy:
         return _retry(_next_attempt(rollout, status, owned, nodes), nodes, from_start=rolls_back)
     request = api.requested_undo(rollout, status, api.AGAIN)
@@ -211,7 +216,7 @@ def _next_attempt(
 
 def _retry(status: RolloutStatus, nodes: Nodes, *, from_start: bool) -> RolloutStatus:
     """Forget the failure. If no node runs the version, begin again, with whichever build its tag has by now."""
-    if not any(same(one.version, status.version) for one in nodes.values()):
+    if not any(same(seen.version, status.version) for seen in nodes.values()):
         status = replace(status, digests=None, builds=None)
         from_start = True
     kept = tuple(replace(row, reached=0) for row in status.stages or () if row.phase != api.FAILED and not from_start)
@@ -241,16 +246,16 @@ def _has_version(seen: ObservedNode | None, status: RolloutStatus) -> bool:
 
 def _learn_from_jobs(status: RolloutStatus, owned: Sequence[OwnedJob]) -> RolloutStatus:
     """Keep what only the revision's jobs know, because they may be deleted."""
-    jobs = [one for one in owned if one.revision == status.revision]
+    jobs = [owned_job for owned_job in owned if owned_job.revision == status.revision]
     of_attempt = [owned_job.job for owned_job in jobs if owned_job.attempt == status.attempt]
     # A job for an entry of `via` has another image than the revision.
     results = [job.status for job in of_attempt if job.spec.is_rollback or same(job.spec.version, status.version)]
-    builds = {one.architecture: one for one in status.builds or ()}
-    for build in (build for one in results for build in one.builds or ()):
+    builds = {build.architecture: build for build in status.builds or ()}
+    for build in (build for job_status in results for build in job_status.builds or ()):
         builds.setdefault(build.architecture, build)
     return replace(
         status,
-        last_job=max((status.last_job, *(one.sequence for one in jobs))),
-        digests=status.digests or next(filter(None, (one.digests for one in results)), None),
+        last_job=max((status.last_job, *(owned_job.sequence for owned_job in jobs))),
+        digests=status.digests or next(filter(None, (job_status.digests for job_status in results)), None),
         builds=tuple(builds.values()) or None,
     )

@@ -66,11 +66,11 @@ def advance(snapshot: Snapshot, failure: Failure) -> Step:
 
 def find_returning(snapshot: Snapshot, *, is_undo: bool) -> dict[str, str]:
     """Return the version that each node must return to, the last upgraded node first."""
-    found = []
+    returning = []
     for name, seen in snapshot.nodes.items():
         if seen.record and (version := snapshot.find_way_back(name) if is_undo else _find_former(snapshot, name)):
-            found.append((seen.record.ended, seen.record.order, name, version))
-    return {name: version for _, _, name, version in sorted(found, reverse=True)}
+            returning.append((seen.record.ended, seen.record.order, name, version))
+    return {name: version for _, _, name, version in sorted(returning, reverse=True)}
 
 
 def _find_former(snapshot: Snapshot, name: str) -> str:
@@ -93,7 +93,7 @@ def find_lasting_obstacle(snapshot: Snapshot, name: str, version: str) -> str:
         return NO_WAY_BACK
     if not is_version_for(version, snapshot.rollout.spec.template.target):
         return "the previous version is not known"
-    if seen.backups is not None and not any(same(version, one) for one in seen.backups):
+    if seen.backups is not None and not any(same(version, backup) for backup in seen.backups):
         return f"no backup of {version} is left on the host; set that version in the template instead"
     return ""
 
@@ -101,12 +101,12 @@ def find_lasting_obstacle(snapshot: Snapshot, name: str, version: str) -> str:
 def _find_failed_try(snapshot: Snapshot, name: str) -> str:
     """Return why this attempt's rollback of the node has failed or was skipped, or an empty string."""
     record = snapshot.nodes[name].record
-    found = snapshot.find_unstarted(name)
-    if found and found.owned.stage == ROLLBACK_STAGE and found.entry.phase != job_api.PENDING:
-        is_passing = found.entry.reason_code in (ReasonCode.NOT_CONNECTED, ReasonCode.NODE_HELD) or (
-            found.entry.reason_code == ReasonCode.ABORTED and found.owned.stopped
+    unstarted = snapshot.find_unstarted(name)
+    if unstarted and unstarted.owned.stage == ROLLBACK_STAGE and unstarted.entry.phase != job_api.PENDING:
+        is_passing = unstarted.entry.reason_code in (ReasonCode.NOT_CONNECTED, ReasonCode.NODE_HELD) or (
+            unstarted.entry.reason_code == ReasonCode.ABORTED and unstarted.owned.stopped
         )
-        return "" if is_passing else reason_of(found.entry)
+        return "" if is_passing else reason_of(unstarted.entry)
     seen = snapshot.nodes[name]
     if record and record.rollback and seen.was_out_of_touch:
         return "went away during the rollback, which continues when they return" if seen.may_still_report else ""
@@ -116,9 +116,9 @@ def _find_failed_try(snapshot: Snapshot, name: str) -> str:
 
 
 def _is_queued(snapshot: Snapshot, name: str) -> bool:
-    found = snapshot.find_unstarted(name)
-    is_pending = found is not None and found.entry.phase == job_api.PENDING and found.owned.may_start
-    return is_pending and found is not None and found.owned.stage == ROLLBACK_STAGE
+    unstarted = snapshot.find_unstarted(name)
+    is_pending = unstarted is not None and unstarted.entry.phase == job_api.PENDING and unstarted.owned.may_start
+    return is_pending and unstarted is not None and unstarted.owned.stage == ROLLBACK_STAGE
 
 
 def _is_silent(snapshot: Snapshot, name: str) -> bool:
@@ -143,7 +143,7 @@ def _explain_others(snapshot: Snapshot, failure: Failure) -> str:
         (f"these run {version}, but did not get it from this revision", snapshot.find(UPDATED)),
         (f"these run an abandoned release, which `{undo}` takes off", list(find_returning(snapshot, is_undo=True))),
     )
-    return "; ".join(f"{what}: {listed(names)}" for what, names in notes if names)
+    return "; ".join(f"{heading}: {listed(names)}" for heading, names in notes if names)
 
 
 def _build_spec(snapshot: Snapshot, due: Mapping[str, str], failure: Failure) -> NodeUpgradeJobSpec:

@@ -31,7 +31,9 @@ class ControlPlane(NamedTuple):
 def observe_control_plane(rollout: NodeRollout, claim: Claim) -> ControlPlane:
     is_selected = rollout.metadata.name in claim.server_rollouts
     version = rollout.spec.template.version
-    unfinished = (name for name, other in claim.server_rollouts.items() if _has_yet_to_prove(other, version))
+    unfinished = (
+        name for name, server_rollout in claim.server_rollouts.items() if _has_yet_to_prove(server_rollout, version)
+    )
     awaited = None if is_selected else min(unfinished, default=None)
     return ControlPlane(skew.server_versions(claim.control_plane), is_selected, awaited)
 
@@ -40,7 +42,7 @@ def have_taken(version: str, rollout: NodeRollout, claim: Claim) -> bool:
     """Return whether the servers have completed this version or a later one, or are this rollout's own nodes."""
     if rollout.metadata.name in claim.server_rollouts:
         return True
-    if any(_has_yet_to_prove(other, version) for other in claim.server_rollouts.values()):
+    if any(_has_yet_to_prove(server_rollout, version) for server_rollout in claim.server_rollouts.values()):
         return False
     running = skew.server_versions(claim.control_plane).values()
     return not any(is_later(version, server) for server in running)

@@ -61,28 +61,28 @@ class StateIndex:
         if new is not None:
             self._add(name, new)
 
-    def _add(self, name: str, one: Classified) -> None:
-        self.nodes[name] = one
-        if one.is_selected:
-            self.by_state[one.state].add(name)
-        if one.is_reverting:
+    def _add(self, name: str, classified: Classified) -> None:
+        self.nodes[name] = classified
+        if classified.is_selected:
+            self.by_state[classified.state].add(name)
+        if classified.is_reverting:
             self.reverting.add(name)
-        if one.vacated:
-            self.vacated[one.vacated] += 1
-        if one.stage is not None:
-            self.by_stage[one.stage][one.state].add(name)
-            self.places[one.stage][one.place] += 1
-        if one.pool is not None:
-            self.pools[one.pool].add(name, one.place)
+        if classified.vacated:
+            self.vacated[classified.vacated] += 1
+        if classified.stage is not None:
+            self.by_stage[classified.stage][classified.state].add(name)
+            self.places[classified.stage][classified.place] += 1
+        if classified.pool is not None:
+            self.pools[classified.pool].add(name, classified.place)
 
-    def _remove(self, name: str, one: Classified) -> None:
+    def _remove(self, name: str, classified: Classified) -> None:
         del self.nodes[name]
-        self.by_state[one.state].discard(name)
+        self.by_state[classified.state].discard(name)
         self.reverting.discard(name)
-        if one.vacated:
-            self.vacated[one.vacated] -= 1
-        if one.stage is not None:
-            self.by_stage[one.stage][one.state].remove(name)
-            self.places[one.stage][one.place] -= 1
-        if one.pool is not None:
-            self.pools[one.pool].remove(name, one.place)
+        if classified.vacated:
+            self.vacated[classified.vacated] -= 1
+        if classified.stage is not None:
+            self.by_stage[classified.stage][classified.state].remove(name)
+            self.places[classified.stage][classified.place] -= 1
+        if classified.pool is not None:
+            self.pools[classified.pool].remove(name, classified.place)

@@ -70,7 +70,9 @@ def summarise_invalid(rollout: NodeRollout, problems: Sequence[str], claim: Clai
 
 def one_line(text: str) -> str:
     """Reduce a message, which may quote a node or Prometheus, to one printable line of limited length."""
-    printable = text if text.isprintable() else "".join(one if one.isprintable() else " " for one in text)
+    printable = (
+        text if text.isprintable() else "".join(character if character.isprintable() else " " for character in text)
+    )
     return shortened(printable, _MAX_MESSAGE_LENGTH)
 
 

@@ -84,11 +84,11 @@ def note_last_end(job: NodeUpgradeJob, entries: Iterable[NodeEntry], context: Pl
     if not (job.spec.wait_for or job.spec.pause_seconds):
         return
     ends = [_last_end(entries)]
-    for other in context.by_rollout.get(rollout_of(job), ()):
-        if other is job or not (other.status.successful or other.status.failed or other.status.unknown):
+    for sibling in context.by_rollout.get(rollout_of(job), ()):
+        if sibling is job or not (sibling.status.successful or sibling.status.failed or sibling.status.unknown):
             continue
-        completed = other.status.completion_time
-        ends.append(parse_time(completed) if completed else _last_end(entries_of(other.status)))
+        completed = sibling.status.completion_time
+        ends.append(parse_time(completed) if completed else _last_end(entries_of(sibling.status)))
     context.last_node_ended[job.metadata.uid] = max(ends)
 
 
