@@ -193,9 +193,10 @@ class RolloutModule:
                 self._schedule(_URGENT_DELAY)
 
     def _reached_milestone(self, job: NodeUpgradeJob) -> bool:
-        """Return whether the job changed in a way that may need an action, and not only new counts.
+        """Return whether the job changed in a way that may need an action, and not only in its counts.
 
-        A job that completes needs none while another has yet to run out of nodes, because a pass follows then.
+        A job's completion needs no action while another job of the rollout still has enough nodes to start, because a
+        pass follows when that one runs out.
         """
         status = job.status
         rollout = (job.metadata.labels or {})[UID_LABEL]

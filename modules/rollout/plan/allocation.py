@@ -105,7 +105,7 @@ def allocate(snapshot: Snapshot, *, exact: bool = False) -> list[Share]:
 
 
 def count_vacated(snapshot: Snapshot, share: Share) -> int:
-    """Count the places of the nodes that were taken to a newer version, or were installed anew and need it again."""
+    """Count the stage's nodes that a newer version has superseded, or whose hosts were reinstalled since."""
     return share.counts[classify.SUPERSEDED] + snapshot.index.vacated[share.stage.name]
 
 

@@ -71,7 +71,10 @@ def advance(snapshot: Snapshot) -> Step:
 
 
 def _wait_for_recovery(snapshot: Snapshot, updated: int) -> Step | None:
-    """Give the version to no further node while it is broken or silent on more nodes than are tolerated, or on all."""
+    """Return a step that waits if the version is broken or silent on too many nodes, or else None.
+
+    That is so on more nodes than the tolerance allows, or if it is broken on all `updated` ones.
+    """
     broken = health.find_broken(snapshot, health.without_held(snapshot, health.find_troubled(snapshot)))
     silent = [name for name in health.find_silent(snapshot) if _fell_silent_soon(snapshot, name)]
     tolerated = tolerance(snapshot.template.failure_tolerate).max_failures(len(snapshot.selected))

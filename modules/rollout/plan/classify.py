@@ -165,7 +165,10 @@ class Snapshot:
         return Counter({state: len(names) for state, names in self.index.by_state.items()})
 
     def find_stages(self, name: str) -> tuple[str, ...]:
-        """Return the stages that the node's labels fit. One without a selector leaves out those of later selectors."""
+        """Return the stages that may take the node, judged by its labels.
+
+        A stage without a selector takes any node, except those that the selector of a later stage matches.
+        """
         node = self.nodes[name].node
         fitting = []
         is_reserved = False
@@ -190,7 +193,7 @@ class Snapshot:
         return is_part_of(record, self._revision, self.rollout.metadata.uid)
 
     def is_of_attempt(self, record: Installation) -> bool:
-        """Return whether no retry has followed the record."""
+        """Return whether the record is from the current revision and attempt, so that no retry has followed it."""
         status = self.status
         if record.uid != self.rollout.metadata.uid:
             return status.attempt == 1 and self.is_of_revision(record)

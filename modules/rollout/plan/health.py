@@ -31,7 +31,7 @@ _REASON_BY_CAUSE = {
 
 
 def find_troubled(snapshot: Snapshot, stage: str | None = None) -> list[str]:
-    """Return the nodes at the version that are worth examining: those of one stage, or else all selected ones."""
+    """Return the upgraded nodes whose health needs a closer look: those of one stage, or else all selected ones."""
     by_state = snapshot.index.by_state if stage is None else snapshot.index.by_stage[stage]
     return sorted(snapshot.facts.troubled & by_state[UPDATED])
 
@@ -79,7 +79,10 @@ def wait_for_absent(snapshot: Snapshot, names: Iterable[str]) -> tuple[str, str]
 
 
 def find_evidence(snapshot: Snapshot, row: StageStatus, names: Collection[str]) -> dict[str, str]:
-    """Return the nodes whose target speaks against the release in a soak, each with the reason."""
+    """Return the nodes whose target is broken or has failed in a soak, each with the reason.
+
+    A service that was merely stopped does not count as broken.
+    """
     running = (name for name in names if not ((health := snapshot.nodes[name].health) and health.is_stopped))
     return find_broken(snapshot, running) | find_failures(snapshot, row, names)
 
@@ -87,7 +90,10 @@ def find_evidence(snapshot: Snapshot, row: StageStatus, names: Collection[str]) 
 def fail_stage(
     snapshot: Snapshot, stage: str, unhealthy: Sequence[str], findings: Mapping[str, str], observed: int
 ) -> Failure:
-    """Return the failure of a stage. `findings` says what is wrong with those of the nodes whose Node is not."""
+    """Return the failure of a stage whose nodes did not stay Ready or healthy.
+
+    `findings` has the reason for each node on which the target, and not the Node, is at fault.
+    """
     state, why = ("healthy", f"; {explain(snapshot, findings)}") if findings else ("Ready", "")
     count = f"{len(unhealthy):,} of {observed:,} nodes"
     message = f"{count} did not stay {state} after their upgrade: {listed(unhealthy)}{why}"

@@ -103,7 +103,7 @@ def observe_node(
 
 
 def _with_delays(seen: ObservedNode, observed: Observed) -> ObservedNode:
-    """Add the facts that say whether a node is still given time, and when that ends."""
+    """Return the node's facts with its running delays: a retry's backoff, a recent skip, or an awaited report."""
     now = observed.now
     report_by = None
     retry_at = retries.find_retry_time(seen.record)
@@ -202,7 +202,10 @@ def _observe_node(
 def _find_health(
     node: Node, wanted: str | None, version: str, record: Installation | None, observed: Observed
 ) -> tuple[Health | None, bool]:
-    """Return `ObservedNode.health` and `can_answer`. Only the first release's agent has no inventory."""
+    """Return the target's health, and whether the agent can be asked for it now.
+
+    The health is None if the agent is too old to report it. Only the first release's agent has no inventory.
+    """
     meta = node.metadata
     reported = observed.reported.get(meta.name, "")
     inventory = latest_inventory(node, reported)
@@ -238,7 +241,10 @@ def _newest_record(
 
 
 def _merge_entry(node: Node, on_node: Installation | None, started: JobEntry, shown: str) -> Installation | None:
-    """Return the record of a job's entry. The Node has it only after the uncordon, and never if 0.2.0 ran the job."""
+    """Return the record of a node's attempt, combined from the job's entry and the record on the Node.
+
+    The Node has the result only after the uncordon, and never if Beehive 0.2.0 ran the job.
+    """
     is_same_job = on_node is not None and on_node.order == started.owned.order
     if on_node and is_same_job and on_node.result and on_node.ended == started.entry.since:
         return on_node

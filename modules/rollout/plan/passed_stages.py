@@ -106,7 +106,10 @@ def _find_pause(snapshot: Snapshot, rows: Sequence[StageStatus], passed: Sequenc
 
 
 def _follow_recovery(snapshot: Snapshot, earlier: _Passed) -> Step:
-    """Time the nodes that have crashed since their stage passed. The step has a reason until all have soaked again."""
+    """Track the repeated soak of each node that has crashed since its stage passed.
+
+    The returned step has a reason to wait until all of them have completed it.
+    """
     row = earlier.row
     length = earlier.share.stage.soak_seconds
     now = snapshot.observed.now

@@ -136,7 +136,7 @@ def _advance_stages(snapshot: Snapshot, rows: list[StageStatus], shares: Sequenc
 
 
 def _pause(step: Step, pause: Step, former: StageStatus) -> Step:
-    """Let a stage go on with its soak and its checks, but neither start a node nor pass."""
+    """Return the stage's step under a pause: its soak and its checks go on, but it neither starts a node nor passes."""
     return Step(
         reason=pause.reason,
         waiting=pause.waiting,

@@ -57,7 +57,10 @@ def find_recheck_time(entry: NodeEntry) -> float | None:
 
 
 def find_report_deadline(record: Installation | None, node: Node, *, is_absent: bool) -> float | None:
-    """Return until when a failure may be due to the host's absence, or None if the host was there when it failed."""
+    """Return until when to wait for the report of a host that was out of touch when its attempt failed.
+
+    Return None if the attempt has not failed, or if the host's absence cannot have been the cause.
+    """
     if record is None or record.result != installation.FAILED:
         return None
     if record.reason_code == ReasonCode.VERIFYING or (is_absent and record.reason_code in _UNDECIDED):

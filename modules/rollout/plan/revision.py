@@ -73,7 +73,10 @@ def was_changed_by_hand(seen: ObservedNode, version: str) -> bool:
 
 
 def _take_over(rollout: NodeRollout, owned: Sequence[OwnedJob], nodes: Nodes) -> RolloutStatus:
-    """Return this object's own status, if it is new, was restored from a backup, or was written by Beehive 0.2.0."""
+    """Return the rollout's status, adapted first if this object has not written it.
+
+    That is the case if the rollout is new, was restored from a backup, or was last run by Beehive 0.2.0.
+    """
     status = rollout.status
     meta = rollout.metadata
     if status.uid == meta.uid:
@@ -126,7 +129,11 @@ def _recover_status(rollout: NodeRollout, owned: Sequence[OwnedJob], nodes: Node
 
 
 def _is_restored(rollout: NodeRollout) -> bool:
-    """Return whether a new rollout is a copy. One that 0.2.0 ran shows that only by the requests that it carries."""
+    """Return whether a rollout without a status is a restored copy.
+
+    One that Beehive 0.2.0 ran has no annotation with its UID. It is recognised by its undo, retry or approval
+    annotations.
+    """
     annotations = rollout.metadata.annotations or {}
     has_requests = any(key in (api.UNDO, api.RETRY) or key.startswith(api.APPROVAL_PREFIX) for key in annotations)
     return is_copy(rollout.metadata) or (has_requests and ORIGINAL_UID not in annotations)
@@ -174,7 +181,10 @@ def _list_abandoned(status: RolloutStatus, coming: str) -> tuple[Revision, ...]:
 
 
 def _follow_template(rollout: NodeRollout, status: RolloutStatus) -> RolloutStatus:
-    """Update the hash, and keep the former ones that annotations name. A request for the last may be on its way."""
+    """Update the status's hash of the template, and keep the earlier hashes that annotations still refer to.
+
+    The hash that is replaced is kept in any case, because a request that names it may be on its way.
+    """
     current = api.revision_hash(rollout, status.revision)
     if status.revision_hash == current:
         return status

@@ -49,7 +49,10 @@ def have_taken(version: str, rollout: NodeRollout, claim: Claim) -> bool:
 
 
 def _has_yet_to_prove(rollout: NodeRollout, version: str) -> bool:
-    """Return whether the rollout wants this version or has given it up, and has not completed it or a later one."""
+    """Return whether a rollout of servers has yet to show that this version works.
+
+    That is so while it rolls the version out, and after it has abandoned it, until it completes a later one.
+    """
     status = rollout.status
     template = api.as_followed(rollout).spec.template
     is_current = status.release == api.release_id(template)

@@ -105,7 +105,10 @@ def _find_doubts(
 def _confirm(
     snapshot: Snapshot, passing: Step, row: StageStatus, unknown: Mapping[str, str], names: Sequence[str], spare: int
 ) -> Step:
-    """Let the stage pass only if it would even though each host whose health is `unknown` had failed."""
+    """Return the `passing` step if the stage tolerates its hosts of `unknown` health, or else one that waits.
+
+    Each such host is counted as if it had failed, and `spare` of them are tolerated.
+    """
     assert passing.row
     now = snapshot.observed.now
     end = passing.soak_end
@@ -125,7 +128,10 @@ def _confirm(
 
 
 def _name_absent(snapshot: Snapshot, step: Step, names: Sequence[str], progress: SoakProgress) -> Step:
-    """Give a stage that waits for its hosts the cause as it is now, and wake it when the next has soaked in full."""
+    """Return the step with the absent hosts as its reason to wait, if they are what holds up the soak.
+
+    The step also wakes the rollout when the next delayed host has completed its soak.
+    """
     returns = [at for at in progress.delayed.values() if at < math.inf]
     step = replace(step, wake_at=min(filter(None, (step.wake_at, *returns)), default=None))
     is_paused = step.reason == model.SOAKING and progress.end == math.inf

@@ -100,7 +100,7 @@ class Spread:
                 return
 
     def _peek(self, heap: list[_Next]) -> _Next:
-        """Return the smallest item. A count is outdated if another place of the group has had a turn since."""
+        """Return the heap's smallest item, after updating those whose group has had a turn since they were pushed."""
         while heap[0].taken_of_group != (taken := self._of_group[heap[0].group]):
             heapq.heapreplace(heap, heap[0]._replace(taken_of_group=taken))
         return heap[0]

@@ -234,7 +234,7 @@ def _find_in_scope(snapshot: Snapshot, stage: Stage, state: str) -> list[str]:
 
 
 def _end_without_soak(snapshot: Snapshot, row: StageStatus, share: Share, watched: list[str]) -> Step | None:
-    """Return the step of a stage whose jobs have ended, unless it has nodes to observe."""
+    """Return the step of a stage whose jobs have ended without a node to observe, or None if a soak follows."""
     has_members = share.counts.total() > share.counts[SUPERSEDED]
     if not has_members and all(map(snapshot.is_reverting, snapshot.find(DUE, QUEUED, RETRYING))):
         has_begun = any(any(by_state.values()) for by_state in snapshot.index.by_stage.values())
