@@ -70,10 +70,10 @@ class FleetView:
             nodes = dict.fromkeys(self.nodes) | {node.metadata.name: node for node in listed.items}
         if self._session_events is None:
             self._session_events = {}
-            found = await endpoint.ask(ListOnline(), timeout)
-            self.has_all_sessions = bool(found.open_since)
+            response = await endpoint.ask(ListOnline(), timeout)
+            self.has_all_sessions = bool(response.open_since)
             sessions = dict.fromkeys(self.online) | {
-                session.node: _Seen(session.epoch, session.inventory) for session in found.sessions
+                session.node: _Seen(session.epoch, session.inventory) for session in response.sessions
             }
         if self._node_events:
             nodes = nodes | self._node_events
