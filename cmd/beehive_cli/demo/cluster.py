@@ -15,6 +15,7 @@ from beehive.api import noderollout
 from beehive.api.crd import crd
 from beehive.api.kind_crd import kind_crd
 from beehive.api.kinds import CONFIG_UPDATES, REBOOTS, UPGRADES, JobKind, decode_job
+from beehive.api.noderebootpolicy_crd import policy_crd
 from beehive.api.noderollout import NodeRollout
 from beehive.api.noderollout_crd import rollout_crd
 from beehive.api.nodeupgradejob import API_VERSION, NodeUpgradeJob
@@ -38,7 +39,7 @@ class Cluster:
         self.directory = directory
         self.token = secrets.token_urlsafe(24)
         self._write("token", self.token)
-        definitions = (crd(), rollout_crd(), *(kind_crd(kind) for kind in (CONFIG_UPDATES, REBOOTS)))
+        definitions = (crd(), rollout_crd(), policy_crd(), *(kind_crd(kind) for kind in (CONFIG_UPDATES, REBOOTS)))
         self._crds = [directory / f"crd-{number}.json" for number in range(len(definitions))]
         for path, definition in zip(self._crds, definitions, strict=True):
             self._write(path.name, json.dumps(definition))

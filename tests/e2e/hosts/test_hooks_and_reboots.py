@@ -8,6 +8,7 @@ import sys
 import pytest
 
 from beehive.api.kinds import REBOOTS
+from tests.support.guides import titled, type_guide
 from tests.support.hosts.cloud import cloud_at
 from tests.support.hosts.edge import NEW, OLD, final_word
 from tests.support.hosts.machine import wait_until
@@ -161,6 +162,27 @@ def test_nodes_reboot_one_at_a_time_and_one_that_does_not_return_stops_the_rest(
     assert platform.release() in beehive("node", "describe", "edge-3", *kubeconfig)
     assert entry("kernel", "edge-2").phase in ("Failure", "Unknown")
     assert third.machine.run("cat", "/proc/sys/kernel/random/boot_id") == boot
+
+
+@pytest.mark.exhaustive
+@pytest.mark.timeout(1800)
+def test_policy_of_the_guide_reboots_a_host_that_asks_for_it(cluster, joined, tmp_path):
+    host = joined("edge-1", {"allowReboot": True})
+    kubeconfig = cluster.directory / "kubeconfig"
+    (tmp_path / "reboots.yaml").write_text(titled("from-kured.md", "reboots.yaml"))
+    type_guide("from-kured.md", tmp_path, kubeconfig)
+
+    def status():
+        listed = beehive("reboot-policy", "list", "-o", "json", "--kubeconfig", str(kubeconfig))
+        return json.loads(listed)["items"][0]["status"]
+
+    host.machine.run("touch", "/run/reboot-needed")
+    host.machine.until_it_reboots(400)
+    host.machine.boot()
+    wait_until(lambda: status()["phase"] == "Idle", "the policy is idle", 240, lambda: str(status()))
+    assert [(record["name"], record["job"], record["state"]) for record in status()["hosts"]] == [
+        ("edge-1", 1, "Settled")
+    ]
 
 
 @pytest.mark.exhaustive
