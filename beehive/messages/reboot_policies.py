@@ -7,7 +7,7 @@ from beehive.message import Event, Request
 from beehive.messages.kubernetes import WriteResult
 
 
-class RebootPoliciesChanged(Event, frozen=True, kw_only=True, gc=False, tag="reboot-policies.changed"):
+class RebootPoliciesChanged(Event, frozen=True, kw_only=True, gc=False, tag="reboot-policies.reboot-policies-changed"):
     """Published by the informer when a policy is new, changed or deleted. If it is lost, request ListRebootPolicies."""
 
 
@@ -19,7 +19,9 @@ class RebootPolicies(Struct, frozen=True, gc=False):
     """Why the policies cannot be watched. A CRD that is not installed is no problem."""
 
 
-class ListRebootPolicies(Request[RebootPolicies], frozen=True, kw_only=True, gc=False, tag="reboot-policies.list"):
+class ListRebootPolicies(
+    Request[RebootPolicies], frozen=True, kw_only=True, gc=False, tag="reboot-policies.list-reboot-policies"
+):
     """A request for all policies. The first one starts the watch.
 
     `fresh` makes the informer list them from the API server first, which a new leader needs.
@@ -29,7 +31,7 @@ class ListRebootPolicies(Request[RebootPolicies], frozen=True, kw_only=True, gc=
 
 
 class PutRebootPolicyStatus(
-    Request[WriteResult], frozen=True, kw_only=True, gc=False, tag="reboot-policies.put-status"
+    Request[WriteResult], frozen=True, kw_only=True, gc=False, tag="reboot-policies.put-reboot-policy-status"
 ):
     """A request to replace a policy's status, if the UID and resourceVersion are still these."""
 
