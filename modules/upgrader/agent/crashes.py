@@ -38,7 +38,7 @@ class CrashDetector:
         ends = [end for end in all_ends if not (status.pid and end.run == status.run)]
         self._previous = status
         new_ends = self._select_new(ends, status, is_first=previous is None)
-        if not _explains(ends, previous, status):
+        if not _records_all_runs(ends, previous, status):
             return self._judge_status(status, is_first=previous is None)
         crash = None
         for end in new_ends:
@@ -115,7 +115,7 @@ def _identify(status: Status) -> tuple[object, ...]:
     return status.run, status.pid, status.restarts, status.active
 
 
-def _explains(ends: Sequence[RunEnd], previous: Status | None, status: Status) -> bool:
+def _records_all_runs(ends: Sequence[RunEnd], previous: Status | None, status: Status) -> bool:
     """Return whether `ends` has a record for each run of the service that is known to be over.
 
     Records can be missing because the journal is off, full or rotated.

@@ -36,7 +36,7 @@ def expire(job: NodeUpgradeJob, entries: list[NodeEntry], context: PlanContext) 
         if entry.phase != IN_PROGRESS or entry.reason_code in codes.AFTER_SUCCESS:
             continue
         decision = _find_end(job, entry, context)
-        entries[index] = ended(entry, decision, context.now) if decision else _expired(job, entry, context)
+        entries[index] = ended(entry, decision, context.now) if decision else _expire_entry(job, entry, context)
 
 
 def _find_end(job: NodeUpgradeJob, entry: NodeEntry, context: PlanContext) -> End | None:
@@ -52,7 +52,7 @@ def _find_end(job: NodeUpgradeJob, entry: NodeEntry, context: PlanContext) -> En
     return None if entry.action_flow else context.updates.preparation.ended.get(assignment)
 
 
-def _expired(job: NodeUpgradeJob, entry: NodeEntry, context: PlanContext) -> NodeEntry:
+def _expire_entry(job: NodeUpgradeJob, entry: NodeEntry, context: PlanContext) -> NodeEntry:
     """Return the entry as it is, or as it becomes once it is overdue.
 
     A node whose window closed before it finished any action is requeued rather than failed: at once if it was still
@@ -70,14 +70,14 @@ def _expired(job: NodeUpgradeJob, entry: NodeEntry, context: PlanContext) -> Nod
     if not (is_cut_short and unprepared):
         at = max(at, deadline(entry, job.spec))
         if at <= context.now:
-            at = _since_prepared(entry, job.spec, context)
+            at = _deadline_after_preparation(entry, job.spec, context)
     if at > context.now:
         context.requeue_times.append(at)
         return entry
     return moved(entry, context.now, PENDING) if is_cut_short else _overdue(entry, job.spec, context)
 
 
-def _since_prepared(entry: NodeEntry, spec: NodeUpgradeJobSpec, context: PlanContext) -> float:
+def _deadline_after_preparation(entry: NodeEntry, spec: NodeUpgradeJobSpec, context: PlanContext) -> float:
     """Return the deadline counted from the end of the node's preparation, since it is started only then.
 
     Return 0.0 if this leader did not prepare the node, the job is aborted or a step was rejected.

@@ -59,7 +59,7 @@ def warnings_since(time: str, job: NodeUpgradeJob, nodes: Mapping[str, Node]) ->
     return [event for event in recent_events if event.warning]
 
 
-def _identified(event: RecordEvent, job: NodeUpgradeJob, *occurrence: object) -> RecordEvent:
+def _with_stable_id(event: RecordEvent, job: NodeUpgradeJob, *occurrence: object) -> RecordEvent:
     """Give a warning an ID that follows from the stored status, so that another leader can safely record it again."""
     if not event.warning:
         return event
@@ -119,7 +119,7 @@ def _end_event(job: NodeUpgradeJob) -> RecordEvent:
     warning = status.phase == FAILURE or not status.successful
     text = f"{status.successful} {_done(job)}, {status.failed + status.unknown} failed, {status.skipped} skipped"
     event = job_event(job, status.reason or status.phase, text, warning=warning)
-    return _identified(event, job, status.observed_retry)
+    return _with_stable_id(event, job, status.observed_retry)
 
 
 def _progress(
@@ -199,14 +199,14 @@ def _of_nodes(
         prefix = f"job {job.metadata.name}: "
         if entry.reason_code == codes.ROLLBACK_REQUESTED:
             event = _on_node(node, codes.ROLLBACK_REQUESTED, f"{prefix}{entry.reason}", warning=True)
-            yield _identified(event, job, entry.attempt)
+            yield _with_stable_id(event, job, entry.attempt)
         elif entry.phase == IN_PROGRESS:
             yield _on_node(node, f"{kind.change}Started", f"{prefix}{_task(job, entry)}")
         elif entry.phase in _CLOSED:
             if job.spec.is_rollback and (entry.reason or entry.phase != SUCCESSFUL):
                 prefix += f"{_task(job, entry)}: "
             event = result_event(node, entry.phase, f"{prefix}{_message(entry, job)}", kind)
-            yield _identified(event, job, entry.attempt, entry.reason_code)
+            yield _with_stable_id(event, job, entry.attempt, entry.reason_code)
 
 
 def _task(job: NodeUpgradeJob, entry: NodeEntry) -> str:

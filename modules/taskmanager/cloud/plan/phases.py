@@ -118,7 +118,7 @@ def _open(job: NodeUpgradeJob, context: PlanContext) -> JobStatus:
     is_unbound = is_retried(job) and not has_users(old)
     builds = None if is_unbound else bind_builds(job, context)
     status = counted(_replace(job.status, builds=builds), all_fitted(entries, old, job))
-    return _summarised(job, status, [*verifying, *_delayed(entries, context), *notes], context.now)
+    return _with_summary(job, status, [*verifying, *_delayed(entries, context), *notes], context.now)
 
 
 def _plan_auto_suspended(job: NodeUpgradeJob, context: PlanContext) -> JobStatus:
@@ -136,7 +136,7 @@ def _plan_auto_suspended(job: NodeUpgradeJob, context: PlanContext) -> JobStatus
             for entry in entries
         ]
     status = counted(job.status, all_fitted(entries, entries_of(job.status), job))
-    return _summarised(job, status, (), context.now)
+    return _with_summary(job, status, (), context.now)
 
 
 def _delayed(entries: Sequence[NodeEntry], context: PlanContext) -> list[Note]:
@@ -193,7 +193,7 @@ def _skip_pending(job: NodeUpgradeJob, entries: list[NodeEntry], now: float) -> 
             entries[index] = moved(entry, now, SKIPPED, code, message)
 
 
-def _summarised(job: NodeUpgradeJob, status: JobStatus, notes: Sequence[Note], now: float) -> JobStatus:
+def _with_summary(job: NodeUpgradeJob, status: JobStatus, notes: Sequence[Note], now: float) -> JobStatus:
     """Derive the job's phase, reason, waiting message and conditions from its entries."""
     phase, reason = _end(job, entries_of(status))
     ended = phase != IN_PROGRESS
@@ -235,7 +235,7 @@ def is_settled(job: NodeUpgradeJob, context: PlanContext) -> bool:
 def _ended(job: NodeUpgradeJob, context: PlanContext) -> JobStatus:
     if is_retried(job):
         return _reopened(job, context)
-    status = _observed(job, job.status, context.now)
+    status = _with_observed_generation(job, job.status, context.now)
     if job.metadata.uid not in context.updates.reports and not has_verifications(job, context):
         return status
     old = entries_of(status)
@@ -246,7 +246,7 @@ def _ended(job: NodeUpgradeJob, context: PlanContext) -> JobStatus:
     return counted(status, all_fitted(entries, old, job))
 
 
-def _observed(job: NodeUpgradeJob, status: JobStatus, now: float) -> JobStatus:
+def _with_observed_generation(job: NodeUpgradeJob, status: JobStatus, now: float) -> JobStatus:
     """Update an ended job's observed generation, because `kubectl wait` ignores conditions of older generations.
 
     The result of the job does not change. A status without a generation is left alone: either another controller ended
@@ -266,8 +266,8 @@ def _reopened(job: NodeUpgradeJob, context: PlanContext) -> JobStatus:
     status = counted(job.status, all_fitted(entries, old, job))
     status = status if has_users(entries) else _replace(status, builds=None)
     if not status.pending:
-        return _observed(job, _replace(status, observed_retry=job.spec.retry), context.now)
-    return _summarised(job, status, (), context.now)
+        return _with_observed_generation(job, _replace(status, observed_retry=job.spec.retry), context.now)
+    return _with_summary(job, status, (), context.now)
 
 
 PHASES: Mapping[str, Phase] = {NEW: _new, INIT: _open, IN_PROGRESS: _open, COMPLETED: _ended, FAILURE: _ended}

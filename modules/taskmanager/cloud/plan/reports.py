@@ -106,7 +106,7 @@ def merge(entry: NodeEntry, report: TaskReport, job: NodeUpgradeJob) -> NodeEntr
     if entry.reason_code in _AFTER_SUCCESS:
         return _merge_after_success(entry, report, job)
     if report.final:
-        return _closed(entry, report, flow_of(report.results, kind_of(job)), job)
+        return _apply_final_report(entry, report, flow_of(report.results, kind_of(job)), job)
     return with_details(_in_flight(entry, report, kind_of(job)), report, job)
 
 
@@ -128,7 +128,7 @@ def _applies_after_success(entry: NodeEntry, report: TaskReport) -> bool:
 def _merge_after_success(entry: NodeEntry, report: TaskReport, job: NodeUpgradeJob) -> NodeEntry:
     flow = flow_of(report.results, kind_of(job))
     if report.final:
-        return replace(_closed(entry, report, flow, job), revision=max(entry.revision, report.revision))
+        return replace(_apply_final_report(entry, report, flow, job), revision=max(entry.revision, report.revision))
     return replace(
         entry,
         reason_code=codes.ROLLING_BACK,
@@ -175,7 +175,9 @@ def _closed_by_node(entry: NodeEntry) -> bool:
     return codes.is_reported_by_node(entry.phase, entry.reason_code)
 
 
-def _closed(entry: NodeEntry, report: TaskReport, flow: tuple[ActionResult, ...], job: NodeUpgradeJob) -> NodeEntry:
+def _apply_final_report(
+    entry: NodeEntry, report: TaskReport, flow: tuple[ActionResult, ...], job: NodeUpgradeJob
+) -> NodeEntry:
     code, reason = _validated(report, "" if work_of(job.spec) else job.spec.version_for(entry.node_name))
     phase = codes.phase_of(code)
     if code == ReasonCode.CHECK_FAILED and reason.startswith(TEMPORARY) and owner_of(job.metadata):
@@ -270,18 +272,18 @@ def _merge_legacy(entry: NodeEntry, report: TaskReport, job: NodeUpgradeJob) -> 
     results = {result.action: result for result in entry.action_flow or ()} | added
     flow = tuple(results[action] for action in UPGRADES.actions if action in results)
     if report.final:
-        return _closed(entry, replace(report, revision=entry.revision + 1), flow, job)
+        return _apply_final_report(entry, replace(report, revision=entry.revision + 1), flow, job)
     return replace(entry, action_flow=flow, reason_code="", reason="", revision=entry.revision + len(added))
 
 
 def _later_than_dispatch(entry: NodeEntry, report: TaskReport, job: NodeUpgradeJob) -> bool:
     try:
-        return not report.results or from_rfc3339(report.results[-1].time) >= _dispatched(entry, job)
+        return not report.results or from_rfc3339(report.results[-1].time) >= _estimate_dispatch_time(entry, job)
     except (ValueError, OverflowError, OSError):
         return True
 
 
-def _dispatched(entry: NodeEntry, job: NodeUpgradeJob) -> float:
+def _estimate_dispatch_time(entry: NodeEntry, job: NodeUpgradeJob) -> float:
     """Estimate when the node was dispatched. `since` is not enough, as each report and the timeout advance it."""
     if entry.revision:
         checked = next((result.time for result in entry.action_flow or () if result.action == CHECK), "")

@@ -22,10 +22,10 @@ def status_patch(before: JobStatus, after: JobStatus) -> Patch:
         return ()
     if before.phase == NEW:
         return (PatchOperation(op="add", path="/status", value=_status(after)),)
-    return (*_unobserved(before), *_summary_fields(before, after), *_entries(before, after))
+    return (*_test_for_no_generation(before), *_summary_fields(before, after), *_entries(before, after))
 
 
-def _unobserved(before: JobStatus) -> Patch:
+def _test_for_no_generation(before: JobStatus) -> Patch:
     """Return a test that the stored status has no observed generation, if the cached one has none.
 
     Such a status is another controller's, or was read under a CRD that lacks the field. In the second case, the stored

@@ -119,7 +119,7 @@ class Saver:
             yield from ((path, scopes[0].role) for path in selection.sources)
 
         with self._files.syncing_in_background():
-            for entry in self._each(save, scan()):
+            for entry in self._save_each(save, scan()):
                 note(entry)
         for path in gone:
             del self.entries[path]
@@ -151,7 +151,9 @@ class Saver:
         return os.listdir(self.directory / COPIES) if (self.directory / COPIES).is_dir() else []
 
     @staticmethod
-    def _each(save: Callable[[tuple[str, str]], Entry | None], paths: Iterator[tuple[str, str]]) -> Iterator[Entry]:
+    def _save_each(
+        save: Callable[[tuple[str, str]], Entry | None], paths: Iterator[tuple[str, str]]
+    ) -> Iterator[Entry]:
         """Call `save` for each path, and yield the entries.
 
         All but the first few are saved in threads, so that the scan continues and the file system combines syncs.

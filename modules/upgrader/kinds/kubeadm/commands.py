@@ -170,7 +170,7 @@ class Kubeadm:
             else:
                 return
 
-    def _ignored(self) -> str:
+    def _ignore_preflight_flag(self) -> str:
         """Return the --ignore-preflight-errors flag, for the checks that the settings waive or that fail needlessly.
 
         CreateJob gives a Job 15 seconds on any node, even an offline one. The two CoreDNS checks fail in a cluster that
@@ -197,7 +197,7 @@ class Kubeadm:
         """Run `kubeadm upgrade`. Raises RejectedError."""
         form = ("apply", self.version, "--yes") if self.applies else ("node",)
         patches = (f"--patches={self.patches}",) if self.patches else ()
-        keadm_log.info("running kubeadm upgrade %s", " ".join((*form, self._ignored(), *patches)))
+        keadm_log.info("running kubeadm upgrade %s", " ".join((*form, self._ignore_preflight_flag(), *patches)))
         arguments = (*form, self._kubeconfig, *patches)
         for line in self._run_upgrade(self.command, arguments, UPGRADE_TIMEOUT, marker, meanwhile).splitlines():
             keadm_log.info("kubeadm: %s", without_secrets(line))
@@ -216,7 +216,7 @@ class Kubeadm:
         """
         path = f"{self.layout.executable.parent}:{COMMAND_ENVIRONMENT['PATH']}"
         environment = {**COMMAND_ENVIRONMENT, "PATH": path, **self.proxy_variables(), **(marker or {})}
-        argv = (str(self.program), "upgrade", *arguments, self._ignored())
+        argv = (str(self.program), "upgrade", *arguments, self._ignore_preflight_flag())
         code, output = RootShell(self.host, "kubeadm").run(argv, environment, timeout, meanwhile=meanwhile)
         if code is None:
             raise _explained(f"{name} timed out after {timeout:g} s", output)

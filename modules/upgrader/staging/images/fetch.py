@@ -83,7 +83,7 @@ async def resolve(
     async def use(images: Images) -> Resolved:
         return (await _accepted(images, request, limits, signers)).image
 
-    return await _first(request, sources, access, limits, use)
+    return await _try_sources(request, sources, access, limits, use)
 
 
 async def fetch(
@@ -118,7 +118,7 @@ async def fetch(
             layers = await source.layers(starts, whole=any(file.directory for file in wanted))
             return _Downloaded(accepted, layers, images.received, source.delta)
 
-        return await _first(request, sources, access, limits, use)
+        return await _try_sources(request, sources, access, limits, use)
 
     async def place(downloaded: _Downloaded) -> Extraction:
         return await anyio.to_thread.run_sync(_place, downloaded, wanted, request.architecture, limits)
@@ -168,7 +168,7 @@ async def save(
         return accepted.image
 
     try:
-        image = await _first(request, sources, access, limits, use)
+        image = await _try_sources(request, sources, access, limits, use)
     except RejectedError:
         await anyio.to_thread.run_sync(partial.clean, work)
         raise
@@ -201,7 +201,7 @@ async def _accepted(images: Images, request: ImageRequest, limits: Limits, signe
     return replace(resolved, image=replace(resolved.image, evidence=await verified(images, request, resolved, signers)))
 
 
-async def _first(
+async def _try_sources(
     request: ImageRequest,
     sources: Sequence[Source],
     access: Access,
@@ -239,7 +239,9 @@ async def _first(
     ignored = [RejectedError(source.reason) for source in sources if isinstance(source, UnusableSource)]
     has_bad_image = _has_bad_image(problems, refusal)
     problems = [*ignored, *problems]
-    raise _final(refusal, problems, access) or _sum(problems, repository, has_bad_image=has_bad_image)
+    raise _reason_to_give_up(refusal, problems, access) or _combine_errors(
+        problems, repository, has_bad_image=has_bad_image
+    )
 
 
 def _has_bad_image(problems: Sequence[RejectedError | UnavailableError], refusal: RejectedError | None) -> bool:
@@ -253,7 +255,7 @@ def _note_reached(source: Source, repository: Repository, access: Access) -> Non
         access.reached.add(source.host or repository.address)
 
 
-def _final(
+def _reason_to_give_up(
     refusal: RejectedError | None, problems: Sequence[RejectedError | UnavailableError], access: Access
 ) -> RejectedError | None:
     """Return the error with which to give up if the hub has refused the image and no registry is reachable.
@@ -278,7 +280,7 @@ def _serves(source: RegistrySource, repository: Repository, request: ImageReques
     return source.mirrors in ("", repository.host) and (source.resolves or bool(request.pin))
 
 
-def _sum(
+def _combine_errors(
     problems: Sequence[RejectedError | UnavailableError], repository: Repository, *, has_bad_image: bool
 ) -> RejectedError | UnavailableError:
     """Combine the errors of all sources into one, which is transient if any of them is."""

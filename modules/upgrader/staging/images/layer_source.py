@@ -67,7 +67,7 @@ class LayerSource:
     async def _plan(self, bases: Sequence[Path]) -> tuple[int, dict[str, Patch]]:
         """Return the index of the lowest layer that is needed, and the patches to use by `diff_id`."""
         try:
-            delta = await self._patiently(self._find) if bases else None
+            delta = await self._run_delta_step(self._find) if bases else None
         except _DeltaError as error:
             self._failed(error.reason)
             return 0, {}
@@ -104,7 +104,7 @@ class LayerSource:
         if patch:
             before = self._done
             try:
-                return Layer(await self._patiently(lambda: self._rebuild(patch)), diff_id, diff_id)
+                return Layer(await self._run_delta_step(lambda: self._rebuild(patch)), diff_id, diff_id)
             except _DeltaError as error:
                 self._failed(error.reason)
                 self._done = before
@@ -133,7 +133,7 @@ class LayerSource:
         self._done += blob.size
         return extent
 
-    async def _patiently(self, step: Callable[[], Awaitable[_T]]) -> _T:
+    async def _run_delta_step(self, step: Callable[[], Awaitable[_T]]) -> _T:
         """Run a step of using the delta. Raises _DeltaError if the layers are to be downloaded instead.
 
         A lost connection is no reason for that, so its error is raised and the next try resumes the patch.

@@ -46,7 +46,7 @@ def patch_of(node: Node, owner: Owner | None, success: Change | None, ready_pods
     if owner is None:
         return (*_uncordoned(node), *_pods(node, ()), *_history(node, success)) if has_cordon(node) else ()
     if is_applied(node, owner):
-        return _lifted(node)
+        return _note_uncordon_patch(node)
     return (*_cordoned(node, owner), *_pods(node, ready_pods), *_history(node, success))
 
 
@@ -75,7 +75,7 @@ def _cordoned(node: Node, owner: Owner) -> Patch:
     return (*_annotations(node), annotation, *flag)
 
 
-def _lifted(node: Node) -> Patch:
+def _note_uncordon_patch(node: Node) -> Patch:
     """Record that someone else uncordoned the node, so that a cordon they add later is not removed at the end."""
     cordon = cordon_of(node)
     if cordon is None or node.spec.unschedulable or not owns_flag(cordon):

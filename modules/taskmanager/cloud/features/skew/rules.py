@@ -56,10 +56,10 @@ def check_skew(
     if gap := explain_gap(step):
         return Failed(gap)
     leads = is_control_plane(node) and (is_distribution(version_of(node)) or runs_kubeadm(spec, node))
-    return _beyond_servers(step.new, node, leads, servers, api_server) if step.new > step.old else OK
+    return _check_against_servers(step.new, node, leads, servers, api_server) if step.new > step.old else OK
 
 
-def _beyond_servers(
+def _check_against_servers(
     new: Minor, node: Node, leads: bool, servers: Mapping[str, str], api_server: str | None
 ) -> Result[None]:
     """Fail if the new version is ahead of the oldest API server.
@@ -82,7 +82,7 @@ def keeps_version_skew(job: NodeUpgradeJob, entry: NodeEntry, context: PlanConte
     node = context.nodes[entry.node_name]
     step = step_of(job.spec, node)
     if step is None:
-        return _without_step(job.spec, node)
+        return _wait_for_known_version(job.spec, node)
     goes_down = step.new < step.old
     if is_control_plane(node) == goes_down:
         first = context.once((MinorStep, job.metadata.uid, goes_down), lambda: _going_first(job, goes_down, context))
@@ -104,7 +104,7 @@ def keeps_version_skew(job: NodeUpgradeJob, entry: NodeEntry, context: PlanConte
     return End(SKIPPED, codes.VERSION_SKEW, codes.one_line(result.reason))
 
 
-def _without_step(spec: NodeUpgradeJobSpec, node: Node) -> Decision:
+def _wait_for_known_version(spec: NodeUpgradeJobSpec, node: Node) -> Decision:
     """Make a node wait if the skew policy applies to it, but its running version is unknown.
 
     A Node that is not Ready may start, because the upgrade may repair it.

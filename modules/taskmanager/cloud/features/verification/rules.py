@@ -87,13 +87,15 @@ def verify(job: NodeUpgradeJob, entries: list[NodeEntry], context: PlanContext) 
         if entry.reason_code != codes.VERIFYING:
             entries[index] = _await_rollback(job, entry, context)
             continue
-        entries[index], awaited = _verified(job, entry, observations.get(entry.node_name, _NOT_OBSERVED), context)
+        entries[index], awaited = _advance_verification(
+            job, entry, observations.get(entry.node_name, _NOT_OBSERVED), context
+        )
         if awaited:
             notes.append(Note(entry.node_name, f"verifying: {awaited}"))
     return notes
 
 
-def _verified(
+def _advance_verification(
     job: NodeUpgradeJob, entry: NodeEntry, seen: Observation, context: PlanContext
 ) -> tuple[NodeEntry, str | None]:
     """Return the updated entry and, if the verification continues, what it is waiting for."""
@@ -105,11 +107,11 @@ def _verified(
     if problem is None and checked_pods(job, node):
         problem = _pod_problem(seen)
     if problem is None:
-        return _healthy(job, entry, seen, context)
+        return _finish_if_stable(job, entry, seen, context)
     if not problem.certain and not seen.forbidden:
         return entry, f"{problem.message}: {seen.error}" if seen.error else problem.message
     message = problem.message if problem.certain else seen.error
-    if not _has_passed(_after(since(entry), settings.timeout_seconds, context), context):
+    if not _has_passed(_time_after(since(entry), settings.timeout_seconds, context), context):
         return entry, message
     if not problem.certain:
         return _unhealthy(entry, f"the Node could not be verified, and was not rolled back: {message}", context), None
@@ -123,27 +125,27 @@ def _await_return(
 ) -> tuple[NodeEntry, str | None]:
     """Give a host that may only have lost its power or its link the job's timeout to return. Never roll it back."""
     seconds = job.spec.verification().timeout_seconds + (job.spec.timeout_seconds or DEFAULT_TIMEOUT)
-    until = max(_after(since(entry), seconds, context), context.fleet.excused_until(entry.node_name))
+    until = max(_time_after(since(entry), seconds, context), context.fleet.excused_until(entry.node_name))
     if not _has_passed(until, context):
         return entry, message
     return _unhealthy(entry, f"{message}; it was not rolled back", context), None
 
 
-def _healthy(
+def _finish_if_stable(
     job: NodeUpgradeJob, entry: NodeEntry, seen: Observation, context: PlanContext
 ) -> tuple[NodeEntry, str | None]:
     """End the verification once the Node has been healthy for `minReadySeconds`, even if that is after the timeout."""
     settings = job.spec.verification()
     until = 0.0
     if seconds := settings.min_ready_seconds:
-        until = _after(max(since(entry), seen.stable_since), seconds, context)
+        until = _time_after(max(since(entry), seen.stable_since), seconds, context)
         pods_outdated = seen.unready_pods is not None and seen.pods_listed_at < until
         if not _has_passed(until, context) or pods_outdated:
             target_health.watch(job, entry, context, seconds)
             return entry, f"the Node must stay healthy for {seconds} s"
     if doubt := target_health.find_doubt(job, entry, context, until):
         message = f"the target's health is unknown: {doubt}"
-        deadline = _after(max(since(entry), until), settings.timeout_seconds, context)
+        deadline = _time_after(max(since(entry), until), settings.timeout_seconds, context)
         if not _has_passed(max(deadline, context.fleet.excused_until(entry.node_name)), context):
             return entry, message
         return _unhealthy(entry, codes.one_line(f"{message}; it was not rolled back"), context), None
@@ -246,7 +248,7 @@ def _await_rollback(job: NodeUpgradeJob, entry: NodeEntry, context: PlanContext)
     if not fleet.open_since:
         return entry
     seconds = (job.spec.timeout_seconds or DEFAULT_TIMEOUT) + entry.wait_seconds
-    until = max(_after(since(entry), seconds, context), fleet.excused_until(entry.node_name))
+    until = max(_time_after(since(entry), seconds, context), fleet.excused_until(entry.node_name))
     if not _has_passed(until, context):
         return entry
     silence = "did not respond to the rollback request" if requested else "began to roll back, but sent no result"
@@ -257,7 +259,7 @@ def _unhealthy(entry: NodeEntry, reason: str, context: PlanContext) -> NodeEntry
     return moved(entry, context.now, FAILURE, codes.NODE_UNHEALTHY, codes.one_line(reason.removeprefix("; ")))
 
 
-def _after(start: float, seconds: float, context: PlanContext) -> float:
+def _time_after(start: float, seconds: float, context: PlanContext) -> float:
     """Return the time at which `seconds` have passed since `start`, without counting the outages."""
     end = start + seconds
     for began, ended in context.facts(VerificationFacts).outages:
