@@ -50,12 +50,12 @@ def state_on(config: Config, now: float) -> HostState:
     return status.state_of_all(Hosts(config), now)
 
 
-def decide_on(config: Config, decision: GiveConfirmation) -> ConfirmationResult:
+def decide_on(config: Config, word: GiveConfirmation) -> ConfirmationResult:
     """Persist the host administrator's confirmation or rejection for the agent to read later. Raises OSError."""
     from modules.upgrader.attempt import confirmation  # noqa: PLC0415
     from modules.upgrader.attempt.hosts import Hosts  # noqa: PLC0415
 
-    return confirmation.decide(Hosts(config).any(), decision)
+    return confirmation.decide(Hosts(config).any(), word)
 
 
 def logs_on(config: Config, lines: int) -> LogLines:
