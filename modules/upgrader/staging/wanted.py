@@ -57,10 +57,10 @@ def _program(host: Host, to: Path) -> tuple[WantedFile, ...]:
     if layout.link is None:
         others = (*_built_places(path), f"{PROGRAMS_IN_IMAGE}/{layout.target}") if is_default else ()
         return (WantedFile(path=path, alternatives=others, to=to, mode=0o755, policy=target.format),)
-    path = RELEASE_IN_IMAGE if is_default else path
-    inside = layout.executable.relative_to(layout.link)
-    started = WantedFile(path=f"{path}/{inside}", to=to / inside, mode=0o755, policy=target.format)
-    return started, WantedFile(path=path, to=to, policy="any", directory=True)
+    release = RELEASE_IN_IMAGE if is_default else path
+    relative = layout.executable.relative_to(layout.link)
+    started = WantedFile(path=f"{release}/{relative}", to=to / relative, mode=0o755, policy=target.format)
+    return started, WantedFile(path=release, to=to, policy="any", directory=True)
 
 
 def _built_places(installed: str) -> tuple[str, ...]:

@@ -151,9 +151,9 @@ class Dnf(Rpm):
         """
         installed = self.installed()
         replaced = {name if name in installed else name.rpartition(".")[0] for name in _REPLACED.findall(plan.text)}
-        return (replaced | {package.name for package in _rows(plan, removing=True)}) - {
-            package.name for package in _installs(plan)
-        }
+        removed = {package.name for package in _rows(plan, removing=True)}
+        added = {package.name for package in _installs(plan)}
+        return (replaced | removed) - added
 
     def removals(self, files: Sequence[Path], remove: Sequence[str]) -> list[str]:
         self._refuse_kernels(files)

@@ -63,9 +63,9 @@ class Rpm:
 
     def overlap(self, files: Mapping[Package, Path]) -> Overlap:
         """Return the existing paths that the packages would newly own. rpm never takes a file from another package."""
-        new = self._paths("--list", "--package", *files.values()) - self._paths(
-            "--list", *(package.name for package in files)
-        )
+        packaged = self._paths("--list", "--package", *files.values())
+        installed = self._paths("--list", *(package.name for package in files))
+        new = packaged - installed
         return Overlap(paths=tuple(sorted(filter(os.path.lexists, new))))
 
     def _paths(self, *arguments: str | Path) -> set[str]:

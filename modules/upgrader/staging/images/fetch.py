@@ -266,12 +266,10 @@ def _reason_to_give_up(
         return refusal
     if access.reached or not all(isinstance(problem, RejectedError | RegistryUnreachableError) for problem in problems):
         return None
-    is_alone = all(isinstance(problem, RejectedError) for problem in problems)
-    return (
-        None
-        if is_alone
-        else HubRefusedError(" ".join(dict.fromkeys(problem.reason for problem in (refusal, *problems))))
-    )
+    if all(isinstance(problem, RejectedError) for problem in problems):
+        return None
+    reasons = dict.fromkeys(problem.reason for problem in (refusal, *problems))
+    return HubRefusedError(" ".join(reasons))
 
 
 def _serves(source: RegistrySource, repository: Repository, request: ImageRequest, access: Access) -> bool:

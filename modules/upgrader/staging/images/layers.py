@@ -224,7 +224,7 @@ class Tree:
         depth = 0
         while (below := node.children.get(parts[depth])) and below.kind == "directory":
             node = below
-            depth = depth + 1
+            depth += 1
         link = node.children[parts[depth]]
         parent = _shown("/".join(parts[: depth + 1]))
         link.contested = f"the image puts {_shown('/'.join(parts))} below {parent}, which is not a directory"
