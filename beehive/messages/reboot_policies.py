@@ -1,4 +1,4 @@
-"""Topic `reboot-policies`, owned by the informer: the watch and the write that NodeRebootPolicies need."""
+"""Topic `reboot_policies`, owned by the informer: the watch and the write that NodeRebootPolicies need."""
 
 from msgspec import Struct
 
@@ -7,7 +7,7 @@ from beehive.message import Event, Request
 from beehive.messages.kubernetes import WriteResult
 
 
-class RebootPoliciesChanged(Event, frozen=True, kw_only=True, gc=False, tag="reboot-policies.reboot-policies-changed"):
+class RebootPoliciesChanged(Event, frozen=True, kw_only=True, gc=False, tag="reboot_policies.reboot-policies-changed"):
     """Published by the informer when a policy is new, changed or deleted. If it is lost, request ListRebootPolicies."""
 
 
@@ -20,7 +20,7 @@ class RebootPolicies(Struct, frozen=True, gc=False):
 
 
 class ListRebootPolicies(
-    Request[RebootPolicies], frozen=True, kw_only=True, gc=False, tag="reboot-policies.list-reboot-policies"
+    Request[RebootPolicies], frozen=True, kw_only=True, gc=False, tag="reboot_policies.list-reboot-policies"
 ):
     """A request for all policies. The first one starts the watch.
 
@@ -31,7 +31,7 @@ class ListRebootPolicies(
 
 
 class PutRebootPolicyStatus(
-    Request[WriteResult], frozen=True, kw_only=True, gc=False, tag="reboot-policies.put-reboot-policy-status"
+    Request[WriteResult], frozen=True, kw_only=True, gc=False, tag="reboot_policies.put-reboot-policy-status"
 ):
     """A request to replace a policy's status, if the UID and resourceVersion are still these."""
 

@@ -124,6 +124,9 @@ class RecordingFiles(Files):
         for one in gone:
             self._change(f"remove {one.relative_to(path.parent)}", {self._name(one): None})
 
+    def sync_soon(self, directory: Path) -> None:
+        self.sync(directory)  # As `syncing_in_background` here defers nothing.
+
     def sync(self, directory: Path) -> None:
         super().sync(directory)
         self._change(f"sync {directory.name}")

@@ -65,8 +65,10 @@ def extract(
     """Install all requested files or none. Raises RejectedError for a bad image, missing path or wrong architecture."""
     tree = read_tree(layers, limits, checkpoint)
     files = [_located(tree, file) for file in files]
-    singles = {file: tree.find(file.path) for file in files if not file.directory and _is_needed(tree, file)}
-    contents = {file: _contents(tree, file, singles) for file in files if file.directory}
+    single_files = [file for file in files if not file.directory and _is_needed(tree, file)]
+    # Directories come first, so that the error names a missing directory and not just one of its files.
+    contents = {file: _contents(tree, file, single_files) for file in files if file.directory}
+    singles = {file: tree.find(file.path) for file in single_files}
     nodes = [*singles.values(), *(node for entries in contents.values() for node in entries.values())]
     _check_space(files[0].to.parent, sum(node.size for node in nodes), limits)
     with Staging() as staging, ExitStack() as cleanup:

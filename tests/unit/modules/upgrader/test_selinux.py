@@ -52,7 +52,7 @@ def test_installing_again_repairs_the_label_that_the_doctor_misses(lib, tmp_path
 
 def test_self_upgrade_labels_the_program(lib, tmp_path):
     layout = Layout(Config(root=str(tmp_path), service_manager="process", target=PRESETS["beehive"].target))
-    TreeProgram(Files(), layout).swap(tmp_path / "new", "v2.0.0", like_installed=True)
+    TreeProgram(Files(), layout, lambda: None).swap(tmp_path / "new", "v2.0.0", like_installed=True)
     assert (selinux.type_of(lib / "current/beehive"), selinux.type_of(lib / "current")) == ("bin_t", "lib_t")
 
 
