@@ -124,9 +124,9 @@ def test_repeatedly_killed_keadm_is_rolled_back_without_a_reboot(edge: Make) -> 
     assert digest_of(host.layout.executable) == digest_of(standin(OLD))
     assert host.report()["success"]
     assert not host.layout.lock.exists()
-    told = "to the cloud: the identity in"  # Logged by keadm's unit, despite its earlier failures.
+    log_line = "to the cloud: the identity in"  # Logged by keadm's unit, despite its earlier failures.
     wait_until(
-        lambda: host.machine.journal("-u", UNIT).count(told), "its verdict is to be told at once", 60, host.explain
+        lambda: host.machine.journal("-u", UNIT).count(log_line), "its verdict is to be told at once", 60, host.explain
     )
     wait_until(lambda: host.state(UNIT) == "inactive", "that ends well", 30, host.explain)
 

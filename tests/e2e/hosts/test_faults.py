@@ -160,9 +160,9 @@ def test_read_only_disk_leaves_an_intact_binary(edge: Make, moment: str) -> None
 
 def assert_explained(host: Edge, *why: str) -> None:
     """Assert that keadm's or recovery's journal contains one of these messages and no traceback."""
-    said = host.machine.journal("-u", host.unit, "-u", "beehive-recover")
-    assert any(one in said for one in why), said
-    assert "Traceback" not in said, said
+    journal_text = host.machine.journal("-u", host.unit, "-u", "beehive-recover")
+    assert any(one in journal_text for one in why), journal_text
+    assert "Traceback" not in journal_text, journal_text
 
 
 def break_disk(host: Edge) -> None:
@@ -268,8 +268,8 @@ def test_process_manager_upgrades_and_rolls_back(edge: Make) -> None:
     script = "keadm upgrade edge --toVersion $0 --force && edgecore --version && keadm rollback edge"
     done = host.machine.alone("/bin/sh", "-c", script, NEW)
     assert done.returncode == 0, done.stdout + done.stderr
-    said = [line for line in done.stdout.splitlines() if line.startswith(("edgecore is", "KubeEdge", "Rolled"))]
-    assert said[:2] == [f"edgecore is upgraded: {OLD} → {NEW}.", f"KubeEdge {NEW}"]
+    output_lines = [line for line in done.stdout.splitlines() if line.startswith(("edgecore is", "KubeEdge", "Rolled"))]
+    assert output_lines[:2] == [f"edgecore is upgraded: {OLD} → {NEW}.", f"KubeEdge {NEW}"]
     assert digest_of(host.layout.executable) == digest_of(standin(OLD))
     assert host.starts() == [OLD, NEW, OLD]
     assert not host.layout.lock.exists()

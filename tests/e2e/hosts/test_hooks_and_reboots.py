@@ -105,8 +105,8 @@ def joined(forge, cluster):
         cluster.add_node(name, OLD)
         host.machine.path("/root/token").write_text(beehive("token", "create", "--config", str(cluster.cloud.config)))
         install = f"./beehive-edge-* edge install --cloud https://{ADDRESS}:10002 --token-file token --node {name}"
-        code, said = host.say_to_shell(f"chmod +x beehive-edge-* && {install}")
-        assert code == 0, said
+        code, output = host.say_to_shell(f"chmod +x beehive-edge-* && {install}")
+        assert code == 0, output
         host.owner_allows(settings)
         host.machine.run("systemctl", "restart", AGENT)
         wait_until(host.is_connected, "the agent has its session", 120, host.explain)

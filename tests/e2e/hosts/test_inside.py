@@ -119,8 +119,8 @@ def test_version_probe_is_killed_with_only_the_agents_capabilities(text: str, an
         (*alone, "setpriv", f"--bounding-set=-all,{kept}", "--no-new-privs", sys.executable, "-c", _ASK, program),
         capture_output=True, text=True, timeout=60, check=True,
     )  # fmt: skip
-    said, powers, left = done.stdout.splitlines()
-    assert said == answer, done.stderr
+    first_line, powers, left = done.stdout.splitlines()
+    assert first_line == answer, done.stderr
     assert int(powers, 16) & 1 << 5 == 0, "it had CAP_KILL all the same"
     assert int(powers, 16) & 1 << 1 != 0, "and lost its own rights"
     assert left == "0", "something of it is left"

@@ -58,9 +58,9 @@ def host(forge: HostFactory) -> Iterator[Bare]:
 
 def typed(host: Bare, block: str) -> str:
     """Run a block in one shell, asserting that every command succeeds, and return its output."""
-    code, said = host.say_to_shell(f"set -e; export HOME=/root; {block}")
-    assert code == 0, f"{block}\n{said}\n{host.explain()}"
-    return said
+    code, output = host.say_to_shell(f"set -e; export HOME=/root; {block}")
+    assert code == 0, f"{block}\n{output}\n{host.explain()}"
+    return output
 
 
 def test_documented_installation_works(host: Bare, cluster: Cluster, registry: Registry) -> None:
@@ -82,9 +82,9 @@ def test_documented_installation_works(host: Bare, cluster: Cluster, registry: R
     sit_down(host, cluster)
     (first,) = blocks("install.md", "The first job")
     typed(host, "mkdir whole; tar xf beehive-*.tar.gz -C whole --strip-components=2; ln -s beehive whole/kubectl-nuj")
-    said = typed(host, f"PATH=/root/whole:$PATH; {first}")
-    assert f"Would upgrade 1 of 1 node selected to {NEW}" in said
-    assert re.search(r"^Job first is Completed after \d+s: 1 upgraded\.$", said, re.MULTILINE)
+    output = typed(host, f"PATH=/root/whole:$PATH; {first}")
+    assert f"Would upgrade 1 of 1 node selected to {NEW}" in output
+    assert re.search(r"^Job first is Completed after \d+s: 1 upgraded\.$", output, re.MULTILINE)
     assert host.running() == NEW
 
     wait_until(lambda: not running_keadms(host), "the tool has ended, too", 60, host.explain)

@@ -57,9 +57,9 @@ def test_completed_commands_survive_an_immediate_power_loss(edge: Make) -> None:
     host.machine.boot()
     backup = load_backup(host.layout, OLD)
     assert backup.executable.sha256 == digest_of(standin(OLD))
-    word = load_decision(host.layout, UID, 0)
-    assert word
-    assert word.confirmed
+    decision = load_decision(host.layout, UID, 0)
+    assert decision
+    assert decision.confirmed
 
     host.upgrade()
     assert host.until_result().plan.to_version == NEW

@@ -81,8 +81,8 @@ def test_held_packages_survive_a_power_cut_an_upgrade_and_a_bad_version(host):
     host.publish(BAD, Variant.CRASHING)
     host.withdraw(OLD)
     host.withdraw(NEW)  # From here on, only the host's own copies can bring these back.
-    code, said = host.upgrade(BAD)
-    assert (code, f"Rolled back; broker {NEW} is running again" in said) == (1, True), said
+    code, output = host.upgrade(BAD)
+    assert (code, f"Rolled back; broker {NEW} is running again" in output) == (1, True), output
     assert_at(host, NEW)
 
     give_job(host, OLD, rollback=True)
@@ -113,8 +113,8 @@ def test_packages_come_from_the_image_and_a_rollback_removes_what_they_added(hos
 
     assert f"install {OLD} of the packages broker" in host.keadm("rollback", "edge", "--dry-run")[1]
     assert "extra 1.23.0-1 -> none" in host.keadm("rollback", "edge", "--dry-run")[1]
-    code, said = host.keadm("rollback", "edge")
-    assert code == 0, said
+    code, output = host.keadm("rollback", "edge")
+    assert code == 0, output
     assert host.state() == {OLD}
     assert not host.machine.path("/usr/share/extra").exists()
 
@@ -129,10 +129,10 @@ def test_unsafe_plans_are_refused_before_the_stop(host):
     pid = host.machine.show("broker.service", "MainPID")
 
     def refusal(version):
-        code, said = host.upgrade(version)
+        code, output = host.upgrade(version)
         assert code != 0
         assert host.machine.show("broker.service", "MainPID") == pid
-        return said
+        return output
 
     assert "would remove bystander" in refusal(BAD)
     assert "No package broker of v1.99.0 is in this host's repositories; found: 1.24.0-1" in refusal("v1.99.0")
@@ -144,8 +144,8 @@ def test_unsafe_plans_are_refused_before_the_stop(host):
     assert "requireRollbackPackages" in refusal(NEW)
 
     host.configure(requireRollbackPackages=False)
-    code, said = host.upgrade(BAD)
-    assert (code, "only the program was put back" in said) == (1, True), said
+    code, output = host.upgrade(BAD)
+    assert (code, "only the program was put back" in output) == (1, True), output
     assert host.running() == OLD
 
 
@@ -213,8 +213,8 @@ def test_only_a_signed_repository_is_used(host):
 @pytest.mark.exhaustive
 def test_failed_script_and_failed_hook_are_rolled_back(host):
     host.machine.path(FAIL).touch()
-    code, said = host.upgrade(NEW)
-    assert (code, "Rolled back" in said, "script" in said) == (1, True, True), said
+    code, output = host.upgrade(NEW)
+    assert (code, "Rolled back" in output, "script" in output) == (1, True, True), output
     assert_at(host, OLD)
 
     hook = "echo $(systemctl is-active broker) $({executable} --version) > /srv/hook; exit 1"
@@ -245,8 +245,8 @@ def test_rollback_returns_a_file_that_the_new_version_took_from_another_package(
     host.index()
     host.install("broker-cli", OLD)
     before = host.shell("cat /var/lib/dpkg/status; apt-mark showauto; ls /etc/broker*")
-    code, said = host.upgrade(BAD)
-    assert (code, "Rolled back" in said, "not as before" in said) == (1, True, False), said
+    code, output = host.upgrade(BAD)
+    assert (code, "Rolled back" in output, "not as before" in output) == (1, True, False), output
     assert host.shell(f"dpkg --verify broker-cli; dpkg --search {MOVED}") == f"broker-cli: {MOVED}\n"
     assert host.machine.path(MOVED).read_text() == "of broker-cli"
     assert host.shell("cat /var/lib/dpkg/status; apt-mark showauto; ls /etc/broker*") == before
@@ -260,8 +260,8 @@ def test_release_is_installed_and_not_its_candidate(host):
     for version in ("1.23.0", "1.23.0-rc1"):
         host.publish(NEW, full_version=version)
     host.index()
-    code, said = host.upgrade(NEW)
-    assert (code, host.versions()[0]) == (0, "1.23.0"), said
+    code, output = host.upgrade(NEW)
+    assert (code, host.versions()[0]) == (0, "1.23.0"), output
 
 
 @DEB
@@ -290,10 +290,10 @@ def test_service_starts_once_and_after_the_migration(host):
     (directory / "log.conf").write_text("[Service]\nExecStartPre=/bin/sh -c 'echo start >> /srv/events'\n")
     host.shell("systemctl daemon-reload")
     host.configure(hooks={"afterInstall": [{"run": ["sh", "-c", "echo migration >> /srv/events"]}]})
-    code, said = host.upgrade(NEW)
-    assert (code, host.shell("cat /srv/events").split()) == (0, ["migration", "start"]), said
-    code, said = host.keadm("rollback", "edge")
-    assert (code, host.shell("cat /srv/events").split()) == (0, ["migration", "start", "start"]), said
+    code, output = host.upgrade(NEW)
+    assert (code, host.shell("cat /srv/events").split()) == (0, ["migration", "start"]), output
+    code, output = host.keadm("rollback", "edge")
+    assert (code, host.shell("cat /srv/events").split()) == (0, ["migration", "start", "start"]), output
     assert "/run/" not in host.shell("systemctl cat broker")
 
 
@@ -338,8 +338,8 @@ def test_status_names_what_a_rollback_could_not_restore(host):
 def test_broken_bystander_is_tolerated_and_a_requested_rollback_keeps_later_changes(host):
     host.build("bystander", "1.0.0", {"/usr/share/bystander": ""})
     host.shell(f"dpkg --unpack {REPOSITORY}/bystander*; cp /bin/false /var/lib/dpkg/info/bystander.postinst")
-    code, said = host.upgrade(NEW)
-    assert code == 0, said
+    code, output = host.upgrade(NEW)
+    assert code == 0, output
     host.shell(f"echo later > {CONFIG}; apt-mark unhold libbroker")
     give_job(host, OLD, rollback=True)
     done = results(host)["Upgrade"]

@@ -55,7 +55,7 @@ def test_hook_and_provider_do_what_they_do_in_a_root_shell(edge):
 def test_failed_hook_is_explained_and_only_its_own_processes_are_killed(edge, sh):
     host = edge(standin(NEW))
     host.machine.run("ln", "-sf", sh, "/bin/sh")
-    for hook, said in (
+    for hook, expected in (
         (shell(f"{ESCAPE}; echo stuck; sleep 600", timeout="5s"), 'timed out after 5 s: "stuck"'),
         (shell(f"{ESCAPE}; seq 400000; echo jammed > /dev/stderr; exit 4"), 'exited with code 4: "jammed"'),
         (shell(f"{ESCAPE}; sleep 1; kill 0"), "was killed by SIGTERM"),
@@ -66,7 +66,7 @@ def test_failed_hook_is_explained_and_only_its_own_processes_are_killed(edge, sh
         host.offer(standin(NEW))
         configure(host, beforeStop=[shell("sleep 600 & echo $! > /run/earlier"), hook])
         done = host.machine.say(*UPGRADE, timeout=200)
-        assert said in done.stdout + done.stderr
+        assert expected in done.stdout + done.stderr
         assert (is_alive(host, "/run/earlier"), is_alive(host, "/run/escaped")) == (True, False)
     assert host.machine.run("systemctl", "--failed", "--no-legend", "list-units", "beehive-hook-*") == ""
     assert "hunter2" not in host.machine.run("journalctl", "--output=export")

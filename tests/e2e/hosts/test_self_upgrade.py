@@ -51,9 +51,9 @@ def test_self_upgrade_and_manual_rollback(itself: Make, tmp_path: Path) -> None:
     assert before
     bystander = host.machine.show("edgecore.service", "MainPID", "NRestarts", "InvocationID")
     host.request(NEXT, files_of(tarball_of(NEXT), tmp_path / "next"), UID)
-    word = host.final_word()
-    assert (word.code, word.from_version, word.to_version) == ("", f"v{before}", f"v{NEXT}"), host.explain()
-    assert [(one.action, one.status) for one in word.results] == [
+    report = host.final_word()
+    assert (report.code, report.from_version, report.to_version) == ("", f"v{before}", f"v{NEXT}"), host.explain()
+    assert [(one.action, one.status) for one in report.results] == [
         ("Check", "True"), ("BackUp", "True"), ("Upgrade", "True"),
     ]  # fmt: skip
     assert host.speaks() == NEXT
@@ -62,8 +62,8 @@ def test_self_upgrade_and_manual_rollback(itself: Make, tmp_path: Path) -> None:
     for link in ("current", "tool"):
         assert NEXT in host.machine.run("readlink", f"{LIB}/{link}")
 
-    code, said = host.say_to_shell("beehive keadm rollback edge")
-    assert code == 0, said
+    code, output = host.say_to_shell("beehive keadm rollback edge")
+    assert code == 0, output
     assert host.speaks() == before
     assert_reads_its_journal(host, UID)
     assert host.machine.show("edgecore.service", "MainPID", "NRestarts", "InvocationID") == bystander
@@ -80,9 +80,9 @@ def test_crashing_self_upgrade_is_rolled_back_and_reported(itself: Make, tmp_pat
     broken = files_of(tarball(), tmp_path / "broken")
     broken[f"{PACKED}/beehive"] = standin(f"v{NEXT}", Variant.CRASHING)
     host.request(NEXT, broken, UID)
-    word = host.final_word()
-    assert (word.code, word.to_version) == ("RolledBack", f"v{before}"), host.explain()
-    assert [(one.action, one.status) for one in word.results][-2:] == [("Upgrade", "False"), ("RollBack", "True")]
+    report = host.final_word()
+    assert (report.code, report.to_version) == ("RolledBack", f"v{before}"), host.explain()
+    assert [(one.action, one.status) for one in report.results][-2:] == [("Upgrade", "False"), ("RollBack", "True")]
     assert host.speaks() == before
     assert_reads_its_journal(host, UID)
     for link in ("current", "tool"):

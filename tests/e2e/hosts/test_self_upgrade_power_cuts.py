@@ -57,8 +57,8 @@ def settled(host: SelfUpgradingHost, before: int) -> Record:
 
     def over() -> bool:
         record = last(host)
-        told = record is not None and record.number > before and record.result is not None and record.reported
-        return told and not open_records(host.layout) and not running_keadms(host) and host.speaks() is not None
+        is_reported = record is not None and record.number > before and record.result is not None and record.reported
+        return is_reported and not open_records(host.layout) and not running_keadms(host) and host.speaks() is not None
 
     wait_until(over, "the attempt is settled", 240, host.explain)
     record = last(host)

@@ -80,10 +80,10 @@ def test_install_joins_is_idempotent_and_survives_a_reboot(bare: Make, cluster: 
     host, token = bare(), cluster.cloud.join_token()
     line = joining(host, cluster, token)
     with ProcessObserver().looking() as seen:
-        code, said = host.say_to_shell(f"{UNPACK} && {line}")
-    assert code == 0, said
-    assert "edge-7 has joined" in said
-    assert "the agent is running" in said
+        code, output = host.say_to_shell(f"{UNPACK} && {line}")
+    assert code == 0, output
+    assert "edge-7 has joined" in output
+    assert "the agent is running" in output
     assert [one for one in seen.lines if b"edge\0install\0--cloud" in one], "the onlooker saw how it joined"
     assert not [one for one in seen.lines | seen.environments if token.encode() in one]
     for unit in (AGENT, "beehive-recover.service"):
@@ -91,10 +91,10 @@ def test_install_joins_is_idempotent_and_survives_a_reboot(bare: Make, cluster: 
     wait_until(host.is_connected, "the agent has its session", 60, host.explain)
 
     before, process = host.listing(), host.machine.show(AGENT, "MainPID", "InvocationID", "NRestarts")
-    code, said = host.say_to_shell(line)
-    assert code == 0, said
-    assert "is already installed" in said
-    assert "has already joined" in said
+    code, output = host.say_to_shell(line)
+    assert code == 0, output
+    assert "is already installed" in output
+    assert "has already joined" in output
     assert host.listing() == before
     assert host.machine.show(AGENT, "MainPID", "InvocationID", "NRestarts") == process
 
@@ -115,8 +115,8 @@ def test_upgrade_works_on_a_host_without_kubeedge(bare: Make, cluster: Cluster, 
     host.put_in_place(standin(OLD))
     host.machine.path("/etc/systemd/system/other.service").write_text(f"[Service]\nExecStart={EDGECORE}\n")
     assert not host.layout.etc.exists()
-    code, said = host.say_to_shell(f"{UNPACK} && {joining(host, cluster, cluster.cloud.join_token())}")
-    assert code == 0, said + host.explain()
+    code, output = host.say_to_shell(f"{UNPACK} && {joining(host, cluster, cluster.cloud.join_token())}")
+    assert code == 0, output + host.explain()
     target = {"service": "other", "config": "", "database": ""}
     images = {"allow": [image], "insecureHosts": [registry.address]}
     host.owner_allows({"soak": "1s", "target": target, "images": images})
@@ -137,8 +137,8 @@ def test_default_admin_port_leaves_10350_to_edgecore(bare: Make, cluster: Cluste
     host.layout.config.write_text("kind: EdgeCore\n")
     host.machine.path("/etc/beehive").mkdir()
     host.machine.path("/etc/beehive/edge.yaml").write_text('edgehub:\n  servers: ["cloud.example:10000"]\n')
-    code, said = host.say_to_shell(f"{UNPACK} && {joining(host, cluster, cluster.cloud.join_token())}")
-    assert code == 0, said
+    code, output = host.say_to_shell(f"{UNPACK} && {joining(host, cluster, cluster.cloud.join_token())}")
+    assert code == 0, output
     wait_until(host.is_connected, "the agent has its session", 60, host.explain)
     host.machine.run("systemctl", "start", "edgecore")
     assert host.running() == OLD, host.explain()
@@ -153,8 +153,8 @@ def test_install_starts_a_staged_version_and_keeps_the_previous_one(bare: Make) 
     def install(version: str, *words: str) -> str:
         """Install the tarball as this version, and return the path of the running agent's executable."""
         other = f"cd {TREE}; echo {version} > VERSION; sed -i '/  VERSION$/d' SHA256SUMS"
-        code, said = host.say_to_shell(f"{other}; ./install.sh {' '.join(words)}")
-        assert code == 0, said
+        code, output = host.say_to_shell(f"{other}; ./install.sh {' '.join(words)}")
+        assert code == 0, output
         return host.machine.run("/bin/sh", "-c", agents).strip()
 
     def trees() -> set[str]:
@@ -187,9 +187,9 @@ def test_secret_in_a_journal_or_log_fails_the_test(forge: HostFactory) -> None:
 @pytest.mark.exhaustive
 def test_installation_survives_an_immediate_power_loss(bare: Make) -> None:
     host = bare()
-    code, said = host.say_to_shell(f"{UNPACK} && {TREE}/install.sh")
-    assert code == 0, said
-    assert "the agent is running" in said
+    code, output = host.say_to_shell(f"{UNPACK} && {TREE}/install.sh")
+    assert code == 0, output
+    assert "the agent is running" in output
     host.machine.pull_the_plug()
     host.machine.boot()
     wait_until(lambda: host.state(AGENT) == "active", "the agent runs", 60, host.explain)
@@ -201,13 +201,13 @@ def test_installation_survives_an_immediate_power_loss(bare: Make) -> None:
 def test_install_can_be_retried_after_a_wrong_token(bare: Make, cluster: Cluster) -> None:
     host, token = bare(), cluster.cloud.join_token()
     line = joining(host, cluster, f"{token[:-4]}AAAA")
-    code, said = host.say_to_shell(f"{UNPACK} && {line}")
-    assert code == 1, said
-    assert "the program is installed, but this host has not joined. Run this again." in said
-    assert "Traceback" not in said
+    code, output = host.say_to_shell(f"{UNPACK} && {line}")
+    assert code == 1, output
+    assert "the program is installed, but this host has not joined. Run this again." in output
+    assert "Traceback" not in output
     assert host.state(AGENT) == "inactive"
-    code, said = host.say_to_shell(joining(host, cluster, token))
-    assert code == 0, said
+    code, output = host.say_to_shell(joining(host, cluster, token))
+    assert code == 0, output
     wait_until(host.is_connected, "the agent has its session", 60, host.explain)
 
 
@@ -234,8 +234,8 @@ def test_released_host_moves_to_the_file_with_identity_and_backups(
     host.machine.run("systemctl", "stop", "edgecore")  # The released agent would start a second one to ask its version.
     host.put_in_place(standin(OLD))
     host.machine.run("systemctl", "start", "edgecore")
-    code, said = host.say_to_shell(f"{UNPACK} && {joining(host, cluster, cluster.cloud.join_token())}")
-    assert code == 0, said
+    code, output = host.say_to_shell(f"{UNPACK} && {joining(host, cluster, cluster.cloud.join_token())}")
+    assert code == 0, output
     host.owner_allows({"soak": "1s"})
     host.machine.run("beehive", "keadm", "backup", "edge")
 
@@ -247,13 +247,13 @@ def test_released_host_moves_to_the_file_with_identity_and_backups(
     assert {"node.pem", "edgecore"} <= {path.name for path in before}
     assert host.say_to_shell(f"rm -r {TREE} beehive-*.tar.gz")[0] == 0
     shutil.copy(edge_file(), host.machine.path("/root"))
-    code, said = host.say_to_shell(f"{FILE} install")
-    assert (code, "has not joined" in said) == (0, False), said
+    code, output = host.say_to_shell(f"{FILE} install")
+    assert (code, "has not joined" in output) == (0, False), output
     assert kept() == before
     assert "Beehive for edge hosts" in host.machine.say("beehive", "--mode", "cloud").stderr
     upgrade_edgecore(host, cluster, registry)
-    code, said = host.say_to_shell("beehive keadm rollback edge")
-    assert (code, host.running()) == (0, OLD), said
+    code, output = host.say_to_shell("beehive keadm rollback edge")
+    assert (code, host.running()) == (0, OLD), output
 
 
 def test_file_installs_a_host_that_a_job_upgrades_and_uninstall_keeps_backups(
@@ -262,8 +262,8 @@ def test_file_installs_a_host_that_a_job_upgrades_and_uninstall_keeps_backups(
     host = bare(packed=edge_file)
     host.machine.run("mount", "-t", "tmpfs", "-o", "noexec,nosuid,nodev", "tmpfs", "/tmp")
     line = joining(host, cluster, cluster.cloud.join_token(), f"{FILE} install")
-    code, said = host.say_to_shell(line)
-    assert code == 0, said
+    code, output = host.say_to_shell(line)
+    assert code == 0, output
     agent = host.machine.show(AGENT, "MainPID")["MainPID"]
     assert host.machine.run("readlink", f"/proc/{agent}/exe").startswith("/usr/local/lib/beehive/")
     upgrade_edgecore(host, cluster, registry)
@@ -271,17 +271,17 @@ def test_file_installs_a_host_that_a_job_upgrades_and_uninstall_keeps_backups(
 
     kept = sorted(path.name for path in host.layout.backups.iterdir())
     assert OLD in kept
-    code, said = host.say_to_shell("beehive edge uninstall")
-    assert code == 0, said
+    code, output = host.say_to_shell("beehive edge uninstall")
+    assert code == 0, output
     assert sorted(path.name for path in host.layout.backups.iterdir()) == kept
     assert host.machine.path("/etc/beehive/pki/node.pem").exists()
     assert not host.machine.path("/usr/local/lib/beehive").exists()
     assert host.machine.say("systemctl", "cat", AGENT).returncode != 0
     assert host.running() == NEW, "the agent of Kubernetes goes on"
 
-    code, said = host.say_to_shell(line)
-    assert code == 0, said
-    assert "has already joined" in said
+    code, output = host.say_to_shell(line)
+    assert code == 0, output
+    assert "has already joined" in output
     wait_until(host.is_connected, "it has its session again", 60, host.explain)
 
 
@@ -296,9 +296,9 @@ def ended(cluster: Cluster) -> list[tuple[str, str]]:
 @pytest.mark.exhaustive
 def test_install_and_uninstall_are_blocked_during_an_upgrade(bare: Make) -> None:
     host = bare()
-    code, said = host.say_to_shell(f"{UNPACK} && {TREE}/install.sh")
-    assert code == 0, said
-    assert "this host has not joined a cloud yet" in said
+    code, output = host.say_to_shell(f"{UNPACK} && {TREE}/install.sh")
+    assert code == 0, output
+    assert "this host has not joined a cloud yet" in output
     tool = "[Service]\nExecStart=\nExecStart=/bin/sleep infinity\n"
     drop_in = host.machine.path("/etc/systemd/system/beehive-tool@.service.d/busy.conf")
     drop_in.parent.mkdir()
@@ -307,8 +307,8 @@ def test_install_and_uninstall_are_blocked_during_an_upgrade(bare: Make) -> None
     host.machine.run("systemctl", "start", "beehive-tool@6b1f2c34-0.service")
     before = host.listing()
     for script in (f"echo 9.9.9 > {TREE}/VERSION; {TREE}/install.sh", f"{TREE}/uninstall.sh"):
-        code, said = host.say_to_shell(script)
-        assert (code, "beehive-tool@6b1f2c34-0.service is upgrading this host" in said) == (3, True), said
+        code, output = host.say_to_shell(script)
+        assert (code, "beehive-tool@6b1f2c34-0.service is upgrading this host" in output) == (3, True), output
     assert host.listing() == before
 
 
@@ -435,8 +435,8 @@ def test_beehive_upgrades_itself_from_an_image_and_goes_back(
     (tmp_path / "image").mkdir()
     buildah.push(as_version(buildah, source, "9.9.9", tmp_path / "image"), f"{image}:v9.9.9")
     host, installer = bare(packed=packed), f"{FILE} install" if packed is edge_file else f"{UNPACK} && {INSTALL}"
-    code, said = host.say_to_shell(joining(host, cluster, cluster.cloud.join_token(), installer))
-    assert code == 0, said + host.explain()
+    code, output = host.say_to_shell(joining(host, cluster, cluster.cloud.join_token(), installer))
+    assert code == 0, output + host.explain()
     images = {"allow": [image], "insecureHosts": [registry.address]}
     host.owner_allows({"soak": "1s", "images": images, "target": ITSELF, "limits": {"reserveBytes": 2**20}})
     host.machine.run("systemctl", "restart", AGENT)
@@ -453,12 +453,12 @@ def test_beehive_upgrades_itself_from_an_image_and_goes_back(
     assert (lib / "current").readlink() == (lib / "tool").readlink()
     wait_until(host.is_connected, "the new agent has its session", 60, host.explain)
 
-    code, said = host.say_to_shell("beehive keadm rollback edge")
-    assert code == 0, said + host.explain()
+    code, output = host.say_to_shell("beehive keadm rollback edge")
+    assert code == 0, output + host.explain()
     assert host.machine.run("beehive", "--version") == f"{old}\n"
     wait_until(host.is_connected, "the old agent has its session again", 60, host.explain)
     host.machine.run("rm", "-r", "/etc/kubeedge/upgrade")
-    code, said = host.say_to_shell(installer)
-    assert code == 0, said
+    code, output = host.say_to_shell(installer)
+    assert code == 0, output
     assert host.machine.run("beehive", "--version") == f"{old}\n"
     assert (lib / "tool").resolve() == (lib / "current").resolve()

@@ -37,14 +37,14 @@ def host(forge):
 
 
 def shell(host, script):
-    code, said = host.say_to_shell(script)
-    assert code == 0, said
-    return said
+    code, output = host.say_to_shell(script)
+    assert code == 0, output
+    return output
 
 
 def test_detected_and_own_targets_are_upgraded_and_recovered_in_order(host):
-    said = shell(host, f"mkdir {TREE} && tar xf beehive-*.tar.gz -C {TREE} --strip-components=1 && {TREE}/install.sh")
-    rows = [line.split() for line in said.splitlines() if ".service " in line]
+    output = shell(host, f"mkdir {TREE} && tar xf beehive-*.tar.gz -C {TREE} --strip-components=1 && {TREE}/install.sh")
+    rows = [line.split() for line in output.splitlines() if ".service " in line]
     assert [row[0] for row in rows] == ["beehive", "k3s-agent"]
     assert rows[1][1:] == [OLD, "k3s-agent.service", "docker.io/rancher/k3s-upgrade"]
 

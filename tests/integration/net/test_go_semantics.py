@@ -42,8 +42,8 @@ DOCUMENTS = (
     *(f"{MIRROR}  quay.io: {null}\nconfigs: {null}\n" for null in ("~", "null", "Null", "", "{}")),
     f"{MIRROR}    rewrite: ~\nconfigs:\n  a.example:\n    auth: ~\n    tls:\n      insecure_skip_verify: ~\n",
     f'{MIRROR}    rewrite: {{"^a/": ~, "(.*)": "", 1: 2}}\n',
-    *(f"configs: {{a: {{tls: {{insecure_skip_verify: {word}}}}}}}" for word in BOOLEANS),
-    *(f"configs: {{a: {{auth: {{username: 007, password: {word}}}}}}}" for word in PASSWORDS),
+    *(f"configs: {{a: {{tls: {{insecure_skip_verify: {spelling}}}}}}}" for spelling in BOOLEANS),
+    *(f"configs: {{a: {{auth: {{username: 007, password: {password}}}}}}}" for password in PASSWORDS),
     "common: &common\n  endpoint: [https://a.example]\nmirrors:\n  docker.io:\n    <<: *common\n    rewrite: {a: b}\n",
     "x: &x {endpoint: [x]}\ny: &y {endpoint: [y], rewrite: {a: b}}\n"
     "mirrors: {a: {<<: [*x, *y]}, b: {<<: *x, endpoint: [b]}}",

@@ -28,7 +28,7 @@ from tests.support.servers.registry import PASSWORD, USER, Registry
 from tests.support.servers.token_server import requiring_tokens
 
 REPOSITORY, VERSION, PROGRAM = "team/package", "v1.23.0", b"a program"
-GOOD, BAD = ({"auth": base64.b64encode(f"{USER}:{word}".encode()).decode()} for word in (PASSWORD, "wrong"))
+GOOD, BAD = ({"auth": base64.b64encode(f"{USER}:{password}".encode()).decode()} for password in (PASSWORD, "wrong"))
 
 
 @pytest.fixture(scope="module")

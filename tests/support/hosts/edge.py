@@ -269,9 +269,9 @@ class Edge:
         """
         deadline = time.monotonic() + _FIRST_WORD
         while pid := self.main_pid():
-            word = self._word_of(pid)
-            if word is not None:
-                return word
+            running_version = self._word_of(pid)
+            if running_version is not None:
+                return running_version
             if time.monotonic() > deadline:
                 break
             time.sleep(0.02)
@@ -280,10 +280,10 @@ class Edge:
     def _word_of(self, pid: int) -> str | None:
         state = self.machine.path("/var/lib/kubeedge/running")
         try:
-            word = json.loads(state.read_text())
+            state_fields = json.loads(state.read_text())
         except (FileNotFoundError, ValueError):  # The file is not synced, so a power loss may truncate it.
             return None
-        return str(word["version"]) if word["pid"] == pid else None
+        return str(state_fields["version"]) if state_fields["pid"] == pid else None
 
     def main_pid(self) -> int:
         """Return the service's main PID, or 0 if it is not running."""

@@ -170,17 +170,17 @@ class Machine:
     def remove(self) -> None:
         """Stop and delete the host. Raises HostsError if one of its secrets appears in its journal or a log."""
         self._kill()
-        told = self._leaked_secrets()
+        leaks = self._leaked_secrets()
         self.unmount()
         if self.network:
             self.network.close()
         shutil.rmtree(self.directory)
-        if told:
-            raise HostsError("a secret got into a log:\n  " + "\n  ".join(told))
+        if leaks:
+            raise HostsError("a secret got into a log:\n  " + "\n  ".join(leaks))
 
     def _leaked_secrets(self) -> list[str]:
         places = [self.root / place for place in ("etc/beehive", "var/lib/beehive", "root")]
-        known = {word: path for place in places for word, path in secret_leaks.secrets(place).items()}
+        known = {secret: path for place in places for secret, path in secret_leaks.secrets(place).items()}
         if not known:
             return []
         journal = subprocess.run(["journalctl", "-q", "-o", "cat", "-D", self.root / "var/log/journal"],

@@ -63,8 +63,8 @@ def _make(image: Path, packages: Sequence[str], size: str, suite: str) -> None:
 def _do(command: Sequence[str]) -> None:
     done = subprocess.run(command, stdin=subprocess.DEVNULL, capture_output=True, text=True, check=False)
     if done.returncode:
-        said = (done.stderr.strip() or done.stdout.strip())[-1000:]
-        raise HostsError(f"{' '.join(command)} failed with code {done.returncode}: {said}")
+        output = (done.stderr.strip() or done.stdout.strip())[-1000:]
+        raise HostsError(f"{' '.join(command)} failed with code {done.returncode}: {output}")
 
 
 @contextmanager

@@ -37,8 +37,8 @@ class SelfUpgradingHost(Bare):
     def set_up(self) -> None:
         """Install the agent, configure it as its own target and start it, without joining a cloud."""
         unpack = f"mkdir {TREE} && tar xf beehive-*.tar.gz -C {TREE} --strip-components=1"
-        code, said = self.say_to_shell(f"{unpack} && {TREE}/install.sh && rm -rf {TREE} beehive-*.tar.gz")
-        assert code == 0, said
+        code, output = self.say_to_shell(f"{unpack} && {TREE}/install.sh && rm -rf {TREE} beehive-*.tar.gz")
+        assert code == 0, output
         current = self.machine.run("readlink", f"{LIB}/current").strip()
         self.machine.run("ln", "-s", current, f"{LIB}/tool")
         drop_in = self.machine.path("/etc/systemd/system/beehive-tool@.service.d/proven.conf")

@@ -65,9 +65,9 @@ class Bare(Edge):
 
     def type(self, script: str) -> str:
         """Run a script whose commands must all succeed, and return its output."""
-        code, said = self.say_to_shell(f"set -e; {script}")
-        assert code == 0, f"{script}\n{said}"
-        return said
+        code, output = self.say_to_shell(f"set -e; {script}")
+        assert code == 0, f"{script}\n{output}"
+        return output
 
     def owner_allows(self, more: Mapping[str, object]) -> None:
         """Merge settings into the agent's `upgrader` section, and make the registries they list reachable."""

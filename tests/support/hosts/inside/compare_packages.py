@@ -95,9 +95,9 @@ def compare(plain, case):
     _edit(case)
     before, installed = _state(plain), plain.versions()
     _save(plain, "case")
-    said, versions = plain.upgrade(case), plain.versions()
+    result, versions = plain.upgrade(case), plain.versions()
     # Unlike apt-get, dnf has no option against removals, which the manual says that Beehive refuses.
-    is_upgraded = not said.returncode and versions[APP] != OLD and installed.keys() <= versions.keys()
+    is_upgraded = not result.returncode and versions[APP] != OLD and installed.keys() <= versions.keys()
     wanted = _state(plain)
     _load(plain, "case")
 
@@ -118,7 +118,7 @@ def compare(plain, case):
         assert {"preinst fails", "postinst fails"} & case.traits, f"the check has missed: {failure}"
         _roll_back(plain, case, before, is_requested=False)
         return "failed"
-    assert is_upgraded, f"only Beehive upgrades: {said.stdout[-400:]}{said.stderr}"
+    assert is_upgraded, f"only Beehive upgrades: {result.stdout[-400:]}{result.stderr}"
     assert not (differences := _differences(wanted, _state(plain))), f"after the upgrade: {differences}"
     _roll_back(plain, case, before, is_requested="rollback is requested" in case)
     return "upgraded"

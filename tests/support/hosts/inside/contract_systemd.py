@@ -25,7 +25,7 @@ class UnitWriting(SystemdServices):
     def start(self, service: Service) -> None:
         unit = _UNITS / f"{service.name}.service"
         if service.argv and not unit.exists():
-            command = " ".join(f'"{word}"' for word in service.argv)
+            command = " ".join(f'"{argument}"' for argument in service.argv)
             unit.write_text(f"[Service]\nType=exec\nExecStart={command}\n{self.extra}")
             subprocess.run(["systemctl", "daemon-reload"], check=True)
         super().start(service)

@@ -207,19 +207,21 @@ def _try_case(service, chance):
             is_pending, done = True, [(name, None, None) for name, _, _ in done]
         if roll > 0.7 and done:
             name, earlier, result = done.pop(chance.randrange(len(done)))
-            outcome, said = service.job({}, restores=name)
+            outcome, message = service.job({}, restores=name)
             if result == before and name == f"job{number - 1}":
                 assert (outcome, service.configz()) == ("Successful", earlier)
         else:
-            outcome, said = service.job(case.job(), name=f"job{number}", stopped=0.2 < roll < 0.35 and not is_pending)
+            outcome, message = service.job(
+                case.job(), name=f"job{number}", stopped=0.2 < roll < 0.35 and not is_pending
+            )
             if outcome == "Successful":
                 done.append((f"job{number}", before, None if is_pending else service.configz()))
         # Behind a wrapper, a flag that was added since the start shows only after the restart.
-        shows_late = is_pending and next_invocation(service.host).is_wrapped and "outranks the file" in said
+        shows_late = is_pending and next_invocation(service.host).is_wrapped and "outranks the file" in message
         is_pending &= service.pid() == pid
-        assert outcome in ("Successful", "Unchanged", "refused") or (shows_late and outcome == "RolledBack"), said
+        assert outcome in ("Successful", "Unchanged", "refused") or (shows_late and outcome == "RolledBack"), message
         if outcome == "refused":
-            assert re.search("outranks|applied later|remove it there|would use|after that job", said), said
+            assert re.search("outranks|applied later|remove it there|would use|after that job", message), message
 
 
 def _install_kubelet(service, flags="", more="", **settings):
@@ -238,8 +240,8 @@ def reported_cases(service):
     }
     _install_kubelet(service, more=f'Environment="A={" ".join(flags)}"')
     for number, (flag, (path, value)) in enumerate(flags.items()):
-        outcome, said = service.job({tuple(path.split(".")): value}, stopped=number == 0)
-        assert (outcome, f"flag {flag.partition('=')[0]} outranks" in said) == ("refused", True)
+        outcome, message = service.job({tuple(path.split(".")): value}, stopped=number == 0)
+        assert (outcome, f"flag {flag.partition('=')[0]} outranks" in message) == ("refused", True)
     assert service.job({("imageGCHighThreshold",): 90})[1].endswith("the nearest is imageGCHighThresholdPercent")
     thresholds = service.configz()["evictionHard"]
     assert service.job({("evictionHard", "memory.available"): "50Mi"})[0] == "Successful"
@@ -248,13 +250,13 @@ def reported_cases(service):
 
 def changes_at_the_start(service):
     """What a unit writes as it starts shows only after the restart."""
-    for command, said in {
+    for command, expected in {
         f"grep -q maxPods {MAIN} && echo A=--max-pods=9 > /case/a.env; true": "flag --max-pods outranks",
         f"sed -i /maxPods/d {MAIN}": "maxPods was overwritten",
     }.items():
         _install_kubelet(service, more=f"ExecStartPre=/bin/sh -c '{command}'")
         outcome, reason = service.job({("maxPods",): 50})
-        assert (outcome, said in reason) == ("RolledBack", True)
+        assert (outcome, expected in reason) == ("RolledBack", True)
 
 
 def edit_that_is_not_in_use(service):
@@ -275,8 +277,11 @@ def dependent_default(service):
 def stopped_behind_a_wrapper(service):
     """The flags show only once the program runs. They must not be reported as changes that the job has made."""
     service.install(f"ExecStart=/usr/bin/env /usr/bin/kubelet --config-dir={DROP_INS} {BASE_FLAGS}", {})
-    outcome, said = service.job({("maxPods",): 50}, stopped=True)
-    assert (outcome, [line.partition(":")[0] for line in said if _LINE.fullmatch(line)]) == ("Successful", ["maxPods"])
+    outcome, message = service.job({("maxPods",): 50}, stopped=True)
+    assert (outcome, [line.partition(":")[0] for line in message if _LINE.fullmatch(line)]) == (
+        "Successful",
+        ["maxPods"],
+    )
 
 
 def keys_in_the_wrong_case(service):
@@ -297,7 +302,7 @@ def flags_of_the_table(service):
     """The kubelet marks the flags that stand for a field, except for a few that it does not deprecate."""
     text = _run("kubelet", "--help")
     helps = dict(re.findall(r"(?ms)^ +(?:-\w, )?--([\w-]+)(.*?)(?=^ +(?:-\w, )?--\w|\Z)", text))
-    marked = {name for name, said in helps.items() if "should be set via the config file" in said}
+    marked = {name for name, remedy in helps.items() if "should be set via the config file" in remedy}
     minor = int(_run("kubelet", "--version").split(".")[1])
     listed = {field.flag for field in schema.kubelet_fields_of(minor).values()} - {""}
     assert len(marked) > 80

@@ -107,11 +107,11 @@ class Case:
             text = text_of(value, "<" if flag == "eviction-hard" else "=").strip("{}")
             forms = [f"--{flag}={text}", f"--{flag.replace('-', '_')}={text}"]
             forms += [f"--{flag}"] if value is True else [f"--{flag} {text}"] if text and value is not False else []
-            word = self._random.choice(forms) if flag else ""
+            argument = self._random.choice(forms) if flag else ""
             if flag == "enforce-node-allocatable" and value:
                 # Repeated flags add up to one list, and a kubelet refuses any two of these items together.
-                word, self._enforces = "" if self._enforces else word, True
-            words += [word] if word else []
+                argument, self._enforces = "" if self._enforces else argument, True
+            words += [argument] if argument else []
         return " ".join(words)
 
     def environment_file(self, name, share=0.07):

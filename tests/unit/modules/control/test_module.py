@@ -51,7 +51,8 @@ async def serving(place: Path, **settings: object) -> AsyncIterator[Peers]:
         peers.answer(ListAttempts, lambda _: IN_HAND)
         peers.answer(LinkState, lambda _: LINK)
         peers.answer(
-            GiveConfirmation, lambda word: ConfirmationResult(job="north", version="v1.23.0", confirmed=word.confirmed)
+            GiveConfirmation,
+            lambda decision: ConfirmationResult(job="north", version="v1.23.0", confirmed=decision.confirmed),
         )
         peers.answer(ReadLogs, lambda request: LogLines(tuple(f"line {one}" for one in range(request.lines))))
         await until(place.exists, "the socket")
