@@ -49,7 +49,7 @@ class _Parser(argparse.ArgumentParser):
         if not self.subjects or len(argv) <= depth:
             return False
         has_options_first = depth and argv[depth].startswith("-")  # As in `upgrade --force edge`.
-        return not any(word in self.subjects for word in (argv[depth:] if has_options_first else [argv[depth]]))
+        return not any(argument in self.subjects for argument in (argv[depth:] if has_options_first else [argv[depth]]))
 
 
 class _UsageError(Exception):

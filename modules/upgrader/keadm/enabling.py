@@ -74,9 +74,9 @@ def detect_presets(config: Config) -> list[str]:
     A unit file alone shows nothing, because RKE2 installs those of both its server and its agent.
     """
     host = Host(config)
-    found = [name for name, preset in presets.PRESETS.items() if _is_in_use(host, preset.target.service)]
-    found = [name for name in found if name != presets.KUBERNETES or kubeadm.is_managed(host.layout)]
-    return list(dict.fromkeys((*found, presets.BEEHIVE)))
+    in_use = [name for name, preset in presets.PRESETS.items() if _is_in_use(host, preset.target.service)]
+    in_use = [name for name in in_use if name != presets.KUBERNETES or kubeadm.is_managed(host.layout)]
+    return list(dict.fromkeys((*in_use, presets.BEEHIVE)))
 
 
 def _is_in_use(host: Host, service: str) -> bool:

@@ -118,7 +118,7 @@ def _launched_script(launcher: Path) -> Path | None:
 
 def _script_in(service: RunningService, arguments: Sequence[str]) -> Path | None:
     """Return the first file among an interpreter's arguments. What follows the name of a module is not its own."""
-    paths = filter(None, map(service.find, itertools.takewhile(lambda word: word != "-m", arguments)))
+    paths = filter(None, map(service.find, itertools.takewhile(lambda argument: argument != "-m", arguments)))
     files = (path for path in paths if path.is_file() and path.suffix not in CONFIG_SUFFIXES)
     return next((path for path in files if not path.samefile(service.binary)), None)
 
@@ -142,7 +142,7 @@ def _after(words: Sequence[str], *flags: str) -> str | None:
 
 
 def _application_server(service: RunningService) -> str | None:
-    names = (Path(word).name for word in (*service.command[:3], *service.process_command[:3]))
+    names = (Path(argument).name for argument in (*service.command[:3], *service.process_command[:3]))
     return next((name for name in names if name in APPLICATION_SERVERS), None)
 
 

@@ -90,14 +90,18 @@ def add(arguments: argparse.Namespace, config: Config, settings: Path) -> int:
 
 def _check_new(config: Config, service: str, name: str, file: Path | None) -> None:
     """Require that no preset describes the service and, if there is a `file` to write, that nothing is overwritten."""
-    if preset := next((key for key, one in presets.PRESETS.items() if one.target.service == service), ""):
+    if preset := next((key for key, candidate in presets.PRESETS.items() if candidate.target.service == service), ""):
         raise RejectedError(f"{service}.service has a preset; run: {KEADM_COMMAND} targets --allow {preset}=REPOSITORY")
     targets = Targets(config)
     if name != valid_name(name):
         raise RejectedError(f"--name: {name!r} is not a valid name; {name_advice(name)}")
     if name in (*presets.PRESETS, targets.own):
         raise RejectedError(f"The name {name} is taken; choose another with --name")
-    known = [one for one in targets.names() if one == name or targets.settings(one).target.service == service]
+    known = [
+        target_name
+        for target_name in targets.names()
+        if target_name == name or targets.settings(target_name).target.service == service
+    ]
     if file and (known or name in config.targets or file.exists()):
         where = file if file.exists() else "upgrader.targets in the settings"
         raise RejectedError(

@@ -193,12 +193,12 @@ class OwnPaths:
         """Yield each existing path in the arguments and the variables, with the flag or the variable that names it."""
         service = self._service
         arguments = [*itertools.pairwise(service.command), *itertools.pairwise(service.process_command)]
-        named = [(before, word, "the command names it") for before, word in arguments]
+        named = [(before, argument, "the command names it") for before, argument in arguments]
         for variable, value in service.environment.items():
             if re.search("CONF|DATA|STATE|STOR|DB", variable):
                 named.append((variable, value, f"the variable {variable} names it"))
-        for before, word, evidence in named:
-            flag, _, value = word.rpartition("=")
+        for before, argument, evidence in named:
+            flag, _, value = argument.rpartition("=")
             path = service.find(value)
             # Below the root, a word such as `run` would be taken for a path.
             if path and (set(value) & set("/.") or path.parent != Path("/")):

@@ -55,6 +55,6 @@ def with_kept_paths(service: RunningService, entry: NamedTarget, data: Sequence[
 def possible_probes(service: RunningService) -> Iterator[Probe]:
     """Yield a probe for each port, the lowest first. A port that the kernel has chosen changes at the next start."""
     for address, port in sorted(service.listeners, key=lambda listener: listener[::-1]):
-        if port < _FIRST_EPHEMERAL_PORT or any(str(port) in word for word in service.command):
+        if port < _FIRST_EPHEMERAL_PORT or any(str(port) in argument for argument in service.command):
             for host in ("127.0.0.1", "::1") if address in ("0.0.0.0", "::") else (address,):  # noqa: S104 - nothing is bound
                 yield Probe(tcp=f"[{host}]:{port}" if ":" in host else f"{host}:{port}")

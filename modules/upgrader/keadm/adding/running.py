@@ -47,16 +47,18 @@ class RunningService(Struct, frozen=True, kw_only=True):
     """The absolute paths in the commands of other programs' services, each with the name of one such service."""
     listeners: tuple[tuple[str, int], ...] = ()
 
-    def find(self, word: str) -> Path | None:
+    def find(self, argument: str) -> Path | None:
         """Return the existing path that a word of a command names, without resolving its symlinks."""
-        paths = (os.path.normpath(directory / word) for directory in self.directories if word)
+        paths = (os.path.normpath(directory / argument) for directory in self.directories if argument)
         return next(map(Path, filter(os.path.exists, paths)), None)
 
     def started(self) -> Path | None:
         """Return the file that the unit starts, also if it lets `env` search for that."""
         if Path(self.command[0]).name != "env":
             return self.find(self.command[0])
-        name = next((word for word in self.command[1:] if "=" not in word and not word.startswith("-")), "")
+        name = next(
+            (argument for argument in self.command[1:] if "=" not in argument and not argument.startswith("-")), ""
+        )
         path = shutil.which(name, path=self.environment.get("PATH", _SEARCH_PATH))
         return Path(path) if path else None
 
@@ -81,7 +83,7 @@ def observe(host: Host, name: str) -> RunningService:
             f"{name}.service runs {binary}, which is no file of this host; if it was replaced, restart it"
         )
     environment = environment_of(unit, environment_files(unit, host.layout))
-    pids = {pid, *(one for one, owner in processes_of_services() if owner == name)}
+    pids = {pid, *(member_pid for member_pid, owner in processes_of_services() if owner == name)}
     opened = [file for member in sorted(pids) for file in _open_files(member, for_writing=True)]
     return RunningService(
         name=name,
@@ -93,7 +95,9 @@ def observe(host: Host, name: str) -> RunningService:
         directories=(Path(directory_of(unit)), Path(f"/proc/{pid}/cwd").readlink()),
         state_directories=_paths("/var/lib", shown, "StateDirectory", "ReadWritePaths"),
         configuration_directories=_paths("/etc", shown, "ConfigurationDirectory"),
-        written=tuple(Path(one) for one in opened if one.startswith("/") and Path(one).is_file()),
+        written=tuple(
+            Path(opened_name) for opened_name in opened if opened_name.startswith("/") and Path(opened_name).is_file()
+        ),
         loaded=tuple(Path(file) for file in (*_mapped_files(pid), *_open_files(pid)) if file.startswith("/")),
         named_by_others=dict(_paths_of_other_services(name, binary)),
         # A socket that systemd holds accepts connections whatever the service does.
@@ -103,7 +107,9 @@ def observe(host: Host, name: str) -> RunningService:
 
 def why_unsupported(name: str, unit: Unit, shown: dict[str, str], *, has_process: bool) -> str | None:
     """Return why a service cannot be examined or cannot be a target. `shown` has its properties from systemd."""
-    if tool := next((word for word in (unit.starts, *unit.argv[:3]) if Path(word).name in _CONTAINER_TOOLS), None):
+    if tool := next(
+        (argument for argument in (unit.starts, *unit.argv[:3]) if Path(argument).name in _CONTAINER_TOOLS), None
+    ):
         return (
             f"{name}.service starts containers with {tool}. Containers and Compose projects cannot be targets, because "
             "their programs are in images; upgrade them by changing the image's tag"
@@ -126,7 +132,9 @@ def why_unsupported(name: str, unit: Unit, shown: dict[str, str], *, has_process
 
 
 def _paths(base: str, unit: dict[str, str], *properties: str) -> tuple[Path, ...]:
-    return tuple(Path(base, one.lstrip("-+").partition(":")[0]) for one in sorted(systemd.names_in(unit, *properties)))
+    return tuple(
+        Path(base, entry.lstrip("-+").partition(":")[0]) for entry in sorted(systemd.names_in(unit, *properties))
+    )
 
 
 def _mapped_files(pid: int) -> Iterator[str]:
@@ -143,7 +151,7 @@ def _paths_of_other_services(name: str, binary: Path) -> Iterator[tuple[str, str
         with contextlib.suppress(OSError):
             if not binary.samefile(f"/proc/{pid}/exe"):
                 words = os.fsdecode(Path(f"/proc/{pid}/cmdline").read_bytes()).split("\0")
-                values = (word.rpartition("=")[2] for word in words)
+                values = (argument.rpartition("=")[2] for argument in words)
                 yield from ((value, service) for value in values if value.startswith("/"))
 
 
@@ -164,5 +172,5 @@ def _listeners(opened: Sequence[str]) -> Iterator[tuple[str, int]]:
             if fields[3] == _LISTENING and f"socket:[{fields[9]}]" in opened:
                 address, _, port = fields[1].partition(":")
                 words = [int(address[at : at + 8], 16) for at in range(0, len(address), 8)]
-                found = ipaddress.ip_address(struct.pack(f"={len(words)}I", *words))
-                yield str(getattr(found, "ipv4_mapped", None) or found), int(port, 16)
+                ip = ipaddress.ip_address(struct.pack(f"={len(words)}I", *words))
+                yield str(getattr(ip, "ipv4_mapped", None) or ip), int(port, 16)
