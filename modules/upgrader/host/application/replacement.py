@@ -102,7 +102,10 @@ class Replacement:
                     self._files.write(launcher, relocated, stat.S_IMODE(status.st_mode))
 
     def _adopt_directories(self, new: Path, survey: Survey) -> None:
-        """A directory keeps its owner and its mode, since the service may have been allowed to write there."""
+        """Give the new release's directories the owners and modes of the installed ones.
+
+        The service may have been allowed to write there.
+        """
         for path in survey.directories:
             if _is_real_directory(new, path) and _access(new / path) != _access(self._top / path):
                 self._files.adopt(new / path, self._top / path)

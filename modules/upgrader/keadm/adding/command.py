@@ -131,7 +131,7 @@ def _with_packages(host: Host, entry: NamedTarget, report: Report) -> NamedTarge
 
 
 def _completed(host: Host, service: RunningService, entry: NamedTarget, report: Report) -> NamedTarget:
-    """Add what the other services, the program and its ports answer."""
+    """Return the target with its `alsoRestart`, its `versionArgs` and the first port probe that passes."""
     entry = replace(
         entry,
         also_restart=tuple(sharing_services(host)) or None,
