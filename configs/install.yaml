@@ -3905,6 +3905,11 @@ spec:
                 description: The last value of the annotation beehive.kubeedge.io/resume
                   that the controller has acted on.
                 type: string
+              resumedJob:
+                description: The number of the newest job at that time. If that job
+                  was aborted, it no longer stops the policy.
+                type: integer
+                default: 0
               hosts:
                 description: The hosts that the newest job has started, and earlier
                   ones that have failed or still ask for a reboot.

@@ -42,6 +42,8 @@ POLICY_LABEL = f"{GROUP}/reboot-policy"
 UID_LABEL = f"{GROUP}/reboot-policy-uid"
 TEMPLATE_LABEL = f"{GROUP}/reboot-template"
 """A hash of the template from which the job was made."""
+CLOSED_LABEL = f"{GROUP}/reboot-closed"
+"""Marks a job that the policy has suspended in order to replace it, unlike one that a person has suspended."""
 RESUME = f"{GROUP}/resume"
 """The annotation with which an operator resumes a policy that has stopped. Each new value is a request."""
 
@@ -95,6 +97,8 @@ class RebootPolicyStatus(Struct, frozen=True, kw_only=True, rename="camel", omit
     """The number of the newest job."""
     resumed: str = ""
     """The last value of the annotation beehive.kubeedge.io/resume that the controller has acted on."""
+    resumed_job: int = 0
+    """The number of the newest job at that time. If that job was aborted, it no longer stops the policy."""
     hosts: tuple[HostRecord, ...] | None = None
     """The hosts that the newest job has started, and earlier ones that have failed or still ask for a reboot."""
     conditions: tuple[Condition, ...] | None = None

@@ -43,6 +43,10 @@ _PAUSE = 0.5
 _PAUSE_PER_NODE = 0.001
 """A pass visits every Node, so the pause between two grows with the fleet."""
 _PEER_ERRORS = (RequestTimeoutError, PeerFailedError, UndeliverableError, InboxFullError)
+_CLOSE = (
+    PatchOperation("add", "/spec/suspend", True),
+    PatchOperation("add", "/metadata/labels/" + api.CLOSED_LABEL.replace("/", "~1"), "true"),
+)
 _log = logging.getLogger("beehive.rebootpolicy")
 
 
@@ -133,10 +137,9 @@ class RebootPolicyModule:
         meta = policy.metadata
         results = []
         if job := decision.suspend:
-            suspend = (PatchOperation("add", "/spec/suspend", True),)
             name = job.metadata.name
             uid = job.metadata.uid
-            request = PatchJob(name=name, uid=uid, resource_version="", operations=suspend, kind=job.kind)
+            request = PatchJob(name=name, uid=uid, resource_version="", operations=_CLOSE, kind=job.kind)
             results.append(await ask(request, _TIMEOUT))
         results.append(await self._store(policy, decision))
         if not isinstance(results[-1], Patched):

@@ -73,10 +73,10 @@ def decide(policy: NodeRebootPolicy, observed: Observed) -> Decision:
         failed=len(failed),
         stuck=len(by_obstacle.get(hosts.NOT_ALLOWED, ())) + len(by_obstacle.get(hosts.STILL_PENDING, ())),
     )
-    phase, message = _find_phase(policy, status, open_job, due, is_tolerated=spare_failures >= 0)
+    phase, message = _find_phase(policy, status, jobs.get(status.last_job), due, is_tolerated=spare_failures >= 0)
     notes = [f"these {obstacle}: {listed(names)}" for obstacle, names in sorted(by_obstacle.items(), key=str)]
     status = _with_phase(policy, status, phase, "; ".join(filter(None, (message, *notes))), observed.now)
-    decision = Decision(status=status, delete=_find_prunable(policy, jobs))
+    decision = Decision(status=status, delete=() if phase == api.STOPPED else _find_prunable(policy, jobs))
     if open_job:
         is_outdated = phase != api.REBOOTING or _is_outdated(policy, open_job, due, observed.now)
         return _close(decision, open_job) if is_outdated else decision
@@ -103,7 +103,10 @@ def _update_records(
             current = HostRecord(name=name, job=current.job, state=api.SETTLED, since=current.since)
         if current.state != api.SETTLED or current.job == last_job:  # Otherwise it would be learned again.
             kept.append(current)
-    return replace(policy.status, last_job=last_job, resumed=request, hosts=tuple(kept) or None)
+    resumed_job = policy.status.resumed_job if request == policy.status.resumed else last_job
+    return replace(
+        policy.status, last_job=last_job, resumed=request, resumed_job=resumed_job, hosts=tuple(kept) or None
+    )
 
 
 def _learn_from_job(
@@ -152,7 +155,7 @@ def _is_pausing(status: RebootPolicyStatus, template: NodeUpgradeJobSpec, now: f
 def _find_phase(
     policy: NodeRebootPolicy,
     status: RebootPolicyStatus,
-    open_job: NodeUpgradeJob | None,
+    newest_job: NodeUpgradeJob | None,
     due: Sequence[str],
     *,
     is_tolerated: bool,
@@ -169,10 +172,12 @@ def _find_phase(
             api.STOPPED,
             f"a reboot has not helped on more than {_MAX_REMEMBERED:,} hosts; find out why, and {resume}",
         )
+    if newest_job and newest_job.spec.abort and status.resumed_job != status.last_job:
+        return api.STOPPED, f"job nrj/{newest_job.metadata.name} was aborted; to continue, {resume}"
     if policy.spec.suspend:
         return api.SUSPENDED, f"suspended; to continue, {resume}"
-    if open_job:
-        return api.REBOOTING, f"job nrj/{open_job.metadata.name}: {open_job.status.waiting or 'starting'}"
+    if newest_job and not _has_ended(newest_job):
+        return api.REBOOTING, f"job nrj/{newest_job.metadata.name}: {newest_job.status.waiting or 'starting'}"
     return (api.REBOOTING, "its next job has not started") if due else (api.IDLE, None)
 
 
@@ -221,6 +226,10 @@ def _has_ended(job: NodeUpgradeJob) -> bool:
     return job.status.phase in (job_api.COMPLETED, job_api.FAILURE)
 
 
+def _is_closed(job: NodeUpgradeJob) -> bool:
+    return api.CLOSED_LABEL in (job.metadata.labels or {})
+
+
 def _template_hash(policy: NodeRebootPolicy) -> str:
     return hashlib.sha256(msgspec.json.encode(policy.spec.template, order="sorted")).hexdigest()[:10]
 
@@ -245,7 +254,7 @@ def _build_job(
 
 def _is_outdated(policy: NodeRebootPolicy, job: NodeUpgradeJob, due: Sequence[str], now: float) -> bool:
     """Return whether an open job must be replaced, because a job's spec cannot change."""
-    if job.spec.suspend or (job.metadata.labels or {}).get(api.TEMPLATE_LABEL) != _template_hash(policy):
+    if _is_closed(job) or (job.metadata.labels or {}).get(api.TEMPLATE_LABEL) != _template_hash(policy):
         return True
     entries = job.status.node_status or ()
     queued = {entry.node_name for entry in entries if entry.phase == job_api.PENDING}
@@ -257,8 +266,11 @@ def _is_outdated(policy: NodeRebootPolicy, job: NodeUpgradeJob, due: Sequence[st
 
 
 def _close(decision: Decision, job: NodeUpgradeJob | None) -> Decision:
-    """Suspend an open job, and delete it once its hosts in progress have finished."""
-    if job is None or job.metadata.deletion_timestamp:
+    """Suspend an open job, and delete it once its hosts in progress have finished.
+
+    A job that a person has suspended or aborted stays, because its successor would go on with the reboots.
+    """
+    if job is None or job.metadata.deletion_timestamp or job.spec.abort or (job.spec.suspend and not _is_closed(job)):
         return decision
     if not job.spec.suspend:
         return replace(decision, suspend=job)

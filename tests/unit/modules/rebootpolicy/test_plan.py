@@ -57,7 +57,8 @@ class Cluster:
             decision = decide(self.policy, observed)
             self.policy = replace(self.policy, status=decision.status)
             if job := decision.suspend:
-                self.jobs[job.metadata.name] = replace(job, spec=replace(job.spec, suspend=True))
+                meta = replace(job.metadata, labels={**job.metadata.labels, api.CLOSED_LABEL: "true"})
+                self.jobs[meta.name] = replace(job, metadata=meta, spec=replace(job.spec, suspend=True))
             for job in decision.delete:
                 del self.jobs[job.metadata.name]
             if job := decision.create:
@@ -89,6 +90,10 @@ class Cluster:
 
     def edit(self, **fields):
         self.policy = replace(self.policy, spec=replace(self.policy.spec, **fields))
+        self.run()
+
+    def edit_job(self, **fields):
+        self.jobs[self.job.metadata.name] = replace(self.job, spec=replace(self.job.spec, **fields))
         self.run()
 
     def resume(self):
@@ -234,6 +239,27 @@ def test_host_in_progress_finishes_after_an_edit_and_no_other_starts(edit):
     cluster.report("a", "Successful")
     assert (cluster.jobs, cluster.status.failed) == ({}, 0)
     assert cluster.status.phase == "Suspended" or cluster.status.waiting.startswith("spec.template.concurrency")
+
+
+def test_job_that_a_person_has_suspended_is_not_replaced():
+    cluster = Cluster(pending="a")
+    cluster.edit_job(suspend=True)
+    cluster.set_host("b")
+    cluster.run(HOUR)
+    assert cluster.created == ["a"]
+    cluster.edit_job(suspend=False)
+    assert cluster.created == ["a", "ab"]
+
+
+def test_job_that_a_person_has_aborted_stops_the_policy_until_it_is_resumed():
+    cluster = Cluster(pending="a")
+    cluster.edit(history_limit=0)
+    cluster.edit_job(abort=True)
+    cluster.report("a", "Skipped", "Aborted", job_phase="Failure")
+    cluster.run(HOUR)
+    assert (cluster.status.phase, cluster.created) == ("Stopped", ["a"])
+    cluster.resume()
+    assert (cluster.status.phase, cluster.created) == ("Rebooting", ["a", "a"])
 
 
 def test_pause_also_holds_between_jobs():
