@@ -104,7 +104,7 @@ class Admin:
         self._loop = loop
         self._watchdog = watchdog
         self._tracing = tracing or Tracing(supervisor.bus)
-        is_6 = ":" in address
+        is_ipv6 = ":" in address
         try:
             self._server = make_server(address, port, self._answer, _Server, _Quiet)
         except OSError as error:
@@ -113,7 +113,7 @@ class Admin:
                 "Free it, or set runtime.admin.port."
             ) from None
         self.port: int = self._server.server_port
-        self.address = f"[{address}]:{self.port}" if is_6 else f"{address}:{self.port}"
+        self.address = f"[{address}]:{self.port}" if is_ipv6 else f"{address}:{self.port}"
         """The address and port in URL form."""
         self._thread = threading.Thread(
             target=self._server.serve_forever, args=(_POLL_INTERVAL,), name="admin", daemon=True
@@ -150,10 +150,10 @@ class Admin:
         return page(request)
 
     def _livez(self, _: AdminRequest) -> Page:
-        turned = threading.Event()
+        loop_responded = threading.Event()
         with contextlib.suppress(RuntimeError):  # the loop is closed
-            self._loop.call_soon_threadsafe(turned.set)
-        if turned.wait(_LOOP_TIMEOUT):
+            self._loop.call_soon_threadsafe(loop_responded.set)
+        if loop_responded.wait(_LOOP_TIMEOUT):
             return _text("200 OK", "ok\n")
         return _hangs()
 
@@ -186,10 +186,12 @@ class Admin:
         return _text("200 OK", "\n".join((f"tracing is {state}; the last messages:", *format_recent(entries), "")))
 
     def _switch(self, request: AdminRequest) -> Page:
-        wanted = {"on": self._tracing.on, "off": self._tracing.off}.get(request.query)
-        if wanted is None:
+        """Turn tracing on or off, as the query string says."""
+        switch = {"on": self._tracing.on, "off": self._tracing.off}.get(request.query)
+        if switch is None:
             return _text("400 Bad Request", "POST /trace?on or /trace?off\n")
-        if self._on_loop(lambda: wanted() or True) is None:
+        # `or True` distinguishes a finished call from the None that means that the loop did not respond.
+        if self._on_loop(lambda: switch() or True) is None:
             return _hangs()
         return _text("200 OK", f"tracing is {request.query}\n")
 
@@ -206,7 +208,7 @@ class Admin:
         return _text("200 OK", "\n".join((*format_trace(entries, int(number)), "")))
 
     def _on_loop(self, function: Callable[[], T]) -> T | None:
-        """Call `function` on the event loop's thread. Return None if the loop does not respond."""
+        """Call `function` on the event loop's thread and return its result, or None if the loop does not respond."""
         done: concurrent.futures.Future[T] = concurrent.futures.Future()
         try:
             self._loop.call_soon_threadsafe(lambda: done.set_result(function()))
@@ -226,4 +228,5 @@ def _text(status: str, body: str) -> Page:
 
 
 def _hangs() -> Page:
+    """Return the response for an event loop that has not responded in time."""
     return _text("503 Service Unavailable", f"the event loop did not respond for {_LOOP_TIMEOUT:g} s\n")

@@ -90,6 +90,7 @@ class PendingRequests:
         self._timer = loop.call_at(due, self._expire, loop)
 
     def _expire(self, loop: asyncio.AbstractEventLoop) -> None:
+        """Fail the requests whose deadline has passed, forget the finished ones, and schedule the next scan."""
         self._timer = None
         self.due = math.inf
         now = loop.time()
@@ -103,6 +104,7 @@ class PendingRequests:
                         f"{owner} did not respond to {kind(envelope.body)} from {envelope.source} in time"
                     )
                 )
+                # Mark the exception as retrieved, so that asyncio does not log it if nobody awaits the future.
                 future.exception()
         if self.waiting:
             earliest = min(deadline for deadline, _, _ in self.waiting.values())

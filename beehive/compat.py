@@ -210,6 +210,8 @@ class _WithAliases:
 
 
 def _lookup(module: ModuleType, names: dict[str, str]) -> Callable[[str], Any]:
+    """Return a module-level `__getattr__` that resolves the module's old names."""
+
     def lookup(name: str) -> Any:
         if name not in names:
             raise AttributeError(f"module {module.__name__!r} has no attribute {name!r}")
@@ -220,6 +222,7 @@ def _lookup(module: ModuleType, names: dict[str, str]) -> Callable[[str], Any]:
 
 
 def _member(cls: type, current: str) -> Any:
+    """Return the class attribute that serves as an alias for the member called `current`."""
     if ":" in current:  # a method that exists only for compatibility
         return globals()[current.rpartition(":")[2]]
     if callable(method := getattr(cls, current, None)):

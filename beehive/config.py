@@ -111,6 +111,7 @@ def without_invalid(sections: Mapping[str, type[Struct]], source: Source, *, oth
         rest = replace(source, drop_ins=tuple(drop_in for drop_in in source.drop_ins if drop_in[0] != name))
         # Places are not compared, because a problem may be reported at a group that several files have.
         remaining = {problem[1:] for problem in _validated(sections, rest, others)[1]}
+        # A problem that this drop-in has by itself counts against it, even if another file has the same problem.
         remaining -= {problem[1:] for problem in _validated(sections, Source(drop_ins=((name, text),)), others)[1]}
         if caused := tuple(_within(name, problem) for problem in problems if problem[1:] not in remaining):
             invalid = (*source.invalid, InvalidDropIn(name, text, caused))
@@ -119,12 +120,14 @@ def without_invalid(sections: Mapping[str, type[Struct]], source: Source, *, oth
 
 
 def _within(name: str, problem: Problem) -> Problem:
+    """Return the problem with its location set to the drop-in called `name`, unless it is already in that file."""
     return problem if problem.where.startswith(name) else problem._replace(where=name)
 
 
 def _validated(
     sections: Mapping[str, type[Struct]], source: Source, others: bool
 ) -> tuple[dict[str, Any], list[Problem]]:
+    """Return the sections by name, and every problem in them, including settings that contradict each other."""
     reader = Reader()
     loaded = _loaded(sections, source, reader, others)
     for name, section in loaded.items():
@@ -157,7 +160,8 @@ def _document(source: Source, reader: Reader) -> yaml.Node | None:
     for (name, _), layer in zip(source.drop_ins, layers, strict=False):
         if layer is not None and not isinstance(layer, yaml.MappingNode) and name.endswith(_OPTIONAL_SUFFIX):
             reader.mapping(layer, "")
-    # From the top, so that a misshapen value which is outranked does not hide the groups of the files before it.
+    # Merge from the highest precedence down. Otherwise a scalar that one file has in place of a group would discard
+    # that group in the files below it, even if a file above it overrides the scalar.
     return functools.reduce(lambda upper, lower: _merged(lower, upper), reversed(layers))
 
 
@@ -175,6 +179,7 @@ def _merged(lower: yaml.Node | None, upper: yaml.Node | None) -> yaml.Node | Non
 
 
 def _loaded(sections: Mapping[str, type[Struct]], source: Source, reader: Reader, others: bool) -> dict[str, Any]:
+    """Build each section from the files, the environment and the flags. Problems are collected in `reader`."""
     root = _document(source, reader)
     tree = reader.mapping(root, "") if root is not None else {}
     for name, (where, _) in tree.items():
@@ -294,6 +299,7 @@ def _fields(kind: type) -> tuple[msgspec.structs.FieldInfo, ...]:
 
 
 def _leaves(kind: type[Struct], path: str) -> Iterator[tuple[str, Any]]:
+    """Yield the dotted path and the type of every setting in a section, including those in nested groups."""
     for field in _fields(kind):
         below = f"{path}.{field.encode_name}"
         if is_struct(field.type):

@@ -119,6 +119,7 @@ def value_of(node: yaml.Node) -> Any:
     if kind == "seq":
         return [value_of(item) for item in node.value]
     if kind == "int":
+        # YAML 1.1 reads a leading 0 as octal, which Python writes as 0o.
         return int(re.sub(r"^([-+]?)0(?=[0-7])", r"\g<1>0o", text.replace("_", "")), 0)
     if kind == "float":
         number = float(text.replace("_", ""))
@@ -156,6 +157,7 @@ def _skip_space(text: str, at: int) -> int:
 
 
 def _joined_pair(match: re.Match[str]) -> str:
+    """Replace a JSON surrogate pair, which YAML does not accept, with its character. Keep an escaped backslash."""
     return match[0] if len(match[0]) == 2 else str(json.loads(f'"{match[0]}"'))
 
 
@@ -178,6 +180,7 @@ class _Composer:
                 yield self._node(next(events), events, 0)
 
     def _node(self, event: Any, events: Iterator[Any], depth: int) -> yaml.Node:
+        """Build the node that begins with `event`, and consume the events of everything inside it."""
         mark = event.start_mark
         end = event.end_mark
         line = mark.line + 1
@@ -187,8 +190,9 @@ class _Composer:
             node, values, height = self._anchors[event.anchor]
             self._count(values, depth + height, line)
             return node
-        before = self._values
-        outer = self._deepest
+        # Measure this node's size and height, because each alias of it counts against the limits again.
+        values_before = self._values
+        deepest_outside = self._deepest
         self._deepest = 0
         self._count(1 + len(getattr(event, "value", "")) // 64, depth, line)
         if isinstance(event, yaml.ScalarEvent):
@@ -202,11 +206,12 @@ class _Composer:
             if isinstance(event, yaml.MappingStartEvent):
                 node = yaml.MappingNode(f"{_TAG}map", _merged(items, line), mark)
         if event.anchor:
-            self._anchors[event.anchor] = node, self._values - before, self._deepest - depth
-        self._deepest = max(outer, self._deepest)
+            self._anchors[event.anchor] = node, self._values - values_before, self._deepest - depth
+        self._deepest = max(deepest_outside, self._deepest)
         return node
 
     def _count(self, values: int, depth: int, line: int) -> None:
+        """Add `values` to the total. Raise DocumentError if the total or `depth` exceeds its limit."""
         self._values += values
         self._deepest = max(self._deepest, depth)
         if depth > MAX_DEPTH:

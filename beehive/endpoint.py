@@ -251,6 +251,7 @@ class Endpoint:
         return at is not None and at <= self._environment.now()
 
     def _sleep_time(self, until: Callable[[], float | None]) -> float | None:
+        """Return the seconds until the module's next timer, at most 60, or None if it has no timer."""
         at = until()
         return None if at is None else min(60.0, max(0.0, at - self._environment.now()))
 
@@ -267,6 +268,7 @@ class Endpoint:
         return Envelope(envelope.source, envelope.body, envelope.answer_to, self._watch.next_id(), self._watch.cause())
 
     def _done(self) -> "asyncio.Future[None]":
+        """Return a future that is already done. All sends that need not wait share it."""
         if self._sent is None:
             self._sent = asyncio.get_running_loop().create_future()
             self._sent.set_result(None)

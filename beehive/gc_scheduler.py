@@ -54,6 +54,8 @@ class GcScheduler:
         self._clock = clock
         self._before = gc.get_threshold()
         gc.set_threshold(_YOUNG, 0, _NEVER)
+        # Begin as if the process had long been idle, so that the objects from its start are soon collected and
+        # frozen.
         self._last = clock() - _SELDOM
         self._dequeued = 0
         self._quiet_ticks = _IDLE_TICKS

@@ -98,6 +98,7 @@ class Inbox:
             raise self._stopped(envelope)
         queue = self.queue
         tracer = self._watch.tracer
+        # While `_lagging` is true, the queue holds the `MISSING` marker, which does not count against the capacity.
         if len(queue) - self._lagging >= self.capacity:
             return False
         if tracer:
@@ -201,7 +202,8 @@ class Inbox:
     def is_stale(self, envelope: Envelope) -> bool:
         """Return whether to skip an envelope whose future is done, and count it as stale if so.
 
-        Its requester has stopped waiting. Only the marker for missed events is never stale.
+        Such an envelope is a request whose requester has stopped waiting. The exception is `MISSING`, the marker
+        for missed events, which is never skipped.
         """
         if envelope is MISSING:
             return False
@@ -312,4 +314,5 @@ def fail(envelope: Envelope, why: str) -> None:
     future: asyncio.Future[Any] | None = envelope.answer_to
     if future is not None and not future.done():
         future.set_exception(PeerFailedError(why))
+        # Mark the exception as retrieved, so that asyncio does not log it if nobody awaits the future.
         future.exception()

@@ -39,8 +39,9 @@ class Journal:
     def load(self, key: str, kind: type[T]) -> T | None:
         """Return a record, or None if it is missing or unreadable.
 
-        An unreadable record is renamed to `KEY.bad` and noted in `faults`, so that a damaged file cannot prevent a
-        start. Raises OSError if the process is out of descriptors or memory; the file is then left for the next try.
+        An unreadable record is renamed to `KEY.bad` and noted in `problems`, so that a damaged file cannot prevent
+        a start. Raises OSError if the process is out of descriptors or memory; the file is then left for the next
+        try.
         """
         record, problem = self.peek(key, kind)
         if problem:
@@ -62,7 +63,7 @@ class Journal:
             return None, f"{path} is not a valid record"
 
     def quarantine(self, key: str, problem: str) -> None:
-        """Rename an unusable record to `KEY.bad` for inspection and note the problem in `faults`. Never raises."""
+        """Rename an unusable record to `KEY.bad` for inspection, and add the problem to `problems`. Never raises."""
         path = self._path(key)
         target = path.with_suffix(".bad")
         try:

@@ -60,6 +60,7 @@ def routing_errors(declarations: Iterable[Declaration], absent: Kinds = ()) -> l
 
 
 def _misused(known: tuple[Declaration, ...]) -> list[str]:
+    """Return an error for each request that is declared in `sends`, and each other message declared in `asks`."""
     errors = []
     for module in known:
         errors += [
@@ -89,6 +90,7 @@ def _duplicate_owners(known: tuple[Declaration, ...]) -> list[str]:
 
 
 def _unowned(known: tuple[Declaration, ...], absent: Kinds) -> list[str]:
+    """Return an error for each command or request that no module accepts, and each event that none publishes."""
     owned = {kind for module in known for kind in module.accepts} | set(absent)
     errors = []
     for module in known:
@@ -120,6 +122,7 @@ def _cycles(known: tuple[Declaration, ...]) -> list[str]:
 
 
 def _path_back(start: str, asked: Mapping[str, list[str]]) -> list[str]:
+    """Return a chain of modules that leads from `start` back to it, each asking the next, or [] if there is none."""
     paths = [[start]]
     seen = set()
     while paths:

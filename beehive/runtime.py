@@ -172,14 +172,14 @@ def run(
         try:
             await process.run()
         finally:
-            last.begin(sys.exception(), process.supervisor.left_behind)
+            forced_exit.begin(sys.exception(), process.supervisor.left_behind)
 
-    last = ForcedExit(exit_timeout, patience)
+    forced_exit = ForcedExit(exit_timeout, patience)
     try:
         with asyncio.Runner(loop_factory=_loop_factory(mode)) as runner:
             runner.run(live())
     finally:
-        last.cancel()
+        forced_exit.cancel()
 
 
 def _make_usable(data: Path, registry: Sequence[ModuleSpec], source: configuration.Source) -> None:

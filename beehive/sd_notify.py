@@ -41,8 +41,8 @@ def service_manager(environment: MutableMapping[str, str], pid: int = 0) -> Serv
 
 def _watchdog(environment: Mapping[str, str], pid: int) -> float:
     """Return the watchdog timeout in seconds, or 0 if there is none for this process."""
-    allowed = environment.get("WATCHDOG_USEC", "")
-    meant = environment.get("WATCHDOG_PID", "")
-    if not allowed.isdigit() or meant not in ("", str(pid)):
+    microseconds = environment.get("WATCHDOG_USEC", "")
+    watched_pid = environment.get("WATCHDOG_PID", "")
+    if not microseconds.isdigit() or watched_pid not in ("", str(pid)):
         return 0.0
-    return int(allowed) / _MICRO
+    return int(microseconds) / _MICRO

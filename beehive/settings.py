@@ -178,7 +178,11 @@ class Reader:
         return values
 
     def _locate_problem(self, node: yaml.Node, kind: Any, path: str) -> None:
-        """Replace the last problem, which is about a whole mapping of named groups, with those of its settings."""
+        """Make the last recorded problem more precise. It concerns `node`, a mapping from names to groups of
+        settings.
+
+        Each group is read separately. If that finds problems in single settings, they replace the general one.
+        """
         known = len(self.problems)
         if is_struct(kind):
             for name, (_, group) in self.mapping(node, path).items():
@@ -202,6 +206,7 @@ class Reader:
         return self._node(nodes[0], kind, where, path) if nodes else self._leaf(None, kind, where, path)
 
     def _node(self, node: yaml.Node, kind: Any, where: str, path: str) -> Any:
+        """Convert a YAML node to the type `kind`. If it is invalid, record a problem and return UNSET."""
         try:
             value = documents.value_of(node)
         except ValueError:
@@ -210,14 +215,17 @@ class Reader:
         if "\ufffd" in str(value):
             self.add_problem(where, path, "is not UTF-8 text; save the file as UTF-8")
             return msgspec.UNSET
+        # A single word is accepted in place of a list with one item.
         if kind == tuple[str, ...] and isinstance(value, str) and not re.search(r"[\s,]", value):
             value = [value] if value else []
         return self._leaf(node.value if kind is str and node.value in _LETTERS else value, kind, where, path)
 
     def _leaf(self, value: object, kind: Any, where: str, path: str) -> Any:
+        """Convert a plain value to the type `kind`. If it is invalid, record a problem and return UNSET."""
         try:
             return msgspec.convert(value, kind, dec_hook=_convert_own)
         except (msgspec.ValidationError, ValueError) as error:
+            # For an optional setting, explain the error in terms of its type without None.
             given = get_args(kind)[0] if get_args(kind)[1:] == (NoneType,) else kind
             lacks_group = is_struct(given) and not isinstance(value, dict)
             self.add_problem(where, path, _NOT_A_GROUP if lacks_group else _explain(value, given, error))
@@ -257,6 +265,7 @@ def _convert_own(kind: type, value: object) -> object:
 
 
 def _explain(value: object, kind: Any, error: Exception) -> str:
+    """Say why the value does not fit the type `kind`, with advice for the common mistakes."""
     base = get_args(kind)[0] if get_origin(kind) is Annotated else kind
     if isinstance(value, str) and base in (int, float, bool) and re.fullmatch(r"-?[0-9.]+|true|false", value):
         return f'"{value}" is text here; remove the quotes'

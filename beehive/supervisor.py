@@ -109,7 +109,11 @@ class ModuleRunner:
         return RuntimeError("it returned although it was not stopped")
 
     def _end_if_hung(self, deadline: asyncio.Timeout, ready_event: int, begun: float) -> None:
-        """Time out a restarted instance that is not ready in time. The check is repeated while it reports progress."""
+        """Expire `deadline` if a restarted instance is not ready within the start timeout.
+
+        `ready_event` is how often the module had reported readiness before this restart, and `begun` is the loop
+        time of the restart. Each report of progress starts the timeout again.
+        """
         if self.endpoint.ready_event > ready_event or self._stopping.is_set():
             return
         loop = asyncio.get_running_loop()
@@ -173,7 +177,7 @@ class ModuleRunner:
                     await self.endpoint.is_ready.wait()
 
     async def drain(self) -> None:
-        """Let a running module pass its work on."""
+        """Give a running `Drainable` module time to hand over its work before any module is stopped."""
         if self.task and not self.task.done() and isinstance(self.module, Drainable):
             await self.module.drain()
 

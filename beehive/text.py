@@ -21,6 +21,7 @@ def shortened(text: str, limit: int, size: Callable[[str], int] = len) -> str:
         head = count // 4
         return f"{text[:head]}…{text[len(text) - (count - head) :]}"
 
+    # Find the largest number of characters that can be kept within the limit.
     count = bisect_right(range(1, min(len(text), limit)), limit, key=lambda count: size(keeping(count)))
     return keeping(count) if count else ""
 

@@ -121,6 +121,7 @@ class _Index:
         return chain
 
     def lines(self, message_id: int, depth: int, begun: float) -> list[str]:
+        """Render one message and its response, indented by `depth`, with times relative to `begun`."""
         indent = "  " * min(depth, _MAX_INDENT)
         entry = self.posted.get(message_id)
         if entry is None:
@@ -170,6 +171,7 @@ def format_body(body: object) -> str:
 
 
 def _slim(value: Any, field: str = "") -> Any:
+    """Convert a value to JSON data for a trace. `field` names the Struct field that holds it."""
     if isinstance(value, msgspec.Struct):
         config = value.__struct_config__
         shown = {config.tag_field: config.tag} if config.tag_field else {}
@@ -186,6 +188,7 @@ def _slim(value: Any, field: str = "") -> Any:
 
 
 def _scalar(value: object, field: str) -> object:
+    """Return a scalar as a trace may show it. Text is redacted unless it is a name in one of the `_SHOWN` fields."""
     if value is None or value is msgspec.UNSET:
         return None
     if isinstance(value, bytes | msgspec.Raw):

@@ -161,6 +161,11 @@ class Watchdog:
                 self._report_with_cause(due, seen_late=left < 0)
 
     def _report_with_cause(self, due: float, seen_late: bool) -> None:
+        """Report a stall that is still going on, with the module and the line that block the loop.
+
+        `seen_late` means that this thread itself woke only after the limit, so the whole process may have been
+        paused.
+        """
         module, where = self._find_blocker()
         if (starved := self._starved.seconds()) > (time.monotonic() - due) / 2:
             where += f", without a CPU for {starved:.1f}s of it: the machine is overloaded"

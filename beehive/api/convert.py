@@ -104,64 +104,84 @@ def converted(item: Json, wanted: str) -> Json:
 
 
 def _to_v1alpha1(item: Json) -> Json:
+    """Convert a job to v1alpha1, and carry the spec fields that v1alpha1 lacks in an annotation."""
     annotations = _annotations(item)
     spec = item.get("spec")
     status = item.get("status")
     new: Json = {**item, "apiVersion": V1ALPHA1}
     if isinstance(status, dict):
         new["status"] = to_v1alpha1(status, _job(item))
-    keep = None
+    carried = None
     if isinstance(spec, dict):
-        new["spec"], only = _project_spec(spec, _read(annotations.get(ONLY_V1ALPHA1)))
-        keep = None if only == _DEFAULTS else only
-    if not _annotate(new, annotations, ONLY_V1ALPHA2, keep):
-        new["status"] = {**new.get("status", {}), SPARE: keep}
+        new["spec"], v1alpha2_fields = _project_spec(spec, _read(annotations.get(ONLY_V1ALPHA1)))
+        carried = None if v1alpha2_fields == _DEFAULTS else v1alpha2_fields
+    if not _annotate(new, annotations, ONLY_V1ALPHA2, carried):
+        # The annotations are full. A read must not fail, so the status carries the fields instead.
+        new["status"] = {**new.get("status", {}), SPARE: carried}
     return new
 
 
-def _project_spec(spec: Json, written: Json) -> tuple[Json, Json]:
-    """Split a spec into its v1alpha1 form and the remainder. `written` is the parsed `ONLY_V1ALPHA1` annotation."""
-    pins = spec.get(_PINS, _MISSING)
-    projected = _project_pins(pins)
-    if _PINS in written and _restore_pins(written[_PINS]) == pins:
-        projected = written[_PINS]
-    only = {key: spec[key] for key in _CARRIED if key in spec}
-    if _restore_pins(projected) != pins:
-        only[_PINS] = pins
-    return _with({key: value for key, value in spec.items() if key not in _CARRIED}, _PINS, projected), only
+def _project_spec(spec: Json, v1alpha1_fields: Json) -> tuple[Json, Json]:
+    """Return the v1alpha1 form of a v1alpha2 spec, and the fields that this form cannot express.
+
+    `v1alpha1_fields` is the parsed `ONLY_V1ALPHA1` annotation: the digest pin as a v1alpha1 client wrote it.
+    """
+    v1alpha2_pins = spec.get(_PINS, _MISSING)
+    v1alpha1_pin = _project_pins(v1alpha2_pins)
+    # Give the client its own form of the pin back, unless the digests have changed since it wrote them.
+    if _PINS in v1alpha1_fields and _restore_pins(v1alpha1_fields[_PINS]) == v1alpha2_pins:
+        v1alpha1_pin = v1alpha1_fields[_PINS]
+    v1alpha2_fields = {key: spec[key] for key in _CARRIED if key in spec}
+    # If converting back would not yield the same digests, the original ones must be carried along.
+    if _restore_pins(v1alpha1_pin) != v1alpha2_pins:
+        v1alpha2_fields[_PINS] = v1alpha2_pins
+    return _with(
+        {key: value for key, value in spec.items() if key not in _CARRIED}, _PINS, v1alpha1_pin
+    ), v1alpha2_fields
 
 
 def _to_v1alpha2(item: Json) -> Json:
+    """Convert a job to v1alpha2, and restore the spec fields that `_to_v1alpha1` carried along."""
     annotations = _annotations(item)
     spec = item.get("spec")
     status = item.get("status")
     new: Json = {**item, "apiVersion": V1ALPHA2}
-    spare = None
+    fields_in_status = None
     if isinstance(status, dict):
-        own = {key: value for key, value in status.items() if key != SPARE}
-        spare = status.get(SPARE)
-        new["status"] = to_v1alpha2(own, _job(item))
-        if spare is not None and not own:
+        real_status = {key: value for key, value in status.items() if key != SPARE}
+        fields_in_status = status.get(SPARE)
+        new["status"] = to_v1alpha2(real_status, _job(item))
+        # The job had no status: `_to_v1alpha1` created one only to carry the spec fields.
+        if fields_in_status is not None and not real_status:
             del new["status"]
-    keep = None
+    v1alpha1_fields = None
     if isinstance(spec, dict):
-        new["spec"], keep = _restore_spec(spec, _only_v1alpha2(annotations.get(ONLY_V1ALPHA2), spare))
-    if not _annotate(new, annotations, ONLY_V1ALPHA1, keep):
+        new["spec"], v1alpha1_fields = _restore_spec(
+            spec, _only_v1alpha2(annotations.get(ONLY_V1ALPHA2), fields_in_status)
+        )
+    if not _annotate(new, annotations, ONLY_V1ALPHA1, v1alpha1_fields):
         raise RejectedError(
             "the annotations leave no room for the v1alpha1 form of spec.imageDigestGatter; shorten them"
         )
     return new
 
 
-def _restore_spec(spec: Json, only: Json) -> tuple[Json, Json | None]:
-    """Return the v1alpha2 spec with the fields in `only` restored, and the part that only v1alpha1 can express."""
-    pin = spec.get(_PINS, _MISSING)
-    pins = _restore_pins(pin)
-    if _PINS in only and _project_pins(only[_PINS]) == pin:
-        pins = only[_PINS]
+def _restore_spec(spec: Json, v1alpha2_fields: Json) -> tuple[Json, Json | None]:
+    """Convert a v1alpha1 spec to v1alpha2, and add the `v1alpha2_fields` that were carried along with it.
+
+    Also return the content of the `ONLY_V1ALPHA1` annotation. That is the v1alpha1 digest pin if converting back
+    would change it, and otherwise None.
+    """
+    v1alpha1_pin = spec.get(_PINS, _MISSING)
+    v1alpha2_pins = _restore_pins(v1alpha1_pin)
+    # The carried digests apply only if the client has not edited the v1alpha1 pin that was derived from them.
+    if _PINS in v1alpha2_fields and _project_pins(v1alpha2_fields[_PINS]) == v1alpha1_pin:
+        v1alpha2_pins = v1alpha2_fields[_PINS]
     shared = {key: value for key, value in spec.items() if key not in _CARRIED}
-    beyond = {key: value for key, value in only.items() if key != _PINS}
-    return {**_with(shared, _PINS, pins), **beyond}, None if _project_pins(pins) == pin else {_PINS: pin}
+    restored = {key: value for key, value in v1alpha2_fields.items() if key != _PINS}
+    return {**_with(shared, _PINS, v1alpha2_pins), **restored}, None if _project_pins(
+        v1alpha2_pins
+    ) == v1alpha1_pin else {_PINS: v1alpha1_pin}
 
 
 # ---- digest pins ----------------------------------------------------------------------------------------------------
@@ -203,16 +223,24 @@ def _annotations(item: Json) -> dict[str, Any]:
     return annotations if isinstance(annotations, dict) else {}
 
 
-def _annotate(new: Json, annotations: dict[str, Any], key: str, keep: Json | None) -> bool:
-    """Replace both conversion annotations with `keep` under `key`. Return False if it does not fit."""
-    rest = {name: value for name, value in annotations.items() if name not in (ONLY_V1ALPHA1, ONLY_V1ALPHA2)}
-    combined = rest if keep is None else {**rest, key: msgspec.json.encode(keep, order="sorted").decode()}
-    fits = keep is None or _size(combined) <= MAX_ANNOTATIONS_SIZE
-    wanted = combined if fits else rest
-    if wanted != annotations:
+def _annotate(new: Json, annotations: dict[str, Any], key: str, carried: Json | None) -> bool:
+    """Set the annotations of the converted object `new`, in place. Return whether `carried` fits into them.
+
+    The object gets `annotations` without the two conversion annotations. `carried` is added as JSON under `key`,
+    unless it is None or would exceed Kubernetes' size limit.
+    """
+    unrelated = {name: value for name, value in annotations.items() if name not in (ONLY_V1ALPHA1, ONLY_V1ALPHA2)}
+    with_carried = (
+        unrelated if carried is None else {**unrelated, key: msgspec.json.encode(carried, order="sorted").decode()}
+    )
+    fits = carried is None or _size(with_carried) <= MAX_ANNOTATIONS_SIZE
+    new_annotations = with_carried if fits else unrelated
+    if new_annotations != annotations:
         meta = new.get("metadata")
-        plain = {name: value for name, value in meta.items() if name != "annotations"} if isinstance(meta, dict) else {}
-        new["metadata"] = {**plain, "annotations": wanted} if wanted else plain
+        other_metadata = (
+            {name: value for name, value in meta.items() if name != "annotations"} if isinstance(meta, dict) else {}
+        )
+        new["metadata"] = {**other_metadata, "annotations": new_annotations} if new_annotations else other_metadata
     return fits
 
 

@@ -86,22 +86,25 @@ _OF_PHASE = {"Successful": SUCCESS, "Failure": ""}
 
 
 def apply_entry(told: Any, below: Any, job: Job) -> Any:
-    """Apply the v1alpha1 entry `told` on top of the v1alpha2 entry `below`, which may be None."""
+    """Return the v1alpha2 entry that results when a client writes the v1alpha1 entry `told`.
+
+    `below` is the node's existing v1alpha2 entry, or None. Whatever the client has not changed keeps its value.
+    """
     if not isinstance(told, dict):
         return told
     if not isinstance(below, dict):
         below = None
-    was = project_entry(below, job) if below is not None else {}
-    if below is not None and was == told:
+    old_view = project_entry(below, job) if below is not None else {}
+    if below is not None and old_view == told:
         return below
     new: Json = dict(below or {})
     if "nodeName" in told:
         new["nodeName"] = told["nodeName"]
     history = _history_of(told)
-    before = _history_of(was)
-    if below is None or _state_and_result(told, history) != _state_and_result(was, before):
+    old_history = _history_of(old_view)
+    if below is None or _state_and_result(told, history) != _state_and_result(old_view, old_history):
         _set_phase(new, _state_and_result(told, history))
-    _copy_changed_fields(new, history, before)
+    _copy_changed_fields(new, history, old_history)
     return new
 
 
@@ -118,6 +121,7 @@ def _state_and_result(entry: Json, history: Json) -> tuple[Any, Any]:
 
 
 def _set_phase(new: Json, state_and_result: tuple[Any, Any]) -> None:
+    """Set the phase and the reason code of the v1alpha2 entry `new` from a v1alpha1 state and result."""
     state, result = state_and_result
     if isinstance(result, str) and result in _OUTCOMES:
         phase, code = _OUTCOMES[result]

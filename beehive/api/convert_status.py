@@ -43,6 +43,7 @@ class SplitStatus(NamedTuple):
 def to_v1alpha1(status: Json, job: Job) -> Json:
     """Convert a v1alpha2 status to v1alpha1."""
     view = _view(status, job)
+    # The preserved field is needed only if converting back would lose something.
     if to_v1alpha2(view, job, scout=status) == status:
         return view
     return {**view, IN_V1ALPHA1: status}
@@ -55,6 +56,7 @@ def to_v1alpha2(status: Json, job: Job, scout: Json | None = None) -> Json:
     already differ, the conversion is skipped and {} is returned.
     """
     own, kept = _split(status, IN_V1ALPHA1)
+    # If the client has changed nothing, the preserved v1alpha2 status is the exact result.
     if kept is not None and _view(kept, job) == own:
         return kept
     below = _split(kept or {}, IN_V1ALPHA2).own
@@ -66,7 +68,10 @@ def to_v1alpha2(status: Json, job: Job, scout: Json | None = None) -> Json:
 
 
 def _first_entries_match(own: Json, scout: Json, job: Job) -> bool:
-    """Return whether the first entries match. That decides almost every job without converting up to 5,000 entries."""
+    """Return whether the first node entry of the v1alpha1 status `own` converts to the first entry of `scout`.
+
+    Return True if either has no entries. For almost every job, this saves converting up to 5,000 entries.
+    """
     entries = _entries(own)
     expected = scout.get("nodeStatus")
     if not entries or not isinstance(expected, list) or not expected:
@@ -81,10 +86,12 @@ def _view(status: Json, job: Job) -> Json:
     if kept is None:
         return plain
     written = _with_derived(kept, plain)
+    # What a v1alpha1 client wrote is shown only until the controller has changed the status.
     return written if apply_status(written, own, job) == own else plain
 
 
 def _split(status: Json, name: str) -> SplitStatus:
+    """Separate the preserved field called `name` from the status's own fields."""
     kept = status.get(name)
     if not isinstance(kept, dict):
         return SplitStatus(status, None)
@@ -134,6 +141,7 @@ def _entries(status: Json) -> list[Any] | None:
 
 
 def _apply_entries(entries: list[Any], below: Any, job: Job) -> list[Any]:
+    """Apply each v1alpha1 entry on top of the same node's entry in the v1alpha2 list `below`."""
     old = below if isinstance(below, list) else []
     if len(old) == len(entries) and all(
         _name(entry) == _name(old_entry) for entry, old_entry in zip(entries, old, strict=True)
@@ -143,21 +151,38 @@ def _apply_entries(entries: list[Any], below: Any, job: Job) -> list[Any]:
     return [apply_entry(entry, by_name.get(_name(entry)), job) for entry in entries]
 
 
-def _without_derived(own: Json, plain: Json) -> Json:
-    """Replace each entry that equals its derived form with null, so that one odd entry cannot double a large job."""
+def _without_derived(own: Json, derived: Json) -> Json:
+    """Return the client's status with null for each node entry that equals the one in `derived`.
+
+    `derived` is the v1alpha1 status that can be computed from v1alpha2. Only the entries that differ from it are
+    stored, so that one unusual entry cannot double the size of a large job.
+    """
     entries = own.get("status")
-    same = plain.get("status")
-    if not isinstance(entries, list) or not isinstance(same, list) or len(entries) != len(same):
+    derived_entries = derived.get("status")
+    if not isinstance(entries, list) or not isinstance(derived_entries, list) or len(entries) != len(derived_entries):
         return own
-    return {**own, "status": [None if a == b else a for a, b in zip(entries, same, strict=True)]}
+    return {
+        **own,
+        "status": [
+            None if entry == derived_entry else entry
+            for entry, derived_entry in zip(entries, derived_entries, strict=True)
+        ],
+    }
 
 
-def _with_derived(kept: Json, plain: Json) -> Json:
+def _with_derived(kept: Json, derived: Json) -> Json:
+    """Reverse `_without_derived`: replace each null node entry with the one in `derived`."""
     entries = kept.get("status")
-    same = plain.get("status")
-    if not isinstance(entries, list) or not isinstance(same, list) or len(entries) != len(same):
+    derived_entries = derived.get("status")
+    if not isinstance(entries, list) or not isinstance(derived_entries, list) or len(entries) != len(derived_entries):
         return kept
-    return {**kept, "status": [b if a is None else a for a, b in zip(entries, same, strict=True)]}
+    return {
+        **kept,
+        "status": [
+            derived_entry if entry is None else entry
+            for entry, derived_entry in zip(entries, derived_entries, strict=True)
+        ],
+    }
 
 
 def _name(entry: Any) -> str:

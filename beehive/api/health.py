@@ -42,21 +42,29 @@ def health_of(node: Node, target: str | None, reported: str = "") -> Health | No
 
 
 def may_be_unhealthy(node: Node, reported: str = "") -> bool:
-    """Return whether `health_of` may be other than healthy for any target. This decodes nothing."""
+    """Return whether `health_of` may be other than healthy for any target.
+
+    This is a cheap filter for large fleets: it searches the inventory's JSON text instead of decoding it.
+    """
     text = reported or (node.metadata.annotations or {}).get(INVENTORY, "")
-    observed = text.count('"health":')
-    return observed > 0 and (observed != text.count(f'"state":"{HEALTHY}"') or (not reported and _is_absent(node)))
+    # Each target that reports its health has one "health" key. All are healthy if as many states say so.
+    health_count = text.count('"health":')
+    return health_count > 0 and (
+        health_count != text.count(f'"state":"{HEALTHY}"') or (not reported and _is_absent(node))
+    )
 
 
 def _is_absent(node: Node) -> bool:
+    """Return whether the Node says that its agent is disconnected. A Node without the condition does not."""
     connection = connection_of(node)
     return connection is not None and connection.status != "True"
 
 
 def without_answers(reported: str) -> str:
-    """Return the inventory without the two timestamps that change with each answer to a health request.
+    """Return the encoded inventory with `asked_at` and `steady_since` of every target set to 0.
 
-    The Node stores this form, so that an answer that reports no change causes no write.
+    These timestamps change whenever the agent answers a health request. The Node stores the inventory without them,
+    so that it is written only when something else has changed.
     """
     inventory = parsed(reported) if '"askedAt"' in reported else None
     if inventory is None:

@@ -55,6 +55,7 @@ def _changed(old: Struct | None, new: Struct | None) -> list[str]:
 
 
 def _plain(value: object) -> object:
+    """Return None for an empty tuple, False and empty digests, so that they compare equal to an omitted field."""
     if isinstance(value, tuple | bool):
         return value or None
     if isinstance(value, ImageDigests):

@@ -211,7 +211,7 @@ def history_of(node: Node, name: str | None) -> list[tuple[str, str]]:
 def is_disruptive(node: Node, name: str | None) -> bool:
     """Return whether upgrading this target may affect the node's Pods or its etcd member.
 
-    The agent's does not, unless it reboots the host.
+    That is true of every target except Beehive's agent, and of the agent too if its upgrade may reboot the host.
     """
     target = target_of(node, name)
     return not (target and target.agent and not target.reboots)

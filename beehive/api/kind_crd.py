@@ -74,6 +74,7 @@ def kind_crd(kind: JobKind) -> dict[str, Any]:
 
 def kind_schema(kind: JobKind) -> Schema:
     """Return the structural schema of a whole job of this kind."""
+    # A property whose schema is None is removed when the schemas are merged.
     removed: dict[type[Struct], Schema] = {}
     for struct, names in _OF_UPGRADES.items():
         unused = [name for name in names if name not in kind.entry_fields]
@@ -101,6 +102,7 @@ def _action(kind: JobKind) -> Schema:
 
 
 def _spec(kind: JobKind, converter: Converter) -> Schema:
+    """Return the schema of the kind's spec: its own fields and those that it shares with NodeUpgradeJob."""
     assert kind.work is not None
     own = converter.struct(kind.work)
     upgrade = converter.struct(NodeUpgradeJobSpec)["properties"]
@@ -118,6 +120,7 @@ def _spec(kind: JobKind, converter: Converter) -> Schema:
 
 
 def _object(fields: Mapping[str, Schema], rules: list[Schema], required: list[str]) -> Schema:
+    """Return the schema of an object with these fields and rules. Fields outside `MUTABLE` cannot change."""
     fixed = [immutable(name) for name in fields if name not in MUTABLE]
     return {
         "type": "object",

@@ -227,6 +227,7 @@ def decode_job(kind: JobKind, raw: bytes | Raw) -> NodeUpgradeJob:
     try:
         status = _STATUS.decode(item.status)
     except msgspec.ValidationError:
+        # A status that was written through v1alpha1 may have no phase yet.
         status = msgspec.convert(with_phase(msgspec.json.decode(item.status, type=Json)), JobStatus)
     spec = decode_spec(kind, item.spec or {})
     return NodeUpgradeJob(
@@ -244,6 +245,7 @@ def decode_spec(kind: JobKind, spec: Json) -> NodeUpgradeJobSpec:
         return msgspec.convert(spec, NodeUpgradeJobSpec)
     if kind.template:
         nested = msgspec.convert(spec.get(kind.template) or {}, Json)
+        # Flatten the spec. The `CONTROL` fields count only at the top level, and all others only in the template.
         spec = {key: (spec if key in CONTROL else nested).get(key) for key in (*spec, *nested)}
     given = {**kind.defaults, **{key: value for key, value in spec.items() if value is not None}}
     shared = {key: value for key, value in given.items() if key in kind.shared}

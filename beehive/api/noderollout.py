@@ -459,6 +459,7 @@ def wanted_version(rollout: NodeRollout) -> str:
         return template.version
     if same(releases.start, template.version):
         return releases.version
+    # The template's version has been edited. A rollout that follows releases does not go back to an older one.
     is_ahead = rollout.spec.follow is not None and is_later(releases.version, template.version)
     return releases.version if is_ahead else template.version
 
@@ -528,7 +529,10 @@ def promotion_value(status: RolloutStatus, stage: str) -> str:
 
 
 def is_promoted(rollout: NodeRollout, status: RolloutStatus, stage: str) -> bool:
-    """Return whether a promotion of the current attempt covers the stage. With `ALL_STAGES`, whether it is full."""
+    """Return whether an operator has promoted the stage, or all stages, in the current attempt.
+
+    Pass `ALL_STAGES` as `stage` to ask only about a promotion of all stages.
+    """
     return any(is_requested(rollout, status, PROMOTE, f"/{name}") for name in (stage, ALL_STAGES))
 
 
@@ -540,4 +544,5 @@ def promoter(rollout: NodeRollout) -> str:
 
 
 def _names_revision(value: str | None, status: RolloutStatus) -> bool:
+    """Return whether `value` is the revision's current hash or one of its earlier hashes."""
     return value == status.revision_hash or value in (status.earlier_hashes or ())

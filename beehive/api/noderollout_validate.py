@@ -60,7 +60,10 @@ def unlimited_stages(spec: NodeRolloutSpec) -> list[str]:
 
 
 def stored_problems(name: str, spec: NodeRolloutSpec) -> list[str]:
-    """Return the errors with which a stored rollout cannot even be undone."""
+    """Return the errors that make a stored rollout unusable, even for an undo.
+
+    These are all errors except those of `unlimited_stages`, which earlier releases accepted.
+    """
     errors = [*_selector("spec.selector", spec.selector), *_template(spec.template), *_stages(spec.stages or ())]
     errors += _releases(spec)
     if len(name) > MAX_NAME_LENGTH:
@@ -105,6 +108,7 @@ def _template(template: NodeUpgradeJobSpec) -> Iterator[str]:
 
 
 def _releases(spec: NodeRolloutSpec) -> Iterator[str]:
+    """Yield the errors in `spec.follow` and `spec.via`."""
     template = spec.template
     if spec.follow:
         yield from _follow(spec.follow)
@@ -135,12 +139,14 @@ def _follow(follow: Follow) -> Iterator[str]:
 
 
 def _in_template(problem: str, template: NodeUpgradeJobSpec) -> str:
+    """Reword a validation error of a job's spec so that it names the field in the rollout's template."""
     if field := kubeedge_problems(template).get(problem):
         return f'spec.template.{field}: "{printable(getattr(template, field))}" {_ADVICE[field]}'
     return f"spec.template.{problem.removeprefix('spec.')}"
 
 
 def _selector(field: str, selector: LabelSelector) -> Iterator[str]:
+    """Yield the errors of a label selector, by validating an otherwise valid job that has it."""
     for problem in problems(NodeUpgradeJobSpec(version=_EXAMPLE_VERSION, label_selector=selector)):
         yield field + problem.removeprefix("spec.labelSelector")
 
@@ -173,12 +179,17 @@ def _name(field: str, name: str, example: str) -> Iterator[str]:
 
 
 def _last(field: str, stage: Stage) -> Iterator[str]:
+    """Yield an error if the last stage is limited, because it must take all remaining nodes."""
     if stage.selector is not None or (stage.size is not None and percentage(stage.size) != 100):
         limit = "size" if stage.selector is None else "selector"
         yield f"{field}.{limit}: the last stage takes the rest; remove this field, or add one like {{name: rest}}"
 
 
 def _scope(field: str, stage: Stage, reached: Decimal) -> Iterator[str]:
+    """Yield the errors in the selector and the size of a stage before the last.
+
+    `reached` is the highest percentage among the earlier stages.
+    """
     size = stage.size
     share = percentage(stage.size)
     if stage.selector is not None:
@@ -197,6 +208,7 @@ def _scope(field: str, stage: Stage, reached: Decimal) -> Iterator[str]:
 
 
 def _gates(field: str, stage: Stage) -> Iterator[str]:
+    """Yield the errors in what a stage must pass: its soak, its approval and its checks."""
     if not 0 <= stage.soak_seconds <= limits.MAX_SECONDS:
         yield range_problem(f"{field}.soakSeconds", stage.soak_seconds, 0, limits.MAX_SECONDS)
     if stage.approval not in APPROVALS:

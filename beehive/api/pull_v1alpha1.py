@@ -30,6 +30,7 @@ def with_phase(status: Json) -> Json:
 
 
 def _entry(item: Json) -> Json:
+    """Convert a node's v1alpha1 status item in a finished job to a v1alpha2 entry."""
     node = item.get("nodeStatus") or {}
     images = [
         {
@@ -59,6 +60,7 @@ def with_state(status: Json) -> Json:
 
 
 def _item(entry: Json) -> Json:
+    """Convert a node's v1alpha2 entry to a v1alpha1 status item."""
     phase = entry.get("phase")
     running = _PULLING if entry.get("actionFlow") else _CHECKING
     state = {PENDING: INIT, IN_PROGRESS: running, SUCCESSFUL: SUCCESSFUL}.get(phase or "", _FAILED)
@@ -78,5 +80,6 @@ def _item(entry: Json) -> Json:
 
 
 def _progress(state: str, time: str) -> Json:
+    """Return v1alpha1's progress fields: the state, and the event and action that lead to it."""
     event = {INIT: INIT, _CHECKING: INIT, _PULLING: CHECK}.get(state, "Pull")
     return {"state": state, "event": event, "action": _ACTIONS.get(state, "Success"), "time": time}

@@ -16,6 +16,7 @@ def json_size(value: object) -> int:
     """Return a value's stored JSON size. Go escapes `<`, `>`, `&`, U+2028 and U+2029 with six bytes each."""
     text = msgspec.json.encode(value)
     separators = 0 if text.isascii() else text.count("\u2028".encode()) + text.count("\u2029".encode())
+    # Each of `<>&` grows from one byte to six, and each separator from three bytes to six.
     return 6 * len(text) - 5 * len(text.translate(None, b"<>&")) + 3 * separators
 
 

@@ -77,11 +77,16 @@ def is_newer(one: str, other: str) -> bool:
 
 
 def pre_release_rank(version: str) -> tuple[bool, list[tuple[bool, int, str]]] | None:
-    """Return the key that orders the pre-releases and the release of one patch version, or None for a vendor's."""
+    """Return the sort key that orders the pre-releases and the final release of one patch version.
+
+    The key's first item is True for the final release. Return None for a vendor's suffix such as `-acme.5`, which
+    has no order.
+    """
     match = _STANDARD_SUFFIX.fullmatch(_ALL_NUMBERS.sub("", canonical(version), count=1))
     if not match:
         return None
     parts = match[1].split(".") if match[1] else []
+    # As in semantic versioning, numeric identifiers sort by value, and before all others.
     return not parts, [(False, int(part), "") if part.isdigit() else (True, 0, part) for part in parts]
 
 

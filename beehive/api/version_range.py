@@ -73,6 +73,7 @@ def is_in_range(version: str, bounds: tuple[Bound, ...]) -> bool:
 def _meets(version: str, bound: Bound) -> bool:
     if bound.comparison == "<" and not _is_pre_release(bound.version) and distribution_of(bound.version) is None:
         return release_order(version)[0] < release_order(bound.version)[0]  # `<3.0.0` also excludes 3.0.0-rc1.
+    # A build number such as `+k3s2` counts only if the bound has one too.
     compared = version if distribution_of(bound.version) else _BUILD.sub("", canonical(version))
     return _COMPARISONS[bound.comparison](release_order(compared), release_order(bound.version))
 

@@ -64,18 +64,18 @@ def selector_warnings(spec: NodeUpgradeJobSpec, nodes: Mapping[str, Node] | None
     if selector is None:
         return
     names = matched(spec, nodes or {})
-    others = [name for name in names if nodes and not is_candidate(spec, nodes[name])]
-    edge_nodes = sum(is_candidate(spec, node) for node in (nodes or {}).values())
+    left_out = [name for name in names if nodes and not is_candidate(spec, nodes[name])]
+    candidate_count = sum(is_candidate(spec, node) for node in (nodes or {}).values())
     every = f"every edge node and every node with target {spec.target}" if spec.target else "every edge node"
     every = every if kind_of(spec).needs_target else "every edge node and every node with an agent"
     lacking = f"target {spec.target} or the label" if spec.target else "the label"
     if not selector.match_labels and not selector.match_expressions:
-        count = "" if nodes is None else f" ({edge_nodes:,} now)"
+        count = "" if nodes is None else f" ({candidate_count:,} now)"
         yield f"spec.labelSelector: it is empty, so it selects {every}{count}"
-    elif len(names) - len(others) == edge_nodes > 1:
-        yield f"spec.labelSelector: it selects {every} ({edge_nodes:,} now)"
-    if others:
-        yield f"spec.labelSelector: {listed(others)} matched but left out, without {lacking} {EDGE_LABEL}"
+    elif len(names) - len(left_out) == candidate_count > 1:
+        yield f"spec.labelSelector: it selects {every} ({candidate_count:,} now)"
+    if left_out:
+        yield f"spec.labelSelector: {listed(left_out)} matched but left out, without {lacking} {EDGE_LABEL}"
 
 
 def host_warnings(spec: NodeUpgradeJobSpec, nodes: Mapping[str, Node]) -> Iterator[str]:

@@ -46,13 +46,15 @@ def window_state(windows: tuple[Window, ...] | None, labels: Mapping[str, str] |
 
 
 @lru_cache(maxsize=1024)  # windows change on whole minutes, and a fleet has few zones
-def _state(windows: tuple[Window, ...], values: tuple[str | None, ...], now: int) -> WindowState:
-    zoned = [(window, _zone(window, value)) for window, value in zip(windows, values, strict=True)]
+def _state(windows: tuple[Window, ...], label_values: tuple[str | None, ...], now: int) -> WindowState:
+    """Return the state of the windows at `now`. `label_values` has the node's time zone label for each window."""
+    zoned = [(window, _zone(window, value)) for window, value in zip(windows, label_values, strict=True)]
     usable = [(window, ZoneInfo(name)) for window, name in zoned if name in zone_names()]
     if not usable:
         label = windows[0].time_zone_label
-        complaint = "is missing" if values[0] is None else "does not name a time zone"
+        complaint = "is missing" if label_values[0] is None else "does not name a time zone"
         return WindowState(False, math.inf, f"its label {label} {complaint}; set it to a zone such as Europe.Berlin")
+    # Follow periods that overlap or touch, up to the first moment at which no window is open.
     moment: float = now
     while moment < now + _MAX_OPEN_SECONDS:
         periods = [next(_periods(window, zone, moment), (math.inf, math.inf)) for window, zone in usable]
@@ -79,6 +81,7 @@ def _periods(window: Window, zone: ZoneInfo, now: float) -> Iterator[tuple[float
             continue
         start = _moment(day, window.start, zone)
         end = _moment(day + _DAY if window.end < window.start else day, window.end, zone)
+        # A period is empty if daylight saving skips all of it.
         if start < end > now:
             yield start, end
 
@@ -89,5 +92,6 @@ def _moment(day: date, clock: str, zone: ZoneInfo) -> float:
     before_change, after_change = (int(local.replace(tzinfo=zone, fold=fold).timestamp()) for fold in (0, 1))
     if before_change <= after_change:
         return before_change
+    # Daylight saving skips this local time, so search for the second at which the clock jumps.
     gap = range(after_change, before_change + 1)
     return gap[bisect.bisect_left(gap, local, key=lambda at: datetime.fromtimestamp(at, zone).replace(tzinfo=None))]

@@ -93,5 +93,6 @@ def summary_of(spec: NodeUpgradeJobSpec) -> str:
     return spec.work.summary() if isinstance(spec, TaskJobSpec) else spec.version
 
 
-def _first(names: tuple[str, ...], none: str) -> str:
-    return some(names, str, 1) if names else none
+def _first(names: tuple[str, ...], if_empty: str) -> str:
+    """Return the first name and how many more there are, or the text `if_empty` if there are no names."""
+    return some(names, str, 1) if names else if_empty

@@ -28,6 +28,7 @@ class HealthRequests:
             self._sweep(request.sent_at)
             last = self._sent.setdefault(node, {}).get(request.uid)
             interval = ANSWER_INTERVAL if request.needs_answer else RENEWAL_INTERVAL
+            # A recent request makes this one unnecessary, unless only this one needs an answer.
             if last and last.needs_answer >= request.needs_answer and 0 <= request.sent_at - last.sent_at < interval:
                 continue
             self._sent[node][request.uid] = request
@@ -38,6 +39,7 @@ class HealthRequests:
         self._sent.pop(node, None)
 
     def _sweep(self, now: float) -> None:
+        """Forget all requests every `WATCH_MARGIN` seconds, so that those of finished jobs do not pile up."""
         if abs(now - self._swept_at) > WATCH_MARGIN:
             self._sent = {}
             self._swept_at = now

@@ -33,7 +33,11 @@ class LeaderLoop:
         self._is_due.set()
 
     async def run(self, endpoint: Endpoint, handle: Callable[[Message], bool]) -> None:
-        """Serve until the inbox is closed. `handle` gets each other event, and returns whether it needs a call."""
+        """Run until the inbox is closed.
+
+        `handle` receives every event except `LeadershipChanged` and those that already make the caches out of date.
+        It returns whether the event makes it necessary to reconcile.
+        """
         async with anyio.create_task_group() as group:
             group.start_soon(self._work)
             endpoint.ready()
@@ -49,6 +53,7 @@ class LeaderLoop:
             group.cancel_scope.cancel()
 
     async def _work(self) -> None:
+        """Call `reconcile` whenever the loop is woken or the period has passed, as long as this process leads."""
         while True:
             with anyio.move_on_after(self._period):
                 await self._is_due.wait()

@@ -169,12 +169,14 @@ def is_legacy(message: TaskReport | StartTask) -> bool:
 
 
 def _other(frame: Frame, header: Header, route: Route) -> Read[Any]:
+    """Wrap a frame that holds no task message."""
     return Read(
         header.msg_id[:MAX_ECHOED], header.parent_msg_id or "", "", Other(route.operation, route.resource, frame)
     )
 
 
 def _own(part: Raw | UnsetType, decoder: "msgspec.json.Decoder[Any]") -> Any:
+    """Decode the `beehive` part of a frame. Raise RejectedError if it is missing or invalid."""
     if isinstance(part, UnsetType):
         raise RejectedError("a Beehive message lacks its `beehive` part")
     return decoded(part, decoder, "the `beehive` part of a message")

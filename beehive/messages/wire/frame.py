@@ -109,6 +109,8 @@ def decoded(data: bytes | Raw, decoder: "msgspec.json.Decoder[B]", what: str) ->
     try:
         return decoder.decode(data)
     except (msgspec.MsgspecError, ValueError, RecursionError) as error:
+        # The text continues our sentence, so its first letter is lowered below, unless it begins an acronym like
+        # JSON.
         text = str(error) or "malformed"
         raise RejectedError(
             f"{what} cannot be read: {text if text[1:2].isupper() else text[:1].lower() + text[1:]}"

@@ -60,7 +60,7 @@ def upgrade_result(body: bytes, now: float) -> Post:
     if posted.status not in _RESULTS_BY_STATUS:
         raise RejectedError(f"the Status {posted.status[:60]!r} is not one of {', '.join(_RESULTS_BY_STATUS)}")
     uid, attempt = _attempt(posted.history_id)
-    code, actions, runs = _RESULTS_BY_STATUS[posted.status]
+    code, actions, running_version_field = _RESULTS_BY_STATUS[posted.status]
     return Post(
         posted.node_name,
         TaskReport(
@@ -69,12 +69,12 @@ def upgrade_result(body: bytes, now: float) -> Post:
             attempt=attempt,
             revision=0,
             action=actions[-1][0],
-            results=tuple(_result(action, good, posted.reason, rfc3339(now)) for action, good in actions),
+            results=tuple(_result(action, succeeded, posted.reason, rfc3339(now)) for action, succeeded in actions),
             final=True,
             code=code,
             reason=posted.reason,
             from_version=posted.from_version,
-            to_version=getattr(posted, runs) if runs else "",
+            to_version=getattr(posted, running_version_field) if running_version_field else "",
         ),
     )
 
@@ -121,12 +121,13 @@ def _name(job: str, where: str) -> str:
 
 
 def _attempt(history: str) -> tuple[str, int]:
+    """Return the job's UID and the attempt in a HistoryID, or the legacy values if KubeEdge's keadm wrote it."""
     own = _OWN_HISTORY.fullmatch(history)
     return (own["uid"], int(own["attempt"])) if own else (LEGACY_UID, LEGACY_ATTEMPT)
 
 
-def _result(action: str, good: bool, reason: str, time: str) -> ActionResult:
-    return ActionResult(action=action, status=str(good), reason="" if good else reason, time=time)
+def _result(action: str, succeeded: bool, reason: str, time: str) -> ActionResult:
+    return ActionResult(action=action, status=str(succeeded), reason="" if succeeded else reason, time=time)
 
 
 _RESULTS_BY_STATUS: dict[str, tuple[str, tuple[tuple[str, bool], ...], str]] = {

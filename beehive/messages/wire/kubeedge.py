@@ -150,8 +150,11 @@ def legacy_results(report: TaskReport) -> tuple[ActionResult, ...]:
     busy one, because CloudCore never sends the task again.
     """
     last = report.results[-1] if report.results else None
-    ended = last is not None and CODES.get(last.action, _GOES_ON)[last.status == "True"] is not None
-    if report.code != BUSY and (ended or not report.final):
+    # `CODES`, at the end of this file, has a pair for each action: the reason code after a failure, and that after a
+    # success. None in the pair means that KubeEdge's flow continues after such a result.
+    ends_flow = last is not None and CODES.get(last.action, _GOES_ON)[last.status == "True"] is not None
+    # Nothing is appended if the last result already ends the flow, or if the attempt is still running.
+    if report.code != BUSY and (ends_flow or not report.final):
         return report.results
     succeeded = report.code in ("", ALREADY_AT_VERSION)
     action = UPGRADE if succeeded else CHECK
@@ -164,6 +167,7 @@ def legacy_report(content: Raw, task: Task) -> TaskReport:
     status = decoded(content, _STATUS, "the report of a node")
     if status.action not in CODES:
         raise RejectedError(f"a report names the action {status.action[:40]!r}, which is not an upgrade action")
+    # The code is None if KubeEdge's flow continues after this result.
     code = CODES[status.action][status.succ]
     before, _, after = status.extend.partition(",")
     result = ActionResult(action=status.action, status=str(status.succ), reason=status.reason, time=status.finish_time)
