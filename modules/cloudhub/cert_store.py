@@ -53,8 +53,9 @@ class CertStore:
         return hashlib.sha256(self.authority.ca.certificate).hexdigest() if self.authority else ""
 
     def holder(self, certificate: Mapping[str, Any]) -> Holder:
-        """Identify the holder of a TLS-verified certificate. Raise RejectedError if it is invalid, expired or
-        revoked.
+        """Return the node and the validity period of a certificate that TLS has verified.
+
+        Raise RejectedError if the certificate is not a node's, has expired or is revoked.
         """
         holder = Holder(identity.node_of(certificate), *identity.lifetime_of(certificate))
         if self._environment.now() > holder.ends:

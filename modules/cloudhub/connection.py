@@ -66,14 +66,14 @@ _SINCE_DATA = 52
 
 def _silence(transport: asyncio.BaseTransport) -> float:
     """Return the seconds since the kernel last received any data on the socket, or infinity if it is closed."""
-    link = transport.get_extra_info("socket")
+    tcp_socket = transport.get_extra_info("socket")
     try:
-        about = link.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, _SINCE_DATA + 4) if link else b""
+        tcp_info = tcp_socket.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, _SINCE_DATA + 4) if tcp_socket else b""
     except OSError:
-        about = b""
-    if not about:
+        tcp_info = b""
+    if not tcp_info:
         return math.inf
-    return int.from_bytes(about[_SINCE_DATA:], sys.byteorder) / 1000
+    return int.from_bytes(tcp_info[_SINCE_DATA:], sys.byteorder) / 1000
 
 
 class NodeConnection(WSListener):
@@ -103,6 +103,7 @@ class NodeConnection(WSListener):
     def __init__(self, registry: Registry, request: WSUpgradeRequest) -> None:
         super().__init__()
         headers = request.headers
+        # The node name that the peer states. It is checked against the certificate before the peer is admitted.
         self.claims = headers.get("node_id", "")
         self.legacy = headers.get(wire.PROTOCOL_HEADER) != wire.PROTOCOL
         announced = headers.get(wire.FEATURES_HEADER, "").split(",")
@@ -123,6 +124,7 @@ class NodeConnection(WSListener):
         self.received_at = self._clock()
         self.unread_since = 0.0
         """When the node stopped reading what the hub writes, or 0.0 while it keeps up."""
+        # The number of invalid frames, which is limited by `MAX_INVALID_FRAMES`.
         self.refused = 0
         self._registry = registry
         self._transport: WSTransport | None = None
@@ -261,7 +263,7 @@ class NodeConnection(WSListener):
         self._resume_reading()
 
     def refill(self, messages: float, limit: float) -> None:
-        """Add `messages` to the allowance, up to `most`, and resume reading if the node was throttled."""
+        """Add `messages` to the allowance, up to `limit`, and resume reading if the node was throttled."""
         self.allowance = min(limit, self.allowance + messages)
         if self._throttled and self.allowance > 0:
             self._throttled = False
@@ -281,6 +283,7 @@ class NodeConnection(WSListener):
             self._read(True)
 
     def _read(self, on: bool) -> None:
+        """Resume reading from the socket if `on` is true, and pause it otherwise."""
         if self._transport is not None:
             underlying = self._transport.underlying_transport
             underlying.resume_reading() if on else underlying.pause_reading()

@@ -117,6 +117,10 @@ class Enrolment:
         return Issued(pki.sign_node(authority.ca, csr, node, self._environment.now(), self._lifetime, begins))
 
     async def _renew(self, certificate: Mapping[str, Any], node: str) -> None:
+        """Check that the caller's current certificate entitles it to a new one for `node`.
+
+        Raise RejectedError if it does not, and UnavailableError if the revocations cannot be read.
+        """
         try:
             revoked = await self._secret_store.revocations() if self.rereads_revocations else None
         except RejectedError as error:
@@ -134,9 +138,12 @@ class Enrolment:
 
         Raise RejectedError if the token is invalid, and UnavailableError if it cannot be checked for any reason.
         """
+        # A rejected token is kept here instead of being raised, because a RejectedError from `update` means that the
+        # Secret is unusable.
         rejections: list[RejectedError] = []
 
         def change(data: Mapping[str, bytes]) -> dict[str, bytes] | None:
+            """Return the Secret's data with this use of the token recorded, or None if nothing is to be written."""
             rejections.clear()
             now = self._environment.now()
             stored = tokens.read(data)
@@ -171,6 +178,7 @@ class Enrolment:
                 )
 
     def _refuse(self, status: int, who: Applicant, text: str) -> Issued:
+        """Count and log a refused request, and return its response."""
         self._counters[f"enrolment_{status}"] += 1
         peer_name = identity.subject_of(who.certificate) if who.certificate else who.address
         self._warn(

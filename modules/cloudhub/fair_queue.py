@@ -69,7 +69,11 @@ class FairQueue(Generic[T]):
         return None
 
     def _drop(self, newest: str) -> T:
-        """Drop the last item of the longest queue. In a tie, drop the new item unless a slot is free for it."""
+        """Make room by removing and returning the last item of the longest queue.
+
+        `newest` is the address whose item has just arrived. If its queue is among the longest and no slot is free for
+        it, that new item is the one removed.
+        """
         waiting = self._waiting
         capacity = self._capacity
         longest = max(map(len, waiting.values()))

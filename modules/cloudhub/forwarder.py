@@ -41,6 +41,7 @@ class Forwarder:
         return None if sent.done() else self._keep_sending(sent, message)
 
     async def _keep_sending(self, sent: Awaitable[None], message: NodeMessage) -> None:
+        """Wait until the inbox has taken the message. Send it again each time the wait times out."""
         self._counters["paused"] += 1
         while True:
             try:
@@ -54,6 +55,7 @@ class Forwarder:
                 return
 
     async def _drain(self, connection: NodeConnection, sending: Awaitable[None]) -> None:
+        """Finish the blocked send, forward the connection's backlog in order, and then resume reading."""
         backlog = self._backlogs[connection]
         try:
             await sending

@@ -115,7 +115,11 @@ class HandshakeHandler:
     def _upgrade(
         self, retirements: int, request: WSUpgradeRequest, certificate: Mapping[str, Any]
     ) -> WSUpgradeResponseWithListener:
-        """Validate an upgrade request on any path. As in KubeEdge, a connection needs the ConnectionUse header."""
+        """Validate an upgrade request on any path. As in KubeEdge, a connection needs the ConnectionUse header.
+
+        `retirements` is how often a CA had lost its trust when the TLS handshake began. If that has happened again
+        since, the certificate may have been verified against a CA that is no longer trusted.
+        """
         if request.headers.get("ConnectionUse", "") not in ("msg", "str"):
             self._registry.counters["refused_upgrade"] += 1
             return _refusal(400, "the header ConnectionUse: msg is missing")
@@ -124,6 +128,7 @@ class HandshakeHandler:
         return self._admit(NodeConnection(self._registry, request), certificate)
 
     def _admit(self, peer: NodeConnection, certificate: Mapping[str, Any]) -> WSUpgradeResponseWithListener:
+        """Accept the upgrade, unless the certificate is refused, the node is over its rate limit or the hub is full."""
         try:
             holder = self._cert_store.holder(certificate)
             identity.check_claim(holder.node, peer.claims)
@@ -139,12 +144,12 @@ class HandshakeHandler:
             return _refusal(503, "this hub has as many nodes as it can hold; connect to another")
         peer.begins = holder.begins
         peer.ends = holder.ends
-        own = {
+        response_headers = {
             wire.PROTOCOL_HEADER: wire.PROTOCOL,
             wire.FEATURES_HEADER: ",".join(self._features),
             wire.CA_HEADER: self._cert_store.generation(),
         }
-        return WSUpgradeResponseWithListener(WSUpgradeResponse.create_101_response(own), peer)
+        return WSUpgradeResponseWithListener(WSUpgradeResponse.create_101_response(response_headers), peer)
 
 
 def _refusal(status: int, why: str) -> WSUpgradeResponseWithListener:

@@ -50,6 +50,8 @@ class _Protocol(H11Protocol):
         super().connection_made(transport)
 
     def data_received(self, data: bytes) -> None:
+        # If a CA has lost its trust since the handshake, the client must connect again to have its certificate
+        # verified.
         if self._retirements == self._contexts.retirements:
             super().data_received(data)
         else:
@@ -65,6 +67,7 @@ class _Protocol(H11Protocol):
         super().connection_lost(exc)
 
     def _expire(self) -> None:
+        """Abort the connection at the end of its lifetime. If `keep_open` has extended that, set the timer again."""
         if self._ends_at > self.loop.time():
             self._deadline = self.loop.call_at(self._ends_at, self._expire)
         else:

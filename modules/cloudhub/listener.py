@@ -66,6 +66,7 @@ class Listener:
         self._socket.close()
 
     def _end(self) -> None:
+        """Close the waiting connections and cancel the running handlers."""
         for waiting in self._queue.clear():
             waiting.close()
         for task in self._busy:
@@ -90,6 +91,7 @@ class Listener:
         self._timer = self._timer or loop.call_later(_PAUSE, self._listen)
 
     def _accept(self) -> None:
+        """Accept a batch of connections. Queue each one, or close it if the port is shut or the queue is full."""
         for _ in range(_AT_ONCE):
             try:
                 connection, address = self._socket.accept()
@@ -97,31 +99,34 @@ class Listener:
                 if error.errno in _NO_ROOM:
                     self._pause()
                 break
-            out = connection if self._receive is None else self._queue.arrive(origin(address[0]), connection)
-            if out is not None:
-                out.close()
+            dropped = connection if self._receive is None else self._queue.arrive(origin(address[0]), connection)
+            if dropped is not None:
+                dropped.close()
                 self.rejected += 1
                 self.overflowed += self._receive is not None
             self._resume_reading()
 
     def _resume_reading(self) -> None:
+        """Start a handler for each waiting connection for which a slot is free."""
         receive = self._receive
-        line = self._queue
-        while receive and (first := line.next()):
-            self._fresh.add(first[1])
-            task = asyncio.get_running_loop().create_task(self._attend(receive, line, *first))
+        queue = self._queue
+        while receive and (admitted := queue.next()):
+            self._fresh.add(admitted[1])
+            task = asyncio.get_running_loop().create_task(self._attend(receive, queue, *admitted))
             self._busy.add(task)
             task.add_done_callback(self._busy.discard)
 
     async def _attend(
         self, receive: Receive, queue: FairQueue[socket.socket], address: str, accepted: socket.socket
     ) -> None:
+        """Run the handler for one connection, and then give its slot to the next one."""
         self._fresh.discard(accepted)
         accepted.setblocking(False)
         try:
             await receive(accepted, address)
         finally:
             queue.left(address)
+            # The port may have been opened again meanwhile, with a new queue.
             if queue is self._queue:
                 self._resume_reading()
 

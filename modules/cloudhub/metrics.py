@@ -134,6 +134,7 @@ def refused(counters: Mapping[str, int], full: int, shut: int = 0) -> dict[Label
 
 
 def _tls(name: str) -> str:
+    """Return the reason label for a counter of failed TLS handshakes, or an empty string for any other counter."""
     if not name.startswith("handshake_"):
         return ""
     return next((reason for part, reason in _TLS if part in name), "other")

@@ -81,11 +81,13 @@ async def _list(client: Client, selection: ObjectSelection, allowed: Collection[
 
 
 async def _find_resource(client: Client, base: str, selection: ObjectSelection) -> _Resource:
+    """Look up the resource that serves the selected kind, in the discovery document at `base`."""
     reply = await client.get(base)
     if not succeeded(reply) and reply.status != 404:
         raise UnavailableError(error_message(reply))
     resources = msgspec.json.decode(reply.body, type=_Discovery).resources if succeeded(reply) else ()
     for resource in resources:
+        # A name with a slash is a subresource, such as `pods/status`, which can have the same kind.
         if resource.kind == selection.kind and "/" not in resource.name:
             return resource
     raise RejectedError(f"the cluster has no kind {selection.kind} in {selection.api_version}")
@@ -100,6 +102,7 @@ def _selectors(selection: ObjectSelection) -> dict[str, str]:
 
 
 def _as_text(selector: LabelSelector) -> str:
+    """Return a label selector in the syntax of the query parameter `labelSelector`."""
     terms = [f"{key}={value}" for key, value in (selector.match_labels or {}).items()]
     for term in selector.match_expressions or ():
         if term.operator in ("In", "NotIn"):

@@ -51,6 +51,11 @@ class Cache(Generic[T]):
     """All objects of one kind, by name."""
 
     def __init__(self, equivalent: Callable[[T, T], bool], share: Callable[[T, T], T] | None = None) -> None:
+        """Create an empty cache.
+
+        `share` saves memory. It takes an old state and an equivalent new one, and returns the new state built from the
+        parts of the old one.
+        """
         self._share = share
         self._equivalent = equivalent
         """Returns whether two states of an object are equal in all fields that the controllers use."""
@@ -75,38 +80,45 @@ class Cache(Generic[T]):
         return entry.object if entry else None
 
     def is_restored(self, objects: Sequence[T], version: str) -> bool:
-        """Return whether this complete list shows that etcd was restored from a backup.
+        """Return whether a complete list, made at `version`, shows that etcd was restored from a backup.
 
-        Such a list is older than the previous one or, if the restore raised the revision, lacks a change that was made
-        before the list's version.
+        There are two signs. The first is that the list's version is below `floor`. A restore that also raises etcd's
+        revision hides that sign. The second is that the cache saw an object change or be deleted at or before the
+        list's version, and yet the list has that object in a state from before that change.
         """
-        number = int(version)
-        return number < self.floor or any(
-            int(resource.metadata.resource_version) < self._changed_at(resource.metadata.name) <= number
+        list_version = int(version)
+        return list_version < self.floor or any(
+            int(resource.metadata.resource_version) < self._changed_at(resource.metadata.name) <= list_version
             for resource in objects
         )
 
     def _changed_at(self, name: str) -> int:
+        """Return the version at which the object was last seen to change or be deleted, or 0 if it is unknown."""
         entry = self._entries.get(name)
         return entry.version if entry else self._deleted.get(name, 0)
 
     def replace(self, objects: Sequence[T], version: str) -> list[Change[T]]:
-        """Apply a complete list and return the changes. A list from a restored etcd overrides newer entries."""
-        number = int(version)
-        restored = self.is_restored(objects, version)
-        if restored:
+        """Apply a complete list, made at `version`, and return the changes.
+
+        Normally, the cache keeps every update and deletion that is newer than the list. If the list shows that etcd was
+        restored, those never happened as far as the cluster knows, so the list replaces everything.
+        """
+        list_version = int(version)
+        was_restored = self.is_restored(objects, version)
+        if was_restored:
             self._deleted.clear()
         listed = {resource.metadata.name: resource for resource in objects if not self._was_deleted(resource)}
         changes: list[Change[T]] = []
         for name, entry in list(self._entries.items()):
-            if name not in listed and (restored or entry.version <= number):
+            # An entry that is newer than the list may have been created after the list was made.
+            if name not in listed and (was_restored or entry.version <= list_version):
                 del self._entries[name]
                 changes.append(Gone(name, entry.object.metadata.uid))
         for resource in listed.values():
-            changes += self._take(resource, force=restored)
-        self.floor = number
-        self.newest = number if restored else max(self.newest, number)
-        self._deleted = {name: at for name, at in self._deleted.items() if at > number}
+            changes += self._take(resource, force=was_restored)
+        self.floor = list_version
+        self.newest = list_version if was_restored else max(self.newest, list_version)
+        self._deleted = {name: deleted_at for name, deleted_at in self._deleted.items() if deleted_at > list_version}
         return changes
 
     def put(self, resource: T) -> list[Change[T]]:
@@ -129,23 +141,25 @@ class Cache(Generic[T]):
     def remove(self, name: str, version: str) -> list[Change[T]]:
         """Apply a DELETED watch event with this version and return the changes."""
         entry = self._entries.get(name)
-        number = int(version)
-        if entry is None or number <= self.floor or number < entry.version:
+        deleted_at = int(version)
+        if entry is None or deleted_at <= self.floor or deleted_at < entry.version:
             return []
         del self._entries[name]
-        self._deleted[name] = number
-        self.newest = max(self.newest, number)
+        self._deleted[name] = deleted_at
+        self.newest = max(self.newest, deleted_at)
         if len(self._deleted) > _MAX_DELETED:
             del self._deleted[next(iter(self._deleted))]
         return [Gone(name, entry.object.metadata.uid)]
 
     def _was_deleted(self, resource: T) -> bool:
+        """Return whether the cache has seen the object deleted since the state that `resource` shows."""
         return int(resource.metadata.resource_version) <= self._deleted.get(resource.metadata.name, -1)
 
     def guard(self, name: str, uid: str, version: str) -> str:
         """Return the resource version to use as the precondition of a write that was decided on `version`.
 
-        This is the newest version without a relevant change, so that a Node heartbeat does not cause a conflict.
+        If the object has changed since `version` only in fields that the controllers do not use, this is its newest
+        version, so that a Node heartbeat does not cause a conflict. Otherwise it is `version` itself.
         """
         entry = self._entries.get(name)
         if entry is None or entry.object.metadata.uid != uid or not version.isdecimal():
@@ -153,6 +167,12 @@ class Cache(Generic[T]):
         return str(entry.version) if entry.since <= int(version) <= entry.version else version
 
     def _take(self, resource: T, force: bool = False) -> list[Change[T]]:
+        """Store a state of an object, unless the cached state is at least as new, and return the changes.
+
+        A state that is equivalent to the cached one is stored, but is not a change. A new UID means that the object was
+        deleted and created again, which is two changes. `force` is for a restored etcd: the state is stored even if its
+        version is not higher.
+        """
         name = resource.metadata.name
         version = int(resource.metadata.resource_version)
         self.newest = max(self.newest, version)
@@ -163,13 +183,14 @@ class Cache(Generic[T]):
         if version <= entry.version and not force:
             return []
         old = entry.object
-        recreated = old.metadata.uid != resource.metadata.uid
-        same = not recreated and self._equivalent(old, resource)
-        entry.object = self._share(old, resource) if same and self._share else resource
+        is_recreated = old.metadata.uid != resource.metadata.uid
+        is_equivalent = not is_recreated and self._equivalent(old, resource)
+        entry.object = self._share(old, resource) if is_equivalent and self._share else resource
         entry.version = version
-        if same and not force:
+        if is_equivalent and not force:
             return []
+        # Writes that were decided on an earlier version must now conflict, also after a restore (see `guard`).
         entry.since = version
-        if same:
+        if is_equivalent:
             return []
-        return [Gone(name, old.metadata.uid), Changed(resource)] if recreated else [Changed(resource)]
+        return [Gone(name, old.metadata.uid), Changed(resource)] if is_recreated else [Changed(resource)]

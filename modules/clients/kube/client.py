@@ -207,6 +207,7 @@ class Client:
         return clock() - began
 
     async def _exchange(self, method: str, path: str, query: Mapping[str, str], body: bytes, kind: str) -> Reply:
+        """Send one request and read its whole response."""
         response = await self._send(method, path, query, body, kind, _CONNECT_TIMEOUT)
         try:
             return await self._reply(response)
@@ -216,6 +217,7 @@ class Client:
     async def _send(
         self, method: str, path: str, query: Mapping[str, str], body: bytes, kind: str, limits: aiohttp.ClientTimeout
     ) -> aiohttp.ClientResponse:
+        """Send one request, count it, and return the response with its body unread."""
         connection = self._connection
         verb = _verb(method, query)
         try:
@@ -240,7 +242,9 @@ class Client:
         return {**_HEADERS, **self._connection.headers(), **user, **({"Content-Type": kind} if body else {})}
 
     def _no_response(self, verb: str, error: Exception) -> UnavailableError:
+        """Count a call that got no response, and return the error to raise."""
         self.calls[verb, "none"] += 1
+        # The cluster's CA may have been rotated, so the next call reads the CA file again.
         if untrusted(error):
             self._connection.renew(self._connection.generation)
         return UnavailableError(f"{self.where}: {explain(error)}")
@@ -256,9 +260,11 @@ class Client:
 
 
 def _target(path: str, query: Mapping[str, str]) -> str:
+    """Return the path with its query string. Parameters with an empty value are left out."""
     encoded = urlencode({key: value for key, value in query.items() if value}) if query else ""
     return f"{path}{'&' if '?' in path else '?'}{encoded}" if encoded else path
 
 
 def _verb(method: str, query: Mapping[str, str]) -> str:
+    """Return the Kubernetes verb of a request, under which it is counted in the metrics."""
     return _VERBS.get(method) or ("watch" if "watch" in query else "list" if "limit" in query else "get")

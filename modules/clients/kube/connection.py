@@ -96,10 +96,14 @@ class Connection:
         """Reload the settings. Create a new client only if the address, proxy or TLS configuration has changed."""
         settings = await self._read()
         fingerprint = (*_settings_fingerprint(settings), *self._impersonation)
-        old = self._client
-        client = old if old and fingerprint == self._fingerprint else _client(settings, self._impersonation)
-        if old and client is not old:
-            self._retired.append(old)
+        previous_client = self._client
+        client = (
+            previous_client
+            if previous_client and fingerprint == self._fingerprint
+            else _client(settings, self._impersonation)
+        )
+        if previous_client and client is not previous_client:
+            self._retired.append(previous_client)
             if len(self._retired) > _MAX_RETIRED:
                 await self._retired.pop(0).close()
         self._proxy = _proxy_for(settings, self._environment)
@@ -134,6 +138,7 @@ class Connection:
             self._outdated = True
 
     async def _read(self) -> _Settings:
+        """Return the settings from the first source that applies: `server`, the kubeconfig, or the Pod's account."""
         if self._config.server:
             return _Settings(self._config.server.rstrip("/"), self._config.ca_file or None)
         selection = kubeconfig.select(self._files, self._config.context)
@@ -145,6 +150,7 @@ class Connection:
         return await self._load(selection)
 
     async def _load(self, selection: kubeconfig.Selection) -> _Settings:
+        """Return the settings of a kubeconfig's context. This may run its credential plugin."""
         try:
             loaded = await credentials.load(selection.document())
             self._impersonation = selection.impersonation()
@@ -174,6 +180,7 @@ class _TokenFile:
         self._fresh_until = 0.0
 
     def read(self) -> str:
+        """Return the token. The file is read again only if its modification time or its inode has changed."""
         now = time.monotonic()
         if self._read_at and now < self._fresh_until:
             return self._token
@@ -189,6 +196,7 @@ class _TokenFile:
         return self._token
 
     def forget(self) -> None:
+        """Make the next `read` open the file, even if it seems unchanged."""
         self._read_at = None
 
 
@@ -200,6 +208,7 @@ def _in_cluster_server(environment: Mapping[str, str]) -> str:
 
 
 def _settings_fingerprint(settings: _Settings) -> tuple[object, ...]:
+    """Return a value that changes when the address, the proxy, a TLS setting or a certificate file changes."""
     files = (settings.ssl_ca_cert, settings.cert_file, settings.key_file)
     return (settings.host, settings.verify_ssl, settings.tls_server_name, settings.proxy, *(map(_state, files)))
 
@@ -257,7 +266,7 @@ class _AbortingResponse(aiohttp.ClientResponse):
 
 
 def _proxy_for(settings: _Settings, environment: Mapping[str, str]) -> Proxy | None:
-    """Return the kubeconfig's proxy, which has no exceptions, or else the environment's."""
+    """Return the kubeconfig's proxy, to which `NO_PROXY` does not apply, or else the environment's proxy."""
     try:
         return parse(settings.proxy) if settings.proxy else choose(settings.host, "", environment)
     except ValueError as error:

@@ -44,6 +44,7 @@ class CallDeadline:
                 CURRENT_CALL.reset(token)
 
     def _on_timer(self, timeout: asyncio.Timeout) -> None:
+        """Cancel the call if its time is up. If leadership was renewed meanwhile, set the timer again."""
         if (end := self.end()) <= self._loop.time():
             timeout.reschedule(end)
         else:

@@ -150,6 +150,7 @@ _secret = msgspec.json.Decoder(_SecretBody).decode
 
 
 def _numbered(resource: T) -> T:
+    """Return the object unchanged. Raise ValueError if it has no name or its resource version is not a number."""
     version = resource.metadata.resource_version
     if not version.isdecimal() or not resource.metadata.name:
         raise ValueError(f"{resource.metadata.name!r} has the version {version!r}, which is not a number")
@@ -163,11 +164,11 @@ def _compacted(job: NodeUpgradeJob) -> NodeUpgradeJob:
     of 5,000 nodes would otherwise hold `Successful` 5,000 times and each node name twice.
     """
     if job.status.phase in (COMPLETED, FAILURE):
-        texts = {name: name for name in job.spec.node_names or ()}
+        shared_strings = {name: name for name in job.spec.node_names or ()}
         for entry in job.status.node_status or ():
             for field in _STRING_FIELDS:
                 if value := getattr(entry, field):
-                    force_setattr(entry, field, texts.setdefault(value, value))
+                    force_setattr(entry, field, shared_strings.setdefault(value, value))
     return job
 
 

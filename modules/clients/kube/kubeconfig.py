@@ -48,7 +48,7 @@ class Selection(Struct, frozen=True):
 
 
 def files(explicit: str, environment: Mapping[str, str]) -> list[Path]:
-    """Return the files to merge. Only an explicit one is listed even if it does not exist."""
+    """Return the kubeconfig files to merge. Missing files are left out, unless the file was given as `explicit`."""
     if explicit:
         return [Path(explicit).expanduser()]
     if listed := environment.get("KUBECONFIG"):

@@ -18,7 +18,10 @@ _log = logging.getLogger("beehive.informer")
 
 
 class OptionalKind(Generic[T]):
-    """The reflector of such a kind. It is not started before that time, because it would keep logging errors."""
+    """The reflector of a kind that the API server may not serve yet.
+
+    The reflector starts only once the kind can be listed, because until then it would keep logging errors.
+    """
 
     def __init__(self, reflector: Reflector[T], client: Client, *, warns: bool = True) -> None:
         self.reflector = reflector
@@ -51,11 +54,15 @@ class OptionalKind(Generic[T]):
         await self.reflector.run(on_status)
 
     async def refresh(self) -> None:
-        """List the objects now if the kind is served. Raise UnavailableError if that is not known."""
+        """List the objects now if the kind is served.
+
+        Raise UnavailableError if the API server gives no clear answer.
+        """
         if await self._probe():
             await self.reflector.fresh()
 
     async def _probe(self) -> bool:
+        """Return whether the kind can be listed, and record whether its CRD (404) or the permission (403) is missing."""
         kind = self.reflector.kind
         reply = await self._client.list(kind.path, 1)
         advice = f"{kind.title} are ignored: {error_message(reply)}; apply configs/rbac.yaml"

@@ -54,7 +54,9 @@ class Reflector(Generic[T]):
         self._state: watch.State = watch.Empty()
         self._scope = anyio.CancelScope()
         self._collected: list[T] = []
+        # The number of complete lists that have been applied. A list during which it grows was overtaken by another.
         self._swaps = 0
+        # The value of `_swaps` when the state machine's current list began.
         self._began = 0
         self._unreadable: dict[str, str] = {}
 
@@ -74,6 +76,7 @@ class Reflector(Generic[T]):
             self._scope.cancel()
 
     async def _next(self, given: watch.Input, on_status: Callable[[], None]) -> watch.Input | None:
+        """Pass one input to the state machine, perform the resulting effects, and return the next input."""
         effects = self._step(given)
         self._update_error(given, on_status)
         for effect in effects:
@@ -114,7 +117,7 @@ class Reflector(Generic[T]):
 
     async def fresh(self) -> None:
         """List all objects again now. Raise UnavailableError if the API server does not return a valid list."""
-        began = self._swaps
+        swaps_at_start = self._swaps
         token = ""
         version = ""
         collected = list[T]()
@@ -128,9 +131,10 @@ class Reflector(Generic[T]):
             collected += await self._readable(body.items or (), version)
             if not token:
                 break
-        self._swap(collected, version, began)
+        self._swap(collected, version, swaps_at_start)
 
     async def _list(self, effect: watch.List) -> watch.Input:
+        """Request one page for the state machine, collect its objects, and return the outcome as its next input."""
         if not effect.token:
             self._collected = []
             self._began = self._swaps
@@ -143,14 +147,18 @@ class Reflector(Generic[T]):
         return self._on_rejection(reply, "list")
 
     async def _page(self, token: str, limit: int) -> Reply:
-        """Request one page. If a first page is older than the cache, raise the cache's floor to flag the restore."""
-        known = self.cache.newest
-        began = self._swaps
+        """Request one page of a list.
+
+        A first page whose version is below one that the cache saw before the request means that etcd was restored. The
+        cache's floor is then raised above the list's version, so that `Cache.is_restored` recognizes the list.
+        """
+        newest_seen = self.cache.newest
+        swaps_at_start = self._swaps
         reply = await self._client.list(self.kind.path, limit, token, timeout=self._config.list_timeout)
-        if known and not token and began == self._swaps:
+        if newest_seen and not token and swaps_at_start == self._swaps:
             version = header(reply.body).resource_version
-            if version.isdecimal() and int(version) < known:
-                self.cache.floor = max(self.cache.floor, known)
+            if version.isdecimal() and int(version) < newest_seen:
+                self.cache.floor = max(self.cache.floor, newest_seen)
         return reply
 
     def _decode_page(self, reply: Reply) -> ListBody:
@@ -172,8 +180,9 @@ class Reflector(Generic[T]):
         self._collected += await self._readable(body.items or (), version)
         return watch.Page(version, body.metadata.token)
 
-    def _swap(self, collected: list[T], version: str, began: int) -> None:
-        if int(version) < self.cache.floor and began != self._swaps:
+    def _swap(self, collected: list[T], version: str, swaps_at_start: int) -> None:
+        """Apply a complete list to the cache and report the changes, unless a newer list has overtaken it."""
+        if int(version) < self.cache.floor and swaps_at_start != self._swaps:
             return  # a list that started later has already been applied
         if self.cache.is_restored(collected, version):
             _log.warning(
@@ -203,12 +212,12 @@ class Reflector(Generic[T]):
 
         Return None after an etcd restore, because the same version may then have different content.
         """
-        head = header(raw)
-        known = self.cache.get(head.name)
-        if known is None or int(version) < self.cache.floor:
+        metadata = header(raw)
+        cached = self.cache.get(metadata.name)
+        if cached is None or int(version) < self.cache.floor:
             return None
-        same = (known.metadata.uid, known.metadata.resource_version) == (head.uid, head.resource_version)
-        return known if same else None
+        same = (cached.metadata.uid, cached.metadata.resource_version) == (metadata.uid, metadata.resource_version)
+        return cached if same else None
 
     def _read(self, raw: msgspec.Raw) -> T | None:
         """Decode an object, or return None if it is invalid. The same error is logged only once per object."""
@@ -224,6 +233,7 @@ class Reflector(Generic[T]):
     # ---- watches ----------------------------------------------------------------------------------------------------
 
     async def _watch(self, version: str, on_status: Callable[[], None]) -> watch.Input:
+        """Apply the events of one watch until it ends, and return how it ended as the state machine's next input."""
         seconds = self._config.watch_timeout * (0.8 + 0.2 * self._environment.random())
         try:
             async with self._client.watch(self.kind.path, version, seconds) as stream:
@@ -232,14 +242,15 @@ class Reflector(Generic[T]):
                 self._step(watch.Opened())
                 self._update_error(watch.Opened(), on_status)
                 async for lines in stream.lines():
-                    stopped = self._take(lines)
-                    if stopped:
-                        return stopped
+                    failure = self._take(lines)
+                    if failure:
+                        return failure
         except (UnavailableError, msgspec.MsgspecError) as error:
             return self._failed(error)
         return watch.Ended(self._environment.random())
 
     def _take(self, lines: list[bytes]) -> watch.Expired | watch.Failed | None:
+        """Apply a batch of watch events and report their changes together. Return the failure if one is an error."""
         version = ""
         changes = list[Change[T]]()
         try:
@@ -263,17 +274,19 @@ class Reflector(Generic[T]):
         if resource is not None:
             changes += self.cache.put(resource)
             return resource.metadata.resource_version
-        head = header(event.object)
-        if event.type == "DELETED" and head.resource_version.isdecimal():
-            changes += self.cache.remove(head.name, head.resource_version)
-        return head.resource_version
+        metadata = header(event.object)
+        if event.type == "DELETED" and metadata.resource_version.isdecimal():
+            changes += self.cache.remove(metadata.name, metadata.resource_version)
+        return metadata.resource_version
 
     # ---- errors -----------------------------------------------------------------------------------------------------
 
     def _failed(self, error: Exception) -> watch.Failed:
         text = str(error) if isinstance(error, UnavailableError) else self._not_json()
-        after = getattr(error, "retry_after", None) or 0.0
-        return watch.Failed(text, after, self._environment.random(), unanswered=isinstance(error, UnavailableError))
+        retry_after = getattr(error, "retry_after", None) or 0.0
+        return watch.Failed(
+            text, retry_after, self._environment.random(), unanswered=isinstance(error, UnavailableError)
+        )
 
     def _on_rejection(self, reply: Reply, verb: str) -> watch.Expired | watch.Failed:
         if reply.status == 410:

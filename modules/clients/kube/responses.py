@@ -59,6 +59,7 @@ def write_failure(reply: Reply) -> Conflict | NotFound | Rejected | Unreachable 
         return _invalid(reply)
     if reply.status in {401, 404, 429} or reply.status >= 500 or reply.status < 400:
         return Unreachable(error_message(reply))
+    # A permission or a webhook's decision may change, but a request that is too large (413) stays so.
     return Rejected(error_message(reply), may_pass=reply.status != 413)
 
 
@@ -79,7 +80,10 @@ def status_of(body: bytes) -> Status:
 
 
 def budget_cause(reply: Reply) -> str:
-    """Return which PodDisruptionBudget refused an eviction, or an empty string. That 429 is not a rate limit."""
+    """Return the server's message about the PodDisruptionBudget that refused an eviction, or an empty string.
+
+    Such a refusal has the status 429, like a rate limit, and only this cause tells the two apart.
+    """
     details = status_of(reply.body).details
     causes = details.causes if details and details.causes else ()
     return next((cause.message for cause in causes if cause.reason == "DisruptionBudget"), "")

@@ -184,6 +184,7 @@ def will_list(state: State) -> bool:
 
 
 def _page(state: Listing, page: Page) -> Step:
+    """Request the next page or, after the last one, replace the cache's content and start watching."""
     version = state.version or page.version
     if page.token:
         return Listing(version, state.paged, state.failures), (List(page.token, state.paged),)
@@ -191,16 +192,17 @@ def _page(state: Listing, page: Page) -> Step:
 
 
 def _wait(state: Listing | Listed | Watching, given: Ended | Expired | Failed, now: float, delays: Delays) -> Step:
+    """Back off after a list or a watch has failed, and decide whether to resume the watch or list again afterwards."""
     healthy = isinstance(state, Watching) and now - state.opened >= delays.healthy_after
     failures = 1 if healthy else state.failures + 1
     expired = isinstance(given, Expired)
     # A server that was unreachable may come back with a restored etcd, which only a list reveals.
     unreachable = isinstance(state, Listed) and isinstance(given, Failed) and given.unanswered
-    keep = not (isinstance(state, Listing) or unreachable or expired or failures >= delays.max_failures)
+    can_resume = not (isinstance(state, Listing) or unreachable or expired or failures >= delays.max_failures)
     waiting = Waiting(
         until=now + _delay(failures, given, delays),
         reason=_reason(given),
-        version=state.version if keep else "",
+        version=state.version if can_resume else "",
         # A continue token that expired during paging would expire again, so the next list is not paginated.
         paged=not (expired and isinstance(state, Listing)),
         failures=failures,
@@ -209,6 +211,7 @@ def _wait(state: Listing | Listed | Watching, given: Ended | Expired | Failed, n
 
 
 def _delay(failures: int, given: Ended | Expired | Failed, delays: Delays) -> float:
+    """Return the seconds to back off: exponential, capped and jittered, but at least the server's Retry-After."""
     ceiling = min(delays.cap, delays.first * 2.0 ** min(failures - 1, 30))
     delay = ceiling * (0.5 + given.jitter / 2)
     return max(delay, given.retry_after) if isinstance(given, Failed) else delay
@@ -221,6 +224,7 @@ def _reason(given: Ended | Expired | Failed) -> str:
 
 
 def _again(state: Waiting, now: float) -> Step:
+    """End the backoff by resuming the watch or starting a list. If the timer fired early, sleep again."""
     if now < state.until:
         return state, (Sleep(state.until),)
     if state.version:

@@ -2,7 +2,10 @@
 
 
 class Allowance:
-    """`rate` bytes per second. After a pause, at most `credit` seconds of unused allowance may be caught up on."""
+    """A bandwidth limit of `rate` bytes per second.
+
+    Bandwidth that was not used during a pause may be used afterwards, but at most `credit` seconds' worth of it.
+    """
 
     def __init__(self, rate: int, credit: float) -> None:
         self.rate = rate
@@ -10,6 +13,6 @@ class Allowance:
         self._free_at = float("-inf")
 
     def reserve(self, size: int, now: float) -> float:
-        """Count `size` more bytes, and return the time at which they are within the rate."""
+        """Count `size` more bytes, and return the earliest time at which transferring them keeps to the limit."""
         self._free_at = max(self._free_at, now - self._credit) + size / self.rate
         return self._free_at

@@ -11,10 +11,11 @@ _QUIET = 60.0
 
 
 class FleetReturn:
-    """The time from which a node's absence counts. It advances for as long as the number of sessions keeps growing.
+    """Tracks `since`, the time from which a node's absence counts.
 
-    Each step needs a new maximum, so a few nodes that come and go cannot postpone it for ever. The loss of many
-    sessions begins another return, as when a hub hands its nodes over or a load balancer restarts.
+    While a fleet reconnects, `since` moves forward each time the number of sessions reaches a new maximum. A few nodes
+    that come and go reach no new maximum, so they cannot move it for ever. When many sessions are lost at once, as when
+    a hub hands its nodes over or a load balancer restarts, the tracking starts again.
     """
 
     def __init__(self, now: float, connected: int = 0) -> None:

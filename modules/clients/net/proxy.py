@@ -64,7 +64,8 @@ def parse(text: str) -> Proxy:
 def choose(url: str, configured: str = "", environment: Mapping[str, str] = os.environ) -> Proxy | None:
     """Return the proxy for a URL, or None to connect directly. Raise UnavailableError if the proxy's URL is invalid.
 
-    `configured` takes the place of `HTTPS_PROXY` and `HTTP_PROXY`. The exceptions still apply.
+    `configured` takes the place of `HTTPS_PROXY` and `HTTP_PROXY`. Loopback addresses and the hosts in `NO_PROXY` are
+    still reached directly.
     """
     parts = urlsplit(url)
     variable = "HTTP_PROXY" if parts.scheme == "http" else "HTTPS_PROXY"
@@ -76,7 +77,10 @@ def choose(url: str, configured: str = "", environment: Mapping[str, str] = os.e
 
 
 def for_hub(url: str, configured: str, environment: Mapping[str, str] = os.environ) -> Proxy | None:
-    """Return the proxy for a connection to the hub. A configured one is used without exceptions."""
+    """Return the proxy for a connection to the hub.
+
+    A `configured` proxy is always used, even for a loopback address or a host in `NO_PROXY`.
+    """
     return _checked(configured, "edgehub.proxy") if configured else choose(url, "", environment)
 
 
@@ -101,6 +105,7 @@ def is_direct(host: str, port: int, no_proxy: str) -> bool:
 
 
 def _matches(entry: str, host: str, address: IPv4Address | IPv6Address | None, port: int) -> bool:
+    """Return whether one entry of `NO_PROXY` covers a host. `address` is the host's IP address, or None for a name."""
     if entry == "*":
         return True
     if "/" in entry:
@@ -122,6 +127,7 @@ def _matches(entry: str, host: str, address: IPv4Address | IPv6Address | None, p
 
 
 def _address(text: str) -> IPv4Address | IPv6Address | None:
+    """Parse an IP address, or return None. An IPv4 address that is mapped into IPv6 is returned as IPv4."""
     try:
         address = ip_address(text)
     except ValueError:

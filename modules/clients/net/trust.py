@@ -52,7 +52,10 @@ def load_system_cas(context: ssl.SSLContext, environment: Mapping[str, str] = os
     loaded: set[bytes] = set()
 
     def load(path: Path) -> None:
-        """Parse a file, which is slow, unless it has nothing new. A directory often repeats the bundle three times."""
+        """Trust the certificates in a file, unless all of them are loaded already.
+
+        Parsing is slow, and a directory often holds the bundle's certificates three times.
+        """
         certificates = {pem.strip() for pem in path.read_bytes().split(b"-----END CERTIFICATE-----")}
         if not certificates <= loaded:
             context.load_verify_locations(path)

@@ -92,9 +92,10 @@ def _split(key: str) -> tuple[str, str]:
 
 
 def applies_to(key: str, host: str, repository: str) -> bool:
-    """Return whether a pull Secret's key covers a repository.
+    """Return whether a pull Secret's key, such as `*.example.com/team`, covers a repository.
 
-    As in the kubelet, a wildcard stays within one label of the host's name, and the path is a prefix of the text.
+    As in the kubelet, a wildcard matches within one label of the host's name, and the key's path is compared as a plain
+    prefix: `team` also covers `team2/app`.
     """
     pattern, path = _split(key)
     names = (host.removesuffix(":443"), canonical(host))
@@ -102,6 +103,7 @@ def applies_to(key: str, host: str, repository: str) -> bool:
 
 
 def _is_host(host: str, pattern: str) -> bool:
+    """Return whether a host has the pattern's port and matches its name label by label."""
     name, _, port = host.partition(":")
     wanted, _, wanted_port = pattern.partition(":")
     is_alike = port == wanted_port and name.count(".") == wanted.count(".")
@@ -111,14 +113,15 @@ def _is_host(host: str, pattern: str) -> bool:
 def parse(data: bytes, *, is_legacy: bool = False) -> dict[str, Credentials]:
     """Return the complete credentials by `host[:port][/path]`. Raise ValueError, which never quotes the content."""
     by_prefix = {}
-    of_hosts = {}
+    by_host = {}
     for key, credentials in entries(data, is_legacy=is_legacy).items():
         if credentials.is_complete:
             host, path = _split(key)
             by_prefix[f"{host}/{path}".rstrip("/")] = credentials
+            # A key that is a URL is stored both with and without its path, to match what either program would do.
             if "://" in key:  # The kubelet takes the path of a URL for a repository's, and Docker ignores it.
-                of_hosts[host] = credentials
-    return of_hosts | by_prefix
+                by_host[host] = credentials
+    return by_host | by_prefix
 
 
 def best_match(logins: Mapping[str, Credentials], address: str, repository: str) -> Credentials | None:
@@ -132,8 +135,9 @@ def best_match(logins: Mapping[str, Credentials], address: str, repository: str)
 def credentials_for(
     address: str, file: Path | None, repository: str = "", setting: str = "upgrader.images.authFile"
 ) -> Credentials | None:
-    """Return a repository's credentials, or None if there are none. Blocks. Raise RejectedError for an unusable
-    file.
+    """Return a repository's credentials from `file`, or None if there are none.
+
+    This blocks. It raises RejectedError, which names `setting`, if the file cannot be used.
     """
     if file is None:
         return None

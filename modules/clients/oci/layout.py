@@ -60,9 +60,10 @@ class Layout:
         return sorted(tags)
 
     def _tagged(self, repository: Repository, tag: str) -> str:
+        """Return the digest of the image with this tag. An entry with the full name wins over one with only the tag."""
         fits = [(fit(entry.annotations, repository, tag), entry.digest) for entry in self._entries()]
-        named = {digest for how, digest in fits if how == "name"}
-        tagged = {digest for how, digest in fits if how == "tag"}
+        named = {digest for matched_by, digest in fits if matched_by == "name"}
+        tagged = {digest for matched_by, digest in fits if matched_by == "tag"}
         digests = named or tagged
         if not digests:
             raise ImageNotFoundError(f"Layout {self._directory} has no {repository.name}:{tag}.")

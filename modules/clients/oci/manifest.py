@@ -119,23 +119,28 @@ def acceptable(architecture: str) -> tuple[tuple[str, str], ...]:
 
 
 def can_run(built: PartialPlatform, architecture: str) -> bool:
-    """Return whether a kernel of this architecture runs a container, which may also be of its 32-bit predecessor."""
+    """Return whether a host of this `architecture` can run a container that was `built` for a platform.
+
+    An amd64 host also runs 386 containers, and an arm64 host also runs arm containers.
+    """
     if built.os not in ("", "linux"):
         return False
-    name = _KERNEL_NAMES.get(built.architecture, built.architecture).partition("/")[0]
-    own = architecture.partition("/")[0]
-    if name == own == "arm" and built.variant:
-        return (name, built.variant) in acceptable(architecture)
-    return name in (own, {"amd64": "386", "arm64": "arm"}.get(own))
+    built_architecture = _KERNEL_NAMES.get(built.architecture, built.architecture).partition("/")[0]
+    host_architecture = architecture.partition("/")[0]
+    if built_architecture == host_architecture == "arm" and built.variant:
+        return (built_architecture, built.variant) in acceptable(architecture)
+    return built_architecture in (host_architecture, {"amd64": "386", "arm64": "arm"}.get(host_architecture))
 
 
 def _key(entry: Descriptor) -> tuple[str, str] | None:
+    """Return the architecture and variant of an index entry, or None if it is not an image for Linux."""
     if entry.platform is None or entry.media_type not in MANIFEST_TYPES + INDEX_TYPES:
         return None
     return _normal(entry.platform.os, entry.platform.architecture, entry.platform.variant)
 
 
 def _normal(system: str, architecture: str, variant: str) -> tuple[str, str] | None:
+    """Return the architecture and its variant, with the default variant filled in, or None if the OS is not Linux."""
     if system != "linux":
         return None
     return architecture, variant or _USUAL_VARIANT.get(architecture, "")

@@ -104,15 +104,15 @@ def parse_repository(image: str) -> Repository:
     """Parse `spec.image`, ignoring its tag and digest. Raises RejectedError if it is not a valid image name."""
     text = without_tag(image or DEFAULT_REPOSITORY)
     first, slash, rest = text.partition("/")
-    named = bool(slash) and ("." in first or ":" in first or first == "localhost" or first != first.lower())
-    host, path = (first, rest) if named else (DEFAULT_HOST, text)
+    has_registry = bool(slash) and ("." in first or ":" in first or first == "localhost" or first != first.lower())
+    host, path = (first, rest) if has_registry else (DEFAULT_HOST, text)
     if host in _HUB_ALIASES:
         host = DEFAULT_HOST
     if host == DEFAULT_HOST and "/" not in path:
         path = f"library/{path}"
-    written = _WRITTEN.fullmatch(image.removeprefix(text) if image else "")
+    valid_suffix = _WRITTEN.fullmatch(image.removeprefix(text) if image else "")
     if (
-        not written
+        not valid_suffix
         or len(image) > 2 * _MAX_LENGTH
         or len(path) > _MAX_LENGTH
         or not _HOST.fullmatch(host)

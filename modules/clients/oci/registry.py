@@ -133,6 +133,7 @@ class RegistryHttp:
                     await response.aclose()
 
     async def _get(self, path: str, headers: Mapping[str, str]) -> "httpx.Response":
+        """Request a path. With `http_fallback`, switch to plain HTTP for good if the server does not speak TLS."""
         import httpx  # noqa: PLC0415
 
         endpoint = self._endpoint
@@ -160,13 +161,13 @@ class RegistryHttp:
 
     async def send(self, method: str, path: str, body: bytes, media_type: str = "application/octet-stream") -> str:
         """Upload to a path of the repository, or to a URL that an earlier call returned. Return the `Location`."""
-        first = self._checked(f"{self._base}{self._endpoint.api_path}/{self._repository}/")
+        repository_url = self._checked(f"{self._base}{self._endpoint.api_path}/{self._repository}/")
         with self._translated():
-            url = self._checked(str(first.join(path)))
-            own = _origin(url) == _origin(first)
+            url = self._checked(str(repository_url.join(path)))
+            is_same_server = _origin(url) == _origin(repository_url)
 
             async def attempt() -> "httpx.Response":
-                private = {"Authorization": self._authorization} if own and self._authorization else {}
+                private = {"Authorization": self._authorization} if is_same_server and self._authorization else {}
                 headers = {**private, "Content-Type": media_type, "User-Agent": "beehive"}
                 client = await self._client(url)
                 response = await client.send(
@@ -176,7 +177,7 @@ class RegistryHttp:
                 return response
 
             response = await attempt()
-            if response.status_code == 401 and own:
+            if response.status_code == 401 and is_same_server:
                 self._authorization = await self._authorize(response)
                 response = await attempt()
             if response.status_code in (401, 403, 405):
@@ -187,6 +188,8 @@ class RegistryHttp:
             return str(url.join(response.headers.get("location", "")))
 
     async def _authorized(self, url: str, headers: Mapping[str, str]) -> "httpx.Response":
+        """Request a URL, and log in and repeat the request once if the registry itself answers with 401."""
+
         def private() -> dict[str, str]:
             return {**self._endpoint.headers, **({"Authorization": self._authorization} if self._authorization else {})}
 
@@ -202,16 +205,22 @@ class RegistryHttp:
     async def _follow(
         self, address: str, headers: Mapping[str, str], private: Mapping[str, str], form: dict[str, str] | None = None
     ) -> "httpx.Response":
-        """Send a request and follow its redirects. Only the first server gets `private` and `form`.
+        """Send a request and follow its redirects.
 
-        The returned response is open only if its status is 200 or 206.
+        The `private` headers and the `form` hold credentials, so they are sent only to the server in `address`. The
+        returned response is open only if its status is 200 or 206.
         """
         url = first = self._checked(address)
         for _ in range(_MAX_REDIRECTS + 1):
-            same = _origin(url) == _origin(first)
-            sent = {**headers, **(private if same else {}), "Accept-Encoding": "identity", "User-Agent": "beehive"}
+            is_same_server = _origin(url) == _origin(first)
+            sent = {
+                **headers,
+                **(private if is_same_server else {}),
+                "Accept-Encoding": "identity",
+                "User-Agent": "beehive",
+            }
             client = await self._client(url)
-            data = form if same else None
+            data = form if is_same_server else None
             request = client.build_request("POST" if data else "GET", url, headers=sent, data=data)
             response = await client.send(request, stream=True)
             if response.status_code not in (200, 206):
@@ -222,7 +231,10 @@ class RegistryHttp:
         raise RejectedError(f"{self._name} redirected too many times.")
 
     async def _close(self, response: "httpx.Response") -> None:
-        """Close a response, and keep the explanation if it is an error. Its status counts even if its body fails."""
+        """Close a response. If it is an error, first read the explanation in its body into `_explanation`.
+
+        A body that is slow, too large or broken is ignored, so that the caller can still report the status.
+        """
         import httpx  # noqa: PLC0415
 
         self._explanation = ""
@@ -241,6 +253,7 @@ class RegistryHttp:
         return ": ".join(filter(None, (f"HTTP {response.status_code}", self._explanation)))
 
     async def _client(self, url: "httpx.URL") -> "httpx.AsyncClient":
+        """Return the HTTP client for the proxy that applies to this URL, creating it on first use."""
         import httpx  # noqa: PLC0415
 
         choose = proxy.for_hub if self._endpoint.is_hub else proxy.choose
@@ -252,6 +265,7 @@ class RegistryHttp:
         return self._clients[chosen]
 
     def _checked(self, address: str) -> "httpx.URL":
+        """Parse a URL. Raise RejectedError if it is invalid, or uses plain HTTP for a server that must use TLS."""
         import httpx  # noqa: PLC0415
 
         url = httpx.URL(address)
@@ -264,6 +278,7 @@ class RegistryHttp:
         return url
 
     async def _authorize(self, response: "httpx.Response") -> str:
+        """Return the Authorization header that answers a 401 response. A bearer token is preferred to a password."""
         challenges = challenge.parse(", ".join(response.headers.get_list("www-authenticate")))
         login = await anyio.to_thread.run_sync(self._endpoint.login) if self._endpoint.login else None
         self._secrets |= {login.password, login.identity_token} if login else set()
@@ -300,22 +315,25 @@ class RegistryHttp:
             await response.aclose()
 
     def _status_error(self, response: "httpx.Response", name: str) -> RejectedError | UnavailableError:
+        """Return the exception for an error response: UnavailableError if a retry may succeed, else RejectedError."""
         status = response.status_code
         if self._proxy and http.is_from_proxy(response, self._proxy):
             return _proxy_error(f"{name} cannot be reached: {self._proxy.refusal(status)}.", str(status))
         wait = response.headers.get("retry-after", "")
-        after = float(wait) if wait.isascii() and wait.isdigit() and len(wait) < 6 else None
+        retry_after = float(wait) if wait.isascii() and wait.isdigit() and len(wait) < 6 else None
         if self._endpoint.is_hub and (reason := response.headers.get(REASON_HEADER, "")[:_MAX_REASON]):
             text = f"{name} says: {reason.removesuffix('.')}."
             if status in _TRANSIENT:
-                return RegistryUnavailableError(text, after)
+                return RegistryUnavailableError(text, retry_after)
             return ImageNotFoundError(text) if status == 404 else RejectedError(text)
         if status == 404:
             return ImageNotFoundError(f"{name} has no such image{self._explanation and f' ({self._explanation})'}.")
         if status in (401, 403):
             return RejectedError(f"{name} denied the pull ({self._status(response)}); {self._endpoint.denied_login}.")
         if status in _TRANSIENT:
-            return RegistryUnavailableError(f"{name} is temporarily unavailable ({self._status(response)}).", after)
+            return RegistryUnavailableError(
+                f"{name} is temporarily unavailable ({self._status(response)}).", retry_after
+            )
         return RejectedError(f"{name} returned {self._status(response)}.")
 
     @contextmanager
@@ -345,10 +363,12 @@ def _origin(url: "httpx.URL") -> tuple[str, str, int | None]:
 
 
 def _proxy_error(text: str, status: str) -> RejectedError | UnavailableError:
+    """Return the exception for a proxy's error. Only a refusal (403) or a failed login (407) is permanent."""
     return RejectedError(text) if status.startswith(("403", "407")) else RegistryUnreachableError(text)
 
 
 def _untrusted(error: BaseException | None, address: str) -> RejectedError | UnavailableError | None:
+    """Return the exception to raise if a failed certificate check is among the error's causes, or else None."""
     while error is not None:
         if isinstance(error, ssl.SSLCertVerificationError):
             text = f"The certificate of registry {address} is not trusted: {error.verify_message}."

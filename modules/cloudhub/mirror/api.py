@@ -48,6 +48,8 @@ class MirrorApi:
         ]
 
     def _handler(self, serve: _Serve, unknown: str) -> _Handler:
+        """Wrap `serve` with the access checks and the metrics. `unknown` is the OCI error code for a 404."""
+
         async def handle(request: Request) -> Response:
             if self._mirror is None:
                 return _error(404, "UNSUPPORTED", "it is not a mirror; set cloudhub.mirror.enabled")
@@ -58,6 +60,7 @@ class MirrorApi:
         return handle
 
     async def _admit(self, request: Request, mirror: Mirror, serve: _Serve, unknown: str) -> Response:
+        """Check the node's certificate, the connection limit and the reference, and then serve the request."""
         certificate = _certificate(request)
         if not certificate:
             address = origin(request.client.host) if request.client else ""
@@ -71,13 +74,16 @@ class MirrorApi:
             return _error(429, "TOOMANYREQUESTS", why, {"Retry-After": "10", "Connection": "close"})
         if connection:
             connection.keep_open()
-        parts = request.path_params
-        wanted = Wanted(node, parts.get("name", ""), request.query_params.get("ns", ""), parts.get("reference", ""))
-        if parts and not _REFERENCE.fullmatch(wanted.reference):
+        path_params = request.path_params
+        wanted = Wanted(
+            node, path_params.get("name", ""), request.query_params.get("ns", ""), path_params.get("reference", "")
+        )
+        if path_params and not _REFERENCE.fullmatch(wanted.reference):
             return _error(400, "DIGEST_INVALID", "the reference is neither a tag nor a SHA-256 digest")
         return await self._respond(serve(request, mirror, wanted), wanted, unknown)
 
     async def _respond(self, serving: Awaitable[Response], wanted: Wanted, unknown: str) -> Response:
+        """Await the response within the time limit, and convert each failure to an error response."""
         try:
             with anyio.fail_after(_TIMEOUT):
                 return await serving
@@ -93,6 +99,7 @@ class MirrorApi:
             return _error(503, "UNAVAILABLE", f"it is still downloading {wanted.repository} itself")
 
     def _logged(self, about: str, status: int, code: str, reason: str) -> Response:
+        """Log a warning about a peer or a repository, and return the error response."""
         self._warn(f"mirror {about}", f"the mirror answered {status} ({_printable(about)}): {_printable(reason)}")
         return _error(status, code, reason)
 
@@ -109,6 +116,7 @@ class MirrorApi:
         blob = await mirror.blob(wanted)
         part = _part(request.headers.get("range", ""), blob.size)
         await blob.wait_for(part.start if part else 0)
+        # None means the whole blob. An empty range means that none of the requested bytes exist.
         if part is not None and not part:
             why = f"the blob has {blob.size} bytes"
             return _error(416, "SIZE_INVALID", why, {"Content-Range": f"bytes */{blob.size}"})
@@ -117,6 +125,10 @@ class MirrorApi:
         checked = self._cert_store.revocations
 
         def may_continue() -> bool:
+            """Return whether the transfer may go on.
+
+            The certificate is checked again if the revocations have changed.
+            """
             nonlocal checked
             if checked is not self._cert_store.revocations:
                 checked = self._cert_store.revocations

@@ -47,7 +47,10 @@ class BlobCache:
         """One thread makes all changes, so that a file is always removed before it is created again."""
 
     async def get(self, digest: str, size: int, download: Download) -> Blob:
-        """Return the blob, which may be incomplete. It can be evicted until the caller counts itself as a reader."""
+        """Return the blob, and start its download if it is not cached. The blob may still be incomplete.
+
+        It can be evicted until the caller has added itself to `Blob.readers`.
+        """
         try:
             await self._calls.run("load", self._load, None)
         except OSError as error:
@@ -56,6 +59,7 @@ class BlobCache:
             await self._verify(known)
         if failed := self._failed.get(digest):
             return failed
+        # Removing and inserting the blob moves it to the end of the dict, which is the order of eviction.
         blob = self._blobs[digest] = (
             self._blobs.pop(digest) if digest in self._blobs else self._begin(digest, size, download)
         )
@@ -72,17 +76,20 @@ class BlobCache:
             self._remove(blob, UnavailableError(CLOSED))
 
     async def _load(self) -> None:
+        """Adopt the files that an earlier term or process left in the directory."""
         for name, size in await self._on_disk(self._list):
             self._blobs[f"sha256:{name}"] = Blob(self._directory / name, f"sha256:{name}", size, complete=True)
         self._evict(self._capacity)
         self._count()
 
     def _list(self) -> list[tuple[str, int]]:
+        """Return the name and size of each cached file, oldest first."""
         self._directory.mkdir(0o700, parents=True, exist_ok=True)
         stats = {path.name: path.stat() for path in self._directory.iterdir() if _NAME.fullmatch(path.name)}
         return [(name, stats[name].st_size) for name in sorted(stats, key=lambda name: stats[name].st_mtime)]
 
     async def _verify(self, blob: Blob) -> None:
+        """Remove a blob from the cache if its file is missing or does not have its digest."""
         with contextlib.suppress(OSError):
             if await is_intact(self._calls, blob.path, blob.digest):
                 return
@@ -99,6 +106,7 @@ class BlobCache:
         self._usage.cached = self._used()
 
     def _evict(self, down_to: int) -> None:
+        """Remove complete blobs that nobody is reading until the cache holds at most `down_to` bytes, if possible."""
         for blob in [cached for cached in self._blobs.values() if cached.is_complete and not cached.readers]:
             if self._used() > down_to:
                 self._remove(blob, UnavailableError(f"{blob.digest} has just left its cache"))
@@ -118,6 +126,7 @@ class BlobCache:
     # ---- downloading ------------------------------------------------------------------------------------------------
 
     def _begin(self, digest: str, size: int, download: Download) -> Blob:
+        """Make room for a blob, start downloading it in the background, and return it."""
         if size > self._capacity:
             raise RejectedError(f"a blob of {size:,} bytes does not fit into its cache; raise {_SETTING}")
         self._evict(self._capacity - size)
@@ -140,7 +149,10 @@ class BlobCache:
             self._give_up(blob, UnavailableError("a download failed with an internal error; see the hub's log"))
 
     def _give_up(self, blob: Blob, error: BeehiveError) -> None:
-        """Remember the failure briefly, so that a node whose transfer it has cut learns the reason."""
+        """Remove a blob whose download has failed.
+
+        The error is remembered briefly, so that a node whose transfer was cut off learns the reason when it asks again.
+        """
         self._remove(blob, error)
         self._failed[blob.digest] = blob
         asyncio.get_running_loop().call_later(ERROR_LIFETIME, self._failed.pop, blob.digest, None)
@@ -162,6 +174,7 @@ class BlobCache:
                     await self._on_disk(append, data)
                     written += len(data)
                     self._usage.fetched += len(data)
+                    # The last piece is held back until the digest has been verified.
                     if written < blob.size:
                         blob.grow(written)
         finally:
@@ -171,6 +184,7 @@ class BlobCache:
         blob.grow(written)
 
     async def _create(self, blob: Blob) -> FileIO:
+        """Create the blob's file. If the disk is full, evict all that can be evicted and try once more."""
         try:
             return await self._on_disk(_allocate, blob.path, blob.size)
         except OSError as error:

@@ -33,11 +33,11 @@ class Connections:
 
     def admit(self, node: str, connection: Connection) -> bool:
         """Count a connection until it ends. Return False if there is no room for it."""
-        own = self._by_node.get(node, [])
-        if connection in own:
+        of_node = self._by_node.get(node, [])
+        if connection in of_node:
             return True
-        if own and (len(own) >= PER_NODE or self._count >= self._limit):
-            oldest = own[0]
+        if of_node and (len(of_node) >= PER_NODE or self._count >= self._limit):
+            oldest = of_node[0]
             self._remove(node, oldest)
             oldest.abort()
         if self._count >= self._limit:
@@ -48,11 +48,11 @@ class Connections:
         return True
 
     def _remove(self, node: str, connection: Connection) -> None:
-        own = self._by_node.get(node, [])
-        if connection in own:
-            own.remove(connection)
+        of_node = self._by_node.get(node, [])
+        if connection in of_node:
+            of_node.remove(connection)
             self._add(-1)
-            if not own:
+            if not of_node:
                 del self._by_node[node]
 
     def _add(self, number: int) -> None:

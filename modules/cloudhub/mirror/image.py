@@ -78,9 +78,10 @@ class Image:
         return await (await self._source()).blob(digest, self._blobs[digest])
 
     async def search(self, is_found: Callable[["Image"], bool]) -> bool:
-        """Fetch documents until the condition holds. If it never does, raise the first error, or return False.
+        """Fetch the image's documents one by one until `is_found` returns True, and return whether it did.
 
-        A node that resumes a download after a leader change asks for a blob without having asked for its manifest.
+        If it never does and a document was rejected, raise the first such error. The search is needed because a node
+        that resumes a download after a leader change asks for a blob without having asked for its manifest.
         """
         problem: BeehiveError | None = None
         for _, step in zip(range(_MAX_SEARCHED), self._steps(), strict=False):
@@ -96,6 +97,7 @@ class Image:
         return False
 
     def _steps(self) -> Iterator[_Step]:
+        """Yield the fetches of a search: first the tag, then the image's manifests, and then what is attached to them."""
         yield partial(self.manifest, self._grant.tag)
         yield from self._each(self._own)
         for digest in list(self._own):
@@ -114,6 +116,7 @@ class Image:
         return await self._calls.run(("source",), partial(self._sources.of, self._grant), ERROR_LIFETIME)
 
     async def _fetch(self, reference: str) -> Document:
+        """Fetch and verify a manifest or an index, and record that it belongs to the image."""
         source = await self._source()
         is_digest = reference.startswith("sha256:")
         try:
@@ -130,6 +133,10 @@ class Image:
         return document
 
     def _learn(self, document: Document, *, is_own: bool) -> Document:
+        """Record the manifests and blobs that a document lists, and return the document.
+
+        `is_own` is true for a part of the image itself, and false for an attachment such as a signature.
+        """
         if document.digest not in self._sizes and sum(self._sizes.values()) + len(document.body) > _MAX_BYTES:
             raise RejectedError(f"the manifests of {self._grant.repository.name} have more than {_MAX_BYTES:,} bytes")
         self._sizes[document.digest] = len(document.body)

@@ -70,6 +70,7 @@ class Permissions:
 
 
 def _entry(job: NodeUpgradeJob, further: Sequence[str]) -> _Entry:
+    """Return the images that a job needs, and the nodes that have not finished in it."""
     work = work_of(job.spec)
     grants = _of_upgrade(job, further) if work is None else _of_pull(job, work) if isinstance(work, Pull) else ()
     nodes = (entry.node_name for entry in job.status.node_status or () if entry.phase in (PENDING, IN_PROGRESS))
@@ -85,6 +86,7 @@ def _of_pull(job: NodeUpgradeJob, work: Pull) -> Iterator[Grant]:
 
 
 def _of_upgrade(job: NodeUpgradeJob, further: Sequence[str]) -> Iterable[Grant]:
+    """Return the grants for an upgrade's image and its `further` images, or none if the job's image is invalid."""
     spec = job.spec
     status = job.status
     pins = (spec.image_digest_gatter.by_architecture() if spec.image_digest_gatter else {}) or status.digests or {}
