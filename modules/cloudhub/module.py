@@ -111,8 +111,8 @@ class CloudHub:
             return
         config = self._config
         try:
-            for which, where in (("websocket", config.websocket), ("https", config.https)):
-                self._listeners.append(Listener(which, where.address, where.port))
+            for section, listen in (("websocket", config.websocket), ("https", config.https)):
+                self._listeners.append(Listener(section, listen.address, listen.port))
         except RuntimeFailedError:
             self.release()
             raise
@@ -191,10 +191,12 @@ class Running:
 
     @cached_property
     def _capacity(self) -> int:
+        """The number of nodes that the hub accepts. The first use raises the limit on open files."""
         return make_room(self._config.max_nodes)
 
     @property
     def _open_since(self) -> float:
+        """The time from which a node's absence counts (see `FleetReturn`), or 0.0 while the hub is closed."""
         return self._return.since if self._return else 0.0
 
     def _register_metrics(self, registry: ModuleMetrics) -> None:
@@ -221,7 +223,7 @@ class Running:
         self._shut()
         self._reserve()
         self._report_closed()
-        clock = self._group.create_task(self._check_periodically())
+        periodic_checks = self._group.create_task(self._check_periodically())
         try:
             async for batch in self._endpoint.batches():
                 for nth, envelope in enumerate(batch, 1):
@@ -230,7 +232,7 @@ class Running:
                         await asyncio.sleep(0)
                 self._run_checks()
         finally:
-            clock.cancel()
+            periodic_checks.cancel()
             self._close("this replica is shutting down")
 
     def _handle(self, envelope: Envelope) -> None:
@@ -256,6 +258,7 @@ class Running:
                 self._close("this replica is shutting down")
 
     def _lead_until(self, until: float) -> None:
+        """Record when leadership expires, and start opening the hub if this process has just become the leader."""
         self._registry.leadership.update(until)
         self._lease_changed.set()
         if self._registry.leads() and self._opening is None and not self._draining:
@@ -280,6 +283,7 @@ class Running:
             self._run_checks()
 
     def _run_checks(self) -> None:
+        """Close the hub if leadership has expired, sweep the sessions when that is due, and reserve epochs."""
         if self._opening is not None and not self._registry.leads():
             self._close("this replica is no longer the leader")
         now = self._clock()
@@ -314,6 +318,7 @@ class Running:
         await self._trust.run()
 
     async def _load_revocations(self) -> None:
+        """Reload the revocations and close the sessions that they revoke, even if only a part could be loaded."""
         known = self._cert_store.revocations
         try:
             await self._cert_store.load_revocations()
@@ -322,6 +327,7 @@ class Running:
                 self._registry.revoke(self._cert_store.revocations)
 
     async def _load_pki(self) -> None:
+        """Reload the certificates. Disconnect all nodes if a CA was retired, and announce a new CA to them."""
         known = self._cert_store.generation()
         if await self._cert_store.load():
             self._registry.disconnect_all("a certificate authority is no longer trusted")
@@ -339,6 +345,7 @@ class Running:
             self._endpoint.waiting_for(f"its certificates in the API server: {error}")
 
     def _open(self) -> None:
+        """Create the mirror and the HTTPS server, and start accepting nodes."""
         config = self._config
         fleet = self._registry
         timeout = float(config.handshake_timeout)
@@ -357,6 +364,7 @@ class Running:
         log.info("accepting nodes")
 
     def _accept(self) -> None:
+        """Open both ports, each with its limits on connections and handshakes."""
         config = self._config
         fleet = self._registry
         web = self._web
@@ -382,6 +390,7 @@ class Running:
         return await node_exists(self._endpoint, name)
 
     async def _knows(self, node: str) -> bool | None:
+        """Return whether a Node of this name exists, or None if that cannot be found out now."""
         try:
             return await self._node_exists(node)
         except (RequestTimeoutError, PeerFailedError):

@@ -57,7 +57,11 @@ YIELD_EVERY = 128
 
 
 def message_ids(first: str) -> Callable[[], str]:
-    """Return a generator function of UUID-shaped IDs derived from `first`. A real UUID costs as much as a message."""
+    """Return a function that returns a new UUID-shaped ID on each call.
+
+    The IDs are the start of the UUID `first` followed by a counter, because generating a real UUID costs as much as
+    sending a message.
+    """
     return map(f"{first[:24]}%012x".__mod__, itertools.count(1)).__next__
 
 
@@ -136,12 +140,16 @@ class NodeRegistry:
     # ---- connecting and disconnecting -------------------------------------------------------------------------------
 
     def allowance_of(self, node: str) -> float:
-        """Return the message allowance for the node's new session. It inherits a debt of at most one burst."""
+        """Return how many messages the node's new session may send before it is throttled.
+
+        The allowance carries over from the previous session, plus what has accrued since, so reconnecting does not
+        reset the rate limit. A negative allowance carries over too, but only down to minus one burst.
+        """
         now = self._clock()
         former = self._peers.get(node)
         burst = self._limit.burst
-        left, since = (former.allowance, now) if former else self._left.get(node, (burst, now))
-        return min(burst, max(-burst, left) + (now - since) * self._limit.rate)
+        remaining, since = (former.allowance, now) if former else self._left.get(node, (burst, now))
+        return min(burst, max(-burst, remaining) + (now - since) * self._limit.rate)
 
     def arrived(self, peer: NodeConnection) -> None:
         """Start a session for a connection that `handshake.py` has authenticated, if this process still leads."""
@@ -152,6 +160,7 @@ class NodeRegistry:
         self._begin(peer, peer.claims)
 
     def _begin(self, peer: NodeConnection, node: str) -> None:
+        """Make a connection the node's current session, and ping the connection that it replaces, if any."""
         session, replaced = self.sessions.begin(
             node, self._environment.now(), peer.legacy, peer.features, node in self.duplicates
         )
@@ -198,6 +207,7 @@ class NodeRegistry:
             self._start(self._record(node, note))
 
     async def _record(self, node: str, note: str) -> None:
+        """Record a DuplicateIdentity Event on the Node, if the informer can take it."""
         # As the kubelet does, use the name as the UID, which `kubectl describe node` also looks for.
         event = RecordEvent(kind="Node", name=node, uid=node, warning=True, reason="DuplicateIdentity", note=note)
         with contextlib.suppress(InboxFullError, UndeliverableError):
@@ -213,7 +223,7 @@ class NodeRegistry:
         self.on_probe_answered(peer.node, peer.epoch, number)
 
     def evict(self, command: EvictSession) -> None:
-        """Close a session that one on another hub has replaced."""
+        """Close a session because the node has a newer one on another hub."""
         peer = self._peers.get(command.node)
         if peer is None or peer.epoch != command.epoch:
             return
@@ -250,15 +260,17 @@ class NodeRegistry:
         self.gone(peer)
 
     def sweep(self, keepalive: float, unread: float) -> None:
-        """Refill the allowances, and disconnect nodes that are silent for `keepalive` seconds, have not read for
-        `unread` seconds, or have an expired certificate.
+        """Refill the message allowances, disconnect the nodes that must go, and end overdue duplicate checks.
+
+        A node must go if its certificate has expired, if it has not read what the hub sent for `unread` seconds, or if
+        it has sent nothing for `keepalive` seconds.
         """
         now = self._clock()
         wall = self._environment.now()
-        passed = min(1.0, now - self._refilled_at)
+        elapsed = min(1.0, now - self._refilled_at)
         self._refilled_at = now
         for peer in list(self._peers.values()):
-            peer.refill(passed * self._limit.rate, self._limit.burst)
+            peer.refill(elapsed * self._limit.rate, self._limit.burst)
             if wall > peer.ends:
                 self._close_session(peer, "cut_expired", identity.EXPIRED)
             elif peer.unread_since and now - peer.unread_since > unread:
@@ -286,13 +298,13 @@ class NodeRegistry:
     async def hand_over(self, why: str) -> None:
         """Close the sessions a few at a time, so that the other hubs keep up and each node is away only briefly."""
         per_step = math.ceil(max(_HANDOVER_PER_SECOND, len(self._peers) / _MAX_HANDOVER) * _HANDOVER_STEP)
-        at = self._clock()
+        next_step_at = self._clock()
         while self._peers:
             for peer in list(itertools.islice(self._peers.values(), per_step)):
                 peer.close(WSCloseCode.SERVICE_RESTART, wire.spread_reason(2 * _HANDOVER_STEP, why))
                 self.gone(peer)
-            at += _HANDOVER_STEP
-            await asyncio.sleep(at - self._clock())
+            next_step_at += _HANDOVER_STEP
+            await asyncio.sleep(next_step_at - self._clock())
             await checkpoint_if_cancelled()  # The hub stays open if its link has just returned.
 
     # ---- messages from nodes ----------------------------------------------------------------------------------------
@@ -302,17 +314,17 @@ class NodeRegistry:
         self.frames_in += 1
         node = peer.node
         try:
-            read = wire.from_edge(data, node)
-            body = read.body
+            decoded = wire.from_edge(data, node)
+            body = decoded.body
             if isinstance(body, wire.Other):
-                self._handle_non_task(peer, read, body)
-            elif read.node != node:
-                self._drop_frame(peer, read, "about_another_node", f"{node} may not report for {read.node}")
+                self._handle_non_task(peer, decoded, body)
+            elif decoded.node != node:
+                self._drop_frame(peer, decoded, "about_another_node", f"{node} may not report for {decoded.node}")
             elif self._clock() >= self.leadership.until:
                 self.counters["without_leadership"] += 1
             else:
                 self.forwarder.forward(
-                    peer, NodeMessage(node=node, epoch=peer.epoch, body=body, message_id=read.message_id)
+                    peer, NodeMessage(node=node, epoch=peer.epoch, body=body, message_id=decoded.message_id)
                 )
         except RejectedError as error:
             self._drop_frame(peer, None, "refused_frames", error.reason)
@@ -336,6 +348,7 @@ class NodeRegistry:
             self._answer(peer, read, wire.ERROR, f"the operation {message.operation[:60]!r} is unknown")
 
     def _drop_frame(self, peer: NodeConnection, read: wire.FromEdge | None, counter: str, reason: str) -> None:
+        """Count an invalid frame and answer it with an error, or close the connection after too many."""
         self.counters[counter] += 1
         peer.refused += 1
         self.warn(peer.node, f"dropped a message from node {peer.node}: {reason}")
@@ -353,6 +366,7 @@ class NodeRegistry:
             self._write(peer, wire.answer(read, operation, text, self._new_id(), self._environment.now()))
 
     def _write(self, peer: NodeConnection, data: bytes) -> None:
+        """Send a frame, or abort the connection if too much unread data is already waiting for the node."""
         if peer.unread_since and not peer.has_room():
             self.counters["cut_slow"] += 1
             peer.cut()
@@ -397,6 +411,7 @@ class NodeRegistry:
                 await asyncio.sleep(0)
 
     def _send_legacy(self, peer: NodeConnection, command: SendToNode) -> None:
+        """Send a task to an upstream EdgeCore, unless it was just sent that attempt. Drop other commands."""
         if not isinstance(command.body, StartTask) or self._sent_to_legacy.get(command.node) == (
             command.body.uid,
             command.body.attempt,
@@ -437,4 +452,5 @@ class NodeRegistry:
 
 
 def _understands(peer: NodeConnection, task: StartTask | RollBackTask) -> bool:
+    """Return whether the node's agent has every feature that the task needs."""
     return all(feature in peer.features for feature in required_features(task.spec))

@@ -17,7 +17,10 @@ _USUAL_NODES = 10_000
 
 
 def make_room(max_nodes: int) -> int:
-    """Raise the soft limit, which is often 1,024, and return how many nodes to accept. `max_nodes` is 0 for any."""
+    """Raise the soft limit on open files, which is often 1,024, and return how many nodes to accept.
+
+    The result is at most `max_nodes`, unless that is 0, which means no limit.
+    """
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     files, allowed = (_ENOUGH if limit == resource.RLIM_INFINITY else min(limit, _ENOUGH) for limit in (soft, hard))
     if files < allowed:

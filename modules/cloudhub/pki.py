@@ -72,7 +72,10 @@ def rotate(authority: Authority, now: float) -> Authority:
 
 
 def with_predecessor(authority: Authority, earlier: Authority, now: float) -> Authority:
-    """Return the authority as if it had been rotated from `earlier`, so that it serves the nodes of both."""
+    """Return `authority` as if it had been rotated from `earlier`, so that it serves the nodes of both.
+
+    The CA of `earlier` cross-signs the oldest CA of `authority`, and all CAs of `earlier` become trusted.
+    """
     old, old_key = _opened(earlier.ca)
     new = x509.load_der_x509_certificate((authority.ca.certificate, *authority.trusted)[-1])
     builder = _builder(new.subject, old.subject, _ec(new), _ALWAYS, now + CA_LIFETIME)
@@ -168,9 +171,11 @@ def is_good_server(ca: Pair, server: Pair, names: Sequence[str], now: float) -> 
         return False
     begin = certificate.not_valid_before_utc.timestamp()
     end = certificate.not_valid_after_utc.timestamp()
-    lasting = now < end - min(end - begin, SERVER_LIFETIME) / 3
+    is_not_due = now < end - min(end - begin, SERVER_LIFETIME) / 3
     return (
-        lasting and certificate.public_key() == key.public_key() and {_general(name) for name in names} <= set(covered)
+        is_not_due
+        and certificate.public_key() == key.public_key()
+        and {_general(name) for name in names} <= set(covered)
     )
 
 
@@ -192,6 +197,8 @@ def split(concatenated: bytes) -> tuple[bytes, ...]:
     """Split concatenated DER certificates. Raise RejectedError if any is malformed."""
     certificates: list[bytes] = []
     while concatenated:
+        # A certificate begins with the DER tag of a SEQUENCE (0x30), then 0x82 for a length of two bytes, then the
+        # length.
         if concatenated[:2] != b"\x30\x82" or len(concatenated) < 4:
             raise RejectedError("a list of certificates in DER cannot be read")
         length = 4 + int.from_bytes(concatenated[2:4], "big")
@@ -217,9 +224,11 @@ def key_to_pem(der: bytes) -> bytes:
 
 
 def _opened(pair: Pair) -> tuple[x509.Certificate, ec.EllipticCurvePrivateKey]:
+    """Parse a certificate and its private key. Raise RejectedError if either is unusable."""
     try:
         certificate = x509.load_der_x509_certificate(pair.certificate)
         key = load_der_private_key(pair.key, None)
+        # These fields are parsed only on access, so reading them here reveals damage early.
         _ = certificate.public_key(), certificate.subject
     except _UNREADABLE as error:
         raise RejectedError(f"a certificate or its key cannot be read: {shortened(str(error), 120)}") from None
@@ -229,6 +238,7 @@ def _opened(pair: Pair) -> tuple[x509.Certificate, ec.EllipticCurvePrivateKey]:
 
 
 def _since(now: float, lifetime: float) -> float:
+    """Return the start of a new certificate's validity, which is backdated to allow for clock skew."""
     return now - min(_EARLIER, lifetime / 10)
 
 
@@ -248,6 +258,7 @@ def _builder(
 
 
 def _by(builder: x509.CertificateBuilder, issuer: x509.Certificate) -> x509.CertificateBuilder:
+    """Add the extensions of a certificate that is not a CA and is signed by `issuer`."""
     identifier = x509.AuthorityKeyIdentifier.from_issuer_public_key(_ec(issuer))
     return builder.add_extension(identifier, critical=False).add_extension(
         x509.BasicConstraints(ca=False, path_length=None), critical=True
@@ -255,6 +266,7 @@ def _by(builder: x509.CertificateBuilder, issuer: x509.Certificate) -> x509.Cert
 
 
 def _ec(certificate: x509.Certificate) -> ec.EllipticCurvePublicKey:
+    """Return the certificate's public key. Raise RejectedError if it is not an ECDSA key."""
     key = certificate.public_key()
     if not isinstance(key, ec.EllipticCurvePublicKey):
         raise RejectedError("the CA has no ECDSA key")
@@ -262,6 +274,7 @@ def _ec(certificate: x509.Certificate) -> ec.EllipticCurvePublicKey:
 
 
 def _spki(key: ec.EllipticCurvePublicKey) -> bytes:
+    """Encode a public key as a DER SubjectPublicKeyInfo."""
     return key.public_bytes(Encoding.DER, PublicFormat.SubjectPublicKeyInfo)
 
 
@@ -280,6 +293,7 @@ def _name(organisation: str, common: str) -> x509.Name:
 
 
 def _general(name: str) -> x509.GeneralName:
+    """Return the subject alternative name for an IP address or a DNS name."""
     try:
         return x509.IPAddress(ipaddress.ip_address(name))
     except ValueError:

@@ -67,7 +67,10 @@ class PodJoin:
             raise RejectedError(f"{node} is revoked. To let its Pod join again, run: beehive edge readmit {node}")
 
     async def publish_ca(self, warn: Callable[[str, str], None]) -> None:
-        """Keep the CA's digest in the ConfigMap that the Pods mount, until cancelled. The write repairs any edit."""
+        """Keep the CA's digest in the ConfigMap that the Pods mount, until cancelled.
+
+        The digest is written again at intervals, which undoes any edit. Without an account, this returns at once.
+        """
         path = f"/api/v1/namespaces/{self._namespace}/configmaps/{self._name}"
         while self._name:
             try:

@@ -53,6 +53,7 @@ class HandshakeLimiter:
 
 
 def _has_sent(connection: socket.socket) -> bool:
+    """Return whether the peer sent any data before it closed the connection."""
     try:
         return bool(connection.recv(1, socket.MSG_DONTWAIT))
     except OSError:

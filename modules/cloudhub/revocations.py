@@ -36,6 +36,7 @@ class Revocations:
         self._by_node: dict[str, Revocation] = {}
         for entry in entries:
             known = self._by_node.get(entry.node)
+            # The later revocation wins. Of two with the same time, the one that is not readmitted wins.
             if known is None or (entry.before, not entry.readmitted) > (known.before, not known.readmitted):
                 self._by_node[entry.node] = entry
 
@@ -67,7 +68,11 @@ class Revocations:
         return float(revocation.before) if revocation else 0.0
 
     def bars_pod(self, node: str) -> bool:
-        """Return whether a Pod's token is refused for this node. Its age proves nothing, as a kubelet renews it."""
+        """Return whether the installer's Pod may not join this node, which is revoked and not readmitted.
+
+        A join token counts if it is newer than the revocation. A Pod's token does not, because the kubelet keeps
+        renewing it, also on the revoked host.
+        """
         revocation = self._by_node.get(node)
         return revocation is not None and not revocation.readmitted
 

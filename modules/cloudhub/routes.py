@@ -124,13 +124,13 @@ class _Routes:
     async def edge(self, request: Request) -> Response:
         headers = request.headers
         enrolment = self._services.enrolment
-        who = Applicant(
+        applicant = Applicant(
             headers.get("nodename", ""), headers.get("authorization", ""), _certificate(request), _address(request)
         )
-        answer = enrolment.reject(who)
+        answer = enrolment.reject(applicant)
         if answer is None:
             body = await _body(request, f"a signing request must not exceed {_MAX_REQUEST} bytes\n", _MAX_REQUEST)
-            answer = await enrolment.edge(who, body)
+            answer = await enrolment.edge(applicant, body)
         if answer.certificate:
             return Response(answer.certificate, media_type=_DER)
         return PlainTextResponse(answer.text, answer.status)
@@ -151,6 +151,7 @@ class _Routes:
         return await self._post(request, partial(wire.task_status, path["type"], path["job"], path["node"]))
 
     async def _post(self, request: Request, read: Callable[[bytes, float], wire.Post]) -> Response:
+        """Handle a report by POST, within the node's limit on concurrent reports. `read` parses the body."""
         caller = self._caller(request)
         if self._posting[caller] >= MAX_POSTS:
             why = f"{caller} has {MAX_POSTS} reports in progress; try again later"
@@ -181,6 +182,7 @@ class _Routes:
         return _Answer(status, f"{why}\n", **headers)
 
     async def _handle(self, caller: str, read: Callable[[float], wire.Post]) -> Response:
+        """Parse a report, check that it is about the caller, and respond once the task manager has answered."""
         try:
             post = read(self._services.environment.now())
         except RejectedError as error:

@@ -30,16 +30,16 @@ def read_authority(data: Mapping[str, bytes], name: str) -> Authority | None:
     ca = Pair(data.get("cadata", b""), data.get("cakeydata", b""))
     try:
         pki.check_ca(ca)
-        rest = [pki.split(data.get(key, b"")) for key in ("trusted", "crosses")]
+        certificate_lists = [pki.split(data.get(key, b"")) for key in ("trusted", "crosses")]
     except RejectedError as error:
         raise RejectedError(f"the Secret {name} holds no usable CA: {error}") from None
-    return Authority(ca, *rest)
+    return Authority(ca, *certificate_lists)
 
 
 def write_authority(authority: Authority) -> dict[str, bytes]:
     """Encode a CA as a Secret's data."""
-    rest = {"trusted": b"".join(authority.trusted), "crosses": b"".join(authority.crosses)}
-    return {"cadata": authority.ca.certificate, "cakeydata": authority.ca.key, **rest}
+    certificate_lists = {"trusted": b"".join(authority.trusted), "crosses": b"".join(authority.crosses)}
+    return {"cadata": authority.ca.certificate, "cakeydata": authority.ca.key, **certificate_lists}
 
 
 class SecretStore:
@@ -54,15 +54,20 @@ class SecretStore:
         self.names = names
 
     async def authority(self, now: float, known: Authority | None = None, *, may_replace: bool = True) -> Authority:
-        """Return the CA. If there is none, write `known` back, or else create one.
+        """Return the stored CA. If the Secret has none, restore or create one.
 
-        Without `may_replace`, a CA is created only if no hub has had one.
+        `known` is the CA that this process already holds. It is written back, unless the hub's stored certificate was
+        issued by another CA. Without `known`, a new CA is created. If `may_replace` is false, that happens only if no
+        hub certificate is stored, which means that there has never been a CA.
         """
         if stored := read_authority(await self.read(self.names.ca), self.names.ca):
             return stored
         if known or not may_replace:
-            served = (await self.read(self.names.server)).get(SERVER_CERTIFICATE)
-            if served and not (known and pki.has_issued(known.ca, served)):  # `known` may have been retired since.
+            hub_certificate = (await self.read(self.names.server)).get(SERVER_CERTIFICATE)
+            if hub_certificate and not (
+                known and pki.has_issued(known.ca, hub_certificate)
+            ):  # `known` may have been retired since.
+                # This raises RejectedError, unless another replica has restored the CA in the meantime.
                 return self._authority(await self.read(self.names.ca))
         if known:
             content = {**write_authority(known), RESTORED: rfc3339(now).encode()}
@@ -81,12 +86,13 @@ class SecretStore:
         return self._authority(data)
 
     def _authority(self, data: Mapping[str, bytes]) -> Authority:
+        """Return the CA in a Secret's data. Raise RejectedError if it is missing or damaged."""
         if authority := read_authority(data, self.names.ca):
             return authority
         raise RejectedError(f"the Secret {self.names.ca} holds no usable CA, as it is missing or empty; run: {RESTORE}")
 
     async def revocations(self) -> Revocations:
-        """Return the revocation list, which may have lost entries."""
+        """Return the revocation list as its Secret has it, without the entries that only the copy has."""
         return revocations.read(await self.read(self.names.revoked))
 
     async def copy_revocations(self, listed: Revocations, known: Revocations) -> Revocations:
@@ -94,19 +100,21 @@ class SecretStore:
 
         def change(data: Mapping[str, bytes]) -> dict[str, bytes] | None:
             copy = revocations.read(data)
-            whole = listed.including(copy).including(known)
-            return None if whole.all() == copy.all() else {**data, **revocations.write(whole)}
+            merged = listed.including(copy).including(known)
+            return None if merged.all() == copy.all() else {**data, **revocations.write(merged)}
 
         return revocations.read(await self.update(self.names.server, change))
 
     async def restore_revocations(self, now: float) -> None:
-        """Give the revocation list back the entries that only its copy has."""
+        """Write the entries that only the copy in the server's Secret still has back to the revocation list."""
         copy = revocations.read(await self.read(self.names.server))
 
         def change(data: Mapping[str, bytes]) -> dict[str, bytes] | None:
             listed = revocations.read(data)
-            whole = listed.including(copy)
-            return None if whole.all() == listed.all() else revocations.write(whole) | {RESTORED: rfc3339(now).encode()}
+            merged = listed.including(copy)
+            return (
+                None if merged.all() == listed.all() else revocations.write(merged) | {RESTORED: rfc3339(now).encode()}
+            )
 
         if copy:
             await self.update(self.names.revoked, change)

@@ -14,7 +14,11 @@ _FRESH = 3600.0
 
 
 class SecretWatcher:
-    """A reload loop. `load` reads and applies the Secrets; `cannot` gets its UnavailableError or RejectedError text."""
+    """A loop that keeps Secrets loaded.
+
+    `load` reads and applies the Secrets. If it raises UnavailableError or RejectedError, `cannot` is called with the
+    error's text.
+    """
 
     def __init__(self, load: Callable[[], Awaitable[None]], cannot: Callable[[str], None]) -> None:
         self._load = load

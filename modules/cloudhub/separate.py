@@ -130,6 +130,7 @@ class _SeparateRunning(Running):
             if self._open_since:
                 self._accept()
                 self._endpoint.ready()
+        # A separate hub holds no Lease, so it acts as a leader whose term never ends.
         self._lead_until(math.inf)
 
     def _run_checks(self) -> None:
@@ -151,6 +152,7 @@ class _SeparateRunning(Running):
         await self._hand_over("this hub is shutting down")
 
     async def _hand_over(self, why: str) -> None:
+        """Stop accepting nodes, disconnect the present ones gradually, and then close the hub."""
         await checkpoint_if_cancelled()  # The link may have returned before this task began.
         self._shut()
         self._endpoint.waiting_for(f"its nodes to move to other hubs, because {why}")

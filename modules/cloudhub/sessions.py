@@ -15,7 +15,8 @@ BLOCK = 1_000_000
 def first_epoch(now: float, reserved: int) -> int:
     """Return an epoch that is at least as high as any that an earlier process can have issued.
 
-    `reserved` is the end of the block in the journal. If that record is lost, it is 0 and the time in ms applies.
+    `reserved` is the highest epoch that the journal has reserved. It is 0 if that record was lost, and the current time
+    in milliseconds then serves instead.
     """
     return max(int(now * 1000), reserved)
 

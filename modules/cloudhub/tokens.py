@@ -141,10 +141,11 @@ def bearer(authorization: str) -> str:
 
 
 def redeem(stored: TokenList | None, text: str, use: Use, now: float, revoked: float = 0.0) -> TokenList:
-    """Validate the JWT `text` for `use.node`. Return the list with the use added, or the same list if it is free.
+    """Validate the JWT `text` for `use.node`, and return the token list with this use recorded.
 
-    `revoked` is when the node was revoked, rounded up to a second. Older tokens no longer admit it. Raise RejectedError
-    (a 401) if the token is invalid, expired, revoked, meant for another node or used up.
+    The same list is returned if there is nothing to record, because the token is unlimited or the use is a repeat.
+    `revoked` is when the node was revoked, rounded up to a second. Tokens created before then no longer admit it. Raise
+    RejectedError (a 401) if the token is invalid, expired, revoked, meant for another node or used up.
     """
     if stored is None:
         raise RejectedError(f"{_FAILURE}err: no token has been created")
@@ -165,6 +166,7 @@ def redeem(stored: TokenList | None, text: str, use: Use, now: float, revoked: f
 
 
 def _known(stored: TokenList, text: str) -> Token:
+    """Verify a token's signature and return its record in the list. Raise RejectedError if either step fails."""
     options: jwt.types.Options = {"require": ["exp", "jti"], "verify_exp": False}  # `redeem` checks the expiry
     try:
         claims = jwt.decode(text, stored.key, algorithms=["HS256"], options=options)

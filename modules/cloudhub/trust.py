@@ -65,6 +65,7 @@ def problems(
 
 
 def _trusts_only_others(node: Node, accepted: set[str]) -> bool:
+    """Return whether the node's inventory lists trusted CAs, none of which is among the `accepted` digests."""
     text = (node.metadata.annotations or {}).get(INVENTORY, "")
     if any(digest in text for digest in accepted):  # This saves decoding the inventories of a healthy fleet.
         return False

@@ -62,6 +62,7 @@ class TrustMonitor:
             self._problems = []
 
     async def _compare(self) -> list[trust.Problem]:
+        """Return the current problems. If the Secrets may have changed, first repair and reread them."""
         names = self._store.names
         if self.stale.is_set() or not self._stored:
             self.stale.clear()
@@ -74,6 +75,7 @@ class TrustMonitor:
         return list(trust.problems(names, self._stored, nodes.items, self._now()))
 
     async def _report(self, problems: list[trust.Problem]) -> None:
+        """Replace the known problems, and log and record an Event for each new one."""
         known = self._problems
         self._problems = problems
         for problem in problems:

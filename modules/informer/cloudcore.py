@@ -36,6 +36,7 @@ class CloudCoreDetector:
             await anyio.sleep(_INTERVAL if is_present is not None else _INTERVAL / 10)
 
     async def _ask(self) -> bool | None:
+        """Return whether CloudCore's API group is served, or None if the API server gave no clear answer."""
         try:
             reply = await self._client.get(GROUP)
         except UnavailableError:

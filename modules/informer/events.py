@@ -58,6 +58,7 @@ class EventAggregator:
     def record(self, event: RecordEvent, now: float) -> tuple[Key, AggregatedEvent]:
         """Count an occurrence. Return the key and the updated state of the Event that it belongs to."""
         note = fitted_note(event.note)
+        # An Event with its own ID gets a fixed name, so it is never merged with another.
         if event.id:
             return (event.kind, event.uid, event.reason, event.warning, note), self.single(event, note, now)
         group = (event.kind, event.uid, event.reason, event.warning)
@@ -77,6 +78,11 @@ class EventAggregator:
         return AggregatedEvent(event, fitted_note(note), now, now, 1, next(self._numbers))
 
     def _should_combine(self, group: _Group, note: str, now: float) -> bool:
+        """Record a note, and return whether it must share the group's combined Event.
+
+        A group is the Events of one object, reason and type. A new note is combined once the group has had
+        `_MAX_DISTINCT_NOTES` different ones in the current window.
+        """
         began, notes = self._groups.pop(group, (now, set()))
         if now - began > _WINDOW:
             began = now

@@ -58,7 +58,12 @@ def _find_last_results(jobs: list[NodeUpgradeJob], nodes: Mapping[str, Node]) ->
 
 
 def _is_repaired(job: NodeUpgradeJob, entry: NodeEntry, node: Node) -> bool:
-    """Return whether the Node's version and health show a recovery, even if the job that repaired it is deleted."""
+    """Return whether the Node shows that it has recovered from its failure in this job.
+
+    Only the Node is examined, because the job that repaired it may have been deleted. After a failed rollback, the
+    target must be healthy. After any other failure, it must run the job's version and be working, or have been upgraded
+    past that version since. If no health is reported, only such a later upgrade counts.
+    """
     health = health_of(node, job.spec.target)
     version = running_version(node, job.spec.target)
     wanted = job.spec.version_for(entry.node_name)

@@ -51,7 +51,7 @@ class OwnerStore(Generic[T]):
         self._optional = OptionalKind(self._reflector, client)
 
     async def run(self) -> None:
-        """Watch from the first request on, whenever the API server serves the kind."""
+        """Wait until the objects are first asked for, and then watch them as soon as the kind is served."""
         await self._wanted.wait()
         await self._optional.run(self._on_change)
 
@@ -72,7 +72,11 @@ class OwnerStore(Generic[T]):
         return self._optional.forbidden or watch_error or None
 
     async def put_status(self, request: PutRolloutStatus | PutRebootPolicyStatus) -> WriteResult:
-        """Replace the status. Strict validation keeps an outdated CRD from dropping what the next decision needs."""
+        """Replace the status.
+
+        Strict validation makes an outdated CRD reject the write. Otherwise the API server would silently drop the
+        fields that the CRD lacks, which the next reconcile needs.
+        """
         operation = PatchOperation("add", "/status", request.status)
         result = await self._patch(request, "/status?fieldValidation=Strict", operation)
         if isinstance(result, Rejected) and STRICT_ERROR in result.reason:
@@ -93,7 +97,7 @@ class OwnerStore(Generic[T]):
         suffix: str,
         operation: PatchOperation,
     ) -> WriteResult:
-        """Patch an object. The cache has the current one afterwards, also after a conflict."""
+        """Patch an object if it is unchanged, and update the cache. After a conflict, read the object again."""
         address = f"{self._kind.path}/{quote(request.name, safe='')}"
         body = guarded((operation,), request.uid, request.resource_version)
         try:

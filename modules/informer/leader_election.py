@@ -119,6 +119,11 @@ class LeaderElector:
             raise self._describe_rejection(reply)
 
     async def _write(self, lease: Lease, retry: bool = True) -> None:
+        """Create or replace the Lease, and lead if that succeeds.
+
+        After a failure, read the Lease to learn whether leadership is lost. Raise UnavailableError if the failure was
+        not a conflict and the Lease is unchanged, since no other candidate explains it then.
+        """
         body = msgspec.json.encode(lease)
         sent = _clock()
         lease_before = self._state.lease
@@ -145,12 +150,13 @@ class LeaderElector:
             raise self._describe_rejection(reply)
 
     def _lead(self, lease: Lease, sent: float) -> None:
-        first = not self._state.leader_until
+        """Start or extend leadership after a successful write that was sent at the time `sent`."""
+        is_new_term = not self._state.leader_until
         self._state = election.acquired(self._state, lease, sent, _clock(), self._settings)
         if self._state.leader_until <= _clock():
             self._lose("the Lease was renewed too late")
             return
-        if first:
+        if is_new_term:
             _log.info("this process became the leader as %s", self._settings.identity)
         self._publish()
 
@@ -171,6 +177,7 @@ class LeaderElector:
         return max(0.01, min(timeout, self._state.leader_until - _clock())) if self._state.leader_until else timeout
 
     def _delay(self) -> float:
+        """Return the seconds until the next attempt: the retry period with jitter, but not past the expiry."""
         leader_until = self._state.leader_until
         delay = self._settings.retry * (0.8 + 0.4 * self._environment.random())
         return min(delay, max(0.0, leader_until - _clock())) if 0 < leader_until < math.inf else delay

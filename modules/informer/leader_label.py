@@ -92,6 +92,7 @@ class LeaderLabel:
         return {pod.metadata.name for pod in pods.items or ()}
 
     async def _label(self, pod: str, value: str | None, leader_until: LeaderUntil | None) -> None:
+        """Set the label on a Pod, or remove it if `value` is None."""
         body = msgspec.json.encode({"metadata": {"labels": {LABEL: value}}})
         reply = await self._client.patch(f"{self._pods}/{pod}", body, MERGE_PATCH, leader_until)
         # Another Pod may be gone, or not be one of the cloud side's, which the Service does not select either.

@@ -109,6 +109,7 @@ def decide(state: ElectionState, settings: ElectionSettings, now: float, wall: f
 
 
 def _claim(state: ElectionState, holder: str, settings: ElectionSettings, now: float, wall: float) -> Acquire | Wait:
+    """Decide whether to acquire the Lease now, or to wait until another holder's term has surely ended."""
     lease = state.lease
     if state.vanished and not state.leader_until and now < state.since + settings.duration:
         return Wait("", state.since + settings.duration)
@@ -145,6 +146,7 @@ def _renewed(lease: Lease, settings: ElectionSettings, wall: float) -> Lease:
 
 
 def _written(metadata: ObjectMeta, settings: ElectionSettings, wall: float, transitions: int) -> Lease:
+    """Return a Lease that this process has just acquired."""
     spec = LeaseSpec(
         holder_identity=settings.identity,
         lease_duration_seconds=math.ceil(settings.duration),

@@ -235,6 +235,7 @@ def spent(jobs: Iterable[NodeUpgradeJob]) -> dict[Labels, float]:
 
 
 def _lost(job: NodeUpgradeJob) -> int:
+    """Return the number of nodes that count against the job's failure budget."""
     return job.status.failed + job.status.unknown
 
 

@@ -240,6 +240,10 @@ class _Run:
     def _request_handlers(
         self, config: Config, nodes: Patcher[Node], others: UncachedObjects
     ) -> dict[type, Callable[[Any, Callable[[], bool]], Awaitable[object]]]:
+        """Return the handler for each type of request.
+
+        A handler takes the request and a function that returns whether the requester is still waiting for the result.
+        """
         client = self._client
         leader_until = self._elector.leader_until
         jobs = self._all_jobs.patchers
@@ -377,6 +381,7 @@ class _Run:
     # ---- published events -------------------------------------------------------------------------------------------
 
     def _publish_jobs(self, changes: list[Change[NodeUpgradeJob]]) -> None:
+        """Publish each change of a job, and also JobEnded for a job that was last seen unfinished and has ended."""
         self._monitor.jobs_changed(self._all_jobs.objects(), changes)
         self._publish(changes, _job_changed, JobGone)
         for change in changes:
@@ -404,6 +409,7 @@ class _Run:
         self._publish(changes, lambda node: NodeChanged(node=node), NodeGone)
 
     def _on_restored(self) -> None:
+        """Announce that etcd was restored, and list every kind again, since its watch would miss changes."""
         self._endpoint.publish(StoreRestored())
         for reflector in self._reflectors:
             reflector.relist()

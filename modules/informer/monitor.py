@@ -73,6 +73,7 @@ class JobMonitor:
         derived(declared.EVENTS_SUMMED_UP, lambda: float(self._recorder.summed_up))
 
     def _once_listed(self, read: Callable[[tuple[NodeUpgradeJob, ...]], Values | float]) -> Values | float:
+        """Compute a metric from the jobs, or return no series until they have been listed."""
         jobs = self._jobs
         return {} if jobs is None else read(jobs)
 

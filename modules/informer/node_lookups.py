@@ -58,7 +58,10 @@ async def get_lease_renewal(client: Client, node: str) -> str | Rejected | Unrea
 
 
 async def list_pods(client: Client, request: ListPods) -> Pods | Rejected | Unreachable:
-    """Return the node's Pods by readiness."""
+    """Return the names of the node's ready and unready Pods, without those that have succeeded or are being deleted.
+
+    A request without a node only checks the permission to list Pods, and returns no names.
+    """
     query = {"fieldSelector": f"spec.nodeName={request.node}"} if request.node else {"limit": "1"}
     try:
         reply = await client.get(f"/api/v1/pods?{urlencode(query)}")

@@ -34,6 +34,7 @@ class VersionCount:
                 self._move(old, new)
 
     def _move(self, old: Iterable[Labels], new: Iterable[Labels]) -> None:
+        """Count a Node under its `new` label pairs instead of its `old` ones."""
         self._counts.update(new)
         for pair in old:
             self._counts[pair] -= 1
@@ -51,7 +52,7 @@ class VersionCount:
 
 @lru_cache(maxsize=MAX_SERIES)
 def _shared(versions: tuple[Labels, ...]) -> tuple[Labels, ...]:
-    """Return one copy for all Nodes that have the same versions."""
+    """Return an equal tuple from the cache, so that Nodes with the same label pairs share one object."""
     return versions
 
 

@@ -127,16 +127,23 @@ class Patcher(Generic[T]):
                 current = await self._read_current(request.name, request.uid)
             except UnavailableError as error:
                 return Unreachable(error.reason)
+        # `_read_current` returns an object that still exists as a Conflict. After an accepted deletion, that only means
+        # that a finalizer is keeping it.
         return Patched(current.object) if failure is None and isinstance(current, Conflict) else current
 
     async def _guarded(self, request: Guarded, subresource: str) -> WriteResult:
+        """Send a patch with its preconditions and the CRD check.
+
+        If it conflicts only with a change that the controllers ignore, such as a heartbeat, it is sent again with the
+        newer resource version. Any other conflict is returned with the current object.
+        """
         name = request.name
         uid = request.uid
-        decided = request.resource_version
-        version = self._cache.guard(name, uid, decided)
-        known = self._cache.get(name)
+        decided_version = request.resource_version
+        version = self._cache.guard(name, uid, decided_version)
+        cached = self._cache.get(name)
         crd_check: tuple[PatchOperation, ...] = check_operations(
-            request, deleting=bool(known and known.metadata.deletion_timestamp)
+            request, deleting=bool(cached and cached.metadata.deletion_timestamp)
         )
         address = f"{self._address(name)}{subresource}"
         query = STRICT if crd_check else None
@@ -158,10 +165,10 @@ class Patcher(Generic[T]):
             if not isinstance(rejection, Conflict):
                 return rejection or self._patched(reply)
             result = await self._read_current(name, uid)
-            newer = self._cache.guard(name, uid, decided)
-            if not isinstance(result, Conflict) or reply.status != 409 or newer == version:
+            newer_version = self._cache.guard(name, uid, decided_version)
+            if not isinstance(result, Conflict) or reply.status != 409 or newer_version == version:
                 return result
-            version = newer  # only a heartbeat changed the object, so the decision is still valid
+            version = newer_version  # only a heartbeat changed the object, so the decision is still valid
         return result
 
     async def _is_job_gone(self, request: PatchJobStatus | PatchJob) -> bool:
@@ -169,28 +176,29 @@ class Patcher(Generic[T]):
 
         A 404 also names the job when only the status subresource is missing, and names no object after CRD deletion.
         """
-        now = await self._read_current(request.name, request.uid)
-        if isinstance(now, Unreachable):
+        current = await self._read_current(request.name, request.uid)
+        if isinstance(current, Unreachable):
             return is_missing(await self._client.get(crd_path(KINDS[request.kind])))
-        return isinstance(now, NotFound)
+        return isinstance(current, NotFound)
 
     async def _read_current(self, name: str, uid: str) -> WriteResult:
         """Read the object from the API server and return it as a Conflict, or NotFound if it is gone or recreated."""
-        known = self._cache.get(name)
+        cached = self._cache.get(name)
         reply = await self._client.get(self._address(name))
         if is_missing(reply):
             return NotFound()
         if not succeeded(reply):
             return Unreachable(error_message(reply))
-        now = self._learn(reply)
-        if known and int(now.metadata.resource_version) < int(known.metadata.resource_version):
+        current = self._learn(reply)
+        if cached and int(current.metadata.resource_version) < int(cached.metadata.resource_version):
             self._relist()  # etcd was restored, and only a list may move the cache to older versions
-        return NotFound() if uid and now.metadata.uid != uid else Conflict(now)
+        return NotFound() if uid and current.metadata.uid != uid else Conflict(current)
 
     def _patched(self, reply: Reply) -> Patched:
         return Patched(self._learn(reply), reply.took)
 
     def _learn(self, reply: Reply) -> T:
+        """Decode the object in a response, update the cache with it, and return it."""
         try:
             current = self._kind.read(reply.body)
         except (msgspec.MsgspecError, ValueError) as error:

@@ -55,6 +55,7 @@ def logins_for(repository: Repository, secret: Mapping[str, Credentials]) -> Ite
 
 
 async def _read(client: Client, namespaces: Sequence[str], reference: str) -> dict[str, Credentials]:
+    """Return the logins in the Secret `NAMESPACE/NAME`, if its namespace is allowed and it has the label."""
     if not (parts := _REFERENCE.fullmatch(reference)):
         raise RejectedError(f"{reference[:100]!r} in imageSecrets is not of the form NAMESPACE/NAME")
     namespace, name = parts.groups()

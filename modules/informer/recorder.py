@@ -77,6 +77,7 @@ class Recorder:
         self._wakeup.set()
 
     def _sum_up(self, event: RecordEvent) -> None:
+        """Count a Normal Event for which the queue has no room, so that one summary for its reason is written later."""
         if not self._sums:
             _log.warning("%d Normal Events of Nodes are queued, so further ones are summed up", _MAX_QUEUED)
         count, _ = self._sums.get(event.reason, (0, event))
@@ -84,6 +85,7 @@ class Recorder:
         self.summed_up += 1
 
     def _queue_sums(self) -> None:
+        """Queue one summary Event for each reason that `_sum_up` has counted."""
         for count, event in self._sums.values():
             note = f"(the last of {count:,} such Events of Nodes that were summed up) {event.note}"
             entry = self._aggregator.single(event, note, self._environment.now())
@@ -112,6 +114,10 @@ class Recorder:
         await self._write_all(gives_way=False)
 
     async def _write_all(self, *, gives_way: bool) -> None:
+        """Write batches until the queues are empty or leadership ends, backing off after errors.
+
+        With `gives_way`, a batch of routine Events first waits briefly while many writes to Nodes are in flight.
+        """
         delays = doubling(_FIRST_BACKOFF, _MAX_BACKOFF)
         while (self._urgent or self._routine or self._sums) and self._leader_until() > anyio.current_time():
             if gives_way:
@@ -156,6 +162,7 @@ class Recorder:
         return True
 
     async def _send(self, entry: AggregatedEvent) -> Reply:
+        """Update the count of a repeated Event, or create the Event if it is new or no longer stored."""
         suffix = entry.event.id or f"{self._series}{entry.number:x}"
         name = f"{entry.event.name[:200]}.{suffix}"
         if entry.count > 1:

@@ -62,7 +62,7 @@ class OptionalKind(Generic[T]):
             await self.reflector.fresh()
 
     async def _probe(self) -> bool:
-        """Return whether the kind can be listed, and record whether its CRD (404) or the permission (403) is missing."""
+        """Return whether the kind can be listed, and record a missing CRD (404) or permission (403)."""
         kind = self.reflector.kind
         reply = await self._client.list(kind.path, 1)
         advice = f"{kind.title} are ignored: {error_message(reply)}; apply configs/rbac.yaml"

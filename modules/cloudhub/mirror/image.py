@@ -97,7 +97,7 @@ class Image:
         return False
 
     def _steps(self) -> Iterator[_Step]:
-        """Yield the fetches of a search: first the tag, then the image's manifests, and then what is attached to them."""
+        """Yield the fetches of a search: the tag, then the image's manifests, and then their attachments."""
         yield partial(self.manifest, self._grant.tag)
         yield from self._each(self._own)
         for digest in list(self._own):

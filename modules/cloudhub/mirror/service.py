@@ -106,7 +106,12 @@ class Mirror:
 
 
 async def _first(wanted: Wanted, images: list[Image], has: Callable[[Image], bool]) -> Image | None:
-    """Return the image for which the condition holds. The failure of one job's image does not affect another's."""
+    """Return the first image for which `has` is true, or None.
+
+    If no image is known to match and the reference contains a digest, each image's documents are searched. An error in
+    one image does not stop the search in the others. It is raised only if none matches, and an error that a retry may
+    cure is preferred.
+    """
     matching = next(filter(has, images), None)
     if matching or not wanted.reference.startswith("sha256"):
         return matching

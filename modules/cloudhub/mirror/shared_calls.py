@@ -22,7 +22,11 @@ class SharedCalls:
         self._closed = False
 
     async def run(self, key: Hashable, call: Callable[[], Coroutine[Any, Any, _T]], lifetime: float | None) -> _T:
-        """Return the result for this key. It is reused for `lifetime` seconds, or with None until `close`."""
+        """Return the result of `call`, which runs only if no call with this key is running or remembered.
+
+        The result is reused for `lifetime` seconds, or until `close` if `lifetime` is None. A failure is reused for at
+        most `ERROR_LIFETIME` seconds.
+        """
         if self._closed:
             raise UnavailableError(CLOSED)
         task = self._calls.get(key)
@@ -39,7 +43,7 @@ class SharedCalls:
         return result
 
     def remember(self, key: Hashable, result: object) -> None:
-        """Store a result that another call has produced as well, until `close`."""
+        """Store a result under a further key until `close`, so that `run` makes no call for that key."""
         if key not in self._calls and not self._closed:
             self._calls[key] = asyncio.get_running_loop().create_future()
             self._calls[key].set_result(result)

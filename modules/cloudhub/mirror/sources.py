@@ -52,10 +52,13 @@ class Sources:
         self._calls = calls
 
     async def of(self, grant: Grant) -> Source:
-        """Return the layout if it has the image, and else the registry. Raises DeniedError if that is not allowed.
+        """Return the layout if it has the image, and otherwise the registry.
 
-        Signatures and deltas come from the same source, so a cluster without a registry never waits for one.
-        The creator of a pull job can read its images through a Pod, so it gets nothing that is not public or shared.
+        Raises DeniedError if the registry is needed and `allow` does not list the repository. Signatures and deltas
+        come from the same source as the image, so a cluster without a registry never waits for one.
+
+        Whoever creates an ImagePrePullJob can read its images through a Pod. Such a job therefore gets neither the
+        layout nor the hub's login, unless `sharedWithPulls` lists the repository.
         """
         config = self._config
         repository = grant.repository
@@ -63,6 +66,7 @@ class Sources:
         is_shared = not grant.is_pull or any(matches(pattern, repository.name) for pattern in config.shared_with_pulls)
         if config.layout and is_shared:
             layout = Layout(Path(config.layout))
+            # The layout's tag may name another build than the pinned one, so the registry is preferred to that tag.
             references = grant.pins if grant.pins and allowed else (*grant.pins, grant.tag)
             if await asyncio.to_thread(lambda: any(layout.has(repository, reference) for reference in references)):
                 return LayoutSource(layout, repository, self._calls)
@@ -100,12 +104,14 @@ class LayoutSource:
     async def blob(self, digest: str, size: int) -> Blob:
         path = self._layout.path(digest)
         try:
-            fits = (await asyncio.to_thread(path.stat)).st_size == size and await is_intact(self._calls, path, digest)
+            is_valid = (await asyncio.to_thread(path.stat)).st_size == size and await is_intact(
+                self._calls, path, digest
+            )
         except FileNotFoundError:
             raise ImageNotFoundError(f"its layout has no {path}; copy the image into it again") from None
         except OSError as error:
             raise UnavailableError(f"{path} cannot be read: {error.strerror}") from None
-        if not fits:
+        if not is_valid:
             raise RejectedError(f"{path} does not have its digest; delete it and copy the image into the layout again")
         return Blob(path, digest, size, complete=True)
 
@@ -158,25 +164,27 @@ class RegistrySource:
 
     async def _download(self, digest: str, size: int) -> AsyncGenerator[bytes, None]:
         """Yield a blob's bytes, and resume after an interruption."""
-        done = failures = 0
+        delivered = failures = 0
         async with self._opened() as client:
-            while done < size:
-                before = done
+            while delivered < size:
+                delivered_before = delivered
                 try:
-                    async with client.get(f"blobs/{digest}", {"Range": f"bytes={done}-"} if done else {}) as response:
-                        at = done if response.status_code == 206 else 0  # A server may ignore the range.
+                    async with client.get(
+                        f"blobs/{digest}", {"Range": f"bytes={delivered}-"} if delivered else {}
+                    ) as response:
+                        position = delivered if response.status_code == 206 else 0  # A server may ignore the range.
                         async for data in response.aiter_raw():
-                            at += len(data)
-                            if at > size:
+                            position += len(data)
+                            if position > size:
                                 raise RejectedError(f"{self.name} returned more than the {size:,} bytes of {digest}")
-                            if at > done:
-                                fresh = data[done - at :]
-                                done = at
-                                yield fresh
-                    if done < size:
-                        raise RejectedError(f"{self.name} has only {done:,} of the {size:,} bytes of {digest}")
+                            if position > delivered:
+                                new_bytes = data[delivered - position :]
+                                delivered = position
+                                yield new_bytes
+                    if delivered < size:
+                        raise RejectedError(f"{self.name} has only {delivered:,} of the {size:,} bytes of {digest}")
                 except UnavailableError:
-                    failures = 0 if done > before else failures + 1
+                    failures = 0 if delivered > delivered_before else failures + 1
                     if failures >= _ATTEMPTS:
                         raise
                     await asyncio.sleep(failures / 2)

@@ -94,6 +94,7 @@ class BlobResponse(Response):
             self._blob.readers -= 1
 
     async def _send_body(self, send: Send) -> bool:
+        """Send the requested bytes as they become available. Return False if the transfer ended early."""
         blob = self._blob
         offset = self._part.start
         end = self._part.stop
