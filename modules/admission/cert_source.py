@@ -81,15 +81,15 @@ async def ask_informer(ask: Ask, request: Request[Any]) -> Any:
 
 def context(pair: Pair) -> ssl.SSLContext:
     """Create a server context for TLS 1.2 or later. Raise RejectedError if the certificate or key is invalid."""
-    built = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
-    built.minimum_version = ssl.TLSVersion.TLSv1_2
-    built.options |= ssl.OP_NO_RENEGOTIATION | ssl.OP_NO_COMPRESSION
+    server_context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    server_context.minimum_version = ssl.TLSVersion.TLSv1_2
+    server_context.options |= ssl.OP_NO_RENEGOTIATION | ssl.OP_NO_COMPRESSION
     with tempfile.TemporaryDirectory(prefix="beehive-admission-") as directory:  # OpenSSL loads chains only from files
         path = Path(directory, "server.pem")
         path.touch(0o600)
         path.write_bytes(pair.certificate + b"\n" + pair.key)
         try:
-            built.load_cert_chain(path)
+            server_context.load_cert_chain(path)
         except ssl.SSLError as error:
             raise RejectedError(f"the webhook's certificate or its key cannot be used: {error.reason}") from None
-    return built
+    return server_context

@@ -39,11 +39,17 @@ class ClusterPoller:
             return self._last
 
     def _expire(self) -> None:
-        """Drop the view, which would otherwise keep an old copy of every Node that changes until the next review."""
+        """Drop the cached view.
+
+        If it stayed until the next review, it would keep an old copy of every Node that has changed in memory.
+        """
         self._last = None
 
     async def access_error(self, permission: Permission) -> str:
-        """Return why Beehive lacks the permission. If that is not known in time, the controller checks it again."""
+        """Return why Beehive lacks the permission, or an empty string if it has it.
+
+        The result is also empty if no answer arrives in time. That is safe because the controller checks again.
+        """
         try:
             response = await self._ask(ListPods() if permission == "pods" else CheckDrainAccess(), _POD_ACCESS_TIMEOUT)
         except (RequestTimeoutError, PeerFailedError, UndeliverableError):

@@ -38,6 +38,7 @@ def build_view(nodes: tuple[Node, ...], jobs: tuple[NodeUpgradeJob, ...]) -> Clu
 
 
 def _open_nodes(job: NodeUpgradeJob, nodes: Mapping[str, Node]) -> tuple[str, ...]:
+    """Return the nodes that the job has yet to finish. Before it has node entries, these are all that it selects."""
     if job.status.node_status is None:
         return selected(job.spec, nodes)
     return tuple(entry.node_name for entry in job.status.node_status if entry.phase in (PENDING, IN_PROGRESS))

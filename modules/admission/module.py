@@ -109,6 +109,7 @@ class Admission:
             server_socket.close()
 
     async def _start(self, endpoint: Endpoint, server_socket: socket.socket, serving: TaskGroup) -> None:
+        """Wait for the first certificate, start the server, and then keep its certificate and registration current."""
         first_keys = await self._keys(endpoint)
         self._record_keys(first_keys)
         self.webhook = Webhook(self._environment, context(first_keys.server), ClusterPoller(endpoint.ask))
@@ -151,9 +152,11 @@ class Admission:
         return {(name,): end - self._environment.now() for name, end in self._expiry.items()}
 
     async def _keys(self, endpoint: Endpoint) -> Keys:
+        """Load the certificate and its CA, retrying with backoff until they are usable."""
         for delay in doubling(self._config.initial_backoff, self._config.max_backoff):
             try:
                 loaded = await keys(self._config, endpoint.ask, self._environment.now())
+                # Building a context proves that OpenSSL accepts the certificate and its key.
                 context(loaded.server)
             except (UnavailableError, RejectedError) as problem:
                 self._report_certificate_error(endpoint, problem)
@@ -180,6 +183,7 @@ class Admission:
             await self._patch_registration(endpoint, request)
 
     async def _patch_registration(self, endpoint: Endpoint, request: PatchObject) -> None:
+        """Send one patch, and repeat it with backoff for as long as the API server is unreachable."""
         for delay in doubling(self._config.initial_backoff, self._config.max_backoff):
             try:
                 result = await ask_informer(endpoint.ask, request)

@@ -41,6 +41,7 @@ def _is_new_job(request: AdmissionRequest) -> bool:
 
 
 def _operations(request: AdmissionRequest) -> Iterator[dict[str, Any]]:
+    """Yield a JSON Patch operation for each field of the spec that is unset and has a default."""
     try:
         item = msgspec.json.decode(request.object)
     except RecursionError:

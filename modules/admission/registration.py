@@ -91,7 +91,7 @@ def webhooks(kind: str, client: Client) -> list[dict[str, Any]]:
     on creation, and a rollout its approvers only on an update.
     """
     validating = kind == VALIDATING
-    more = {} if validating else {"reinvocationPolicy": "Never"}
+    mutating_fields = {} if validating else {"reinvocationPolicy": "Never"}
     return [
         {
             "name": _WEBHOOK_NAMES[kind],
@@ -112,7 +112,7 @@ def webhooks(kind: str, client: Client) -> list[dict[str, Any]]:
             "sideEffects": "None",
             "timeoutSeconds": _TIMEOUT_SECONDS,
             "admissionReviewVersions": ["v1"],
-            **more,
+            **mutating_fields,
         }
     ]
 
@@ -129,20 +129,21 @@ def configuration(kind: str, name: str, client: Client) -> dict[str, Any]:
 
 def patches(register: Register, cas: Sequence[bytes]) -> tuple[PatchObject, ...]:
     """Return the patches for both webhook configurations and the CRDs, or none if registration is disabled."""
-    built = []
+    requests = []
+    # Null removes a field in a merge patch. A clientConfig may have only one of these two addresses.
     no_address = {"service": None, "url": None}
     for kind, path in ((VALIDATING, VALIDATE_PATH), (MUTATING, MUTATE_PATH)):
         client = client_of(register, path)
         if client is not None:
             address = f"{_REGISTRATIONS}/{kind.lower()}s/{register.name}"
             webhook = {"name": _WEBHOOK_NAMES[kind], "clientConfig": no_address | trusting(client, cas)}
-            built.append(PatchObject(path=address, patch={"webhooks": [webhook]}, strategic=True))
+            requests.append(PatchObject(path=address, patch={"webhooks": [webhook]}, strategic=True))
     client = client_of(register, CONVERT_PATH)
     if client is not None:
         stanza = {"spec": {"conversion": {"webhook": {"clientConfig": no_address | trusting(client, cas)}}}}
-        built.append(PatchObject(path=f"{_DEFINITIONS}/{CRD}", patch=stanza))
-        built.append(PatchObject(path=OPTIONAL_CRD, patch=stanza))
-    return tuple(built)
+        requests.append(PatchObject(path=f"{_DEFINITIONS}/{CRD}", patch=stanza))
+        requests.append(PatchObject(path=OPTIONAL_CRD, patch=stanza))
+    return tuple(requests)
 
 
 # ---- shipped manifests ----------------------------------------------------------------------------------------------

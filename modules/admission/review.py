@@ -85,6 +85,7 @@ def find_permissions(request: AdmissionRequest) -> dict[str, Permission]:
 
 
 def _list_permissions(spec: NodeUpgradeJobSpec | None, path: str) -> dict[str, Permission]:
+    """Return the optional permissions that a spec needs, by the path of the field that needs each."""
     needed: dict[str, Permission] = {}
     if spec and spec.verification().pods:
         needed[f"{path}.verify.pods"] = "pods"
@@ -99,6 +100,7 @@ def deny_field(request: AdmissionRequest, field: str, error: str) -> Response:
 
 
 def _created(request: AdmissionRequest, view: ClusterView) -> Response:
+    """Validate a new job, and allow it with its warnings or deny it."""
     new = _OBJECT.decode(_in_v1alpha2(request, request.object))
     if new is None:
         return _denied(request, ["validation failed with error: the request has no object"])
@@ -122,9 +124,10 @@ def _name_problems(request: AdmissionRequest, new: _Object) -> list[str]:
 
 
 def _dropped_labels(new: _Object, spec: NodeUpgradeJobSpec) -> list[str]:
-    """Reject a selector from which `kubectl apply` has removed a label without a value, and so selects more nodes.
+    """Return a problem for each selector label that `kubectl apply` removed because it had no value.
 
-    The manifest as it was written is in the annotation that kubectl adds.
+    Without that label, the job would select more nodes than its author meant. The manifest as it was written is in the
+    annotation that kubectl adds.
     """
     annotations = (new.metadata.annotations if new.metadata else None) or {}
     try:
@@ -144,29 +147,34 @@ def _dropped_labels(new: _Object, spec: NodeUpgradeJobSpec) -> list[str]:
 
 
 def _updated(request: AdmissionRequest) -> Response:
-    """Validate only changes to the spec, so that the finalizer can be removed from a job that predates the rules."""
-    now = msgspec.json.decode(request.object)
-    was = msgspec.json.decode(request.old_object)
-    if not isinstance(now, dict) or not isinstance(was, dict):
+    """Validate an update of a job.
+
+    An update that leaves the spec alone is always allowed, so that the finalizer can be removed from a job that today's
+    rules would reject.
+    """
+    new_object = msgspec.json.decode(request.object)
+    old_object = msgspec.json.decode(request.old_object)
+    if not isinstance(new_object, dict) or not isinstance(old_object, dict):
         return _denied(request, ["validation failed with error: the request lacks the object or the old object"])
-    if _part(now, "metadata").get("deletionTimestamp") or _whole_spec(now) == _whole_spec(was):
+    if _part(new_object, "metadata").get("deletionTimestamp") or _whole_spec(new_object) == _whole_spec(old_object):
         return Response(request.uid, True)
     new = _OBJECT.decode(_in_v1alpha2(request, request.object))
     old = _OBJECT.decode(_in_v1alpha2(request, request.old_object))
-    after = _spec(request, new or _Object())
+    new_spec = _spec(request, new or _Object())
     try:
-        before = _spec(request, old or _Object())
+        old_spec = _spec(request, old or _Object())
     except msgspec.MsgspecError:
-        problems = creation_problems(after)
-        retried = 0
+        # The stored spec cannot be decoded, so the new one is validated as if the job were being created.
+        problems = creation_problems(new_spec)
+        old_retry = 0
     else:
-        problems = change_problems(before, after)
-        retried = before.retry
-        if after.retry != retried and old and old.metadata and (refusal := refuse_retry(old.metadata)):
+        problems = change_problems(old_spec, new_spec)
+        old_retry = old_spec.retry
+        if new_spec.retry != old_retry and old and old.metadata and (refusal := refuse_retry(old.metadata)):
             problems.append(f"spec.retry: this job cannot be retried: {refusal}")
     if problems:
         return _denied(request, problems)
-    warnings = tuple(retry_warnings(retried, after.retry))
+    warnings = tuple(retry_warnings(old_retry, new_spec.retry))
     return Response(request.uid, True, warnings=warnings) if warnings else Response(request.uid, True)
 
 
@@ -178,11 +186,13 @@ def _whole_spec(item: dict[str, Any]) -> tuple[object, object]:
 
 
 def _part(item: dict[str, Any], name: str) -> dict[str, Any]:
+    """Return a field of a JSON object if it is itself an object, and otherwise an empty dict."""
     part = item.get(name)
     return part if isinstance(part, dict) else {}
 
 
 def _in_v1alpha2(request: AdmissionRequest, raw: Raw) -> Raw | bytes:
+    """Return the object converted to v1alpha2 if it is a v1alpha1 NodeUpgradeJob, and otherwise unchanged."""
     if request.resource.version != v1alpha1.VERSION or _kind_of(request) is not UPGRADES:
         return raw
     item = msgspec.json.decode(raw)

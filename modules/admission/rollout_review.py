@@ -36,13 +36,13 @@ def evaluate(request: AdmissionRequest) -> Response:
     except RecursionError:
         return _denied(request, ["the object is nested too deeply"])
     problems = [*stored_problems(rollout.metadata.name, rollout.spec), *_dropped_labels(rollout)]
-    of_stages = _dropped_stage_labels(rollout) or unlimited_stages(rollout.spec)
+    stage_problems = _dropped_stage_labels(rollout) or unlimited_stages(rollout.spec)
     if _at(new, "spec", "stages") != _at(old, "spec", "stages"):  # Those that an earlier release accepted may stay.
-        problems += of_stages
+        problems += stage_problems
     problems = problems or list(expression_problems(rollout.spec.template, "spec.template"))
     if problems:
         return _denied(request, problems)
-    return Response(request.uid, True, warnings=(*rollout_warnings(rollout.spec), *of_stages))
+    return Response(request.uid, True, warnings=(*rollout_warnings(rollout.spec), *stage_problems))
 
 
 def read_templates(request: AdmissionRequest) -> tuple[NodeUpgradeJobSpec | None, NodeUpgradeJobSpec | None]:
@@ -58,7 +58,11 @@ def read_templates(request: AdmissionRequest) -> tuple[NodeUpgradeJobSpec | None
 
 
 def record_approvers(request: AdmissionRequest) -> Iterator[dict[str, Any]]:
-    """Yield the JSON Patch that names the user of each new approval or promotion, and undoes other changes to it."""
+    """Yield the JSON Patch operations that record who approved or promoted a stage.
+
+    Each request annotation has a companion annotation, which holds the request's value and the user's name. The
+    companion is set when the request changes. Any other edit of it is undone, so that nobody can forge a name.
+    """
     try:
         old, new = (
             _at(msgspec.json.decode(raw), "metadata", "annotations") for raw in (request.old_object, request.object)
@@ -66,25 +70,35 @@ def record_approvers(request: AdmissionRequest) -> Iterator[dict[str, Any]]:
     except RecursionError:
         return
     old, new = (annotations if isinstance(annotations, dict) else {} for annotations in (old, new))
-    stages = {key.partition("/")[2] for key in new if key.startswith((APPROVAL_PREFIX, APPROVER_PREFIX))}
-    requests = {APPROVAL_PREFIX + stage: APPROVER_PREFIX + stage for stage in sorted(stages)} | {PROMOTE: PROMOTED_BY}
-    for request_key, key in requests.items():
+    stages = {
+        annotation_key.partition("/")[2]
+        for annotation_key in new
+        if annotation_key.startswith((APPROVAL_PREFIX, APPROVER_PREFIX))
+    }
+    companion_keys = {APPROVAL_PREFIX + stage: APPROVER_PREFIX + stage for stage in sorted(stages)} | {
+        PROMOTE: PROMOTED_BY
+    }
+    for request_key, companion_key in companion_keys.items():
         value = new.get(request_key)
         is_new = value != old.get(request_key)
-        wanted = value and (f"{value} {request.user_info.username}" if is_new else old.get(key))
-        path = "/metadata/annotations/" + key.replace("~", "~0").replace("/", "~1")
-        if wanted and wanted != new.get(key):
+        wanted = value and (f"{value} {request.user_info.username}" if is_new else old.get(companion_key))
+        path = "/metadata/annotations/" + companion_key.replace("~", "~0").replace("/", "~1")
+        if wanted and wanted != new.get(companion_key):
             yield {"op": "add", "path": path, "value": wanted}
-        elif not wanted and key in new:
+        elif not wanted and companion_key in new:
             yield {"op": "remove", "path": path}
 
 
 def _dropped_labels(rollout: NodeRollout) -> list[str]:
-    """Reject a selector from which `kubectl apply` has removed a label without a value, and so selects more nodes."""
+    """Return a problem for each label of the rollout's selector that `kubectl apply` removed for having no value.
+
+    Without that label, the rollout would select more nodes than its author meant.
+    """
     return _dropped("spec", _as_written(rollout), rollout.spec.selector)
 
 
 def _dropped_stage_labels(rollout: NodeRollout) -> list[str]:
+    """Return the problems of `_dropped_labels` for the selectors of the stages."""
     written = _at(_as_written(rollout), "stages")
     if not isinstance(written, list):
         return []
@@ -97,6 +111,7 @@ def _dropped_stage_labels(rollout: NodeRollout) -> list[str]:
 
 
 def _as_written(rollout: NodeRollout) -> Any:
+    """Return the spec as its author wrote it, from the annotation of `kubectl apply`, or None."""
     try:
         return _at(msgspec.json.decode((rollout.metadata.annotations or {}).get(_LAST_APPLIED, "{}")), "spec")
     except (msgspec.MsgspecError, RecursionError):
@@ -104,6 +119,7 @@ def _as_written(rollout: NodeRollout) -> Any:
 
 
 def _dropped(field: str, written: Any, selector: LabelSelector) -> list[str]:
+    """Return a problem for each label that has no value in `written` and is missing from `selector`."""
     labels = _at(written, "selector", "matchLabels")
     kept = selector.match_labels or {}
     if not isinstance(labels, dict):
@@ -116,6 +132,7 @@ def _dropped(field: str, written: Any, selector: LabelSelector) -> list[str]:
 
 
 def _at(item: Any, *path: str) -> Any:
+    """Return the value at a path of keys in decoded JSON, or None if any part of the path is missing."""
     for key in path:
         item = item.get(key) if isinstance(item, dict) else None
     return item

@@ -46,7 +46,10 @@ _CONNECTION_LIFETIME = 60.0
 
 
 class _Protocol(H11Protocol):
-    """A connection that closes after a minute, unless a review is being processed, so slow clients cannot keep it."""
+    """A connection that closes after a minute, so that slow clients cannot keep it open.
+
+    If a review is being processed at that time, the connection closes once it has been answered.
+    """
 
     def connection_made(self, transport: Any) -> None:
         super().connection_made(transport)
@@ -90,6 +93,7 @@ class Webhook:
         """The number of responses by HTTP status."""
         self._error_boundary = ErrorBoundary("a review", environment, log)
         self._poller = poller
+        # uvicorn keeps one context for good. This one switches each handshake to the current `self.context`.
         outer = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
         outer.minimum_version = ssl.TLSVersion.TLSv1_2
         outer.sni_callback = self._use_current_context  # also called when the client sends no server name
@@ -145,6 +149,7 @@ class Webhook:
         )
 
     def _route(self, max_bytes: int, handler: Handler) -> Callable[[Request], Awaitable[Response]]:
+        """Return the endpoint for one path, with its own limits on the body's size and on concurrent reviews."""
         slots = anyio.Semaphore(
             _MAX_CONCURRENT_REVIEWS
         )  # One per route, so that long conversions do not delay validation.
@@ -199,15 +204,15 @@ async def _converted(content_type: str, body: bytes) -> Reply:
     request = conversion.decode_review(content_type, body)
     if isinstance(request, Reply):
         return request
-    done = []
+    converted_objects = []
     try:
         for item in request.objects or ():
-            done.append(conversion.convert_object(item, request.desired_api_version))
+            converted_objects.append(conversion.convert_object(item, request.desired_api_version))
             await anyio.lowlevel.checkpoint()
     except RejectedError as problem:
         log.warning("a NodeUpgradeJob was not converted: %s", problem.reason)
         return conversion.failed(request, problem.reason)
-    return conversion.encode_response(request, done)
+    return conversion.encode_response(request, converted_objects)
 
 
 async def _body(request: Request, max_bytes: int) -> bytes:

@@ -29,6 +29,7 @@ def warnings_for(spec: NodeUpgradeJobSpec, view: ClusterView, client_version: st
 
 
 def _nodes(spec: NodeUpgradeJobSpec, nodes: Mapping[str, Node], held: Mapping[str, str]) -> Iterator[str]:
+    """Yield the warnings about the nodes that the job selects. `held` maps a node to its unfinished job."""
     names = selected(spec, nodes)
     if not names:
         kind = f"node with target {spec.target}" if spec.target else "edge node"
@@ -47,6 +48,7 @@ def _nodes(spec: NodeUpgradeJobSpec, nodes: Mapping[str, Node], held: Mapping[st
 
 
 def _versions(spec: NodeUpgradeJobSpec, running: Sequence[tuple[str, str]]) -> Iterator[str]:
+    """Yield the warnings about nodes that run the job's version or a later one. `running` has (node, version) pairs."""
     wanted = normalised(spec.version)
     at_version = [name for name, version in running if normalised(version) == wanted]
     if at_version:

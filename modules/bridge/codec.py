@@ -132,7 +132,7 @@ def unpack(payload: bytes) -> tuple[Header, bytes]:
 
 
 def result_of(number: int, response: object) -> Result:
-    """Return the result for a response. That of a write leaves out the written object, which no hub needs."""
+    """Wrap the response to a hub's request. For a write, the written object is left out, since no hub needs it."""
     return Result(number, type(response).__name__, None if isinstance(response, Patched | Conflict) else response)
 
 
@@ -146,5 +146,6 @@ def response_in(result: Result, request: type[Request[Any]]) -> object:
 
 @cache
 def _responses(request: type[Request[Any]]) -> dict[str, type]:
+    """Return the response types that a request class declares as `Request[...]`, by their names."""
     (declared,) = get_args(vars(request)["__orig_bases__"][0])
     return {kind.__name__: kind for kind in get_args(declared) or (declared,)}

@@ -34,7 +34,10 @@ _MAX_SILENT_POLLS = 100
 
 
 class Connection:
-    """A subscription to at most one subject, and a way to publish. `first` in [0, 1) selects the first server."""
+    """A connection to NATS that can publish, and subscribes to at most one subject.
+
+    `first` is a random number in [0, 1) that selects the server to try first.
+    """
 
     def __init__(self, config: Config, name: str, receive: Callable[[bytes], None], first: float) -> None:
         self.subject = ""
@@ -125,6 +128,7 @@ class Connection:
                     await subscription.unsubscribe()
                 subject = self.subject
                 subscription = await client.subscribe(subject, cb=self._on_message) if subject else None
+            # Silence counts only while messages are expected and there is another server to try.
             self._silent_polls += bool(subject) and len(self._config.servers) > 1
             await asyncio.sleep(_POLL)
 
@@ -141,6 +145,7 @@ class Connection:
             self._fail(self._last_error, f"NATS refuses this process: {self._last_error}; {advice}")
 
     def _fail(self, cause: str, problem: str) -> None:
+        """Record a problem, and log it unless the current problem has the same `cause`."""
         if not self.problem or cause != self._cause:  # Log an outage once for all servers.
             log.warning("%s", problem)
         self._cause = cause
@@ -148,6 +153,7 @@ class Connection:
 
 
 def _require_payload(client: Client) -> None:
+    """Raise NatsError if the server's limit on a message's size is too small for a batch."""
     if client.max_payload < _MIN_PAYLOAD:
         raise NatsError(f"its max_payload is {client.max_payload:,} bytes; set it to at least {_MIN_PAYLOAD >> 10}KB")
 

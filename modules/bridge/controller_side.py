@@ -187,7 +187,11 @@ class _Term:
             await self._connection.publish(codec.hub_subject(link.hub), payload)
 
     def receive(self, header: Header, data: bytes) -> None:
-        """Take a NATS message from a hub."""
+        """Handle a NATS message from a hub.
+
+        A message on the current link is passed to that link. One with an unknown token belongs to an earlier link or
+        leader, so the hub is told to start again. One without a token asks for a new link.
+        """
         hub = header.hub
         link = self._links.get(header.hub)
         if link and (link.number, link.token) == (header.link, header.token):
@@ -203,7 +207,11 @@ class _Term:
             self._assess()
 
     def _drop(self, link: Link) -> None:
-        """End a link. Unless the hub has left, its nodes are unknown until it or they return."""
+        """End a link and remove its sessions.
+
+        Unless the hub has announced its shutdown, the leader then waits for it. The presence of its nodes is unknown
+        until the hub returns, they all connect to other hubs, or the wait times out.
+        """
         link.close()
         del self._links[link.hub]
         self._listing.pop(link.hub, None)
@@ -230,7 +238,10 @@ class _Term:
             self._endpoint.publish(PresenceChanged(open_since=self._open_since))
 
     def _assess(self) -> None:
-        """Decide whether every node's presence is known, and tell the modules and the hubs what has changed."""
+        """Work out which hubs are reachable, and announce what has changed to the modules and the hubs.
+
+        The presence of nodes is known only if there is a hub, and every hub responds and has listed its sessions.
+        """
         hubs = tuple(sorted({*self._links, *self._roster.missing} - self._leaving))
         linked = {hub for hub, link in self._links.items() if link.silence < SUSPECT_AFTER} - self._leaving
         linked -= self._listing.keys()
@@ -243,12 +254,15 @@ class _Term:
             self._hubs = hubs
             for hub in self._links.keys() - self._listing.keys():  # The others have yet to send their own list.
                 self._send(hub, codec.Hubs(hubs))
+        # `_return` is None exactly while there is a problem, so a mismatch means that the presence has just changed.
         if bool(self.problem) != (self._return is None):
             log.info("the presence of nodes is %s", f"unknown: {self.problem}" if self.problem else "known")
             self._return = None if self.problem else FleetReturn(self._environment.now(), len(self._directory))
             self._endpoint.publish(PresenceChanged(open_since=self._open_since, relist=self._relist is not None))
 
     def _announce_relist(self) -> None:
+        """Tell the modules shortly to list all sessions again. Calls in quick succession share one event."""
+
         def announce() -> None:
             self._relist = None
             self._endpoint.publish(PresenceChanged(open_since=self._open_since, relist=True))
@@ -276,6 +290,7 @@ class _Term:
     # ---- messages from hubs -----------------------------------------------------------------------------------------
 
     def _handle_remote(self, link: Link, message: codec.FromHub) -> Awaitable[None] | None:
+        """Handle one message from a hub. Return an awaitable if it must wait for room in a module's inbox."""
         if isinstance(message, NodeMessage):
             return self._forward(link, message)
         if isinstance(message, RecordEvent):
@@ -318,7 +333,10 @@ class _Term:
         self._refused.clear()
 
     def _adopt(self, hub: str, others: tuple[str, ...]) -> None:
-        """Take over a hub's whole list of sessions. One event for each would overflow the subscribers' inboxes."""
+        """Add all the sessions that a hub has listed. `others` are the hubs that it last heard of from a leader.
+
+        The modules are told to list the sessions again, because one event for each would overflow their inboxes.
+        """
         self._roster.linked(hub, others)
         for session in self._listing.pop(hub, ()):
             self._directory.online(hub, session, announce=False)
@@ -328,6 +346,11 @@ class _Term:
         self._send(hub, codec.Hubs(self._hubs))
 
     def _forward(self, link: Link, message: NodeMessage) -> Awaitable[None] | None:
+        """Pass a node's message to the local bus, or drop it if its session is no longer the node's current one.
+
+        Each hub numbers its own sessions and POST tickets, so those numbers are replaced by ones that are unique in the
+        fleet.
+        """
         if message.ticket:
             ticket = next(self._tickets)
             self._posts[ticket] = link, message.ticket
@@ -340,6 +363,7 @@ class _Term:
         return None
 
     async def _serve_in(self, scope: anyio.CancelScope, link: Link, call: codec.Call) -> None:
+        """Serve a hub's request inside `scope`, through which the end of the term cancels it."""
         with scope:
             await checkpoint_if_cancelled()
             await self._serve(link, call)
@@ -360,6 +384,7 @@ class _Term:
         if self._access.allows(message):
             return True
         self._counters["denied"] += 1
+        # Only the 1st, 2nd, 4th, 8th denial and so on are logged, so that a hub cannot flood the log.
         if self._counters["denied"].bit_count() == 1:
             log.warning("denied a %s from hub %s, which is about a foreign object", type(message).__name__, link.hub)
         return False

@@ -102,6 +102,8 @@ class Directory:
         current = self._places.get(node)
         contest = self._contests.get(node)
         rival = contest.rival if contest else None
+        # Another hub has a session for this node. The later session becomes current, and the other becomes the rival
+        # that is pinged. There is only one rival at a time, so an earlier one is evicted.
         if current and current.hub != hub:
             if rival:
                 self._send(rival.hub, EvictSession(node=node, epoch=rival.epoch))
@@ -113,7 +115,11 @@ class Directory:
             self._probe(contest, rival)
 
     def offline(self, hub: str, node: str, epoch: int, *, announce: bool = True) -> None:
-        """Record the end of a hub's session."""
+        """Record the end of a hub's session.
+
+        If the node had sessions on two hubs, the remaining one becomes current and gets the commands that were held
+        back.
+        """
         place = self._find(hub, node, epoch)
         if place is None:
             return
@@ -136,7 +142,11 @@ class Directory:
                 self._publish(replace(event, epoch=place.session.epoch))
 
     def alive(self, hub: str, event: SessionAlive) -> None:
-        """Handle the answer to a probe."""
+        """Handle the answer to a ping.
+
+        The replaced session is pinged first. If it answers, the current one is pinged. If that answers too, there are
+        two hosts, so the node is marked as a duplicate and the replaced session is evicted.
+        """
         node = event.node
         contest = self._contests.get(event.node)
         if contest is None or (contest.probed.hub, contest.probed.epoch, contest.probe) != (
@@ -175,6 +185,7 @@ class Directory:
     # ---- internals --------------------------------------------------------------------------------------------------
 
     def _find(self, hub: str, node: str, epoch: int) -> _Place | None:
+        """Return a hub's session if it is the node's current one or its rival, and otherwise None."""
         contest = self._contests.get(node)
         for place in (self._places.get(node), contest.rival if contest else None):
             if place and place.epoch == epoch and place.hub == hub:

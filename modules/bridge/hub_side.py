@@ -165,6 +165,7 @@ class _Run:
         await self.connection.publish(codec.LEADER_SUBJECT, payload)
 
     def _receive(self, payload: bytes) -> None:
+        """Handle a NATS message from the leader. Its first message on a link brings the link's token."""
         try:
             header, data = codec.unpack(payload)
         except codec.INVALID:
@@ -183,6 +184,7 @@ class _Run:
         link.receive(header, data)
 
     def _start_link(self) -> None:
+        """Replace the link with a new one, on which the sessions will be listed again."""
         self._end_link()
         self._link = Link(self._side, self._id, self._link.number + 1)
         self._is_synced = False
@@ -193,16 +195,17 @@ class _Run:
             fail(self._calls.popitem()[1], "the link to the leader has ended")
 
     async def _check_periodically(self) -> None:
-        without_nats = 0.0
+        """Replace a dead link, and have the hub hand its nodes over once NATS has been unreachable for too long."""
+        seconds_without_nats = 0.0
         while True:
             await asyncio.sleep(TICK)
             await checkpoint_if_cancelled()  # A link that started during the shutdown would never be closed.
             self._link.silence += TICK
             if self._link.is_dead:
                 self._start_link()
-            before = without_nats
-            without_nats = 0.0 if self.connection.is_connected else without_nats + TICK
-            if before < ISOLATED_AFTER <= without_nats:
+            seconds_before_tick = seconds_without_nats
+            seconds_without_nats = 0.0 if self.connection.is_connected else seconds_without_nats + TICK
+            if seconds_before_tick < ISOLATED_AFTER <= seconds_without_nats:
                 self._start_link()
                 self._tell_hub(HandOverNodes())
 
@@ -213,16 +216,22 @@ class _Run:
     # ---- messages ---------------------------------------------------------------------------------------------------
 
     def _handle_local(self, envelope: Envelope) -> None:
+        """Pass a message from the hub's bus to the leader.
+
+        Until the sessions have been listed on this link, events and reports are dropped. The list supersedes the
+        session events, and nodes repeat their reports.
+        """
         body = envelope.body
         link = self._link
         if envelope.answer_to is not None:
             self._call(envelope)
         elif isinstance(body, SessionsListed):
             if body.link == link.number:
-                for at in range(0, len(body.sessions), _SESSIONS_PER_MESSAGE):
-                    link.send(codec.SomeSessions(body.sessions[at : at + _SESSIONS_PER_MESSAGE]))
+                for start in range(0, len(body.sessions), _SESSIONS_PER_MESSAGE):
+                    link.send(codec.SomeSessions(body.sessions[start : start + _SESSIONS_PER_MESSAGE]))
                 link.send(codec.Synced(self._hubs))
                 self._is_synced = True
+        # The leader's view of the sessions may be wrong now. A new link makes the hub list them again.
         elif isinstance(body, Lagged | ModuleFailed):
             self._start_link()
         elif isinstance(body, NodesRefused):

@@ -94,6 +94,7 @@ class Link:
         return self._closed or self.silence >= DEAD_AFTER
 
     async def _transmit(self) -> None:
+        """Publish batches, retransmissions and heartbeats as they become due, until the link is closed."""
         clock = asyncio.get_running_loop().time
         stream = self.stream
         while not self._closed:  # nats-py swallows a cancellation while it flushes.
@@ -108,6 +109,7 @@ class Link:
                 await self._wake.wait()
 
     async def _handle_batches(self) -> None:
+        """Decode and handle the received messages in order, and acknowledge each batch once it is handled."""
         side = self._side
         while True:
             for nth, line in enumerate(await self._batches.get(), 1):
@@ -127,6 +129,7 @@ class Link:
             self._wake.set()
 
     def _count_invalid(self, why: str) -> None:
+        """Count an invalid message. Only the 1st, 2nd, 4th, 8th and so on are logged."""
         count = self._side.counters["invalid"] = self._side.counters["invalid"] + 1
         if count.bit_count() == 1:
             log.warning("dropped a message on the link of hub %s: %s; do both run the same release?", self.hub, why)

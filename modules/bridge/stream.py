@@ -27,13 +27,16 @@ class Stream:
         self.retransmitted = False
         """Whether the last result of `outgoing` repeated a batch."""
         self._lines: deque[bytes] = deque()
+        # The end of a line that did not fit into the last batch.
         self._rest = b""
+        # The number of the last batch that was sent.
         self._batch = 0
         self._data = b""
         self._resend_at = 0.0
         self._backoff = RESEND
         self._heartbeat_at = float("-inf")
         self._received = 0
+        # The start of a received line whose end is in a later batch.
         self._partial = b""
 
     def push(self, line: bytes, *, urgent: bool = False) -> None:
@@ -42,7 +45,11 @@ class Stream:
         self.backlog += len(line) + 1
 
     def outgoing(self, now: float) -> tuple[int, bytes] | None:
-        """Return the batch to send now with its number, `(0, b"")` if only a header is due, or None."""
+        """Return what to send now as a batch number and its data, or None if nothing is due.
+
+        That is a new batch if the last one has been acknowledged, or the last one again if its backoff has passed. `(0,
+        b"")` means that only a header is due, as a heartbeat or an acknowledgement.
+        """
         self.retransmitted = bool(self._data) and now >= self._resend_at
         if not self._data and (self._rest or self._lines):
             self._data = self._cut()
@@ -68,6 +75,7 @@ class Stream:
         return min(self._heartbeat_at, self._resend_at) if self._data else self._heartbeat_at
 
     def _cut(self) -> bytes:
+        """Take the next batch of at most `MAX_BATCH` bytes from the queue. It may end in the middle of a line."""
         parts = [self._rest]
         size = len(self._rest)
         while self._lines and size < MAX_BATCH:

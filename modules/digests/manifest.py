@@ -67,6 +67,7 @@ def parse_response(response: RegistryResponse, source: str, image: str) -> Diges
 
 
 def _of_index(entries: tuple[PlatformEntry, ...], digest: str, source: str, image: str) -> DigestsResult:
+    """Return the index's own digest for each Linux platform that it lists, or why it cannot be used."""
     platforms = [entry.platform for entry in entries if entry.platform is not None and entry.platform.os == "linux"]
     names = sorted(
         {

@@ -69,6 +69,7 @@ class DigestsModule:
         return Tags(tuple(sorted(set(tags))))
 
     async def _look_up(self, request: LookUpDigests) -> DigestsResult:
+        """Look up the digests in the layout, or in the registry if there is no layout or it lacks the image."""
         if not self._config.layout:
             return await self._in_registry(request)
         try:

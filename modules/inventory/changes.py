@@ -36,10 +36,13 @@ def inventory_patch(node: Node, session: Session | None) -> PatchNode | None:
 
 
 def label_patch(node: Node, *, may_add: bool) -> PatchNode | None:
-    """Return the patch that labels a host whose kubelet and agent are both silent, or removes an outdated label.
+    """Return the patch that adds or removes the offline label, or None if there is nothing to write.
 
-    The DaemonSet controller counts every Pod that is not Ready against `maxUnavailable`, and a toleration cannot leave
-    out one taint. Only a label can therefore keep offline hosts from holding up a change for the others.
+    A host is offline if both its kubelet and its agent are silent. The label is added only with `may_add`.
+
+    The label keeps the installer's DaemonSet off such hosts. Otherwise their Pods, which are not Ready, would count
+    against `maxUnavailable` and hold up an update of the others. A toleration cannot do this, because it cannot exclude
+    a single taint.
     """
     meta = node.metadata
     is_silent = any(

@@ -129,7 +129,9 @@ class _Term:
         """Whether events may have been missed, so that everything must be listed."""
         self._missed: list[Message] | None = None
         """The events that arrive during a list. They may be newer than it, so they are applied again afterwards."""
+        # The nodes to check next, as an ordered set.
         self._due: dict[str, None] = {}
+        # A heap of (time, node). An entry counts only if `_timer_at` has the same time for its node.
         self._timers: list[tuple[float, str]] = []
         self._timer_at: dict[str, float] = {}
         self._held: dict[str, float] = {}
@@ -182,6 +184,7 @@ class _Term:
         return body.node
 
     def _adopt(self, node: Node) -> None:
+        """Cache a Node, unless a newer version of it is already cached."""
         known = self._nodes.get(node.metadata.name)
         meta = node.metadata
         if not known or known.metadata.uid != meta.uid or _version(known) <= _version(node):
@@ -237,25 +240,28 @@ class _Term:
         self._due = dict.fromkeys((*self._nodes, *self.errors))
 
     def _fire_timers(self) -> None:
+        """Mark the nodes whose timers have expired as due for a check."""
         while self._timers and self._timers[0][0] <= self._clock():
-            at, name = heapq.heappop(self._timers)
-            if self._timer_at.get(name) == at:
+            due_at, name = heapq.heappop(self._timers)
+            if self._timer_at.get(name) == due_at:
                 del self._timer_at[name]
                 self._due[name] = None
 
     def _check_at(self, at: float, name: str) -> None:
+        """Schedule a check of the node at a time on the event loop's clock, unless an earlier one is scheduled."""
         if at < self._timer_at.get(name, float("inf")):
             self._timer_at[name] = at
             heapq.heappush(self._timers, (at, name))
             self._wake.set()
 
     def _needs_write(self, name: str) -> bool:
+        """Return whether to write the Node now. If it was written too recently, schedule a later check instead."""
         if self._stale:  # The next list checks every Node.
             return False
         request = self._request(name)
-        held = self._held.get(name, 0.0)
-        if held > self._clock():
-            self._check_at(held, name)
+        held_until = self._held.get(name, 0.0)
+        if held_until > self._clock():
+            self._check_at(held_until, name)
             return False
         self._held.pop(name, None)
         if request is None:
@@ -280,12 +286,14 @@ class _Term:
                 return None
             request = (inventory_patch(node, session) or connected_patch(node, session)) if session else None
             return request or label_patch(node, may_add=self._labels_offline)
-        at, since = self._lost.setdefault(name, (self._clock(), self._now()))
-        at = max(at, self._known_at)
-        if self._clock() < at + self._config.offline_after:
-            self._check_at(at + self._config.offline_after, name)
+        # The Node says that the agent is connected, but there is no session. That is written only after `offlineAfter`,
+        # counted from the loss or from the last change of `_open_since`, whichever is later.
+        counts_from, lost_since = self._lost.setdefault(name, (self._clock(), self._now()))
+        counts_from = max(counts_from, self._known_at)
+        if self._clock() < counts_from + self._config.offline_after:
+            self._check_at(counts_from + self._config.offline_after, name)
             return None
-        return disconnected_patch(node, since)
+        return disconnected_patch(node, lost_since)
 
     def _store_last_inventory(self, name: str) -> PatchNode | None:
         """Return the patch that stores what an agent reported just before its session ended, if the Node lacks it."""

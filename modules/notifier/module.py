@@ -104,6 +104,7 @@ class Notifier:
         return True
 
     async def _reconcile(self, is_stale: bool) -> bool:
+        """Queue the messages that are due and store the record. Return False if the pass must be repeated."""
         if not self._config.urls_file:
             return True
         try:
@@ -122,6 +123,7 @@ class Notifier:
     # ---- what is due ------------------------------------------------------------------------------------------------
 
     async def _send_due(self) -> None:
+        """Queue each message that the present state calls for, once it is past its delay and unless it was sent."""
         ask = self._endpoint.ask
         now = self._environment.now()
         rollouts = await ask(ListRollouts())
@@ -146,9 +148,11 @@ class Notifier:
         return self._sent.get(notice.subject) == notice.occurrence
 
     def _is_warm(self) -> bool:
+        """Return whether the informer has had time to list the rollouts and policies since the record was loaded."""
         return self._environment.now() - self._leads_since >= _WARM_UP
 
     def _forget_deleted(self, uids: Collection[str]) -> None:
+        """Remove the record's entries for objects that no longer exist. `uids` are those that do."""
         for subject in list(self._sent):
             owner = subject.partition("/")[0]
             if owner != notices.ETCD and owner not in uids:
@@ -157,7 +161,7 @@ class Notifier:
     # ---- the record -------------------------------------------------------------------------------------------------
 
     async def _load(self) -> None:
-        """Read the record. What this process has sent and could not store is kept."""
+        """Read the record of sent messages from the ConfigMap, and add those that were sent but not stored yet."""
         data = await self._endpoint.ask(GetConfigMap(namespace=self._namespace, name=CONFIG_MAP))
         if isinstance(data, Unreachable):
             raise UnavailableError(data.reason)
@@ -172,6 +176,8 @@ class Notifier:
         self._leads_since = self._environment.now()
 
     async def _store(self) -> None:
+        """Write the record of sent messages to the ConfigMap if it has changed."""
+        # Until the first record exists, everything that is listed counts as old. So it waits for complete lists.
         if self._stored is None and not self._is_warm():
             self._loop.wake()
             return
@@ -212,6 +218,7 @@ class Notifier:
         del self._queues[url]
 
     async def _deliver(self, url: str, notice: Notice) -> bool:
+        """Send a message to one receiver, with retries. Return False if all fail or leadership ends."""
         for delay in (0.0, *_RETRY_DELAYS):
             await asyncio.sleep(delay)
             if not self._loop.leadership.is_held():
@@ -221,7 +228,7 @@ class Notifier:
         return False
 
     def _finish(self, delivery: _Delivery, *, was_sent: bool) -> None:
-        """Record a message once one receiver has it, or all have been given up."""
+        """Handle one receiver's result. A message is recorded as sent once one receiver has it or all have failed."""
         notice = delivery.notice
         key = (notice.subject, notice.occurrence)
         delivery.receivers_left -= 1

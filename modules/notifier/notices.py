@@ -128,7 +128,10 @@ def about_policy(policy: NodeRebootPolicy) -> Iterator[Notice]:
 
 
 def about_etcd(quorum: QuorumEvaluated | None) -> Iterator[Notice]:
-    """Yield whether etcd can spare a member, if that is known. A planned reboot of a member is too short for it."""
+    """Yield the message that says whether etcd can spare a member, if that is known.
+
+    A loss is reported only after a delay that is longer than the planned reboot of a member takes.
+    """
     if quorum is None or not quorum.known or not quorum.voters:
         return
     subject = f"{ETCD}/spare"

@@ -83,13 +83,21 @@ def record_of(entry: NodeEntry, job_number: int) -> HostRecord | None:
 
 
 def as_lost(record: HostRecord, now: float) -> HostRecord:
-    """Return the record of a host whose job ended or vanished without its result. It may never have come back."""
+    """Return a failed record for a host whose job ended or vanished while the host was in progress.
+
+    The host counts as having been down, because it may never have come back from its reboot.
+    """
     message = "its job was stopped before the host had returned"
     return replace(record, state=api.FAILED, since=rfc3339(now), message=message, was_down=True)
 
 
 def refresh(record: HostRecord, nodes: Mapping[str, Node], now: float) -> HostRecord:
-    """Return the record for what the host's Node shows now."""
+    """Return the record, updated for what the host's Node shows now.
+
+    A failed host counts as rebooted once it has been seen down, is healthy again, and its failure is at least five
+    minutes old. A rebooted host is settled once it no longer asks for a reboot, or its Node is gone. A postponed host
+    is settled after `RETRY_DELAY`, which lets it have another turn.
+    """
     node = nodes.get(record.name)
     inventory = inventory_of(node) if node else None
     if record.state == api.FAILED:

@@ -112,6 +112,7 @@ class RebootPolicyModule:
         return not errors
 
     async def _reconcile_all(self, is_stale: bool) -> list[str]:
+        """Plan and carry out every policy, and return the errors."""
         ask = self._endpoint.ask
         self._needs_fresh_jobs = self._needs_fresh_jobs or is_stale
         listed = await ask(ListRebootPolicies(fresh=is_stale), _TIMEOUT)
@@ -132,7 +133,11 @@ class RebootPolicyModule:
         return errors
 
     async def _carry_out(self, policy: NodeRebootPolicy, decision: Decision) -> list[WriteResult]:
-        """Make the decision's writes, and return their results."""
+        """Make the decision's writes, and return their results.
+
+        A job is suspended first, whatever happens to the status. Jobs are created and deleted only once the status is
+        stored.
+        """
         ask = self._endpoint.ask
         meta = policy.metadata
         results = []
@@ -158,6 +163,7 @@ class RebootPolicyModule:
         return results
 
     async def _store(self, policy: NodeRebootPolicy, decision: Decision) -> WriteResult:
+        """Write the status if it has changed, and record an Event if its phase has."""
         meta = policy.metadata
         status = decision.status
         if status == policy.status:

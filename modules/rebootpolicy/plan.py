@@ -95,24 +95,30 @@ def _update_records(
     last_job = max((policy.status.last_job, *jobs))
     entries = jobs[last_job].status.node_status or () if last_job in jobs else ()
     records = _learn_from_job(policy.status.hosts or (), entries, last_job, observed.now)
-    request = (policy.metadata.annotations or {}).get(api.RESUME, policy.status.resumed)
+    resume_request = (policy.metadata.annotations or {}).get(api.RESUME, policy.status.resumed)
     kept = []
     for name, record in sorted(records.items()):
         current = hosts.refresh(record, observed.nodes, observed.now)
-        if request != policy.status.resumed and current.state != api.IN_PROGRESS:
+        # A new value of the annotation is a request to resume. It settles every host that is not in progress.
+        if resume_request != policy.status.resumed and current.state != api.IN_PROGRESS:
             current = HostRecord(name=name, job=current.job, state=api.SETTLED, since=current.since)
-        if current.state != api.SETTLED or current.job == last_job:  # Otherwise it would be learned again.
+        # A settled record is kept while its job is the newest, because the next pass would read it from that job again.
+        if current.state != api.SETTLED or current.job == last_job:
             kept.append(current)
-    resumed_job = policy.status.resumed_job if request == policy.status.resumed else last_job
+    resumed_job = policy.status.resumed_job if resume_request == policy.status.resumed else last_job
     return replace(
-        policy.status, last_job=last_job, resumed=request, resumed_job=resumed_job, hosts=tuple(kept) or None
+        policy.status, last_job=last_job, resumed=resume_request, resumed_job=resumed_job, hosts=tuple(kept) or None
     )
 
 
 def _learn_from_job(
     stored: Sequence[HostRecord], entries: Sequence[NodeEntry], job_number: int, now: float
 ) -> dict[str, HostRecord]:
-    """Return the records by host, with those results of the newest job that they lack."""
+    """Return the stored records by host, updated from the node entries of the newest job.
+
+    A result that is already recorded for this job is kept. A host that was in progress and that the job no longer
+    accounts for is recorded as failed.
+    """
     records = {record.name: record for record in stored}
     for entry in entries:
         known = records.get(entry.node_name)
@@ -227,6 +233,7 @@ def _has_ended(job: NodeUpgradeJob) -> bool:
 
 
 def _is_closed(job: NodeUpgradeJob) -> bool:
+    """Return whether the policy itself has suspended the job in order to delete it."""
     return api.CLOSED_LABEL in (job.metadata.labels or {})
 
 
@@ -237,6 +244,10 @@ def _template_hash(policy: NodeRebootPolicy) -> str:
 def _build_job(
     policy: NodeRebootPolicy, number: int, template: NodeUpgradeJobSpec, due: Sequence[str], spare_failures: int
 ) -> NodeUpgradeJob:
+    """Return the policy's next job, for the first hosts that are due.
+
+    `spare_failures` is how many more failed hosts the policy tolerates. It becomes the job's failure budget.
+    """
     names = tuple(due[:_JOB_SIZE])
     labels = {
         api.POLICY_LABEL: policy.metadata.name,
@@ -253,7 +264,12 @@ def _build_job(
 
 
 def _is_outdated(policy: NodeRebootPolicy, job: NodeUpgradeJob, due: Sequence[str], now: float) -> bool:
-    """Return whether an open job must be replaced, because a job's spec cannot change."""
+    """Return whether an open job must be replaced. A job's spec cannot be edited.
+
+    That is so if the policy has already closed it, the template has changed, or a host that waits in it is no longer
+    due. It is also so if further hosts are due, and the job is a few minutes old, has room for them and has no host in
+    progress.
+    """
     if _is_closed(job) or (job.metadata.labels or {}).get(api.TEMPLATE_LABEL) != _template_hash(policy):
         return True
     entries = job.status.node_status or ()
@@ -279,5 +295,6 @@ def _close(decision: Decision, job: NodeUpgradeJob | None) -> Decision:
 
 
 def _find_prunable(policy: NodeRebootPolicy, jobs: Mapping[int, NodeUpgradeJob]) -> tuple[NodeUpgradeJob, ...]:
+    """Return the oldest finished jobs that exceed the policy's `historyLimit`."""
     finished = [job for job in jobs.values() if _has_ended(job) and not job.metadata.deletion_timestamp]
     return tuple(finished[: max(0, len(finished) - policy.spec.history_limit)])
