@@ -131,13 +131,11 @@ def _project_spec(spec: Json, v1alpha1_fields: Json) -> tuple[Json, Json]:
     # Give the client its own form of the pin back, unless the digests have changed since it wrote them.
     if _PINS in v1alpha1_fields and _restore_pins(v1alpha1_fields[_PINS]) == v1alpha2_pins:
         v1alpha1_pin = v1alpha1_fields[_PINS]
-    v1alpha2_fields = {key: spec[key] for key in _CARRIED if key in spec}
+    carried = {key: spec[key] for key in _CARRIED if key in spec}
     # If converting back would not yield the same digests, the original ones must be carried along.
     if _restore_pins(v1alpha1_pin) != v1alpha2_pins:
-        v1alpha2_fields[_PINS] = v1alpha2_pins
-    return _with(
-        {key: value for key, value in spec.items() if key not in _CARRIED}, _PINS, v1alpha1_pin
-    ), v1alpha2_fields
+        carried[_PINS] = v1alpha2_pins
+    return _with({key: value for key, value in spec.items() if key not in _CARRIED}, _PINS, v1alpha1_pin), carried
 
 
 def _to_v1alpha2(item: Json) -> Json:
@@ -146,19 +144,17 @@ def _to_v1alpha2(item: Json) -> Json:
     spec = item.get("spec")
     status = item.get("status")
     new: Json = {**item, "apiVersion": V1ALPHA2}
-    fields_in_status = None
+    from_status = None
     if isinstance(status, dict):
         real_status = {key: value for key, value in status.items() if key != SPARE}
-        fields_in_status = status.get(SPARE)
+        from_status = status.get(SPARE)
         new["status"] = to_v1alpha2(real_status, _job(item))
         # The job had no status: `_to_v1alpha1` created one only to carry the spec fields.
-        if fields_in_status is not None and not real_status:
+        if from_status is not None and not real_status:
             del new["status"]
     v1alpha1_fields = None
     if isinstance(spec, dict):
-        new["spec"], v1alpha1_fields = _restore_spec(
-            spec, _only_v1alpha2(annotations.get(ONLY_V1ALPHA2), fields_in_status)
-        )
+        new["spec"], v1alpha1_fields = _restore_spec(spec, _only_v1alpha2(annotations.get(ONLY_V1ALPHA2), from_status))
     if not _annotate(new, annotations, ONLY_V1ALPHA1, v1alpha1_fields):
         raise RejectedError(
             "the annotations leave no room for the v1alpha1 form of spec.imageDigestGatter; shorten them"
@@ -166,22 +162,20 @@ def _to_v1alpha2(item: Json) -> Json:
     return new
 
 
-def _restore_spec(spec: Json, v1alpha2_fields: Json) -> tuple[Json, Json | None]:
-    """Convert a v1alpha1 spec to v1alpha2, and add the `v1alpha2_fields` that were carried along with it.
+def _restore_spec(spec: Json, carried: Json) -> tuple[Json, Json | None]:
+    """Convert a v1alpha1 spec to v1alpha2, and add the `carried` fields, which v1alpha1 lacks.
 
     Also return the content of the `ONLY_V1ALPHA1` annotation. That is the v1alpha1 digest pin if converting back
     would change it, and otherwise None.
     """
-    v1alpha1_pin = spec.get(_PINS, _MISSING)
-    v1alpha2_pins = _restore_pins(v1alpha1_pin)
+    v1_pin = spec.get(_PINS, _MISSING)
+    v2_pins = _restore_pins(v1_pin)
     # The carried digests apply only if the client has not edited the v1alpha1 pin that was derived from them.
-    if _PINS in v1alpha2_fields and _project_pins(v1alpha2_fields[_PINS]) == v1alpha1_pin:
-        v1alpha2_pins = v1alpha2_fields[_PINS]
+    if _PINS in carried and _project_pins(carried[_PINS]) == v1_pin:
+        v2_pins = carried[_PINS]
     shared = {key: value for key, value in spec.items() if key not in _CARRIED}
-    restored = {key: value for key, value in v1alpha2_fields.items() if key != _PINS}
-    return {**_with(shared, _PINS, v1alpha2_pins), **restored}, None if _project_pins(
-        v1alpha2_pins
-    ) == v1alpha1_pin else {_PINS: v1alpha1_pin}
+    restored = {key: value for key, value in carried.items() if key != _PINS}
+    return {**_with(shared, _PINS, v2_pins), **restored}, None if _project_pins(v2_pins) == v1_pin else {_PINS: v1_pin}
 
 
 # ---- digest pins ----------------------------------------------------------------------------------------------------

@@ -62,7 +62,10 @@ class Checks:
             del self._tasks[uid], self._results[uid]
 
     async def _poll(self, query: str, soak_end: float, results: dict[str, CheckResult]) -> None:
-        """Query at the interval and at the end of the soak. Stop at a series, so that no later result replaces it."""
+        """Run the query at each interval, and once more when the soak ends.
+
+        Stop as soon as it returns a series, so that a later empty result cannot hide the failure.
+        """
         while True:
             result = await self._ask(query)
             await checkpoint_if_cancelled()  # The result of a forgotten query must not be stored.

@@ -67,6 +67,8 @@ class FleetView:
         if self._node_events is None:
             self._node_events = {}
             listed = await endpoint.ask(ListNodes(), timeout)
+            # A known Node that the list lacks keeps the value None, which removes it. The same goes for sessions
+            # below.
             nodes = dict.fromkeys(self.nodes) | {node.metadata.name: node for node in listed.items}
         if self._session_events is None:
             self._session_events = {}
@@ -85,6 +87,7 @@ class FleetView:
         return changed
 
     def _apply_nodes(self, nodes: dict[str, Node | None]) -> set[str]:
+        """Store these Nodes, remove those whose value is None, and return the names of the changed ones."""
         changed = {name for name, node in nodes.items() if node is not self.nodes.get(name)}
         for name in changed:
             if (node := nodes[name]) is None:
@@ -94,6 +97,7 @@ class FleetView:
         return changed
 
     def _apply_sessions(self, sessions: dict[str, _Seen | None]) -> set[str]:
+        """Store these sessions, and return the nodes that have connected, disconnected or sent another inventory."""
         before = {name: self.reported.get(name) for name in sessions}
         for name, session in sessions.items():
             if session is None or session.epoch != self._epochs.get(name):

@@ -193,10 +193,11 @@ class RolloutModule:
                 self._schedule(_URGENT_DELAY)
 
     def _reached_milestone(self, job: NodeUpgradeJob) -> bool:
-        """Return whether the job changed in a way that may need an action, and not only in its counts.
+        """Record the job's state, and return whether it has changed in more than its counts, so that a pass is
+        urgent.
 
-        A job's completion needs no action while another job of the rollout still has enough nodes to start, because a
-        pass follows when that one runs out.
+        A job's completion is not urgent while another job of the rollout still has enough nodes to start. A pass
+        follows anyway when that job runs out of nodes.
         """
         status = job.status
         rollout = (job.metadata.labels or {})[UID_LABEL]
@@ -237,6 +238,7 @@ class RolloutModule:
                 self._schedule(min(_MAX_SLEEP, max(_URGENT_DELAY, reconciler.wake_at - self._environment.now())))
 
     async def _until_due(self) -> None:
+        """Sleep until the next pass is due. `_schedule` can bring that time forward meanwhile."""
         while self._due > self._loop.time():
             self._wakeup.clear()
             with anyio.move_on_at(self._due):

@@ -137,6 +137,7 @@ class Reconciler:
             _log.warning("%s", self.error)
 
     async def _reconcile_all(self) -> list[str]:
+        """List the rollouts, the jobs and the nodes, and reconcile each rollout. Return the error messages."""
         ask = self._endpoint.ask
         fresh = self.fresh
         listed = await ask(ListRollouts(fresh=fresh), _TIMEOUT)
@@ -149,9 +150,12 @@ class Reconciler:
         self._poll_lookups(uids)
         self._expected = _by_uid(listed.items)
         self._rejections = {uid: why for uid, why in self._rejections.items() if uid in uids}
+        # There is either nothing to do, or the rollouts cannot be watched. The latter is an error only if there are
+        # any.
         if not rollouts or listed.problem:  # a cached rollout may have been suspended or deleted since
             self._forget_fleet()
             return [listed.problem] if rollouts else []
+        # Reset this before the requests below, so that an event or a failed write can set it again.
         self.fresh = False
         jobs = (await ask(ListJobs(fresh=fresh), _TIMEOUT)).items
         claimed = await self._follow_fleet(rollouts, fresh=fresh)
@@ -176,8 +180,11 @@ class Reconciler:
         return errors
 
     def _waits_for_hubs(self) -> bool:
-        """Return whether to postpone the first pass. It would slow down the hubs' links, which the open jobs need to
-        continue, and would have to be repeated for every session that they report.
+        """Return whether to postpone this pass, and count the postponement.
+
+        A new leader of a large fleet waits until all hubs have reported their sessions, at most `_WAITS_FOR_HUBS`
+        times. A pass before that would slow down the connections to the hubs, which the open jobs need, and would
+        have to be repeated as the sessions are reported.
         """
         waits = self._waits_left > 0 and self.node_count >= _LARGE_FLEET and not self.fleet.has_all_sessions
         self._waits_left = self._waits_left - 1 if waits else 0
@@ -199,20 +206,28 @@ class Reconciler:
     async def _reconcile_one(
         self, rollout: NodeRollout, jobs: Sequence[NodeUpgradeJob], claim: Claim, observed: Observed
     ) -> str:
-        marked = await self._mark_original(rollout)
-        if isinstance(marked, Patched):
+        """Plan one rollout, store its status, and act on the plan. Return the first error, or an empty string.
+
+        Open jobs are suspended, resumed or closed in any case. Jobs are created and deleted only once the status is
+        stored.
+        """
+        # A failure to annotate the rollout does not stop this pass. It is reported at the end.
+        annotation_result = await self._mark_original(rollout)
+        if isinstance(annotation_result, Patched):
             self.wake_at = observed.now  # The status cannot be written to the former resourceVersion.
             return ""
         decision = None
         with self._boundary.guarding(rollout=rollout.metadata.name) as guard:
             plan = functools.partial(decide, rollout, jobs, claim, observed, self._indexes[rollout.metadata.uid])
             decision = await asyncio.to_thread(plan) if self.node_count >= _LARGE_FLEET else plan()
+        # Planning has raised an exception, which the boundary has logged. The indexes may be half updated.
         if decision is None:
             del self._indexes[rollout.metadata.uid]
             return f"internal error {guard.incident}"
         self._wanted_lookups[rollout.metadata.uid] = decision.lookups
         if decision.wake_at is not None:
             self.wake_at = min(decision.wake_at, self.wake_at or decision.wake_at)
+        # Each write adds its error message, or an empty string if it has none.
         errors = [await self._change(change) for change in decision.changes]
         stored = await self._store(rollout, decision)
         if isinstance(stored, Patched):
@@ -223,7 +238,7 @@ class Reconciler:
             ]
             await self._ask_hosts(decision)
         errors.append(self._failed("its status cannot be written", stored))
-        errors.append(self._failed("it cannot be annotated", marked) if marked else "")
+        errors.append(self._failed("it cannot be annotated", annotation_result) if annotation_result else "")
         return next(filter(None, errors), "")
 
     async def _ask_hosts(self, decision: Decision) -> None:
@@ -237,10 +252,15 @@ class Reconciler:
             self.wake_at = self._environment.now()
 
     async def _store(self, rollout: NodeRollout, decision: Decision) -> WriteResult:
-        """Write a changed status. A conflict updates the informer's cache, and that starts the next pass."""
+        """Write the rollout's status if it has changed, and emit the Events for the change.
+
+        An unchanged status counts as `Patched`. After a conflict, another pass follows with the newer rollout.
+        """
         if decision.status == rollout.status:
             return Patched()
         meta = rollout.metadata
+        # If only counts and messages change, expect this write to come back from the informer, so that it does not
+        # cause an urgent pass (see `shows_only_own_progress`).
         if _milestones(decision.status) == _milestones(rollout.status):
             self._expected |= _by_uid([replace(rollout, status=decision.status)])
         request = PutRolloutStatus(
@@ -258,7 +278,10 @@ class Reconciler:
         return result
 
     async def _mark_original(self, rollout: NodeRollout) -> WriteResult | None:
-        """Annotate the rollout with its UID, by which a restored copy is recognised. This follows the first status."""
+        """Annotate the rollout with its UID, by which a restored copy is recognised later.
+
+        Return None without a write if it has the annotation already, or if its first status is not stored yet.
+        """
         meta = rollout.metadata
         if ORIGINAL_UID in (meta.annotations or {}) or rollout.status.uid != meta.uid:
             return None
@@ -269,8 +292,12 @@ class Reconciler:
         return await self._endpoint.ask(request, _TIMEOUT)
 
     async def _create(self, rollout: NodeRollout, job: NodeUpgradeJob | None) -> str:
+        """Create the job, if there is one, and remember a rejection for the rollout's next status.
+
+        Return the error message, or an empty string.
+        """
         meta = rollout.metadata
-        rejected = self._rejections.pop(meta.uid, "")
+        earlier_rejection = self._rejections.pop(meta.uid, "")
         if job is None:
             return ""
         name = job.metadata.name
@@ -283,8 +310,8 @@ class Reconciler:
             result = Rejected(f"a job named {name} exists already")
         if isinstance(result, Rejected):
             self._rejections[meta.uid] = result.reason
-        elif isinstance(result, Unreachable) and rejected:
-            self._rejections[meta.uid] = rejected
+        elif isinstance(result, Unreachable) and earlier_rejection:
+            self._rejections[meta.uid] = earlier_rejection
         return self._failed(f"job {name} cannot be created", result)
 
     async def _change(self, change: JobChange) -> str:
@@ -299,11 +326,16 @@ class Reconciler:
         return self._failed(f"job {meta.name} cannot be deleted", await self._endpoint.ask(request, _TIMEOUT))
 
     def _failed(self, summary: str, result: WriteResult) -> str:
+        """Return the error message for a failed write, or an empty string.
+
+        If the write's outcome is unknown, also make the next pass list from the API server.
+        """
         self.fresh = self.fresh or isinstance(result, Unreachable)
         return f"{summary}: {result.reason}" if isinstance(result, Rejected | Unreachable) else ""
 
 
 def _by_uid(rollouts: Sequence[NodeRollout]) -> dict[str, NodeRollout]:
+    """Return the rollouts by UID without their resourceVersions, so that they can be compared across a write."""
     return {
         rollout.metadata.uid: replace(rollout, metadata=replace(rollout.metadata, resource_version=""))
         for rollout in rollouts
@@ -311,7 +343,10 @@ def _by_uid(rollouts: Sequence[NodeRollout]) -> dict[str, NodeRollout]:
 
 
 def _milestones(status: RolloutStatus) -> tuple[object, ...]:
-    """Return the parts of a status whose change the next decision may have to follow at once."""
+    """Return the parts of a status that show a real step, such as a new phase, as opposed to new counts.
+
+    After such a step the next pass must run at once, because it may have more to do.
+    """
     stages = [row.phase for row in status.stages or ()]
     return status.phase, status.reason, status.revision, status.attempt, status.failure, stages
 

@@ -74,22 +74,25 @@ class _FreeNodes:
 
 
 def allocate(snapshot: Snapshot, *, exact: bool = False) -> list[Share]:
-    """Return the share of each stage, assuming that each takes its share in turn.
+    """Divide the nodes among the stages in order, and return the share of each.
 
-    Unless `exact` is set, the candidates are only counted, so the later stages' numbers are estimates. The nodes of a
-    stage that was renamed or removed go to the first one that has room for them, so that the edit starts no more nodes.
+    With `exact`, each stage's nodes are chosen by name. Otherwise they are only counted, which is faster, but makes
+    the numbers of later stages estimates.
+    Nodes that a renamed or removed stage had started go to the first stage that has room for them, so that such an
+    edit does not start additional nodes.
     """
     stages = snapshot.rollout.spec.all_stages()
     rows = snapshot.status.stages or ()
-    homeless = _find_of_removed_stages(snapshot)
+    orphaned = _find_of_removed_stages(snapshot)
     free = _FreeNodes(snapshot)
     shares = []
     covered = 0
     for stage, row in zip(stages, rows, strict=True):
         size = None if stage is stages[-1] else _find_size(stage, len(snapshot.selected), covered)
         limit = len(snapshot.nodes) if size is None else size
-        share = _find_members(snapshot, stage, row, homeless, limit)
-        homeless = [name for name in homeless if name not in share.adopted]
+        share = _find_members(snapshot, stage, row, orphaned, limit)
+        orphaned = [name for name in orphaned if name not in share.adopted]
+        # How much of the stage's size is used: by nodes that got the version, and by those that keep a place.
         used = max(0, share.reached - count_vacated(snapshot, share))
         used += sum(share.counts[state] for state in _HOLD_A_PLACE)
         if row.phase != api.PASSED:
@@ -120,11 +123,15 @@ def _find_of_removed_stages(snapshot: Snapshot) -> list[str]:
     return sorted(names)
 
 
-def _find_members(snapshot: Snapshot, stage: Stage, row: StageStatus, homeless: list[str], limit: int) -> Share:
+def _find_members(snapshot: Snapshot, stage: Stage, row: StageStatus, orphaned: list[str], limit: int) -> Share:
+    """Return a share with the nodes that the stage has already started or skipped.
+
+    It also adopts as many of the `orphaned` nodes, whose stage no longer exists, as fit within `limit`.
+    """
     own = snapshot.index.by_stage[stage.name]
     counts = Counter({state: len(names) for state, names in own.items()})
     room = max(0, limit - sum(counts[state] for state in STARTED_STATES))
-    fitting = (name for name in homeless if stage.name in snapshot.find_stages(name))
+    fitting = (name for name in orphaned if stage.name in snapshot.find_stages(name))
     adopted = {name: snapshot.state_of(name) for name in islice(fitting, room)}
     counts.update(adopted.values())
     reached = counts[UPDATED] + counts[CHANGED] + counts[RETURNED] + counts[classify.SUPERSEDED]
@@ -173,6 +180,7 @@ def _fill(snapshot: Snapshot, share: Share, row: StageStatus, free: _FreeNodes, 
 
 
 def _queued_for(snapshot: Snapshot, name: str) -> str:
+    """Return the stage in whose job the node is waiting, or an empty string."""
     unstarted = snapshot.find_unstarted(name)
     return unstarted.owned.stage if unstarted else ""
 
@@ -202,7 +210,11 @@ def choose(snapshot: Snapshot, share: Share, limit: int | None = None) -> list[s
 
 
 def _find_size(stage: Stage, total: int, covered: int) -> int | None:
-    """Return the stage's number of nodes, or None if it has no size. A percentage is rounded up, to at least 1."""
+    """Return the stage's number of nodes, or None if it has no size.
+
+    A percentage of `total` is rounded up, and includes the `covered` nodes of the earlier stages. It always leaves
+    the stage at least one node.
+    """
     share = percentage(stage.size)
     if share is None:
         return stage.size if isinstance(stage.size, int) else None

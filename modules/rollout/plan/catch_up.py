@@ -61,19 +61,19 @@ def advance(snapshot: Snapshot) -> Step:
         failure = Failure(stage=CATCH_UP_STAGE, reason=model.NODES_CHANGED, message=message)
         return Step(reason=failure.reason, failure=failure)
     names = snapshot.find(QUEUED, DUE)
-    idle = None
-    if any(map(snapshot.is_available, names)) and (idle := _wait_for_recovery(snapshot, counts[UPDATED])):
+    pause = None
+    if any(map(snapshot.is_available, names)) and (pause := _wait_for_recovery(snapshot, counts[UPDATED])):
         names = list(health.find_broken(snapshot, names))  # The version may still repair these.
-    step = _continue(snapshot, names) or idle or Step(reason=model.UP_TO_DATE, waiting=_explain(snapshot))
+    step = _continue(snapshot, names) or pause or Step(reason=model.UP_TO_DATE, waiting=_explain(snapshot))
     if step.failure is None and (unreturned := _explain_unreturned(snapshot)):
         return replace(step, reason=model.NODES_NOT_RETURNED, waiting=unreturned)
     return replace(step, reason=model.CATCHING_UP) if step.reason == model.UPGRADING else step
 
 
 def _wait_for_recovery(snapshot: Snapshot, updated: int) -> Step | None:
-    """Return a step that waits if the version is broken or silent on too many nodes, or else None.
+    """Return a step that pauses the catch-up if the version may be at fault, or else None.
 
-    That is so on more nodes than the tolerance allows, or if it is broken on all `updated` ones.
+    It pauses if more nodes are broken or silent than the tolerance allows, or if all `updated` nodes are broken.
     """
     broken = health.find_broken(snapshot, health.without_held(snapshot, health.find_troubled(snapshot)))
     silent = [name for name in health.find_silent(snapshot) if _fell_silent_soon(snapshot, name)]
@@ -151,7 +151,7 @@ def _explain_unreturned(snapshot: Snapshot) -> str:
 
 
 def _find_withdrawn(snapshot: Snapshot, *states: str) -> list[str]:
-    """Return the nodes in these states for which the template's version is a revert."""
+    """Return the nodes in these states that must go back to the template's version from a later release."""
 
     def is_withdrawn(name: str) -> bool:
         is_lower = not snapshot.template.allow_downgrade and is_newer(

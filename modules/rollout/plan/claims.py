@@ -71,6 +71,7 @@ class Claims:
 
 
 def _selection(rollout: NodeRollout) -> tuple[object, ...]:
+    """Return the fields that decide which nodes the rollout claims. If they change, all claims are rebuilt."""
     template = rollout.spec.template
     return rollout.metadata.uid, rollout.spec.selector, template.target, template.node_names
 

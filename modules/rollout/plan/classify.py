@@ -210,9 +210,10 @@ class Snapshot:
         return unstarted if is_current else None
 
     def find_way_back(self, name: str) -> str:
-        """Return the version that an undo returns the node to, or an empty string if it leaves the node alone.
+        """Return the version that an undo returns the node to, or an empty string if an undo leaves it alone.
 
-        That is the version from before the first of this rollout's releases that did not complete.
+        The node may have got several releases in a row that did not complete. It returns to the version that it ran
+        before the first of them.
         """
         seen = self.nodes[name]
         uid = self.rollout.metadata.uid
@@ -240,7 +241,11 @@ class Snapshot:
         return self.status.abandoned is not None and same(self.find_way_back(name), self.status.version)
 
     def may_return(self, name: str) -> bool:
-        """Return whether the node had the template's version before this rollout gave it the one that it runs."""
+        """Return whether the node may be downgraded to the template's version without `allowDowngrade`.
+
+        It may if it ran that version before this rollout gave it its present one, or if it repeats an unsuccessful
+        attempt to get that version.
+        """
         if self.only_moves_forward:
             return False
         seen = self.nodes[name]
@@ -298,6 +303,7 @@ class Snapshot:
     # ---- the classification -----------------------------------------------------------------------------------------
 
     def _describe(self, name: str) -> Classified:
+        """Return everything by which the state index groups the node."""
         seen = self.nodes[name]
         is_selected = name in self.selected
         state, stage = self._classify(name, seen)
@@ -318,33 +324,34 @@ class Snapshot:
         stage = record.stage if record and self.is_of_revision(record) else None
         if seen.is_in_progress:
             return IN_PROGRESS, stage
-        ended = record.result if record and stage is not None and self.is_of_attempt(record) else ""
+        attempt_result = record.result if record and stage is not None and self.is_of_attempt(record) else ""
         if self._is_at_version(seen.version):
-            if not record or ended != installation.FAILED or _has_recovered(seen, record):
+            if not record or attempt_result != installation.FAILED or _has_recovered(seen, record):
                 return UPDATED, stage
             return SILENT if seen.may_still_report else FAILED, stage
-        if record and stage is not None and (state := self._classify_result(seen, record, ended)):
+        if record and stage is not None and (state := self._classify_result(seen, record, attempt_result)):
             has_lost_place = state == RETRYING and record.retries >= retries.RETRIES_IN_PLACE
             return state, None if has_lost_place else stage
         if name not in self._reinstall and was_changed_by_hand(seen, self.status.version):
             return SUPERSEDED if self._is_newer(seen.version) else CHANGED, stage
         return self._classify_unstarted(name, seen)
 
-    def _classify_result(self, seen: ObservedNode, record: Installation, ended: str) -> str | None:
-        """Return the state that a record of this revision gives a node that lacks the version, if it gives one.
+    def _classify_result(self, seen: ObservedNode, record: Installation, attempt_result: str) -> str | None:
+        """Return the state of a node that lacks the version, judged by its record from this revision.
 
-        `ended` is the record's result, or empty if a retry has followed it.
+        Return None if the record does not decide the state. `attempt_result` is the record's result, or empty if
+        the rollout has been retried since.
         """
         if record.rollback:
             is_undoing = self.status.failure is not None and self.status.failure.returns_nodes
-            return RETURNED if record.result == installation.SUCCEEDED and (ended or is_undoing) else None
-        if ended and retries.is_temporary(record):
+            return RETURNED if record.result == installation.SUCCEEDED and (attempt_result or is_undoing) else None
+        if attempt_result and retries.is_temporary(record):
             return RETRYING if seen.is_backing_off else None
-        if ended == installation.FAILED and seen.was_out_of_touch:
+        if attempt_result == installation.FAILED and seen.was_out_of_touch:
             return SILENT if seen.may_still_report else None  # A host that returns without a result is started again.
-        if ended == installation.FAILED:
+        if attempt_result == installation.FAILED:
             return FAILED
-        return DECLINED if ended == installation.DECLINED else None
+        return DECLINED if attempt_result == installation.DECLINED else None
 
     def _classify_skew(self, seen: ObservedNode) -> str | None:
         """Return the state of a node that Kubernetes' version skew keeps from the version, or None."""
@@ -358,6 +365,9 @@ class Snapshot:
         return AFTER_SERVERS if waits or servers.explain_lead(template, seen.node, control_plane) else None
 
     def _classify_unstarted(self, name: str, seen: ObservedNode) -> tuple[str, str | None]:
+        """Return the state and the stage of a node that lacks the version, and whose record does not decide its
+        state.
+        """
         if name not in self.selected:
             return UNSELECTED, None
         if hold_of(seen.node) is not None:
@@ -385,6 +395,8 @@ class Snapshot:
             return DUE if self.is_available(name) else OFFLINE
         shown = running_version(seen.node, self.template.target)
         is_allowed = self.template.allow_downgrade or self.may_return(name)
+        # By reason code, whether the cause of the skip still applies. Other codes last unless `_PASSING_CODES` has
+        # them.
         lasts: dict[str, bool] = {
             ReasonCode.ALREADY_AT_VERSION: same(shown, self.status.version),
             ReasonCode.NEWER: is_newer(shown, self.status.version) and not is_allowed,
@@ -415,5 +427,6 @@ def _has_recovered(seen: ObservedNode, record: Installation) -> bool:
     """Return whether a failed node that runs the version has shown since that it works."""
     if seen.was_out_of_touch and seen.health and not record.rollback:
         return seen.is_ready and seen.presence is Presence.PRESENT and seen.health.is_working
+    # If the version already ran when the attempt failed, the Node must have become Ready after that.
     was_judged = not record.rollback and same(record.runs, record.version)
     return record.rollback or (is_ready(seen.node) and (not was_judged or ready_changed_at(seen.node) > record.ended))

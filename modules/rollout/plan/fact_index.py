@@ -138,5 +138,6 @@ def _shared_facts(owned: OwnedJob) -> tuple[object, ...]:
 
 
 def _mentions(node: Node, rollout: NodeRollout) -> bool:
+    """Return whether an annotation of the Node may hold a record of the rollout. This avoids decoding them."""
     text = f'"rollout":"{rollout.metadata.name}"'
     return any(text in value for value in (node.metadata.annotations or {}).values())

@@ -103,7 +103,8 @@ def fail_stage(
 def find_failures(snapshot: Snapshot, row: StageStatus, names: Iterable[str]) -> dict[str, str]:
     """Return the nodes whose target has crashed or failed a probe, each with the reason.
 
-    On a node that had the version before this attempt, that counts from the stage's start, so a retry begins afresh.
+    On a node that this attempt did not upgrade, only failures since the stage's start count. A retry therefore does
+    not fail again for the same crash.
     """
     failures = {}
     start = seconds(row.start_time)
@@ -159,9 +160,10 @@ def describe_gaps(snapshot: Snapshot, names: Sequence[str], unknown: Iterable[st
 def build_requests(
     snapshot: Snapshot, names: Iterable[str], end: float, questions: Mapping[str, float]
 ) -> tuple[tuple[str, WatchHealth], ...]:
-    """Return the requests with which these hosts watch the target until `end`.
+    """Return the requests that make these hosts watch the target until `end`.
 
-    `questions` has the hosts that must also answer, each with the time from before which an answer does not count.
+    `questions` maps each host that must also report its health to a time. The host is asked for that until it has
+    answered a request that was sent at that time or later.
     """
     meta = snapshot.rollout.metadata
     now = snapshot.observed.now

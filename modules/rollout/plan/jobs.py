@@ -189,13 +189,15 @@ def ratio(failures: int, total: int) -> str:
     """Return the `failureTolerate` with which exactly this many of a job's nodes may fail."""
     if failures >= total:
         return "100%"
+    # Round up to six decimals, because rounding down would tolerate one failure less.
     return f"0.{-(-failures * 10**6 // total):06}".rstrip("0").removesuffix(".")
 
 
 def next_job_at(open_jobs: Sequence[OwnedJob], concurrency: int, now: float) -> float | None:
     """Return from when another job may be opened, or None if the open jobs must change first.
 
-    It is due at once if they are about to run out of nodes, and after a delay if their nodes cannot start.
+    Another job is due at once if the open ones are about to run out of nodes. It is due after a delay if they leave
+    slots unused because their nodes cannot start.
     """
     active = [owned.job for owned in open_jobs if owned.stopped != CLOSE]
     if not active:
@@ -211,9 +213,11 @@ def next_job_at(open_jobs: Sequence[OwnedJob], concurrency: int, now: float) -> 
 
 
 def _free_since(open_jobs: Sequence[OwnedJob], free: int) -> float:
-    """Return since when one of the `free` slots has been free, or 0.0 if that was before the jobs' last results.
+    """Estimate since when the longest-unused of the `free` slots has been free.
 
-    Another job can take a slot only after its result is stored, so a busy rollout nearly always has some free slots.
+    Return 0.0 if the jobs' latest results do not account for that many slots, so that one was free even earlier. A
+    busy rollout nearly always has some free slots, because another job can take a slot only after the result that
+    freed it is stored.
     """
     freed_at: list[str] = []
     for owned in open_jobs:

@@ -49,11 +49,11 @@ def continue_jobs(
 
 
 def build_upgrade_spec(snapshot: Snapshot, names: Sequence[str]) -> NodeUpgradeJobSpec:
-    """Return the template for as many of these nodes as one job takes.
+    """Return the spec of one job for the first of these nodes, and for those others that can share a job with it.
 
-    Digests that an earlier job looked up apply to the whole revision, so that later nodes get the canary's image. Nodes
-    that return to their former version get jobs of their own, so that no other node may be downgraded. So do the nodes
-    that need the same entry of `via`.
+    Nodes share a job only if they get the same version next, which may be an entry of `via`, and if either all or
+    none of them may be downgraded. Digests that an earlier job looked up apply to the whole revision, so that later
+    nodes get the same image as the canary.
     """
     template = snapshot.template_for(snapshot.nodes[names[0]])
     status = snapshot.status

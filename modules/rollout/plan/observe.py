@@ -160,6 +160,7 @@ def _observe_node(
     observed: Observed,
     unrecorded: str,
 ) -> ObservedNode:
+    """Combine the Node, its inventory and its newest started entry into the node's facts."""
     name = rollout.metadata.name
     wanted = rollout.spec.template.target
     target = target_of(node, wanted)
@@ -277,30 +278,34 @@ def _find_version(
     history: Sequence[tuple[str, str]],
     freshness: _Freshness,
 ) -> str:
-    """Return the version that the last attempt left on a node, unless a later source differs.
+    """Return the version that the node runs: the one that its last attempt left, unless a newer source differs.
 
     The Node and the inventory follow an attempt with a delay, and a Node may show the version of another program.
+    `shown` is the version that the Node has for the target.
     """
-    agent = target.version if target else ""
-    left = record.runs
-    if not left:
-        return agent if agent and freshness.is_settled else shown
-    if record.shown and shown and not same(shown, left):
+    from_agent = target.version if target else ""
+    recorded = record.runs
+    if not recorded:
+        return from_agent if from_agent and freshness.is_settled else shown
+    # The Node showed the attempt's version when it ended, so any other version is a later change.
+    if record.shown and shown and not same(shown, recorded):
         return shown
-    if agent and (freshness.is_reported or (freshness.is_settled and not same(shown, left))):
-        return agent
+    if from_agent and (freshness.is_reported or (freshness.is_settled and not same(shown, recorded))):
+        return from_agent
     if record.result != SUCCEEDED:
-        return shown if same(shown, record.version) else left
-    if record.shown or same(agent, left):
-        return left
-    return _latest_in_history(node, history, left)
+        return shown if same(shown, record.version) else recorded
+    if record.shown or same(from_agent, recorded):
+        return recorded
+    return _latest_in_history(node, history, recorded)
 
 
-def _latest_in_history(node: Node, history: Sequence[tuple[str, str]], left: str) -> str:
-    """Return the last version in the Node's history, or `left` while the history does not include that version."""
+def _latest_in_history(node: Node, history: Sequence[tuple[str, str]], recorded: str) -> str:
+    """Return the last version in the Node's history, or `recorded` while the history does not include that yet."""
     upgrades = [new for _, new in history]
-    is_written = CORDON not in (node.metadata.annotations or {}) and any(same(version, left) for version in upgrades)
-    return upgrades[-1] if is_written else left
+    is_written = CORDON not in (node.metadata.annotations or {}) and any(
+        same(version, recorded) for version in upgrades
+    )
+    return upgrades[-1] if is_written else recorded
 
 
 def _find_erased(

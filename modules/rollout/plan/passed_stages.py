@@ -69,6 +69,7 @@ def review(snapshot: Snapshot, rows: Sequence[StageStatus], shares: Sequence[Sha
 
 
 def _check_crashes(snapshot: Snapshot, passed: Sequence[_Passed], spare: int, upgraded: int) -> Failure | None:
+    """Return a failure if more nodes of the passed stages have crashed than `spare`, or if all `upgraded` ones have."""
     crashes = {name: why for earlier in passed for name, why in earlier.crashes.items()}
     if not crashes or len(crashes) <= min(spare, upgraded - 1, _MAX_RECOVERING):
         return None
@@ -140,7 +141,11 @@ def _follow_recovery(snapshot: Snapshot, earlier: _Passed) -> Step:
 
 
 def _advance_recovery(snapshot: Snapshot, clock: NodeSoak | None, name: str, length: int) -> NodeSoak:
-    """Begin again after each further failure. The node has recovered once it answers as healthy after its soak."""
+    """Return the updated soak clock of a node that has crashed after its stage passed.
+
+    Each further crash restarts the clock. The node has recovered once it reports a working target after a full
+    soak.
+    """
     seen = snapshot.nodes[name]
     now = snapshot.observed.now
     assert seen.health

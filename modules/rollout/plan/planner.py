@@ -172,7 +172,10 @@ def _complete_failure(snapshot: Snapshot, failure: Failure, rows: Sequence[Stage
 
 
 def _blames_release(snapshot: Snapshot, row: StageStatus) -> bool:
-    """Return whether a stage would also have failed without the nodes on which the release has never run."""
+    """Return whether the release, and not only faults of the hosts, has caused the stage's failure.
+
+    It has if the stage would also have failed without the nodes that failed before the release ran on them.
+    """
     failed = snapshot.index.by_stage[row.name][FAILED]
     host_faults = sum(snapshot.find_reason_code(name) in retries.HOST_FAULTS for name in failed)
     evidence = len(failed) - host_faults + row.unhealthy
@@ -194,6 +197,7 @@ def _recount_failure(snapshot: Snapshot, status: RolloutStatus, shares: Sequence
 
 
 def _stop(snapshot: Snapshot, failure: Failure) -> Step:
+    """Return the step of a revision that has failed: its rollback, or nothing."""
     return rollback.advance(snapshot, failure) if failure.returns_nodes else Step(reason="")
 
 

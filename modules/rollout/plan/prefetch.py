@@ -62,6 +62,10 @@ def _next_stage(snapshot: Snapshot, status: RolloutStatus) -> int | None:
 def _build_next_job(
     snapshot: Snapshot, share: Share, current: list[NodeUpgradeJob], own: list[NodeUpgradeJob]
 ) -> NodeUpgradeJob | None:
+    """Return a prefetch job for the stage's nodes that the `current` ones do not cover, or None if there are none.
+
+    `own` are all prefetch jobs of the rollout, whose names must not be used again.
+    """
     covered = {name for job in current for name in job.spec.node_names or ()}
     if sum(is_candidate(snapshot, share, name) for name in covered) >= share.wanted:
         return None

@@ -31,7 +31,7 @@ class Lapses(NamedTuple):
 
 
 def find_lapses(snapshot: Snapshot, starts: Mapping[str, str]) -> Lapses:
-    """Examine each node since the start of its soak."""
+    """Find the Nodes that have not stayed Ready. `starts` maps each node to the start of its soak."""
     now = snapshot.observed.now
     periods = {start: (rfc3339(seconds(start) + _CLOCK_SKEW), rfc3339(now)) for start in set(starts.values())}
     lapses = Lapses(set(), [])
@@ -51,7 +51,10 @@ def find_lapses(snapshot: Snapshot, starts: Mapping[str, str]) -> Lapses:
 
 
 def _has_lapsed(node: Node, start: str, now: str) -> bool:
-    """Return whether the Node is not Ready, or became Ready again, which also reveals a lapse that no leader saw."""
+    """Return whether the Node is not Ready, or has become Ready again since `start`.
+
+    The latter reveals an interruption even if no leader saw it.
+    """
     return not is_ready(node) or start < ready_changed_at(node) <= now
 
 
@@ -65,6 +68,9 @@ def _has_answered(seen: ObservedNode, now: float) -> bool:
 
 
 def _is_unexplained(seen: ObservedNode, now: float) -> bool:
+    """Return whether the agent's answer rules out a recent boot, change or lost connection as the cause of the
+    lapse.
+    """
     assert seen.health
     if not _has_answered(seen, now):
         return False

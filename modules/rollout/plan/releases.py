@@ -98,7 +98,10 @@ def _carry_over(rollout: NodeRollout, claim: Claim) -> Releases | None:
 
 
 def _list_taken(rollout: NodeRollout, stored: Releases | None, claim: Claim) -> list[str]:
-    """Return the releases that the rollout has taken, and from which only an edit without `follow` leads back."""
+    """Return the versions that the rollout has already chosen, according to its status or its Nodes.
+
+    The goal never falls below these, unless the template's version is edited while `follow` is not set.
+    """
     spec = rollout.spec
     status = rollout.status
     goals = []
@@ -162,7 +165,7 @@ def _explain_busy(rollout: NodeRollout) -> str | None:
 
 
 def _follow(rollout: NodeRollout, releases: Releases, claim: Claim, observed: Observed) -> Choice:
-    """Update the offers, and make the latest one that nothing keeps back the goal."""
+    """Update the offers from the source, and make the newest offer that may begin now the rollout's goal."""
     assert rollout.spec.follow
     min_age = rollout.spec.follow.min_age_seconds
     releases, source = offers.update(rollout, releases, observed)

@@ -140,7 +140,10 @@ def _is_restored(rollout: NodeRollout) -> bool:
 
 
 def _list_attempts(rollout: NodeRollout, owned: Sequence[OwnedJob], nodes: Nodes) -> Iterator[tuple[int, int, str]]:
-    """Yield the revision, attempt and release of each job and record. After a restore of etcd, they are ahead."""
+    """Yield the revision, attempt and release of each job and of each node's record.
+
+    After a restore of etcd, the nodes may know later ones than the status does.
+    """
     yield from ((owned_job.revision, owned_job.attempt, release_of(owned_job.job).id) for owned_job in owned)
     records = (seen.record for seen in nodes.values() if seen.record and seen.record.uid == rollout.metadata.uid)
     yield from ((record.revision, record.attempt, record.release) for record in records)
@@ -152,6 +155,7 @@ def _list_attempts(rollout: NodeRollout, owned: Sequence[OwnedJob], nodes: Nodes
 def _begin_revision(
     rollout: NodeRollout, status: RolloutStatus, owned: Sequence[OwnedJob], nodes: Nodes
 ) -> RolloutStatus:
+    """Return the first status of a new revision. Its number is above any that the jobs or the nodes have seen."""
     template = rollout.spec.template
     return RolloutStatus(
         uid=status.uid,
@@ -167,9 +171,9 @@ def _begin_revision(
 
 
 def _list_abandoned(status: RolloutStatus, coming: str) -> tuple[Revision, ...]:
-    """Return the revisions whose nodes an undo of the coming version also returns.
+    """Return the earlier revisions whose nodes an undo of the `coming` version must also roll back.
 
-    Once a version has completed with any image, it is the way back for later versions.
+    A version that has passed all stages, with any image, is left out. Undoing a later version returns to it.
     """
     is_undone = status.failure is not None and (status.failure.returns_nodes or status.failure.reason == model.UNDONE)
     earlier = [replace(revision, completed=revision.completed and not is_undone) for revision in status.abandoned or ()]
@@ -225,7 +229,11 @@ def _next_attempt(
 
 
 def _retry(status: RolloutStatus, nodes: Nodes, *, from_start: bool) -> RolloutStatus:
-    """Forget the failure. If no node runs the version, begin again, with whichever build its tag has by now."""
+    """Return the status without its failure and its failed stages, or with `from_start` without any stage.
+
+    If no node runs the version, the rollout always starts over, and also forgets its digests and builds, so that a
+    corrected image under the same tag is accepted.
+    """
     if not any(same(seen.version, status.version) for seen in nodes.values()):
         status = replace(status, digests=None, builds=None)
         from_start = True
@@ -238,6 +246,7 @@ def _list_changed(nodes: Nodes, version: str) -> tuple[str, ...] | None:
     names = []
     room = _MAX_REINSTALL_BYTES
     for name in sorted(name for name, seen in nodes.items() if was_changed_by_hand(seen, version)):
+        # In JSON, each name also takes two quotes and a comma.
         if (room := room - len(name) - 3) < 0:
             break
         names.append(name)

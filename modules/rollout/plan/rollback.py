@@ -74,7 +74,7 @@ def find_returning(snapshot: Snapshot, *, is_undo: bool) -> dict[str, str]:
 
 
 def _find_former(snapshot: Snapshot, name: str) -> str:
-    """Return the version that a node ran before this revision, or an empty string if it has not changed since."""
+    """Return the version that the node ran before this revision, or an empty string if there is nothing to undo."""
     seen = snapshot.nodes[name]
     record = seen.record
     if record is None or not snapshot.is_of_revision(record) or not same(seen.version, record.version):

@@ -29,7 +29,11 @@ _ANSWER_DELAY = 60.0
 
 
 def advance(snapshot: Snapshot, stage: Stage, row: StageStatus, watched: Sequence[str], tolerated: int) -> Step:
-    """Return the next step of a stage whose soak has begun. `tolerated` of its nodes may fail, or be in doubt."""
+    """Return the next step of a stage whose soak has begun.
+
+    `watched` are the nodes whose health counts. At most `tolerated` of the stage's nodes may fail or have an
+    unknown health.
+    """
     starts = {name: max(row.soak_start_time or "", _find_upgrade_time(snapshot, name)) for name in watched}
     findings = health.find_evidence(snapshot, row, snapshot.facts.troubled.intersection(watched))
     lapses = readiness.find_lapses(snapshot, starts)
@@ -53,6 +57,7 @@ def advance(snapshot: Snapshot, stage: Stage, row: StageStatus, watched: Sequenc
     progress = soak_clock.measure(snapshot, row, {name: starts[name] for name in judged}, stage.soak_seconds, spare)
     row, progress = _apply_promotion(snapshot, stage, row, progress)
     row = replace(row, soaks=progress.clocks, soak_end_time=rfc3339(progress.end) if progress.end < math.inf else None)
+    # A step without a reason means that the stage passes.
     step = _wait_or_pass(snapshot, stage, row, watched, progress.end)
 
     now = snapshot.observed.now
@@ -105,9 +110,10 @@ def _find_doubts(
 def _confirm(
     snapshot: Snapshot, passing: Step, row: StageStatus, unknown: Mapping[str, str], names: Sequence[str], spare: int
 ) -> Step:
-    """Return the `passing` step if the stage tolerates its hosts of `unknown` health, or else one that waits.
+    """Return the `passing` step if few enough hosts have an unknown health, or else a step that waits.
 
-    Each such host is counted as if it had failed, and `spare` of them are tolerated.
+    `unknown` maps each such host to the reason. They count as if they had failed, and `spare` of them are
+    tolerated. Hosts that have merely not answered yet first get `_ANSWER_DELAY` seconds to do so.
     """
     assert passing.row
     now = snapshot.observed.now

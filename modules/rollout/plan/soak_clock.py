@@ -33,14 +33,16 @@ class SoakProgress(NamedTuple):
 
 
 def measure(snapshot: Snapshot, row: StageStatus, starts: Mapping[str, str], length: int, spare: int) -> SoakProgress:
-    """Return the progress of a soak of `length` seconds, of whose hosts `spare` need not complete it.
+    """Return the progress of a soak of `length` seconds. Up to `spare` hosts need not complete it.
 
-    `starts` says when each host began. One that joined late does not prolong the soak, but some host must do all of it.
+    `starts` says when each host began to soak. A host that joined late does not prolong the soak, but at least one
+    host must soak for the full length.
     """
     now = snapshot.observed.now
     common_end = seconds(min(starts.values())) + length
     if not length:
         return SoakProgress(None, common_end, {})
+    # In a large stage, time only a sample. The hash of the name selects the same hosts in every pass.
     stride = 2 ** max(0, math.ceil(math.log2(len(starts) / _MAX_TIMED)))
     timed = [name for name in starts if stride == 1 or zlib.crc32(name.encode()) % stride == 0] or list(starts)
     stored = {clock.name: clock for clock in row.soaks or ()}
@@ -49,6 +51,7 @@ def measure(snapshot: Snapshot, row: StageStatus, starts: Mapping[str, str], len
     full_ends = []
     for name in timed:
         seen = snapshot.nodes[name]
+        # A host that has never been interrupted needs no clock in the status.
         if name not in stored and is_soaking(seen):
             ends[name] = common_end
             full_ends.append(starts[name])
@@ -59,6 +62,7 @@ def measure(snapshot: Snapshot, row: StageStatus, starts: Mapping[str, str], len
     first_full = min(ends[clock.name] for clock in clocks) if clocks else math.inf
     if full_ends:
         first_full = min(first_full, seconds(min(full_ends)) + length)
+    # Scale `spare` to the sample. The soak ends when all but that many hosts have completed it.
     excused = min(len(timed) - 1, max(0, spare) * len(timed) // len(starts))
     end = max(first_full, sorted(ends.values())[-1 - excused])
     return SoakProgress(tuple(clocks) or None, end, {name: at for name, at in ends.items() if at > max(now, end)})
@@ -85,7 +89,10 @@ def advance(clock: NodeSoak, seen: ObservedNode, now: float) -> NodeSoak:
 
 
 def find_end(clock: NodeSoak, length: int) -> float:
-    """Return when the host will have soaked for `length` seconds. That is 0.0 if it had before an interruption."""
+    """Return when the host will have soaked for `length` seconds.
+
+    Return 0.0 if it had done so before an interruption, and infinity while its clock is stopped.
+    """
     if clock.seconds >= length and (length or clock.since):
         return 0.0
     return seconds(clock.since) + length - clock.seconds if clock.since else math.inf

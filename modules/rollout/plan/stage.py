@@ -192,7 +192,10 @@ def wait_for_targets(snapshot: Snapshot, row: StageStatus) -> Step | None:
 
 
 def _wait_for_silent(snapshot: Snapshot, row: StageStatus, silent: list[str], tolerated: int) -> Step | None:
-    """Start no further node while the stage would have failed if the release had cut off its silent hosts."""
+    """Return a step that starts no further node, if the stage would fail once its silent hosts count as failed.
+
+    The release may have cut off their network.
+    """
     if not silent:
         return None
     crashes = health.find_failures(snapshot, row, health.find_troubled(snapshot, row.name))
@@ -210,14 +213,15 @@ def fail_by_hand(snapshot: Snapshot, share: Share) -> Failure | None:
 
 
 def _hash_scope(stage: Stage) -> str:
+    """Return a hash of the stage's size and selector, which shows whether they were edited during its soak."""
     return hashlib.sha256(msgspec.json.encode((stage.size, stage.selector), order="sorted")).hexdigest()[:10]
 
 
 def _find_watched(snapshot: Snapshot, row: StageStatus, share: Share) -> list[str]:
     """Return the nodes whose health shows whether the version works.
 
-    They are the nodes that the stage upgraded. If it has none that needs the upgrade, they are the nodes in its scope
-    that had the version before, so that a canary which was upgraded by hand or by an earlier revision counts.
+    These are the nodes that the stage has upgraded. If none of its nodes needed the upgrade, they are the nodes in
+    its scope that already had the version, such as a canary that was upgraded by hand or by an earlier revision.
     """
     upgraded = names = share.find(UPDATED)
     if names and not snapshot.template.starts_not_ready():
@@ -225,6 +229,7 @@ def _find_watched(snapshot: Snapshot, row: StageStatus, share: Share) -> list[st
     if not names and not any(name in snapshot.selected for name in share.find(*_UNPROVEN)):
         names = _find_in_scope(snapshot, share.stage, UPDATED)
     nodes = snapshot.observed.nodes
+    # A Node that has not been Ready since before the stage says nothing about the version.
     start = row.start_time or rfc3339(snapshot.observed.now)
     return [name for name in names if is_ready(nodes[name]) or ready_changed_at(nodes[name]) > start] or upgraded
 

@@ -35,7 +35,8 @@ class Assignments:
     def find_owners(self) -> None:
         """Recompute from the stored statuses which job and attempt owns each node.
 
-        While KubeEdge's CRD is installed, a running job looks as if it needed suspending, but must keep its cordons.
+        A job that Beehive suspends automatically owns only the nodes that are already cordoned for it. It keeps
+        those because, while KubeEdge's CRD is installed, even a running job looks as if it needed to be suspended.
         """
         cache = self._cache
         former = self._cache.owners
@@ -46,6 +47,7 @@ class Assignments:
             if is_auto_suspended(state.job) or needs_auto_suspension(state.job, now)
         }
         jobs = [state.job for state in cache.unsettled.values()]
+        # Without any job, every step still runs, so that each sees that no node is assigned any more.
         self._needed_steps = [step for step in self._steps if not jobs or any(map(step.applies_to, jobs))]
         cache.owners = {
             entry.node_name: Owner(
@@ -108,7 +110,11 @@ class Assignments:
         await self._cancel(withdrawn)
 
     async def advance(self, node: str, step: PreparationStep) -> None:
-        """Go on with a node that may have completed this step. Only a further step needs a reconcile."""
+        """Continue with a node that may just have completed `step`.
+
+        If all steps are complete, start the node at once. If further steps remain, request a reconcile to begin
+        them.
+        """
         if self._is_prepared(node):
             self._record_prepared(node)
             await self._start(node)
@@ -139,6 +145,7 @@ class Assignments:
                 await self._term.dispatcher.start(state, entry, command)
 
     def _build_start(self, job: NodeUpgradeJob, entry: NodeEntry) -> StartTask | None:
+        """Return the node's start command as the features amend it, or None if one of them postpones it."""
         node = self._cache.nodes.get(entry.node_name)
         command: StartTask | None = start_task(job, entry, self._term.environment.now(), node)
         for feature in self._features:

@@ -153,8 +153,8 @@ class ClusterCache:
         self.index = NodeIndex()
         for node in nodes:
             former = old.get(node.metadata.name)
-            same = former is not None and former.metadata.uid == node.metadata.uid and is_older(node, former)
-            self.adopt_node(former if former is not None and same else node)
+            is_cached_newer = former is not None and former.metadata.uid == node.metadata.uid and is_older(node, former)
+            self.adopt_node(former if former is not None and is_cached_newer else node)
 
     # ---- sessions ----------------------------------------------------------------------------------------------
 
@@ -168,6 +168,7 @@ class ClusterCache:
         self._lost.pop(event.node, None)
         if self._without_room.pop(event.node, None) is not None:
             self._note_congestion(now)
+        # Add the node to the duplicates or remove it, whichever makes the set agree with the event.
         if event.duplicate != (event.node in self._duplicates):
             self._duplicates ^= {event.node}
 
@@ -195,6 +196,7 @@ class ClusterCache:
                 self._note_congestion(now)
 
     def _note_congestion(self, now: float) -> None:
+        """Record that the hubs are congested now, if many refused nodes are still trying to connect."""
         while next(iter(self._without_room.values()), now) < now - _LONGEST_QUEUE:
             self._without_room.popitem(last=False)
         if len(self._without_room) > _MANY_REFUSED:

@@ -91,11 +91,17 @@ class Dispatcher:
         }
 
     def forget_gone_jobs(self) -> None:
-        """Forget the starts sent to upstream EdgeCores for deleted jobs. The other records outlive the leader term."""
+        """Forget the starts that were sent to upstream EdgeCores for jobs that have been deleted.
+
+        The starts of existing jobs are kept, even from one leader term to the next.
+        """
         self._upstream_starts -= {start for start in self._upstream_starts if start.uid not in self._cache.states}
 
     def assume_started(self, state: JobState) -> None:
-        """Assume that another controller sent a start for each entry it assigned, so no upstream EdgeCore gets two."""
+        """Treat the job's InProgress entries that KubeEdge's controller assigned as already started.
+
+        Such entries have no attempt number. An upstream EdgeCore that got a second start would upgrade twice.
+        """
         self._upstream_starts |= {
             Start(state.uid, entry.node_name, attempt_of(entry, state.job.status))
             for entry in entries_of(state.job.status)
@@ -163,13 +169,17 @@ class Dispatcher:
             return
         entry = state.entry(message.node) if state else None
         running = entry is not None and entry.phase == IN_PROGRESS and entry.attempt == report.attempt
-        left = (
+        lease_seconds = (
             lease(state.job, entry, self._environment.now(), self._cache.nodes.get(message.node))
             if state and entry and running and not state.job.spec.abort
             else 0
         )
         command = ReportAck(
-            job=report.job, uid=report.uid, attempt=report.attempt, revision=report.revision, lease_seconds=left
+            job=report.job,
+            uid=report.uid,
+            attempt=report.attempt,
+            revision=report.revision,
+            lease_seconds=lease_seconds,
         )
         await self.respond(message, command)
 
@@ -179,6 +189,9 @@ class Dispatcher:
             await self.send(PostResult(ticket=message.ticket, outcome="not-yet"))
 
     async def _once(self, node: str, command: StartTask | CancelTask) -> bool:
+        """Send the command, unless it was the last one sent in the node's current session. Return whether it was
+        sent.
+        """
         session = self._cache.sessions.get(node)
         if session is None:
             return False
@@ -189,7 +202,10 @@ class Dispatcher:
         return True
 
     async def send(self, message: SendToNode | PostResult) -> bool:
-        """Return whether CloudHub was given the message. An upstream EdgeCore understands only a start."""
+        """Pass the message to CloudHub, and return whether that has succeeded.
+
+        A command other than a start is not sent to an upstream EdgeCore, which would not understand it.
+        """
         if isinstance(message, SendToNode):
             self._yielder.check()
             session = self._cache.sessions.get(message.node)

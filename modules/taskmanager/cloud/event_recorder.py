@@ -48,8 +48,10 @@ class EventRecorder:
             self._requests.start(self._log_all)
 
     async def _record_events(self, before: JobStatus, job: NodeUpgradeJob) -> None:
-        """Emit the Events promptly, since the next leader repeats only warnings. Only the first cordons of a large
-        batch go first.
+        """Emit the Events for one status write.
+
+        This happens promptly, because the next leader would repeat only the warnings. After a write that assigns
+        many nodes, the Events wait briefly, so that the first cordons get the connections to the API server.
         """
         async with self._in_order:
             if job.status.in_progress - before.in_progress >= _LARGE_BATCH:
@@ -58,6 +60,7 @@ class EventRecorder:
                 self._requests.record_events(events(before, job, self._cache.nodes))
 
     async def _log_all(self) -> None:
+        """Write the queued log lines in batches, and let other tasks run between the batches."""
         batch: list[Line] = []
         try:
             while self._unlogged:

@@ -87,6 +87,7 @@ class FinalizerWriter:
                     self._writer.delete(state)
 
     def _last_cordoned(self, state: JobState) -> str | None:
+        """Return the most recently cordoned of the nodes that are still cordoned for the job, or None."""
         return next((name for name in reversed(self._cache.cordoned) if self._cache.cordon_for(name, state.uid)), None)
 
     def _is_cleared(self, state: JobState) -> bool:

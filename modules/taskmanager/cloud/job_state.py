@@ -205,7 +205,10 @@ class JobState:
 
 
 def is_older(resource: NodeUpgradeJob | Node, other: NodeUpgradeJob | Node) -> bool:
-    """Compare by resourceVersion. Return False unless both are numbers; a later 409 corrects a wrong guess."""
+    """Return whether `resource` has a lower resourceVersion than `other`.
+
+    Return False unless both are numbers. If that guess is wrong, the next write gets a conflict, which corrects it.
+    """
     return went_back(resource, other.metadata.resource_version)
 
 

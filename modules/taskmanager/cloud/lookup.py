@@ -96,6 +96,7 @@ class Lookup(Generic[K, V]):
                 self.term.requests.look_up(fetch, partial(self._record, key, entry))
 
     async def _record(self, key: K, entry: _Entry[V], result: Result[V]) -> None:
+        """Store a fetched result, set when it is fetched again, and start the next queued fetch."""
         self._running -= 1
         self._start_queued()
         if self._entries.get(key) is not entry:

@@ -167,6 +167,7 @@ class ReportHandler:
     # ---- jobs that are not in the cache -----------------------------------------------------------------------------
 
     async def _await_list(self, message: NodeMessage, body: TaskReport | LeaseRequest) -> None:
+        """Keep a message about an unknown job or attempt until all jobs have been listed again."""
         if len(self._unmatched) >= _MAX_UNMATCHED:
             await self._term.dispatcher.defer(message)
             return
@@ -203,10 +204,10 @@ class ReportHandler:
     # ---- lease requests, and nodes that work without an assignment --------------------------------------------------
 
     async def _handle_lease_request(self, message: NodeMessage, request: LeaseRequest, state: JobState | None) -> None:
-        """Handle a lease request. Cancel an attempt that is not current; otherwise let the next reconcile resend the
-        start.
+        """Handle a node's request for a new lease.
 
-        The start is not sent from here because that reconcile may withdraw the assignment.
+        If its attempt is not the current one, respond with a cancel. Otherwise have the next reconcile send the
+        start again. It is not sent from here, because that reconcile may withdraw the assignment.
         """
         if state is not None and _is_current(state, message.node, request):
             self._term.dispatcher.forget(message.node)

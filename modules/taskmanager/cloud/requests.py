@@ -48,6 +48,7 @@ class AsyncRequests:
         future.add_done_callback(partial(self._deliver, then))
 
     def _deliver(self, then: Callable[[WriteResult], Command], future: asyncio.Future[WriteResult]) -> None:
+        """Send the result of a finished write to the controller's inbox, unless the term has ended."""
         error = None if future.cancelled() else future.exception()
         if future in self._writes:
             self._writes.remove(future)

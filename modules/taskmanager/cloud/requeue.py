@@ -48,7 +48,10 @@ class RequeueTimer:
         self.soon(max(self.now + _BATCH_WINDOW, not_before))
 
     def hurry(self) -> None:
-        """Request a reconcile that may defer its pause, because a write has finished and the next step is ready."""
+        """Request an urgent reconcile, because a write has finished and the next step is ready.
+
+        It may begin up to `_CREDIT` seconds before the current pause ends. That time is added to a later pause.
+        """
         self.soon()
         self._not_before = self._delay_ends_at - _CREDIT
 

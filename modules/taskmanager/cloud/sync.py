@@ -65,6 +65,7 @@ class CacheSync:
             self._timer.soon()
             await self._list_all()
         if self._list_at is not None:
+            # Drop the requested reconciles, which cannot run before the next list and would keep waking the loop.
             self._timer.began()
             self._timer.soon(self._list_at)
         return self._list_at is None

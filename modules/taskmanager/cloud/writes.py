@@ -212,6 +212,7 @@ class JobWriter:
             self._term.dispatcher.observe_steps(pending.message.node, pending.report)
         await self._reports.acknowledge(state, stored)
         for old, new in zip(entries_of(before), entries_of(state.job.status), strict=False):
+            # The controller has taken the node out of InProgress, so its host may still be working.
             if old.phase == IN_PROGRESS != new.phase and not _is_reported_by_node(old, new):
                 await self._term.dispatcher.cancel(state, new, "the deadline has passed")
             if new.phase == SUCCESSFUL and old.phase not in (IN_PROGRESS, SUCCESSFUL):

@@ -59,6 +59,7 @@ def pause(record: Record, now: Moment, policy: Policy) -> float | None:
 
 
 def _timer(record: Record, now: Moment, policy: Policy) -> Decision:
+    """Handle the timer: repeat a stop or a lease request, or end an attempt whose confirmation has expired."""
     attempt = record.attempt
     if attempt is None:
         return Decision(record)
@@ -77,6 +78,11 @@ def _timer(record: Record, now: Moment, policy: Policy) -> Decision:
 
 
 def _start(record: Record, task: StartTask, now: Moment, policy: Policy) -> Decision:
+    """Handle a start command, which may be a repetition.
+
+    For the running attempt it renews the lease, and for a finished one it repeats the final report. A new attempt
+    begins if the node is idle, and is otherwise refused as Busy.
+    """
     attempt = record.attempt
     if attempt is not None and attempt.is_of(task.uid, task.attempt):
         needs_build = attempt.spec.needs_build and task.spec.needs_build  # An older cloud may have taken over.
@@ -97,6 +103,7 @@ def _start(record: Record, task: StartTask, now: Moment, policy: Policy) -> Deci
 
 
 def _renewed(record: Record, attempt: Attempt, now: Moment, policy: Policy) -> Decision:
+    """Store the attempt with its renewed lease, and begin `Upgrade` if it was waiting only for that."""
     record = _replace(record, attempt=attempt)
     if not attempt.begun and attempt.awaits_build:
         return Decision(record)  # The acknowledgement of its report, or the timer, makes it ask again.
@@ -125,6 +132,7 @@ def _cancel(record: Record, task: CancelTask, now: Moment, policy: Policy) -> De
 
 
 def _cancel_running(record: Record, attempt: Attempt, policy: Policy) -> Decision:
+    """Cancel the running attempt. Once `Upgrade` has begun, it continues, and only its progress is reported."""
     if not attempt.begun:
         return abandon(record, attempt)
     if attempt.cancelled:
@@ -165,8 +173,9 @@ def _reject(record: Record, task: RejectTask, now: Moment, policy: Policy) -> De
 
 
 def _repeat_report(record: Record, job: str, uid: str, attempt: int) -> Decision:
-    """Repeat the last report for an attempt that is not running. Report `free` if it is unknown or no longer
-    blocked.
+    """Repeat the last report for an attempt that is not running.
+
+    Report that the node is free instead if the attempt is unknown, or was refused as Busy and the node is idle now.
     """
     outcome = find_kept(record.finished, uid, attempt) or find_kept(record.refused, uid, attempt)
     report = outcome.report if outcome else None
@@ -177,6 +186,7 @@ def _repeat_report(record: Record, job: str, uid: str, attempt: int) -> Decision
 
 
 def _ack(record: Record, seen: ReportAck, now: Moment, policy: Policy) -> Decision:
+    """Handle an acknowledgement: renew the running attempt's lease, or stop repeating an earlier attempt's report."""
     attempt = record.attempt
     if attempt is not None and attempt.is_of(seen.uid, seen.attempt):
         if seen.lease_seconds <= 0 or attempt.lease is None:
@@ -203,8 +213,8 @@ def _reconnected(record: Record, _: CloudReached, now: Moment, policy: Policy) -
     attempt = record.attempt
     if attempt is None:
         return Decision(record, unacknowledged_reports(record))
-    asked = () if attempt.begun else (lease_request(attempt),)
-    return Decision(record, (*unacknowledged_reports(record), snapshot(attempt, policy), *asked))
+    lease_requests = () if attempt.begun else (lease_request(attempt),)
+    return Decision(record, (*unacknowledged_reports(record), snapshot(attempt, policy), *lease_requests))
 
 
 # ---- messages from the host -----------------------------------------------------------------------------------------

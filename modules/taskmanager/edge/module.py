@@ -128,6 +128,7 @@ class EdgeTaskManager:
         return Record(fault=fault)
 
     async def _resume(self, endpoint: Endpoint, restarted: bool) -> None:
+        """Ask the upgrader for the host's state, and continue the current attempt from there."""
         observed: ObservedState | None = None
         if attempt := self._record.attempt:
             spec = attempt.spec
@@ -138,6 +139,7 @@ class EdgeTaskManager:
         await self._apply(endpoint, resume(self._record, observed, self._now(), self._policy, restarted))
 
     async def _apply(self, endpoint: Endpoint, decision: Decision) -> None:
+        """Save the decision's record, then send its commands, and set the timer."""
         if problem := encoding_problem(decision):
             _log.error("a report or the journal record cannot be encoded: %s", problem)
             decision = without_unencodable(self._record, decision, problem, self._now())

@@ -45,8 +45,8 @@ def resume(
     if record.attempt is None or observed is None:
         return Decision(record, unacknowledged_reports(record))
     decision = _resumed(record, record.attempt, observed, now, policy, restarted)
-    again = tuple(outcome for outcome in unacknowledged_reports(decision.record) if outcome not in decision.effects)
-    return Decision(decision.record, (*again, *decision.effects))
+    resent = tuple(outcome for outcome in unacknowledged_reports(decision.record) if outcome not in decision.effects)
+    return Decision(decision.record, (*resent, *decision.effects))
 
 
 def _resumed(
@@ -57,8 +57,8 @@ def _resumed(
     if attempt.cancelled and attempt.step not in REPLACING_STEPS:
         if not restarted:
             return Decision(record, stop_again(attempt))
-        back = abandon(record, attempt)
-        return Decision(back.record, (stop(attempt), *back.effects))
+        abandoned = abandon(record, attempt)
+        return Decision(abandoned.record, (stop(attempt), *abandoned.effects))
     outcome = _recorded_result(attempt, observed)
     if outcome is not None:
         return finished(record, outcome, now, policy)
@@ -97,6 +97,7 @@ def _recorded_result(attempt: Attempt, observed: ObservedState) -> StepDone | No
 
 
 def _again(record: Record, attempt: Attempt, now: Moment, policy: Policy, restarted: bool) -> Decision:
+    """Run the current action again, unless the attempt has been interrupted too often."""
     if attempt.step == WAITING_CONFIRMATION:
         if attempt.owner is None or attempt.owner.boot != now.boot:  # a reboot restarts the confirmation timeout
             attempt = _replace(attempt, owner=Deadline(now.boot, now.uptime + policy.confirmation_limit))
@@ -108,6 +109,7 @@ def _again(record: Record, attempt: Attempt, now: Moment, policy: Policy, restar
 
 
 def _too_often(record: Record, attempt: Attempt, now: Moment, policy: Policy) -> Decision:
+    """Give up an attempt after too many interruptions: roll back an upgrade, and fail any earlier action."""
     reason = f"interrupted {times(attempt.interruptions)} in {attempt.step}"
     if attempt.step == UPGRADE:
         return roll_back(record, attempt, reason, now, policy)

@@ -187,6 +187,7 @@ def _with_versions(attempt: Attempt, done: StepDone) -> Attempt:
 
 
 def _prepared(record: Record, attempt: Attempt, done: StepDone, now: Moment, policy: Policy) -> Decision:
+    """Handle the end of an action that replaces nothing, such as `Check`: go on to the next one, or end the attempt."""
     if attempt.cancelled:
         return abandon(record, attempt)
     if done.code == codes.BUSY:
@@ -214,6 +215,7 @@ def _host_busy(record: Record, attempt: Attempt, done: StepDone) -> Decision:
 
 
 def _replaced(record: Record, attempt: Attempt, done: StepDone, now: Moment, policy: Policy) -> Decision:
+    """Handle the end of `Upgrade` or `RollBack`."""
     if done.code == codes.BUSY:  # a rollback never reports Busy; it waits for the host
         return _host_busy(record, attempt, done) if attempt.step == UPGRADE else Decision(record)
     if done.code in codes.NOT_UNDONE and not attempt.revert:
@@ -258,14 +260,15 @@ def roll_back(record: Record, attempt: Attempt, reason: str, now: Moment, policy
 
 
 def _rolled_back(record: Record, attempt: Attempt, done: StepDone, now: Moment) -> Decision:
+    """End the attempt after a rollback, with the code RolledBack or RollbackFailed."""
     code = ROLLBACK_FAILED if done.code == ROLLBACK_FAILED or not (done.ok or done.code == ROLLED_BACK) else ROLLED_BACK
     if attempt.step == UPGRADE:
         attempt = with_result(attempt, UPGRADE, False, done.reason, now)
     why = done.reason or attempt.results[-1].reason
     attempt = with_result(attempt, ROLL_BACK, code == ROLLED_BACK, "" if code == ROLLED_BACK else why, now)
-    runs = done.to_version or (attempt.from_version if code == ROLLED_BACK else "")
+    running_version = done.to_version or (attempt.from_version if code == ROLLED_BACK else "")
     if attempt.spec.work is None:
-        attempt = _replace(attempt, from_version=attempt.from_version or runs, to_version=runs)
+        attempt = _replace(attempt, from_version=attempt.from_version or running_version, to_version=running_version)
     return end(record, attempt, code, why, log=done.log)
 
 

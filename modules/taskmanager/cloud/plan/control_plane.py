@@ -88,7 +88,10 @@ def _after_unfinished(job: NodeUpgradeJob, unfinished_node: str, version: str, c
 
 
 def _too_old(version: str, context: PlanContext) -> list[str]:
-    """Return the Nodes whose kubelet is too old for this API server. EdgeCore embeds one, and its Node names it."""
+    """Return the Nodes whose kubelet is too old for an API server of this version.
+
+    This includes EdgeCore's nodes, whose `kubeletVersion` begins with the version of the embedded kubelet.
+    """
     wanted = numbers(version) or (0, 0, 0)
     kubelets = {name: numbers(node.status.node_info.kubelet_version) for name, node in context.nodes.items()}
     return [name for name, kubelet in kubelets.items() if kubelet and wanted[1] - kubelet[1] > _MAX_KUBELET_LAG]

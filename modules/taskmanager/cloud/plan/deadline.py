@@ -53,14 +53,14 @@ def _find_end(job: NodeUpgradeJob, entry: NodeEntry, context: PlanContext) -> En
 
 
 def _expire_entry(job: NodeUpgradeJob, entry: NodeEntry, context: PlanContext) -> NodeEntry:
-    """Return the entry as it is, or as it becomes once it is overdue.
+    """Return the InProgress entry unchanged while it still has time, and otherwise ended or requeued.
 
-    A node whose window closed before it finished any action is requeued rather than failed: at once if it was still
-    being prepared, and otherwise at its deadline, in case it does not respond to the cancel. So is a node whose drain
-    an abort has stopped, and one that etcd has come to need.
+    A node that has not finished any action is requeued instead of failed if its window has closed, etcd now needs
+    it, or an abort has stopped its drain. That happens without waiting for the deadline if the node is still being
+    prepared. Otherwise it happens at the deadline, in case the node does not respond to the cancel.
     """
     name = entry.node_name
-    at = context.fleet.excused_until(entry.node_name)
+    due_at = context.fleet.excused_until(entry.node_name)
     unprepared = name in context.updates.preparation.unfinished
     is_closed = not window_of(job, context.nodes.get(name), context.now).is_open
     is_needed = endangers_quorum(job, name, context.facts(EtcdFacts).quorum)
@@ -68,11 +68,11 @@ def _expire_entry(job: NodeUpgradeJob, entry: NodeEntry, context: PlanContext) -
         is_closed or is_needed or (unprepared and is_drain_aborted(job, context.nodes.get(name)))
     )
     if not (is_cut_short and unprepared):
-        at = max(at, deadline(entry, job.spec))
-        if at <= context.now:
-            at = _deadline_after_preparation(entry, job.spec, context)
-    if at > context.now:
-        context.requeue_times.append(at)
+        due_at = max(due_at, deadline(entry, job.spec))
+        if due_at <= context.now:
+            due_at = _deadline_after_preparation(entry, job.spec, context)
+    if due_at > context.now:
+        context.requeue_times.append(due_at)
         return entry
     return moved(entry, context.now, PENDING) if is_cut_short else _overdue(entry, job.spec, context)
 
@@ -91,6 +91,11 @@ def _deadline_after_preparation(entry: NodeEntry, spec: NodeUpgradeJobSpec, cont
 
 
 def _overdue(entry: NodeEntry, spec: NodeUpgradeJobSpec, context: PlanContext) -> NodeEntry:
+    """Return what becomes of an entry whose deadline has passed.
+
+    It fails if the node could not be prepared, and succeeds if an upstream EdgeCore shows the new version. If the
+    node has never reported and is disconnected, `onOffline` decides. Any other entry times out.
+    """
     rejection = context.updates.preparation.rejections.get(entry.node_name)
     unstarted = entry.node_name in context.updates.preparation.unfinished
     if unstarted or (rejection is not None and not entry.revision):
@@ -108,8 +113,8 @@ def _overdue(entry: NodeEntry, spec: NodeUpgradeJobSpec, context: PlanContext) -
 
 
 def _timeout_message(entry: NodeEntry, spec: NodeUpgradeJobSpec) -> str:
-    more = 0 if entry.reason_code == codes.WAITING else entry.wait_seconds
-    return codes.timed_out(f"no report for {(spec.timeout_seconds or DEFAULT_TIMEOUT) + more} s")
+    extra_seconds = 0 if entry.reason_code == codes.WAITING else entry.wait_seconds
+    return codes.timed_out(f"no report for {(spec.timeout_seconds or DEFAULT_TIMEOUT) + extra_seconds} s")
 
 
 def _is_upgraded_edgecore(entry: NodeEntry, spec: NodeUpgradeJobSpec, context: PlanContext) -> bool:

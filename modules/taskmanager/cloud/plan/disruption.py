@@ -48,6 +48,7 @@ class _Unavailable:
 
     def in_group(self, group: Group, context: PlanContext) -> dict[str, _Cause]:
         """Return why each unavailable node of the group is unavailable, by name."""
+        # `taken` only grows and keeps its order, so its last items are the nodes assigned since the previous call.
         for name in islice(reversed(context.taken), len(context.taken) - self._taken):
             if name in context.nodes and context.taken[name].disrupts:
                 self._groups[group_of(context.nodes[name], self._keys)][name] = _IN_PROGRESS
@@ -63,9 +64,11 @@ class _Unavailable:
 def within_disruption_budget(job: NodeUpgradeJob, entry: NodeEntry, context: PlanContext) -> Decision:
     """Wait while the node's group has no room for another unavailable node.
 
-    A Node that is not Ready, or whose target is broken, is unavailable already. It may start, because otherwise a
-    broken group could not be repaired. One that is cordoned, or whose health is in doubt, is unavailable too, but may
-    still be serving. It does not wait for others of that kind, which would wait for it in turn.
+    A node that is not Ready, or whose target is broken, is already unavailable. It may always start, because
+    otherwise a broken group could not be repaired.
+    A node that is cordoned, or whose health is in doubt, counts as unavailable but may still be serving. When it is
+    such a node's turn, only the nodes that are certainly out of service count. Otherwise two such nodes would wait
+    for each other forever.
     """
     budget = job.spec.disruption_budget
     node = context.nodes[entry.node_name]
@@ -84,6 +87,7 @@ def within_disruption_budget(job: NodeUpgradeJob, entry: NodeEntry, context: Pla
     unavailable = context.once((_Unavailable, uid), lambda: _Unavailable(job, keys, context)).in_group(group, context)
     own = unavailable.get(entry.node_name)
     may_serve = own is not None and own.kind != _OUT
+    # Share the decision between the nodes of the group, until another node becomes unavailable.
     key = Wait, uid, group, may_serve, len(context.taken) if may_serve else len(unavailable)
     return context.once(key, lambda: _decide(budget, group, unavailable, may_serve=may_serve))
 

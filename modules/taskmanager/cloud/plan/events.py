@@ -68,6 +68,10 @@ def _with_stable_id(event: RecordEvent, job: NodeUpgradeJob, *occurrence: object
 
 
 def _changed(before: JobStatus, after: JobStatus) -> Iterator[tuple[NodeEntry | None, NodeEntry]]:
+    """Yield the old and the new entry of each node with a new phase or result. The old one is None in a new job.
+
+    Entries that are being verified are left out until they have their result.
+    """
     old = before.node_status or ()
     for index, entry in enumerate(after.node_status or ()):
         former = old[index] if index < len(old) else None
@@ -96,6 +100,7 @@ def _was_auto_suspended(before: JobStatus, after: JobStatus) -> bool:
 
 
 def _summary(before: JobStatus, job: NodeUpgradeJob) -> Iterator[RecordEvent]:
+    """Yield the Events about the job as a whole, such as its start, its retry and its end."""
     status = job.status
     spec = job.spec
     if shows_auto_suspension(before) and not shows_auto_suspension(status):
@@ -125,6 +130,7 @@ def _end_event(job: NodeUpgradeJob) -> RecordEvent:
 def _progress(
     before: JobStatus, job: NodeUpgradeJob, changed: Sequence[tuple[NodeEntry | None, NodeEntry]]
 ) -> Iterator[RecordEvent]:
+    """Yield the job's Events about nodes that have succeeded or failed. Their number does not grow with the job."""
     status = job.status
     upgraded = [entry.node_name for _, entry in changed if entry.phase == SUCCESSFUL]
     if upgraded and _passed_tenth(before.successful, status.successful, status.total):
@@ -185,12 +191,14 @@ def _of_entry(job: NodeUpgradeJob, entry: NodeEntry) -> Line:
 
 
 def _passed_tenth(was: int, now: int, total: int) -> bool:
+    """Return whether a count that rose from `was` to `now` has reached another tenth of `total`."""
     return now > was and (now == total or 10 * now // max(1, total) > 10 * was // max(1, total))
 
 
 def _of_nodes(
     job: NodeUpgradeJob, changed: Sequence[tuple[NodeEntry | None, NodeEntry]], nodes: Mapping[str, Node]
 ) -> Iterator[RecordEvent]:
+    """Yield an Event on the Node of each changed entry."""
     kind = kind_of(job)
     for former, entry in changed:
         node = nodes.get(entry.node_name)

@@ -55,7 +55,10 @@ def not_in_another_job(job: NodeUpgradeJob, entry: NodeEntry, context: PlanConte
 
 
 def not_backing_off(job: NodeUpgradeJob, entry: NodeEntry, context: PlanContext) -> Decision:
-    """Wait while a requeued node is busy, deferred or stopping. An offline node cannot report, so it does not."""
+    """Make a requeued node wait for a while if it is busy, deferred or still stopping.
+
+    An offline node cannot report that it is free, so it passes this gate, and `onOffline` applies to it later.
+    """
     if entry.reason_code == codes.BUSY and entry.node_name not in context.updates.free:
         delay = BUSY_RETRY_SECONDS
         reason = entry.reason or "busy with another attempt"

@@ -64,6 +64,7 @@ def next_status(job: NodeUpgradeJob, context: PlanContext) -> JobStatus:
 
 
 def _new(job: NodeUpgradeJob, context: PlanContext) -> JobStatus:
+    """Return the first status of a new job. Keep the stored one while a lookup that the job needs is pending."""
     digests = digests_for(job, context)
     checks = (digests, *context.updates.prechecks.get(job.metadata.uid, ()))
     if any(isinstance(check, Pending) for check in checks):
@@ -100,6 +101,7 @@ def _invalid(job: NodeUpgradeJob, status: JobStatus, errors: Sequence[str], now:
 
 
 def _open(job: NodeUpgradeJob, context: PlanContext) -> JobStatus:
+    """Return the next status of a job in Init or InProgress. The steps update `entries` in place."""
     if is_auto_suspended(job):
         return _plan_auto_suspended(job, context)
     old = entries_of(job.status)
@@ -114,9 +116,13 @@ def _open(job: NodeUpgradeJob, context: PlanContext) -> JobStatus:
     _skip_pending(job, entries, context.now)
     notes = [] if job.spec.suspend or job.spec.abort else assign(job, entries, context)
     _skip_pending(job, entries, context.now)
+    # Show failed prefetches in `status.waiting` too.
     notes += [Note(entry.node_name, entry.reason) for entry in failed_prefetches(job, entries)]
-    is_unbound = is_retried(job) and not has_users(old)
-    builds = None if is_unbound else bind_builds(job, context)
+    # A job without digests is bound to the first build that its nodes report, so that all install the same program
+    # (see `rules/builds.py`). A retry drops that binding if no node has the build or is getting it, so that a
+    # corrected image under the same tag is accepted.
+    drops_builds = is_retried(job) and not has_users(old)
+    builds = None if drops_builds else bind_builds(job, context)
     status = counted(_replace(job.status, builds=builds), all_fitted(entries, old, job))
     return _with_summary(job, status, [*verifying, *_delayed(entries, context), *notes], context.now)
 
@@ -157,12 +163,15 @@ def _adopt(job: NodeUpgradeJob, entries: list[NodeEntry], now: float) -> None:
 
 
 def _retry(job: NodeUpgradeJob, entries: list[NodeEntry], now: float) -> None:
-    """Apply a retry to the entries. Leave those stored as InProgress alone, whatever their nodes reported since."""
+    """Apply a retry to the entries: failed and retriable nodes become Pending, and Pending ones get the new attempt.
+
+    Entries that are stored as InProgress are left alone, whatever their nodes have reported since.
+    """
     for index, (entry, stored) in enumerate(zip(entries, entries_of(job.status), strict=True)):
         if stored.phase == IN_PROGRESS:
             continue
-        again = entry.phase in (FAILURE, UNKNOWN) or (entry.phase == SKIPPED and entry.reason_code in codes.RETRIED)
-        if again:
+        restarts = entry.phase in (FAILURE, UNKNOWN) or (entry.phase == SKIPPED and entry.reason_code in codes.RETRIED)
+        if restarts:
             entries[index] = NodeEntry(
                 node_name=entry.node_name, phase=PENDING, attempt=job.spec.retry + 1, since=rfc3339(now)
             )
@@ -211,6 +220,7 @@ def _with_summary(job: NodeUpgradeJob, status: JobStatus, notes: Sequence[Note],
 
 
 def _end(job: NodeUpgradeJob, entries: Sequence[NodeEntry]) -> tuple[str, str]:
+    """Return the job's phase and reason. The phase is InProgress as long as any entry is open."""
     if any(entry.phase in OPEN for entry in entries):
         return IN_PROGRESS, ""
     if job.spec.abort:
@@ -233,6 +243,7 @@ def is_settled(job: NodeUpgradeJob, context: PlanContext) -> bool:
 
 
 def _ended(job: NodeUpgradeJob, context: PlanContext) -> JobStatus:
+    """Return the next status of a finished job, which a retry, a late report or a verification can still change."""
     if is_retried(job):
         return _reopened(job, context)
     status = _with_observed_generation(job, job.status, context.now)
@@ -259,11 +270,13 @@ def _with_observed_generation(job: NodeUpgradeJob, status: JobStatus, now: float
 
 
 def _reopened(job: NodeUpgradeJob, context: PlanContext) -> JobStatus:
+    """Return the status of a finished job after `spec.retry` was raised. It stays finished if no node is retried."""
     old = entries_of(job.status)
     entries = list(context.merged[job.metadata.uid])
     _adopt(job, entries, context.now)
     _retry(job, entries, context.now)
     status = counted(job.status, all_fitted(entries, old, job))
+    # If no node has the job's build, forget it, so that the retry accepts a corrected image.
     status = status if has_users(entries) else _replace(status, builds=None)
     if not status.pending:
         return _with_observed_generation(job, _replace(status, observed_retry=job.spec.retry), context.now)

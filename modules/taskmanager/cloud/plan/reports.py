@@ -68,6 +68,7 @@ def merged_entries(job: NodeUpgradeJob, reports: Mapping[str, Sequence[TaskRepor
 
 
 def _merged(entry: NodeEntry, reports: Sequence[TaskReport], job: NodeUpgradeJob, now: float) -> NodeEntry:
+    """Return the entry with all of its node's reports merged in, and with `since` updated if it has changed."""
     merged = entry
     for report in sorted(reports, key=_REVISION, reverse=True):  # newest first, which makes the older ones cheap
         merged = merge(merged, report, job)
@@ -76,6 +77,7 @@ def _merged(entry: NodeEntry, reports: Sequence[TaskReport], job: NodeUpgradeJob
     if merged.reason_code == codes.VERIFYING:  # a repeated success must not extend the verification's deadline
         is_new = entry.reason_code != codes.VERIFYING
         return replace(merged, phase=entry.phase, since=rfc3339(now) if is_new else entry.since)
+    # The node is still working although it was requeued. It has no slot, so it stays Pending and is cancelled.
     if entry.phase == PENDING and merged.phase == IN_PROGRESS:
         text = codes.explain(PENDING, codes.CANCELLING, "")
         merged = replace(
@@ -178,6 +180,7 @@ def _closed_by_node(entry: NodeEntry) -> bool:
 def _apply_final_report(
     entry: NodeEntry, report: TaskReport, flow: tuple[ActionResult, ...], job: NodeUpgradeJob
 ) -> NodeEntry:
+    """Return the entry with the result of a final report. `flow` is the sanitised list of its actions."""
     code, reason = _validated(report, "" if work_of(job.spec) else job.spec.version_for(entry.node_name))
     phase = codes.phase_of(code)
     if code == ReasonCode.CHECK_FAILED and reason.startswith(TEMPORARY) and owner_of(job.metadata):
@@ -187,6 +190,7 @@ def _apply_final_report(
     if phase == SUCCESSFUL and flow:
         warnings = (warning for warning in find_warnings(flow[-1].reason) if warning not in reason)
         reason = "; ".join(filter(None, (reason, *warnings)))
+    # A new success counts only after the Node's verification. Until then the entry keeps its phase.
     if phase == SUCCESSFUL != entry.phase and verifies(job.spec):
         phase, code = entry.phase, codes.VERIFYING
     return replace(
@@ -230,6 +234,7 @@ def _has_version(report: TaskReport, wanted: str) -> bool:
 
 
 def _in_flight(entry: NodeEntry, report: TaskReport, kind: JobKind) -> NodeEntry:
+    """Return the entry after a progress report. A node that reports that it is busy or free becomes Pending again."""
     busy = report.code == codes.BUSY
     waiting = report.code == codes.WAITING
     code = codes.DEFERRED if busy and report.wait_seconds else report.code
@@ -277,6 +282,10 @@ def _merge_legacy(entry: NodeEntry, report: TaskReport, job: NodeUpgradeJob) -> 
 
 
 def _later_than_dispatch(entry: NodeEntry, report: TaskReport, job: NodeUpgradeJob) -> bool:
+    """Return whether an upstream EdgeCore's report is from after the node was started, or has no usable time.
+
+    Such reports name no attempt, so only their time tells them from those of an earlier one.
+    """
     try:
         return not report.results or from_rfc3339(report.results[-1].time) >= _estimate_dispatch_time(entry, job)
     except (ValueError, OverflowError, OSError):

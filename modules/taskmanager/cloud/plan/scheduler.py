@@ -76,6 +76,7 @@ def assign(job: NodeUpgradeJob, entries: list[NodeEntry], context: PlanContext) 
 
 
 def _waiting(entry: NodeEntry, decision: Wait, context: PlanContext) -> NodeEntry:
+    """Return the Pending entry with the reason code of a gate's `Wait`, if any, and schedule its next evaluation."""
     if decision.until is not None:
         context.requeue_times.append(decision.until)
     if decision.code == entry.reason_code == codes.QUORUM_AT_RISK and decision.reason != entry.reason:

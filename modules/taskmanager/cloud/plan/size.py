@@ -73,6 +73,7 @@ def _failed_images(entry: NodeEntry) -> tuple[ImageResult, ...]:
 
 
 def _cut(entry: NodeEntry, over: int, share: int) -> NodeEntry:
+    """Shorten the message of an entry that is `over` bytes too large. If that is not enough, drop optional fields."""
     entry = _replace(entry, reason=shortened(entry.reason, json_size(entry.reason) - over, json_size))
     if size(entry) > share:
         entry = _replace(entry, reason="", current_version="", historic_version="")

@@ -31,7 +31,11 @@ def uid_patch(job: NodeUpgradeJob) -> tuple[PatchOperation, ...]:
 
 
 def needs_auto_suspension(job: NodeUpgradeJob, now: float) -> bool:
-    """Return whether the job is open and was never auto-suspended, and is a copy or is old and new to Beehive."""
+    """Return whether Beehive must suspend this unfinished job before planning it.
+
+    That applies to a restored copy, and to a job that is more than a day old when Beehive first sees it. No job is
+    suspended in this way twice.
+    """
     meta = job.metadata
     status = job.status
     if status.phase in (COMPLETED, FAILURE) or meta.deletion_timestamp:

@@ -44,6 +44,7 @@ def has_users(entries: Sequence[NodeEntry]) -> bool:
 
 
 def _attempt_of(job: NodeUpgradeJob) -> tuple[str | None, ...]:
+    """Return a key that is equal for the jobs that share their builds: those of one attempt of a rollout's revision."""
     labels = job.metadata.labels or {}
     return (
         tuple(map(labels.get, (UID_LABEL, REVISION_LABEL, ATTEMPT_LABEL))) if rollout_of(job) else (job.metadata.uid,)

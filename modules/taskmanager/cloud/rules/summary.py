@@ -186,5 +186,5 @@ def _failure(job: NodeUpgradeJob, status: JobStatus, failed: int) -> tuple[str, 
     text = f"{failed} failed, {tolerated} tolerated ({job.spec.failure_tolerate or '0.1'} of {status.total})"
     if status.phase == FAILURE:
         return status.reason, text
-    cut = any(entry.reason_code == codes.BUDGET_EXCEEDED for entry in status.node_status or ())
-    return (codes.BUDGET_EXCEEDED if cut or failed > tolerated else "WithinTolerance"), text
+    has_skipped_nodes = any(entry.reason_code == codes.BUDGET_EXCEEDED for entry in status.node_status or ())
+    return (codes.BUDGET_EXCEEDED if has_skipped_nodes or failed > tolerated else "WithinTolerance"), text

@@ -56,7 +56,10 @@ def agent_understands(job: NodeUpgradeJob, entry: NodeEntry, context: PlanContex
 
 
 def _hides_kubernetes(job: NodeUpgradeJob, node: Node, context: PlanContext) -> bool:
-    """Return whether the Node may not show yet that the rules for kubeadm or for version skew apply to this upgrade."""
+    """Return whether the inventory on the Node may be too old to show that the target is part of Kubernetes.
+
+    The rules for kubeadm and for version skew read that inventory, so the node must wait until it is current.
+    """
     name = node.metadata.name
     if work_of(job.spec) or job.spec.is_rollback or name not in context.fleet.sessions:
         return False
@@ -67,4 +70,5 @@ def _hides_kubernetes(job: NodeUpgradeJob, node: Node, context: PlanContext) -> 
 
 
 def _role(target: TargetInfo | None) -> tuple[bool, bool] | None:
+    """Return what the rules for kubeadm depend on, or None if the target carries no Kubernetes version."""
     return (target.runs_kubeadm, target.control_plane) if target and target.kubernetes else None

@@ -113,8 +113,8 @@ class CordonPatcher(PreparationStep):
     def prepare(self, owners: Mapping[str, Owner]) -> None:
         """Cordon these nodes.
 
-        While a node's job cannot be written either, a rejection counts for only one plan, because the Node may well
-        become writable together with the job.
+        If a node's patch was rejected while its job cannot be written either, the rejection is forgotten after one
+        plan. Both failures probably have the same cause, so the node should not fail once that cause is gone.
         """
         for node, failure in self._failures.items():
             if failure.rejected and (state := self._cache.job_of(node)) and state.write.error:
@@ -131,7 +131,10 @@ class CordonPatcher(PreparationStep):
         self._start_patches()
 
     def touch(self, name: str) -> None:
-        """Reconcile one node after it has changed. The response to a running patch does so anyway."""
+        """Bring one node's cordon up to date after the Node has changed.
+
+        If a patch is in flight, nothing happens now, because its response causes the same check.
+        """
         if self._assigned and name not in self._pending:
             self._queue[name] = None
             self._start_patches()
@@ -159,7 +162,10 @@ class CordonPatcher(PreparationStep):
         self._start_patches()
 
     def _limit(self, now: float) -> int:
-        """Return the limit on concurrent patches, or 0 until half the window is free, because batches cost less CPU."""
+        """Return how many patches may be in flight now, including those that hang.
+
+        Return 0 until half of the window is free, because patches that are started in batches cost less CPU.
+        """
         hanging = len(list(takewhile(lambda patch: patch.hangs_at <= now, self._pending.values())))
         window = min(self._window, self._term.config.max_concurrent_cordons - hanging)
         return hanging + window if len(self._pending) - hanging <= window // 2 else 0
@@ -173,6 +179,7 @@ class CordonPatcher(PreparationStep):
             self._timer.soon(self._failures[name].at)
 
     def _patch(self, name: str) -> None:
+        """Start the patch that the node needs, if any: a cordon, an uncordon, or a history line for a late success."""
         node = self._cache.nodes.get(name)
         late = self.late.get(name)
         operations: Patch = ()
@@ -256,10 +263,12 @@ class CordonPatcher(PreparationStep):
             self._timer.soon()
 
     def _back_off(self, name: str, why: str, rejected: bool) -> None:
+        """Record a failed patch, and set the time of its next try."""
         former = self._failures.get(name)
         tries = former.tries + 1 if former else 1
         delays = doubling(self._term.config.initial_backoff, self._term.config.max_backoff)
         delay = next(delay for index, delay in enumerate(delays, 1) if index == min(tries, 16))
+        # The reported error changes only if the number of tries is a power of two.
         reported = former.reported if former and tries.bit_count() > 1 else why
         owner = self._owners.get(name)
         is_overdue = owner is not None and self._cache.is_overdue(owner.uid, name, self._term.environment.now())

@@ -57,21 +57,22 @@ def late_history(node: Node, change: Change) -> Patch:
 
 
 def _cordoned(node: Node, owner: Owner) -> Patch:
+    """Return the patch that writes the cordon annotation and, for a disruptive job, makes the node unschedulable."""
     cordon = cordon_of(node)
-    now = node.spec.unschedulable
-    was = now and not owns_flag(cordon)
+    is_unschedulable = node.spec.unschedulable
+    was_unschedulable = is_unschedulable and not owns_flag(cordon)
     value = Cordon(
         job=owner.job,
         uid=owner.uid,
         attempt=owner.attempt,
-        was_unschedulable=was,
+        was_unschedulable=was_unschedulable,
         from_version=owner.from_version,
         lifted=not owner.disruptive,
     )
     annotation = annotate(CORDON, msgspec.json.encode(value).decode())
     if not owner.disruptive:  # The cordon of the node's previous attempt may still have to be lifted.
         return (*_annotations(node), annotation, *_released_flag(node))
-    flag = () if now else (PatchOperation(op="add", path="/spec/unschedulable", value=True),)
+    flag = () if is_unschedulable else (PatchOperation(op="add", path="/spec/unschedulable", value=True),)
     return (*_annotations(node), annotation, *flag)
 
 
@@ -88,6 +89,7 @@ def _uncordoned(node: Node) -> Patch:
 
 
 def _released_flag(node: Node) -> Patch:
+    """Return the patch that makes the node schedulable, if Beehive cordoned it and nobody asked to keep that."""
     kept = KEEP_CORDONED in (node.metadata.annotations or {})
     if not owns_flag(cordon_of(node)) or kept or not node.spec.unschedulable:
         return ()
@@ -95,6 +97,7 @@ def _released_flag(node: Node) -> Patch:
 
 
 def _pods(node: Node, ready_pods: Sequence[str]) -> Patch:
+    """Return the patch that stores the list of Ready Pods on the Node, or removes it if the list is empty."""
     if ready_pods:
         return (annotate(READY_PODS, ",".join(ready_pods)),)
     present = READY_PODS in (node.metadata.annotations or {})
@@ -122,13 +125,15 @@ def annotate(key: str, value: str) -> PatchOperation:
 
 
 def _path(key: str) -> str:
+    """Return the JSON Pointer to an annotation."""
     return "/metadata/annotations/" + key.replace("~", "~0").replace("/", "~1")
 
 
 def record_patch(node: Node, owner: Owner | None, find_entry: FindEntry) -> Patch:
-    """Return the operations that record a rollout's attempt whose cordon ends, and then the one whose cordon begins.
+    """Return the operations that store a rollout's installation record on the Node when its cordon changes.
 
-    They are part of the cordon's patch, so the record is stored before the host is told anything.
+    They record the attempt whose cordon ends, and then the attempt whose cordon begins. They are part of the
+    cordon's patch, so the record is stored before the host gets any command.
     """
     if owner and is_applied(node, owner):
         return ()
@@ -141,15 +146,18 @@ def record_patch(node: Node, owner: Owner | None, find_entry: FindEntry) -> Patc
 
 
 def _record(node: Node, job: NodeUpgradeJob, entry: NodeEntry) -> Patch:
+    """Return the operation that stores the entry's installation record, or none if no rollout created the job."""
     record = installation_of(job, entry)
     if record is None:
         return ()
     key = installation_key(node, job.spec.target)
+    # The record of a rollback keeps the stage in which the node was upgraded.
     if record.rollback and (undone := installation_on(node, key)) and undone.rollout == record.rollout:
         record = replace(record, stage=undone.stage)
     return (annotate(key, msgspec.json.encode(_with_shown(record, node, job)).decode()),)
 
 
 def _with_shown(record: Installation, node: Node, job: NodeUpgradeJob) -> Installation:
+    """Set whether the attempt has succeeded and the Node already shows the version that the host reported."""
     is_shown = record.result == SUCCEEDED and same(running_version(node, job.spec.target), record.runs)
     return replace(record, shown=is_shown)

@@ -97,6 +97,7 @@ class Drainer(PreparationStep):
         self._drains = {node: drain for node, drain in self._drains.items() if node in assigned}
 
     async def _poll(self, drain: _NodeDrain) -> Result[None]:
+        """List the node's Pods and evict those that remain. Return `Ok` once none is left, and `Failed` on timeout."""
         listed = await self._term.requests.response(ListNodePods(node=drain.node))
         assignment = self._find_assignment(drain.node, drain.owner)
         if assignment is None:

@@ -38,7 +38,10 @@ def times_out_at(drain: Drain, entry: NodeEntry, resumed_at: float) -> float:
 
 
 def leaves(pod: NodePod) -> bool:
-    """Return whether a drain removes the Pod. One that runs nothing and has been deleted counts as gone."""
+    """Return whether a drain must remove the Pod.
+
+    Mirror Pods and running DaemonSet Pods stay. A finished Pod that is already being deleted counts as gone.
+    """
     if pod.is_mirror:
         return False
     return not pod.is_terminating if pod.is_finished else pod.controller != "DaemonSet"

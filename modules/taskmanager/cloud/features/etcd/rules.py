@@ -36,7 +36,10 @@ class EtcdFacts(Struct, frozen=True):
 
 
 def runs_etcd(node: Node, verdict: QuorumEvaluated) -> bool:
-    """Return whether the Node runs an etcd member. Until the members have been looked up, any control plane may."""
+    """Return whether the Node runs an etcd member.
+
+    Until the members have been looked up, every control-plane node is assumed to run one.
+    """
     name = node.metadata.name
     labels = node.metadata.labels or {}
     if is_etcd(node) or name in verdict.critical_nodes:
@@ -77,7 +80,10 @@ def _unknown(why: str) -> Wait:
 
 
 def one_etcd_node_at_a_time(_job: NodeUpgradeJob, entry: NodeEntry, context: PlanContext) -> Decision:
-    """Make an etcd node wait while another is InProgress. Two members that can each be spared may not be together."""
+    """Make an etcd node wait while another one is InProgress.
+
+    The quorum may survive the loss of either member, but not of both at once.
+    """
     name = entry.node_name
     nodes = context.nodes
     verdict = context.facts(EtcdFacts).quorum

@@ -26,6 +26,7 @@ def version_objection(spec: NodeUpgradeJobSpec, node: Node, verdict: QuorumEvalu
         return None
     versions = [numbers(f"v{version}") for version in verdict.versions]
     known = sorted(version[:3] for version in versions if version)
+    # A member already runs etcd 3.6, so the cluster's upgrade has begun.
     if known and known[-1] >= (3, 6):  # Stopping half way would help nobody.
         return None
     if known and known[0] < _NEEDED:

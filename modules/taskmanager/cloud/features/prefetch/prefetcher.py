@@ -98,6 +98,7 @@ class Prefetcher(Feature):
         return True
 
     def _finish(self, node: str, result: Ok[None] | Failed) -> None:
+        """Record the result of the node's prefetch, free its slot, and back off if it has failed."""
         uid = self._downloads.pop(node).uid
         self._results.setdefault(uid, {})[node] = result
         if isinstance(result, Failed):
@@ -167,8 +168,10 @@ class Prefetcher(Feature):
                 yield entry
 
     async def _send_if_due(self, node: str, download: _Download, state: JobState) -> None:
+        """Send the node's prefetch task if it is new or due again. Fail the prefetch if the node keeps silent."""
         now = self._timer.now
         epoch = self._cache.sessions[node].epoch
+        # The node has a new session, and its agent may have restarted and forgotten the task.
         if download.epoch != epoch:
             download.epoch = epoch
             download.resend_at = now

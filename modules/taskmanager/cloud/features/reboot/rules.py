@@ -13,8 +13,9 @@ NOT_REQUIRED = End(SKIPPED, codes.REBOOT_NOT_REQUIRED, codes.explain(SKIPPED, co
 def may_reboot(job: NodeUpgradeJob, entry: NodeEntry, context: PlanContext) -> Decision:
     """Skip a node whose host does not allow reboots.
 
-    Whether it needs one is asked at its turn, as the inventory may be out of date. An agent of release 0.3.0 cannot be
-    asked before its drain, so its inventory decides in a job that drains.
+    With `ifRequired`, the host is asked at its turn whether it needs a reboot, because its inventory may be out of
+    date. An agent of release 0.3.0 cannot be asked before its drain, so in a job that drains, its inventory
+    decides.
     """
     work = work_of(job.spec)
     if not isinstance(work, Reboot):

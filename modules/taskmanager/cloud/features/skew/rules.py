@@ -67,6 +67,7 @@ def _check_against_servers(
     With `leads`, the node upgrades its own API server, and may be one minor version ahead.
     """
     versions = describe_servers(servers)
+    # This kubelet is compared only with the API server, or else no control-plane kubelet could go first.
     if is_control_plane(node) and not leads:
         versions = {}
     if not leads and not any(map(is_distribution, versions.values())):
@@ -84,6 +85,7 @@ def keeps_version_skew(job: NodeUpgradeJob, entry: NodeEntry, context: PlanConte
     if step is None:
         return _wait_for_known_version(job.spec, node)
     goes_down = step.new < step.old
+    # In an upgrade the workers wait for the control plane, and in a downgrade the control plane waits for them.
     if is_control_plane(node) == goes_down:
         first = context.once((MinorStep, job.metadata.uid, goes_down), lambda: _going_first(job, goes_down, context))
         if first:
@@ -91,6 +93,7 @@ def keeps_version_skew(job: NodeUpgradeJob, entry: NodeEntry, context: PlanConte
     if step.new == step.old:
         return ALLOW
     servers = context.once(server_versions, lambda: server_versions(context.index.servers))
+    # A trial without the API server's version shows whether the result depends on it, so that it must be polled.
     if isinstance(check_skew(job.spec, node, servers, None), Pending):
         context.needs_api_server_version = True
     result = check_skew(job.spec, node, servers, context.facts(SkewFacts).api_server_version)

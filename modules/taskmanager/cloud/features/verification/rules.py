@@ -123,7 +123,10 @@ def _advance_verification(
 def _await_return(
     job: NodeUpgradeJob, entry: NodeEntry, message: str, context: PlanContext
 ) -> tuple[NodeEntry, str | None]:
-    """Give a host that may only have lost its power or its link the job's timeout to return. Never roll it back."""
+    """Keep verifying for the job's timeout, because the host may only have lost its power or its connection.
+
+    After that the entry fails without a rollback.
+    """
     seconds = job.spec.verification().timeout_seconds + (job.spec.timeout_seconds or DEFAULT_TIMEOUT)
     until = max(_time_after(since(entry), seconds, context), context.fleet.excused_until(entry.node_name))
     if not _has_passed(until, context):
@@ -155,7 +158,10 @@ def _finish_if_stable(
 def node_problem(
     job: NodeUpgradeJob, entry: NodeEntry, node: Node | None, has_lease: bool | None, is_renewed: bool = False
 ) -> Problem | None:
-    """Return what is wrong with the Node itself. The problem is uncertain exactly if the Node's Lease would decide."""
+    """Return what is wrong with the Node itself, or None.
+
+    If the answer depends on whether the Node has a Lease, and `has_lease` is still None, the problem is uncertain.
+    """
     auto = job.spec.verification().node == "Auto"
     if node is None:
         return None if auto else Problem("the Node does not exist")
@@ -167,6 +173,7 @@ def node_problem(
     ready = is_ready(node)
     if ready and (has_version or not _reports_target(entry, shown)):
         return None
+    # A Node without a Lease has no kubelet that would update its status, so Auto does not wait for that.
     if auto and not has_version and (ready or _was_not_ready(job, node)):
         if has_lease is None:
             return Problem("looking up the Node's Lease", certain=False)
@@ -178,7 +185,10 @@ def node_problem(
 
 
 def _liveness_problem(job: NodeUpgradeJob, node: Node, has_lease: bool | None, is_renewed: bool) -> Problem | None:
-    """Judge a Node that shows no new version by its Lease, because it stays Ready for a while without a kubelet."""
+    """Return what is wrong with the Node after a job that changes no version, such as a reboot, or None.
+
+    A Node stays Ready for a while after its kubelet has stopped, so its Lease must also have been renewed.
+    """
     is_excused = job.spec.verification().node == "Auto" and not is_ready(node) and _was_not_ready(job, node)
     if not (is_ready(node) or is_excused):
         return Problem("the Node is not Ready")
@@ -190,9 +200,10 @@ def _liveness_problem(job: NodeUpgradeJob, node: Node, has_lease: bool | None, i
 
 
 def _shown_version(job: NodeUpgradeJob, node: Node) -> str:
-    """Return the Node's version, or an empty string if the inventory says that it is not that of the job's target.
+    """Return the version in the Node's status, or an empty string if it belongs to another program than the target.
 
-    An unknown program that is a host's default target may still be what the Node shows.
+    If the job names no target, the Node may show the version of the host's default target although the inventory
+    does not say so. It never shows that of Beehive's agent.
     """
     target = target_of(node, job.spec.target)
     is_other = target is not None and not target.shown_by_node and (target.agent or job.spec.target is not None)
@@ -227,6 +238,7 @@ def _pod_problem(seen: Observation) -> Problem | None:
 
 
 def _failed(job: NodeUpgradeJob, entry: NodeEntry, cause: str, context: PlanContext) -> NodeEntry:
+    """Return the entry after a failed verification: with a rollback requested if possible, and otherwise failed."""
     if not kind_of(job).reversible:
         return _unhealthy(entry, cause, context)
     if (node := context.nodes.get(entry.node_name)) and upgrades_control_plane(job.spec, node):

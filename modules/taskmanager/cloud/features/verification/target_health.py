@@ -29,25 +29,33 @@ def find_failure(job: NodeUpgradeJob, entry: NodeEntry, context: PlanContext) ->
 
 
 def find_doubt(job: NodeUpgradeJob, entry: NodeEntry, context: PlanContext, until: float) -> str | None:
-    """Return why the target is not known to have worked until that time, or None.
+    """Return why the target's health is not confirmed yet, or None if the verification may succeed.
 
-    With `until` 0, the host's own verification is enough, unless its agent knows better or is about to.
+    `until` is the end of `minReadySeconds`. The agent must have answered a health request that was sent at that
+    time or later.
+    `until` is 0 if the job has no such period. The host's own verification then suffices, even if the agent has
+    disconnected, unless the agent has reported a failure. A connected agent must also have sent its inventory, and
+    that must show a working target.
     """
     health = _health(job, entry, context)
     name = entry.node_name
     if health is None or job.spec.is_rollback:
         return None
-    has_finding = health.is_broken or bool(health.failure)
+    reports_failure = health.is_broken or bool(health.failure)
     if name not in context.fleet.online:
-        return NOT_CONNECTED if until or has_finding else None
-    if not context.fleet.reported(name) or has_finding or health.asked_at < until:
+        return NOT_CONNECTED if until or reports_failure else None
+    if not context.fleet.reported(name) or reports_failure or health.asked_at < until:
         watch(job, entry, context)
         return "its agent has not answered"
     return None if health.is_working else codes.one_line(health.reason or "its agent gives no reason")
 
 
 def explain_absence(job: NodeUpgradeJob, entry: NodeEntry, context: PlanContext) -> str | None:
-    """Return why the host may be the cause of a Node that is not healthy, or None. An older agent cannot tell."""
+    """Return why the host, and not the new release, may be the reason that its Node is unhealthy, or None.
+
+    The host may be disconnected, may have just come back, or may be shutting down. Return None for an agent that is
+    too old to report the state of its host.
+    """
     health = _health(job, entry, context)
     name = entry.node_name
     if health is None or not health.host:
@@ -55,6 +63,7 @@ def explain_absence(job: NodeUpgradeJob, entry: NodeEntry, context: PlanContext)
     if name not in context.fleet.online:
         return NOT_CONNECTED
     session = context.fleet.sessions.get(name)
+    # The session began after the verification did, and less than `_RETURN_DELAY` seconds ago.
     has_just_returned = session is not None and since(entry) < session.since > context.now - _RETURN_DELAY
     if health.host == HOST_UP and not has_just_returned:
         return None
@@ -63,7 +72,11 @@ def explain_absence(job: NodeUpgradeJob, entry: NodeEntry, context: PlanContext)
 
 
 def watch(job: NodeUpgradeJob, entry: NodeEntry, context: PlanContext, seconds: float = 0.0) -> None:
-    """Ask the host to run all probes for `seconds`, or with 0 to report the target's health at once."""
+    """Queue a health request for the node, if its agent reports the target's health.
+
+    With `seconds`, the host runs all of the target's probes for that long. Without it, the host checks the target
+    once and answers immediately.
+    """
     if context.fleet.reported(entry.node_name) and _health(job, entry, context):
         request = WatchHealth(
             job=job.metadata.name,

@@ -153,6 +153,7 @@ class Verifier(Feature):
                 self._timer.soon(self._rollbacks[key])
 
     def _track_outages(self, reachable: bool) -> None:
+        """Begin or end the current outage if the API server's reachability has changed."""
         now = self._term.environment.now()
         (began, ended) = self._outages[-1]
         if reachable and ended == math.inf:
@@ -172,36 +173,40 @@ class Verifier(Feature):
         if (node_state := _state_of(node)) != subject.node_state:
             self._lookups.expire(subject)
             subject.node_state = node_state
-            seen = subject.observation
-            subject.observation = Observation(self._term.environment.now(), seen.has_lease, is_renewed=seen.is_renewed)
+            old = subject.observation
+            subject.observation = Observation(self._term.environment.now(), old.has_lease, is_renewed=old.is_renewed)
         problem = node_problem(state.job, entry, node, subject.observation.has_lease, subject.observation.is_renewed)
         needs_lookup = problem.polled or not problem.certain if problem else bool(checked_pods(state.job, node))
+        # Other Nodes of this job have shown their new version, so this one probably will before a lookup is needed.
         is_delayed = problem is not None and state.uid in self._shows_versions and not work_of(state.job.spec)
         if needs_lookup and not (is_delayed and self._timer.postpone_until(subject.since + POLL_SECONDS)):
             lease = GetLeaseRenewal(node=name) if work_of(state.job.spec) else GetNodeLease(node=name)
             self._lookups.get(subject, partial(self._term.requests.result, lease if problem else ListPods(node=name)))
 
     def _record(self, subject: _Subject, result: Result[bool | str | Pods]) -> None:
+        """Store the result of a lookup in the node's observation, and request a reconcile."""
         state = self._cache.states.get(subject.uid)
         if state is None:
             return
-        seen = replace(subject.observation, error="", forbidden=False)
+        updated = replace(subject.observation, error="", forbidden=False)
         now = self._term.environment.now()
         match result:
             case Ok(Pods(not_ready=not_ready)):
                 checked = set(checked_pods(state.job, self._cache.nodes.get(subject.node)))
                 unready = tuple(name for name in not_ready if name in checked)
-                stable_since = seen.stable_since if unready == seen.unready_pods else now
-                seen = replace(seen, unready_pods=unready, pods_listed_at=now, stable_since=stable_since)
+                stable_since = updated.stable_since if unready == updated.unready_pods else now
+                updated = replace(updated, unready_pods=unready, pods_listed_at=now, stable_since=stable_since)
             case Failed() | Pending():
-                seen = replace(seen, unready_pods=None, error=result.reason or "", forbidden=isinstance(result, Failed))
+                updated = replace(
+                    updated, unready_pods=None, error=result.reason or "", forbidden=isinstance(result, Failed)
+                )
             case Ok(str(renewal)):
                 subject.renewal = subject.renewal or renewal
-                seen = replace(seen, has_lease=bool(renewal), is_renewed=renewal != subject.renewal)
+                updated = replace(updated, has_lease=bool(renewal), is_renewed=renewal != subject.renewal)
             case Ok(bool(has_lease)):
-                seen = replace(seen, has_lease=has_lease)
+                updated = replace(updated, has_lease=has_lease)
                 self._lookups.expire(subject)  # The Pods may be next.
-        subject.observation = seen
+        subject.observation = updated
         self._term.reconcile_when_writable(state)
 
 

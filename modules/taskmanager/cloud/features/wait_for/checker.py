@@ -55,6 +55,10 @@ class WorkloadChecker(Feature):
             self._answers.get(uid, partial(self._check, uid, state.job.spec, question.nodes))
 
     async def _check(self, uid: str, spec: NodeUpgradeJobSpec, waiting: list[str]) -> Result[WorkloadAnswer]:
+        """Check the job's `waitFor` entries once, for some of the `waiting` nodes.
+
+        The entries that do not refer to a node come first, because one of them that fails holds up every node.
+        """
         asked_at = self._term.environment.now()
         conditions = spec.wait_for or ()
         nodes = self._next_nodes(uid, spec, waiting)

@@ -35,7 +35,11 @@ class WorkloadFacts(Struct, frozen=True):
 
 
 def workloads_ready(job: NodeUpgradeJob, entry: NodeEntry, context: PlanContext) -> Decision:
-    """Wait for `pauseSeconds` and `waitFor`. The alerts of a bad release must not hold up its cure."""
+    """Make the node wait for `pauseSeconds` and `waitFor`.
+
+    A rollback and a node with a broken target do not wait, so that the alerts which a bad release causes cannot
+    block its repair.
+    """
     spec = job.spec
     if not (spec.wait_for or spec.pause_seconds) or spec.is_rollback or _is_broken(job, entry.node_name, context):
         return ALLOW
