@@ -85,6 +85,7 @@ class Control:
 
     @contextlib.asynccontextmanager
     async def _listening(self, endpoint: Endpoint) -> AsyncIterator[socket.socket]:
+        """Yield the listening socket, retrying until it opens. Then remove its file, unless that was replaced."""
         listener = self._try_to_listen(endpoint)
         while listener is None:
             await anyio.sleep(_LISTEN_RETRY_DELAY)
@@ -170,13 +171,13 @@ class Control:
         get_host = self._ask(endpoint, GetHostState(), "this host")
         get_attempts = self._ask(endpoint, ListAttempts(), "its attempts")
         get_link = self._ask(endpoint, LinkState(), "the connection to the cloud")
-        node, attempts, link = await anyio.gather(get_host, get_attempts, get_link)
+        host_state, attempts, link = await anyio.gather(get_host, get_attempts, get_link)
         return ControlResponse(
             version=_version(),
-            node=None if isinstance(node, str) else node,
+            node=None if isinstance(host_state, str) else host_state,
             attempts=None if isinstance(attempts, str) else attempts,
             link=None if isinstance(link, str) else link,
-            problem="; ".join(answer for answer in (node, attempts, link) if isinstance(answer, str)),
+            problem="; ".join(answer for answer in (host_state, attempts, link) if isinstance(answer, str)),
         )
 
     async def _decide(self, endpoint: Endpoint, request: Decide) -> ConfirmationResult:

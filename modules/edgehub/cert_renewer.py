@@ -48,6 +48,7 @@ class CertificateRenewer:
         """The offset from the loop's clock to the cloud's, set if the last certificate showed a wrong wall clock."""
 
     def _now(self) -> float:
+        """Return the wall clock's time, or the estimated time of the cloud if this host's clock is wrong."""
         return self._environment.now() if self._offset is None else _steady() + self._offset
 
     def ca_announced(self, ca: str) -> None:
@@ -94,13 +95,14 @@ class CertificateRenewer:
         self._counters["renewal_failures"] += 1
 
     async def _obtain_certificate(self, action: Action, about: About) -> None:
+        """Renew or rejoin at each address of the hub until one succeeds. Raises UnavailableError if none does."""
         errors = []
-        ways = [action]
+        methods = [action]
         if action is Action.EITHER:
-            ways = [Action.RENEW, Action.JOIN] if self._config.token_file else [Action.RENEW]
-        for way, url in product(ways, renewal.places(self._config.cloud or about.cloud, self._config.servers)):
+            methods = [Action.RENEW, Action.JOIN] if self._config.token_file else [Action.RENEW]
+        for method, url in product(methods, renewal.places(self._config.cloud or about.cloud, self._config.servers)):
             try:
-                await self._ask(way, url, about)
+                await self._ask(method, url, about)
             except (RejectedError, UnavailableError) as problem:
                 errors.append(str(problem))
             else:
@@ -123,6 +125,7 @@ class CertificateRenewer:
                 raise UnavailableError(why)
 
     def _adopt(self, new: About) -> None:
+        """Check this host's clock against the new certificate, and announce the renewal."""
         self._counters["renewals"] += 1
         log.info("%s has a new certificate", new.node)
         # The next connection announces the cloud's CA again.
@@ -157,4 +160,5 @@ class CertificateRenewer:
 
 
 def _steady() -> float:
+    """Return the time of the event loop's monotonic clock."""
     return asyncio.get_running_loop().time()

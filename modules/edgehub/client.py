@@ -182,6 +182,7 @@ class Uplink:
         if received is None:
             sent = self._end.sent if self._end else None
             return (f"closed by this agent ({sent.code} {sent.reason})" if sent else "the connection broke"), None
+        # 1012 is the websocket close code for a service restart.
         spread = wire.spread_of(received.reason) if received.code == 1012 else None
         return f"the cloud closed it ({received.code} {received.reason})".replace(" )", ")"), spread
 

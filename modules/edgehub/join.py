@@ -70,16 +70,16 @@ async def join(
     transient one.
     """
     url = _checked(cloud_url, node_name)
-    wanted, bearer = _split(token)
+    token_ca_hash, bearer = _split(token)
     key = _key(directory)
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.check_hostname = False
     context.verify_mode = ssl.CERT_NONE  # The CA is verified against the token's hash below.
     ca = await _get(f"{url}/ca.crt", Through(context, timeout, proxy))
     ca_hash = hashlib.sha256(ca).hexdigest()
-    if not hmac.compare_digest(wanted, ca_hash):
+    if not hmac.compare_digest(token_ca_hash, ca_hash):
         raise RejectedError(
-            f"failed to validate CA certificate. tokenCAhash: {wanted}, CAhash: {ca_hash}; is {url} the cloud?"
+            f"failed to validate CA certificate. tokenCAhash: {token_ca_hash}, CAhash: {ca_hash}; is {url} the cloud?"
         )
     through = Through(_trusting(ca, ca_file), timeout, proxy)
     try:
@@ -109,19 +109,24 @@ async def _certify(
     directory: Path,
     ca: bytes,
     headers: dict[str, str],
-    renewed: identity.About | None = None,
+    previous: identity.About | None = None,
 ) -> None:
+    """Request a certificate for `key`, check it, and store it as the node's identity.
+
+    For a renewal, `previous` is the identity that is being replaced.
+    """
     answer = await _get(f"{url}/edge.crt", through, {**headers, "NodeName": node}, _request(key, node))
     issued = _parsed(answer)
     _check(issued, _parsed(ca), key, node)
-    private = key.private_bytes(Encoding.PEM, PrivateFormat.TraditionalOpenSSL, NoEncryption())
+    private_key_pem = key.private_bytes(Encoding.PEM, PrivateFormat.TraditionalOpenSSL, NoEncryption())
     begins = issued.not_valid_before_utc.timestamp()
     ends = issued.not_valid_after_utc.timestamp()
-    # The certificate is backdated, so its start is used only if this host's clock is even earlier.
-    joined = renewed.joined if renewed else max(begins, Environment().now())
+    # `joined` is when the node first joined, which a renewal keeps. The certificate's start is backdated, so it stands
+    # in for the current time only if this host's clock is even earlier.
+    joined = previous.joined if previous else max(begins, Environment().now())
     about = identity.About(node, url, begins, ends, hashlib.sha256(ca).hexdigest(), joined)
     try:
-        identity.store(directory, about, _pem(ca), issued.public_bytes(Encoding.PEM), private)
+        identity.store(directory, about, _pem(ca), issued.public_bytes(Encoding.PEM), private_key_pem)
         Files().discard(directory / _PENDING_KEY)
     except OSError as error:
         raise UnavailableError(f"the identity cannot be written to {directory}: {error.strerror or error}") from None
@@ -138,6 +143,7 @@ def _trusting(ca: bytes, ca_file: str) -> ssl.SSLContext:
 
 
 def _checked(cloud_url: str, node_name: str) -> str:
+    """Validate the URL and the node's name, and return the URL without a trailing slash. Raises RejectedError."""
     parts = urlsplit(cloud_url)
     if parts.scheme != "https" or not parts.hostname:
         raise RejectedError(f"{cloud_url!r} is not a valid cloud URL; use the form https://cloud.example.org:10002")
@@ -188,6 +194,7 @@ def _request(key: Key, node: str) -> bytes:
 
 
 async def _get(url: str, through: Through, headers: dict[str, str] | None = None, body: bytes = b"") -> bytes:
+    """Return the body of a GET. Raises RejectedError for a permanent failure, and otherwise UnavailableError."""
     import httpx  # noqa: PLC0415 - needed only to join or renew
 
     headers = {**(headers or {}), "Accept-Encoding": "identity"}
@@ -229,6 +236,7 @@ async def _beginning(answer: "httpx.Response") -> bytes:
 def _parsed(der: bytes) -> x509.Certificate:
     try:
         certificate = x509.load_der_x509_certificate(der)
+        # These fields are parsed lazily, so reading them now reveals a malformed certificate.
         _ = certificate.public_key(), certificate.subject
     except _UNREADABLE:
         raise RejectedError("the cloud's response is not a certificate in DER") from None
@@ -239,12 +247,12 @@ def _pem(der: bytes) -> bytes:
     return _parsed(der).public_bytes(Encoding.PEM)
 
 
-def _check(made: x509.Certificate, ca: x509.Certificate, key: Key, node: str) -> None:
+def _check(issued: x509.Certificate, ca: x509.Certificate, key: Key, node: str) -> None:
     """Check that the certificate is for this node and key and was issued by the CA, before it is stored."""
-    names = [attribute.value for attribute in made.subject.get_attributes_for_oid(NameOID.COMMON_NAME)]
-    if made.public_key() != key.public_key() or names != [COMMON_NAME_PREFIX + abbreviated(node)]:
+    names = [attribute.value for attribute in issued.subject.get_attributes_for_oid(NameOID.COMMON_NAME)]
+    if issued.public_key() != key.public_key() or names != [COMMON_NAME_PREFIX + abbreviated(node)]:
         raise RejectedError(f"the cloud's certificate is for {names}, or for another key, not for {node}")
     try:
-        made.verify_directly_issued_by(ca)
+        issued.verify_directly_issued_by(ca)
     except _UNREADABLE:
         raise UnavailableError("the cloud's CA changed during the request; try again") from None

@@ -114,6 +114,7 @@ class EdgeHub:
     async def _send_to_cloud(self, command: SendToCloud) -> None:
         """Send a message to the cloud if connected. Only task reports are persisted first."""
         with self._boundary.guarding(job=command.body.job) as guard:
+            # This is only a trial, to find out whether the message can be encoded.
             wire.to_cloud(command.body, "", "", 0.0)
         if guard.incident:  # A report that cannot be encoded must not enter the outbox, or it would fail every session.
             self.counters["unencodable"] += 1
@@ -209,8 +210,8 @@ class EdgeHub:
             except UnavailableError as problem:
                 self.counters["dial_failures"] += 1
                 errors.append(str(problem))
-                about = f"; {self._renewer.problem}" if self._renewer.problem else ""
-                self._error = f"the cloud cannot be reached: {'; '.join(errors)}{about}"
+                certificate_problem = f"; {self._renewer.problem}" if self._renewer.problem else ""
+                self._error = f"the cloud cannot be reached: {'; '.join(errors)}{certificate_problem}"
                 log.info("%s", self._error)
             else:
                 self._url = f"wss://{server}"
@@ -253,9 +254,7 @@ class EdgeHub:
         return spread
 
     def _warn_of_cloudcore(self, connection: Connection) -> None:
-        """Warn if the peer is a CloudCore. Consecutive connections log once, as a CloudCore may close one every 30
-        s.
-        """
+        """Warn if the peer is a CloudCore. Reconnects do not log it again, as they may happen every 30 s."""
         if not connection.legacy:
             self.warning = ""
             return

@@ -70,14 +70,14 @@ class Outbox:
     def unsent(self, of: Key) -> tuple[TaskReport, ActionResult] | None:
         """Return the newest report and its first unsent result, or None if all results were sent."""
         kept = self._kept.get(of)
-        left = wire.legacy_results(kept.report)[kept.sent :] if kept else ()
-        return (kept.report, left[0]) if kept and left else None
+        remaining = wire.legacy_results(kept.report)[kept.sent :] if kept else ()
+        return (kept.report, remaining[0]) if kept and remaining else None
 
     def mark_sent(self, of: Key) -> Kept:
         """Count one more result as sent, and return the record to persist."""
         kept = self._kept[of]
-        logged = self._kept[of] = replace(kept, sent=kept.sent + 1)
-        return logged
+        updated = self._kept[of] = replace(kept, sent=kept.sent + 1)
+        return updated
 
     def over(self, of: Key) -> ReportAck | None:
         """Return a synthetic acknowledgement once all results were sent and the attempt is no longer running."""
@@ -92,6 +92,6 @@ def _already_sent(former: Kept | None, report: TaskReport) -> int:
     """Return how many of the results already sent are also a prefix of the newer report's results."""
     if former is None:
         return 0
-    logged = wire.legacy_results(former.report)[: former.sent]
-    pairs = zip(logged, wire.legacy_results(report), strict=False)
+    sent_results = wire.legacy_results(former.report)[: former.sent]
+    pairs = zip(sent_results, wire.legacy_results(report), strict=False)
     return sum(1 for _ in takewhile(lambda pair: pair[0] == pair[1], pairs))

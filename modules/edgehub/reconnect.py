@@ -112,15 +112,17 @@ def step(state: State, event: Input, now: float, delays: Delays) -> tuple[State,
 
 
 def _after(link: Connected, spread: float | None, now: float, delays: Delays) -> Waiting:
-    held = now - link.since
-    failures = 0 if held >= delays.quiet else link.failures
-    lost_at = now if held >= _NO_LINK else link.lost_at
+    """Return the state after a lost connection. `spread` is the reconnect window that the cloud requested."""
+    connected_seconds = now - link.since
+    failures = 0 if connected_seconds >= delays.quiet else link.failures
+    lost_at = now if connected_seconds >= _NO_LINK else link.lost_at
     if spread is not None:
         return Waiting(now + spread * delays.random(), failures, lost_at)
     return Waiting(now + _delay(failures, lost_at, now, delays), failures + 1, lost_at)
 
 
 def _delay(failures: int, lost_at: float | None, now: float, delays: Delays) -> float:
+    """Return a random delay with exponential backoff. It stays short just after a connection was lost."""
     ceiling = min(delays.cap, delays.first * 2.0 ** min(failures, 30))
     if lost_at is not None and now - lost_at < _SHORT_CUT:
         ceiling = min(ceiling, _WAIT_IN_SHORT_CUT)

@@ -232,6 +232,7 @@ class Session:
             self._delivering -= 1
 
     async def _try_deliver(self, endpoint: Endpoint, body: Downstream | RejectTask) -> bool:
+        """Return False if the inbox stayed full, so that the caller retries. An undeliverable message is dropped."""
         try:
             await endpoint.send(body, timeout=10.0)
         except InboxFullError:
@@ -263,6 +264,7 @@ class Session:
             await self._reject(endpoint, data, reason)
 
     async def _drop(self, counter: str, reason: str, read: wire.FromCloud) -> None:
+        """Count and log a message that cannot be used, and send an error response unless the peer is a CloudCore."""
         self._counters[counter] += 1
         log.warning("dropped a message from the cloud: %s", reason)
         if not self._connection.legacy:

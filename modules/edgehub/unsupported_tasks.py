@@ -45,10 +45,8 @@ class _TaskResponse(Struct, frozen=True, rename="pascal"):
 def answer(message: wire.Other, node: str, message_id: str, now: float) -> bytes | None:
     """Return the failure report for an unsupported task, or None if the message is not a task for this node."""
     parts = message.resource.split("/")
-    is_second_generation = (
-        len(parts) == 6 and parts[0] == "operations.kubeedge.io" and parts[2] in _V2 and parts[5] == node
-    )
-    if is_second_generation and message.operation in _ACTIONS:
+    is_v1alpha2 = len(parts) == 6 and parts[0] == "operations.kubeedge.io" and parts[2] in _V2 and parts[5] == node
+    if is_v1alpha2 and message.operation in _ACTIONS:
         return wire.legacy_status(message.resource, message.operation, REASON, message_id, now)
     if len(parts) == 4 and parts[0] in _V1 and parts[3] == node and message.operation in _V1:
         return _first_generation(message, parts[1], node, message_id, now)
@@ -56,6 +54,7 @@ def answer(message: wire.Other, node: str, message_id: str, now: float) -> bytes
 
 
 def _first_generation(message: wire.Other, task: str, node: str, message_id: str, now: float) -> bytes:
+    """Return the failure report for a task of KubeEdge's v1alpha1 API."""
     try:
         request = msgspec.json.decode(message.frame.content, type=_TaskRequest)
     except (msgspec.MsgspecError, ValueError, RecursionError):

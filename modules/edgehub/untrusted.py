@@ -45,6 +45,7 @@ async def other_server(url: str, proxy_setting: str) -> str:
 
 
 async def _certificate_at(url: str, proxy_setting: str) -> bytes:
+    """Return the unverified DER certificate that the server presents, or empty bytes. No request is sent to it."""
     import httpx  # noqa: PLC0415 - slow to import
 
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)

@@ -201,6 +201,7 @@ class Upgrader:
         return status.observe(host, request.uid, request.attempt, request.version, self._environment.now())
 
     async def _watch_targets(self, endpoint: Endpoint, scope: anyio.CancelScope) -> None:
+        """Observe the targets periodically. Cancelling `_sleep` starts the next observation at once."""
         with scope:
             while True:
                 self._observe_within(IDLE_INTERVAL)
@@ -210,6 +211,7 @@ class Upgrader:
                 await self._describe(endpoint)
 
     def _observe_within(self, seconds: float) -> None:
+        """Bring the next observation of the targets forward, so that it is at most `seconds` away."""
         self._sleep.deadline = min(self._sleep.deadline, anyio.current_time() + seconds)
 
     async def _describe(self, endpoint: Endpoint) -> None:
@@ -228,6 +230,7 @@ class Upgrader:
                     endpoint.publish(description)
 
     def _begin(self, group: anyio.abc.TaskGroup, endpoint: Endpoint, task: Task) -> None:
+        """Start the step if none is running. Otherwise ignore a repeated request, queue a rollback, or report Busy."""
         current = self._task
         if current is None:
             self._prefetcher.stop()
@@ -245,6 +248,7 @@ class Upgrader:
             endpoint.publish(step_done(task, Outcome(False, code=ReasonCode.BUSY, reason=reason)))
 
     async def _steps(self, endpoint: Endpoint, task: Task, scope: anyio.CancelScope) -> None:
+        """Run the step, and then each rollback that has been queued meanwhile."""
         await self._prefetcher.stopped()
         await self._step(endpoint, task, scope)
         while self._next and not endpoint.inbox.closed:
@@ -254,6 +258,7 @@ class Upgrader:
             await self._step(endpoint, self._task, self._scope)
 
     async def _step(self, endpoint: Endpoint, task: Task, scope: anyio.CancelScope) -> None:
+        """Run one step and publish its result. If the agent's shutdown cancels the step, nothing is published."""
         done = None
         try:
             runner = self._running = await self._runner_for(endpoint, task)
@@ -295,8 +300,8 @@ class Upgrader:
 
     def _stop(self, stop: StopStep) -> None:
         current = self._task
-        same = current is not None and (current.uid, current.attempt) == (stop.uid, stop.attempt)
-        if same and self._scope and current and current.step in STOPPABLE:
+        is_same_attempt = current is not None and (current.uid, current.attempt) == (stop.uid, stop.attempt)
+        if is_same_attempt and self._scope and current and current.step in STOPPABLE:
             self._scope.cancel()
 
     async def _decide(self, endpoint: Endpoint, envelope: Envelope, decision: GiveConfirmation) -> None:

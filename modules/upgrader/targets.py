@@ -60,9 +60,10 @@ def as_stored(entries: dict[str, NamedTarget]) -> dict[str, NamedTarget]:
 
 
 def _with_executable(entries: dict[str, NamedTarget], old: str | None, new: str | None) -> dict[str, NamedTarget]:
+    """Return the entries with the `kubernetes` target's executable set to `new`, if it is `old` now."""
     entry = entries.get(presets.KUBERNETES)
-    is_meant = entry is not None and entry.executable == old
-    return entries | {presets.KUBERNETES: replace(entry, executable=new)} if entry and is_meant else entries
+    has_old_executable = entry is not None and entry.executable == old
+    return entries | {presets.KUBERNETES: replace(entry, executable=new)} if entry and has_old_executable else entries
 
 
 def name_of(target: Target) -> str:
@@ -128,6 +129,7 @@ def _from_preset(config: Config, name: str, entry: NamedTarget) -> Config:
 
 
 def _apply_entry(config: Config, entry: NamedTarget) -> Config:
+    """Return the settings with the values that the entry sets explicitly."""
     given = _given_values(entry)
     of_target = {field.name for field in msgspec.structs.fields(Target)}
     return replace(

@@ -18,7 +18,7 @@ class CrashDetector:
     """Examines each end of one service once. It asks the service manager only after the process has changed."""
 
     def __init__(self, host: Host, *, has_changed: bool, judged_run: str) -> None:
-        """Set `has_changed` if a change has reset the service's restart count, so that earlier restarts count too."""
+        """With `has_changed`, restarts before the first observation count too, as the change has reset the count."""
         self.judged_run = judged_run
         """The last run that has ended in a crash, or has followed one. It is saved, so that no crash counts twice."""
         self._was_stopped = False
@@ -57,6 +57,10 @@ class CrashDetector:
         return self._was_stopped or (not self.has_crashed(status) and self._starts_on_demand())
 
     def _select_new(self, ends: Sequence[RunEnd], status: Status, *, is_first: bool) -> Sequence[RunEnd]:
+        """Return the ends that have not been examined yet.
+
+        The first call goes back only as far as the restarts that count, and never past the run that was last judged.
+        """
         new_ends = [end for end in ends if end.at > self._examined_until]
         self._examined_until = max((end.at for end in new_ends), default=self._examined_until)
         if not is_first:
@@ -78,6 +82,7 @@ class CrashDetector:
         return self._counts_earlier_restarts or self._host.age(status) < self._host.config.soak
 
     def _judge_end(self, end: RunEnd, status: Status, *, is_last: bool) -> str | None:
+        """Describe the end of a run if it counts as a crash. A clean exit counts if it repeats or is final."""
         is_current = is_last and not status.pid
         if end.cause is EndCause.FAILED:
             if is_current and status.has_exited:
@@ -120,12 +125,12 @@ def _records_all_runs(ends: Sequence[RunEnd], previous: Status | None, status: S
 
     Records can be missing because the journal is off, full or rotated.
     """
-    over = set()
+    ended_runs = set()
     if previous is not None and previous.pid and (previous.run, previous.pid) != (status.run, status.pid):
-        over.add(previous.run)
+        ended_runs.add(previous.run)
     if not status.pid and status.run:
-        over.add(status.run)
-    return bool(ends) and over <= {end.run for end in ends}
+        ended_runs.add(status.run)
+    return bool(ends) and ended_runs <= {end.run for end in ends}
 
 
 def _is_clean(status: Status) -> bool:

@@ -55,7 +55,7 @@ class _Disturbance(NamedTuple):
 
 
 class _Followed:
-    """One target since one change."""
+    """What the monitor knows about one target since that target's last change."""
 
     def __init__(self, host: Host, record: Record | None, saved: _Failure) -> None:
         self.change = _identify(record)
@@ -103,7 +103,8 @@ class HealthMonitor:
         offset = round(request.sent_at - self._now())
         if name not in self._hosts.targets.names():
             return
-        self._offset = offset if abs(offset - self._offset) > 2 else self._offset  # Less is the network's delay.
+        # A difference of up to two seconds is put down to the network's delay.
+        self._offset = offset if abs(offset - self._offset) > 2 else self._offset
         self._watched_until[name] = max(self._watched_until.get(name, 0.0), self._clock() + request.seconds)
         self._requests[name] = request
         if request.needs_answer:
@@ -132,6 +133,7 @@ class HealthMonitor:
         self._read_records()
         installed = self._hosts.installed()
         is_busy = bool(self._open and current_holder(self._hosts.layout.lock))
+        # An empty name means the default target, whereas None means that no target is changing.
         changing = self._hosts.targets.default if changing == "" else changing
         has_new_attempt = earlier_attempt not in (None, self._last_attempt)
         self._follow_boot(installed)
@@ -151,6 +153,7 @@ class HealthMonitor:
         return health_by_target
 
     def _read_records(self) -> None:
+        """Reload keadm's records if their directory has changed or an attempt is unfinished."""
         signature = changed_at(self._hosts.layout.records)
         if signature != self._signature or self._open or self._last_attempt is None:
             self._signature = signature
@@ -172,6 +175,7 @@ class HealthMonitor:
         self._boots.update([change for change in changes.values() if change], self._clock())
 
     def _observe(self, name: str, host: Host) -> None:
+        """Observe one target, save any failure, and answer the cloud's question once the target's state is clear."""
         record = self._records.get(host.layout.target)
         before = self._followed.get(name)
         if before is None or before.change != _identify(record):
@@ -270,4 +274,5 @@ def _is_change(record: Record) -> bool:
 
 
 def _identify(record: Record | None) -> str:
+    """Return a text that identifies the change which the record describes. It is empty without a record."""
     return f"{record.plan.uid} {record.plan.attempt} {record.phase.value} {record.ended}" if record else ""

@@ -78,7 +78,10 @@ class Describer:
         )
 
     def _is_reboot_pending(self) -> bool | None:
-        """Return None if that is unknown. Asking takes seconds, so an answer lasts until the packages have changed."""
+        """Return whether the host needs a reboot, or None if that is unknown.
+
+        Finding out takes seconds, so the answer is cached until the reboot flags or the package database change.
+        """
         layout = self._hosts.layout
         signature = [changed_at(layout.below(path)) for path in _REBOOT_CAUSES]
         if signature != self._reboot_signature or time.monotonic() >= self._reboot_retry_at:
@@ -131,6 +134,7 @@ def _signature(host: Host, pid: int) -> object:
 
 
 def changed_at(path: Path) -> tuple[int, int] | None:
+    """Return the file's inode and change time, for detecting changes, or None if it cannot be examined."""
     with contextlib.suppress(OSError):
         file_status = path.stat()
         return file_status.st_ino, file_status.st_ctime_ns

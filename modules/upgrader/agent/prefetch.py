@@ -56,7 +56,10 @@ class Prefetcher:
         """Held by a prefetch for as long as it may write files, which can be a moment after it was stopped."""
 
     def handle(self, task: PrefetchTask, busy: str) -> None:
-        """Start, confirm or stop a prefetch. `busy` names the job whose attempt is running, if any."""
+        """Start a prefetch, report that it still runs, or stop it if the task has no spec.
+
+        `busy` names the job whose attempt is running, if any.
+        """
         if task.spec is None:
             if task.uid == self._uid:
                 self.stop()

@@ -111,6 +111,7 @@ def _last(host: Host) -> LastAttempt | None:
 
 
 def _result(record: Record) -> str:
+    """Return the name of a finished attempt's outcome, such as `upgrade_failed_rollback_success`."""
     assert record.result
     if record.result.step == "Upgrade":
         return "rollback_success" if record.plan.operation.is_rollback_job else "upgrade_success"

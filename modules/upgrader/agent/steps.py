@@ -62,10 +62,10 @@ class StepRunner:
             if not outcome.code:
                 await anyio.to_thread.run_sync(self._check_probes)
             hooks = (hook for hooks in self._host.config.target.hooks.by_name().values() for hook in hooks)
-            silence = outcome.wait_seconds + sum(hook.timeout for hook in hooks)
+            extra_seconds = outcome.wait_seconds + sum(hook.timeout for hook in hooks)
             if kind.may_reboot(self._host):
-                silence += await anyio.to_thread.run_sync(self._check_reboot)
-            return replace(outcome, wait_seconds=silence)
+                extra_seconds += await anyio.to_thread.run_sync(self._check_reboot)
+            return replace(outcome, wait_seconds=extra_seconds)
         return outcome
 
     def _check_settings(self) -> None:
@@ -85,7 +85,7 @@ class StepRunner:
                 raise RejectedError(f"{drop_in.name} is invalid, and may hold a safeguard; {advice}")
 
     def _check_probes(self) -> None:
-        """Raise RejectedError if a probe could not verify the change. A rollback or a begun attempt goes on."""
+        """Raise RejectedError if a command probe cannot be run. Rollbacks and attempts under way are not checked."""
         host = self._host
         task = self._task
         if task.spec.from_backup or load_request(host.layout, task.uid, task.attempt):
@@ -100,7 +100,9 @@ class StepRunner:
         host = self._host
         task = self._task
         reboots.check_possible(host.config)
-        is_upgrade = task.spec.work is None  # keadm then starts the target itself, and cannot defer in mid-attempt.
+        # In an upgrade, keadm starts the target itself after the reboot. It also waits for inhibitors, because it
+        # cannot defer an attempt that has begun.
+        is_upgrade = task.spec.work is None
         if not (task.spec.from_backup or load_request(host.layout, task.uid, task.attempt)):
             hosts = self._installed().values()
             reboots.check_return(
@@ -111,6 +113,7 @@ class StepRunner:
         return host.config.reboot_timeout + (reboots.max_wait(host.config) if is_upgrade else 0.0)
 
     async def _wait(self, task: Task, subject: str) -> Outcome:
+        """Wait for the host administrator's decision, if the job requires one. `subject` is what is to be confirmed."""
         host = self._host
         layout = self._host.layout
         # A request to keadm shows that this attempt was confirmed before the agent lost its journal.

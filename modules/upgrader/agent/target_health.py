@@ -88,7 +88,10 @@ class TargetHealth:
         return self._failure
 
     def _excuse(self, health: Health | None, now: float) -> Health | None:
-        """Drop a fault that a shutdown, a boot or another change explains, and judge the end of a grace period."""
+        """Return the health to report, given that a shutdown, a boot or another change may explain a fault.
+
+        During a grace period, a broken service counts as unknown. If it is still broken afterwards, it has failed.
+        """
         is_broken = health is not None and health.is_broken
         is_new_fault = self._failure is not None or (is_broken and not self.health.is_broken)
         if is_new_fault and self._host.services.is_shutting_down():
@@ -114,17 +117,21 @@ class TargetHealth:
         return health
 
     def _settle(self, observed: Health, now: float) -> None:
-        """Take a worse state at once, and a better one when it has lasted. That time doubles with each relapse."""
-        worse = _SEVERITY.index(observed.state) - _SEVERITY.index(self.health.state)
-        if worse > 0:
+        """Update `health`: a worse state applies at once, and a better one only after it has lasted for a while.
+
+        That waiting time doubles with each relapse, so that a flapping service stays unhealthy.
+        """
+        severity_increase = _SEVERITY.index(observed.state) - _SEVERITY.index(self.health.state)
+        if severity_increase > 0:
             is_relapse = now - self._worsened_at < _CALM
             self._hold = min(_MAX_HOLD, max(_MIN_HOLD, 2 * self._hold) if is_relapse else self._host.config.soak)
             self.health = observed
             self._worsened_at = now
             self._better_since = math.inf
+        # The state has never worsened, so there is no reason to wait.
         elif self._worsened_at == -math.inf:
             self.health = observed
-        elif worse == 0 or observed.state == UNKNOWN_HEALTH:
+        elif severity_increase == 0 or observed.state == UNKNOWN_HEALTH:
             self._better_since = math.inf
         else:
             self._better_since = min(self._better_since, now)
@@ -133,6 +140,7 @@ class TargetHealth:
                 self._better_since = math.inf
 
     def _look(self, now: float, *, is_watched: bool, is_verified: bool) -> Health | None:
+        """Return the service's health at this moment, or None if it is too early to tell."""
         host = self._host
         status = self._read_status()
         if not status.pid:
@@ -209,7 +217,10 @@ class TargetHealth:
                 self._required.add(probe.name)
 
     def _judge_probes(self, status: Status) -> Health | None:
-        """Return the worst result. An unknown one outranks `Degraded`, with which a change goes on."""
+        """Return the worst result of the probes, or None if a failing probe has not reached its threshold yet.
+
+        An unknown result outranks `Degraded`, because `Degraded` lets a change go on.
+        """
         results = [self._judge(probe, error, status) for probe, error in self._errors.items()]
         by_state = {health.state: health for health in reversed(results) if health}
         if worst := by_state.get(UNHEALTHY):
@@ -221,6 +232,7 @@ class TargetHealth:
         return by_state.get(UNKNOWN_HEALTH) or by_state.get(DEGRADED) or Health(state=HEALTHY)
 
     def _judge(self, probe: ProbeSpec, error: UnavailableError, status: Status) -> Health | None:
+        """Return the health that one failing probe implies, or None if it has not failed often enough to tell."""
         probing = self._host.config.probing
         if probe.name not in self._required:
             return _health(DEGRADED, f"fails probe {probe.name}: {error.reason}")
@@ -232,6 +244,7 @@ class TargetHealth:
         return _health(UNHEALTHY, f"fails probe {probe.name}: {error.reason}") if is_certain else None
 
     def _fail(self, state: str, reason: str) -> Health:
+        """Return this health, and note its reason as the new failure that `observe` returns."""
         health = _health(state, reason)
         self._failure = health.reason
         return health

@@ -83,7 +83,7 @@ def _of_own_target(
 
 
 def _of_target(path: str, written: Target | NamedTarget, host: Host) -> Unused:
-    """Yield the target's settings that depend on another one, which it lacks."""
+    """Yield the target's settings that have no effect because a setting that they need is missing."""
     target = host.config.target
     kind = presets.preset_of(host.config.target)
     preset = presets.PRESETS.get(target.preset)
@@ -134,6 +134,7 @@ def _of_signatures(images: Images, hosts: Mapping[str, Host]) -> Unused:
 
 
 def _may_overlap(images: Images, pattern: str, allowed: str) -> bool:
+    """Return whether a signature pattern and an entry of `allow` may match the same repository."""
     if "*" in pattern and "*" in allowed:
         starts = sorted((expression.partition("*")[0] for expression in (pattern, allowed)), key=len)
         if starts[1].startswith(starts[0]) and (

@@ -172,6 +172,7 @@ class Executor(Attempt):
         self.workflow.before_start()  # systemd starts the service next, as part of the boot.
 
     def _resume(self, undo: bool) -> None:
+        """Count this start of keadm, let the workflow choose the phase to begin with, and persist the record."""
         self.record = replace(self.record, starts=self.record.starts + 1)
         self.workflow.resume(undo=undo)
         record = assign_number(self.host.layout, self.record)
@@ -209,13 +210,13 @@ class Executor(Attempt):
         """Record the result."""
         result = self.workflow.conclude()
         self.record = replace(self.record, result=result, log=(), hook_log=(), ended=self._now())
-        for left in reversed(range(_SAVE_TRIES)):
+        for tries_left in reversed(range(_SAVE_TRIES)):
             try:
                 self.save()
                 break
             except OSError as error:
                 keadm_log.warning("the result cannot be written: %s", error)
-                if left:
+                if tries_left:
                     time.sleep(_SAVE_RETRY_DELAY)
                 else:
                     self.workflow.handle_unwritable(error)

@@ -60,7 +60,7 @@ class HookRunner(Part):
                 self.files.sync_all()
 
     def interrupt(self) -> None:
-        """Kill a hook that has outlived the keadm that started it."""
+        """Kill a hook that an earlier, interrupted run of keadm has left running."""
         if point := self.record.hook:
             with contextlib.suppress(OSError):
                 RootShell(self.host, "hook").interrupt()
@@ -72,7 +72,7 @@ class HookRunner(Part):
         argv = command_of(host, hook, plan.backup if point == AFTER_ROLLBACK else plan.to_version, plan.image)
         shell = RootShell(host, "hook")
         good_codes = (0, _NOT_NOW) if point == BEFORE_STOP else (0,)
-        # A unit tells this hook's processes from those that earlier hooks have left running, which the marker does not.
+        # The marker is only a fallback: unlike a unit, it also matches what earlier hooks have left running.
         variables = (
             login_environment(host.layout) | environment | ({} if shell.has_units else mark(self._marker(point)))
         )

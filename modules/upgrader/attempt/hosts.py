@@ -83,12 +83,12 @@ def host_of(host: Host, record: Record) -> Host:
 
 
 def launch_keadm(host: Host, record: Record) -> None:
-    """Queue keadm's unit to start after recovery, first writing a request if the attempt was manual and has none."""
+    """Queue the start of keadm's unit, so that it resumes the attempt. A manual attempt first gets a request file."""
     plan = record.plan
-    own = host_of(host, record)
+    attempt_host = host_of(host, record)
     try:
         if load_request(host.layout, plan.uid, plan.attempt) is None:
-            write_request(host.files, own.layout, request_of(plan, own.config))
-        own.services.launch(own.tool_unit(plan.uid, plan.attempt))
+            write_request(host.files, attempt_host.layout, request_of(plan, attempt_host.config))
+        attempt_host.services.launch(attempt_host.tool_unit(plan.uid, plan.attempt))
     except (BeehiveError, OSError) as error:
         print(f"keadm cannot be restarted: {error}", file=sys.stderr)  # noqa: T201 - for the journal

@@ -92,9 +92,10 @@ class Step(Struct, frozen=True):
         return bool(inspection.busy_with(holder, self.task.uid, self.task.attempt, self.now()))
 
     async def require_free(self) -> None:
-        """Raise Busy if another attempt holds the host, after waiting for a keadm with a result to exit.
+        """Raise Busy if another attempt holds the host lock.
 
-        Its attempt may already have been reported, so its lock must not make the next attempt fail as busy.
+        A keadm that has recorded its result is first given time to exit. The cloud may already know that result, so the
+        next attempt must not fail as busy.
         """
         with anyio.move_on_after(_KEADM_EXIT_TIMEOUT):
             # Poll, because the lock is held by another process.
@@ -105,7 +106,7 @@ class Step(Struct, frozen=True):
             raise Busy(holder, self.now())
 
     def require_decided(self) -> None:
-        """Raise Busy if another attempt has no result, since it may still roll back, and make sure that it resumes."""
+        """Raise Busy if an attempt on this host has no result yet, and start keadm to finish that attempt."""
         for record in open_records(self.host.layout).values():
             launch_keadm(self.host, record)
             plan = record.plan
@@ -167,7 +168,7 @@ def step_done(task: Task, outcome: Outcome) -> StepDone:
 
 
 def _mark_temporary(text: str, task: Task) -> str:
-    """Tell the cloud that a check of a rollout's upgrade may pass later. Other jobs are retried by their users."""
+    """Prefix the reason of a rollout's failed check, so that the cloud retries it. Users retry other jobs."""
     is_retried = task.step == CHECK and task.spec.origin is not None and not task.spec.from_backup
     return TEMPORARY + text if is_retried else text
 

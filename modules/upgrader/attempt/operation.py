@@ -33,7 +33,8 @@ class Operation(enum.Enum):
 
     @property
     def is_rollback_job(self) -> bool:
-        """Whether this is the Upgrade step of a job that asks for a rollback, or its revert."""
+        """Whether this is `ROLLBACK_JOB` or `REVERT_JOB`, the two operations of a job that asks for a rollback."""
+        # `reverted` turns ROLLBACK_JOB into REVERT_JOB, and leaves REVERT_JOB as it is.
         return self.reverted is Operation.REVERT_JOB
 
     @property

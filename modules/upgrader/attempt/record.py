@@ -232,19 +232,20 @@ def delete_record(files: Files, layout: Layout, key: str) -> None:
 def prune_records(files: Files, layout: Layout, keep: int) -> None:
     """Delete the records, copies and requests of all but the target's last `keep` finished attempts of each kind."""
     records = host_records(layout)
-    forgotten: list[str] = []
-    own = {key: record for key, record in records.items() if record.target == layout.target}
-    for work in sorted({record.plan.work for record in own.values()}):
-        ended = [key for key, record in own.items() if record.plan.work == work and record.result]
-        forgotten += ended[: max(0, len(ended) - keep)]
-    needed = {_unit(record) for key, record in records.items() if key not in forgotten}
-    for key in forgotten:
+    expired_keys: list[str] = []
+    target_records = {key: record for key, record in records.items() if record.target == layout.target}
+    for work in sorted({record.plan.work for record in target_records.values()}):
+        ended = [key for key, record in target_records.items() if record.plan.work == work and record.result]
+        expired_keys += ended[: max(0, len(ended) - keep)]
+    needed_units = {_unit(record) for key, record in records.items() if key not in expired_keys}
+    for key in expired_keys:
         delete_record(files, layout, key)
-        if (unit := _unit(records[key])) not in needed:
+        if (unit := _unit(records[key])) not in needed_units:
             files.remove(layout.request(unit))
 
 
 def _unit(record: Record) -> str:
+    """Return the key of keadm's unit for the attempt, which also names its request file."""
     return unit_key(record.plan.uid, record.plan.attempt)
 
 

@@ -23,12 +23,13 @@ class RelatedUnits(Part):
         return [service for service in self._services()[1:] if systemd.unit_name(service) in self.record.dependents]
 
     def _services(self) -> list[Service]:
+        """Return the target's service first, followed by the services of `alsoRestart`."""
         names = self.layout.also_restart if self.plan.changes_program and self.host.has_systemd else ()
         return [self.host.service, *(Service(name, records=self.layout.records) for name in names)]
 
     @property
     def _may_block(self) -> bool:
-        """A provider may start the service itself, and wait for it."""
+        """Whether keadm may block starts of the service. A provider may have to start it, and would wait in vain."""
         return self.host.has_systemd and self.layout.is_own and self.plan.tool == KEADM
 
     def note(self) -> None:
@@ -101,6 +102,7 @@ class RelatedUnits(Part):
             self._launch(set())
 
     def _launch(self, without: set[str]) -> None:
+        """Queue the start of the recorded dependent units, except those in `without`."""
         if names := tuple(name for name in self.record.dependents if name not in without):
             try:
                 self.host.services.launch_units(names)

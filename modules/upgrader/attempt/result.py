@@ -45,7 +45,7 @@ def describe_ignored_probes(record: Record) -> str:
 
 
 def _explain_fallback(record: Record, fallback: Fallback) -> str:
-    """Explain why the host runs an older backup. That it does is never truncated."""
+    """Explain why the host runs an older backup. The causes may be shortened, but the outcome never is."""
     outcome = f"; restored the last healthy backup, {record.plan.backup}, with its data"
     causes = [sanitised(cause) for cause in (record.reason, f"rollback: {fallback.error}") if cause]
     length_per_cause = (MAX_REASON - len(outcome)) // len(causes) - 2
@@ -55,12 +55,12 @@ def _explain_fallback(record: Record, fallback: Fallback) -> str:
 def _explain_failure(record: Record, installed: str, running: str, repair: str) -> str:
     """Explain why the upgrade and the rollback failed. Each cause is shortened separately, so both remain visible."""
     advice = _advice(installed, running, repair or rollback_command(record.plan.backup, record.target))
-    first = sanitised(record.reason)
-    undo = sanitised(record.rollback_error or "unknown")
-    label = "; rollback failed: " if first else "rollback failed: "
+    upgrade_error = sanitised(record.reason)
+    rollback_error = sanitised(record.rollback_error or "unknown")
+    label = "; rollback failed: " if upgrade_error else "rollback failed: "
     budget = MAX_REASON - len(label) - len(advice)
-    first = shortened(first, max(budget // 3, budget - len(undo)))
-    return f"{first}{label}{shortened(undo, budget - len(first))}{advice}"
+    upgrade_error = shortened(upgrade_error, max(budget // 3, budget - len(rollback_error)))
+    return f"{upgrade_error}{label}{shortened(rollback_error, budget - len(upgrade_error))}{advice}"
 
 
 def rollback_command(backup: str, target: str = "") -> str:

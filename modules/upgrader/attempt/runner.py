@@ -44,7 +44,7 @@ Ask: TypeAlias = Callable[["KeadmRunner"], AttemptResult | None]
 
 
 def needs_revert(request: Request | None, record: Record | None) -> bool:
-    """Return whether a rollback is yet to be requested: it has not been, and the attempt has not failed by itself."""
+    """Return whether a revert still has to be requested, because none has been and the attempt has not failed."""
     return not (request and request.revert) and not (record and record.result and record.result.step != "Upgrade")
 
 
@@ -126,16 +126,17 @@ class KeadmRunner:
             record and record.down
         ):
             return outcome
-        down = f"{self.host.service.name} was down for {record.down:.1f} s"
+        downtime = f"{self.host.service.name} was down for {record.down:.1f} s"
         if record.reboot_from or record.rollback_reboot_from:
-            down = "the host was rebooted" + " twice" * bool(record.reboot_from and record.rollback_reboot_from)
+            downtime = "the host was rebooted" + " twice" * bool(record.reboot_from and record.rollback_reboot_from)
         notes = "; ".join(filter(None, (describe_ignored_probes(record), *self._notes(self.step, record, outcome))))
-        ending = "; ".join((*_fitting(remarks_on_processes(record), MAX_REASON // 2), down))
-        # The log has the rest of a long cause, but nothing else has the notes. A fallback's reason ends in its outcome.
+        ending = "; ".join((*_fitting(remarks_on_processes(record), MAX_REASON // 2), downtime))
+        # Shorten the cause rather than the notes, since the log repeats only the cause. The reason of a fallback keeps
+        # its full length, because it ends with the backup that was restored.
         budget = MAX_REASON if record.fallback else max(MAX_REASON // 4, MAX_REASON - len(f"; {notes}; {ending}"))
-        why = "; ".join(filter(None, (shortened(outcome.reason, budget) if notes else outcome.reason, notes)))
-        why = shortened(sanitised(why), MAX_REASON - len(ending) - 2)
-        return replace(outcome, reason=f"{why}; {ending}" if why else ending)
+        reason = "; ".join(filter(None, (shortened(outcome.reason, budget) if notes else outcome.reason, notes)))
+        reason = shortened(sanitised(reason), MAX_REASON - len(ending) - 2)
+        return replace(outcome, reason=f"{reason}; {ending}" if reason else ending)
 
     async def _wait_for_lock(self) -> None:
         """Wait for another holder of the host lock to finish, because the host's state is transient until then."""
@@ -228,12 +229,12 @@ class KeadmRunner:
         record = self.record()
         log = self.host.log_tail(self._unit, 20)
         installed = self.host.installed_or_none()
-        how = (
+        exit_description = (
             f"could not be started: {self._start_error}"
             if self._start_error
             else f"{describe_exit(status)}, {_MAX_STARTS} times"
         )
-        reason = with_last_log_line(f"keadm {how}", log)
+        reason = with_last_log_line(f"keadm {exit_description}", log)
         if self._is_untouched(self, installed):
             return AttemptResult(
                 "RollBack", True, ReasonCode.ROLLED_BACK, reason, installed, installed, log_excerpt(log)
@@ -245,9 +246,9 @@ class KeadmRunner:
         else:
             repair = rollback_command("", self.host.layout.target)
         explained = with_repair_advice(reason, installed, self.host.running_or_none(), repair)
-        origin = record.plan.from_version if record else ""
+        from_version = record.plan.from_version if record else ""
         return AttemptResult(
-            "RollBack", False, ReasonCode.ROLLBACK_FAILED, explained, origin, installed, log_excerpt(log)
+            "RollBack", False, ReasonCode.ROLLBACK_FAILED, explained, from_version, installed, log_excerpt(log)
         )
 
     def _result(self) -> AttemptResult | None:

@@ -97,7 +97,7 @@ class ServiceWorkflow(Part):
         }
 
     def _perform(self, usual_work: Callable[[], None]) -> None:
-        """Do the work of the current phase, unless the state machine makes an exception."""
+        """Do the usual work of the current phase, unless the state machine prescribes something else."""
         observed = self._observe()
         match work_in_phase(self.record, observed):
             case Work.USUAL:
@@ -164,14 +164,14 @@ class ServiceWorkflow(Part):
             self.attempt.is_restored = True
 
     def _defer(self, why: str) -> NoReturn:
-        """Leave no record, so that the attempt can begin again."""
+        """Delete the record, so that the attempt can begin again later, and raise DeferredError."""
         with contextlib.suppress(OSError):
             self._run_steps(Point.BEFORE_END)
         delete_record(self.files, self.layout, self.attempt.key)
         raise DeferredError(why)
 
     def _after_rollback(self) -> HookError | None:
-        """Run the hooks unless neither a hook nor keadm has touched the service, and return their failure."""
+        """Run the `afterRollback` hooks if a hook or keadm has touched the service. Return their failure, if any."""
         try:
             if self.record.prepared_by_hooks or self.record.stopped_at:
                 self.hooks.run(AFTER_ROLLBACK)
@@ -209,6 +209,7 @@ class ServiceWorkflow(Part):
         return (*self._service_log(result), *hooks, *remarks)[-MAX_LOG_LINES:]
 
     def _service_log(self, result: AttemptResult) -> tuple[str, ...]:
+        """Return the failed version's log, followed by the current log if the rollback has failed too."""
         if result.ok:
             return self.record.log
         half = MAX_LOG_LINES // 2
@@ -225,17 +226,22 @@ class ServiceWorkflow(Part):
     def _prepare(self) -> None:
         """Do everything that is slow or may fail while the service still runs."""
         plan = self.plan
-        requested = plan.is_rollback
+        is_requested_rollback = plan.is_rollback
         was_running = self.host.current_or_none().running
         self.change.prepare()
         order_recovery(self.host)
-        probes, ignored = baseline(self.host, wait=not requested, by_job=bool(plan.job) and not requested)
+        probes, ignored = baseline(
+            self.host, wait=not is_requested_rollback, by_job=bool(plan.job) and not is_requested_rollback
+        )
         was_running = was_running or self.host.current_or_none().running  # It may have been starting.
-        local = [probe for probe in self.host.probes(self.host.services.status(self.host.service)) if probe.is_local]
-        self.record = replace(self.record, was_healthy=was_running and set(local) <= set(probes))
+        local_probes = [
+            probe for probe in self.host.probes(self.host.services.status(self.host.service)) if probe.is_local
+        ]
+        self.record = replace(self.record, was_healthy=was_running and set(local_probes) <= set(probes))
         if plan.changes_program and self.host.config.target.reboot != "Never":
             reboots.check_possible(self.host.config)
-        if requested and (not self.record.was_healthy or (plan.job and not plan.operation.is_rollback_job)):
+        # Hooks cannot veto a rollback that repairs an unhealthy service or undoes a job's upgrade.
+        if is_requested_rollback and (not self.record.was_healthy or (plan.job and not plan.operation.is_rollback_job)):
             self._before_repair()
         else:
             self._check_uninhibited()
@@ -253,17 +259,21 @@ class ServiceWorkflow(Part):
             raise reboots.BlockedError(inhibitor)
 
     def _stop(self) -> None:
+        """Stop the service, unless the change can be applied while it runs, and record when the downtime began."""
         self._related.note()
         if not self.record.stopped_at:
             self.record = replace(self.record, stopped_at=uptime(), stopped_boot=boot_id())
-        before = self.record.last_run
+        previous_run = self.record.last_run
         if self.record.phase is Phase.STOP and self.change.applies_while_running:
             self.record = replace(self.record, last_run=self.host.services.status(self.host.service).run)
         else:
             self._stop_service()
         if self.record.phase is Phase.STOP:
             self._stopping.begin_release()
-        if self.record.last_run not in ("", before):  # The service was started since, possibly as the new version.
+        if self.record.last_run not in (
+            "",
+            previous_run,
+        ):  # The service was started since, possibly as the new version.
             self.record = replace(self.record, data_untouched=False)
 
     def _stop_service(self) -> None:
@@ -272,6 +282,7 @@ class ServiceWorkflow(Part):
         self.record = replace(self.record, last_run=status.run)
 
     def _swap(self) -> None:
+        """Apply the change, and run the `afterInstall` hooks while the service is stopped."""
         if not self._is_applied:
             self._apply()
         if self.hooks.has(AFTER_INSTALL):
@@ -296,6 +307,7 @@ class ServiceWorkflow(Part):
             self._run_steps(Point.BEFORE_START)
 
     def _start(self) -> None:
+        """Reboot if that is needed, and start the service. A process of the replaced version is stopped first."""
         self.before_start()
         try:
             self._reboot_if_needed()
@@ -322,8 +334,8 @@ class ServiceWorkflow(Part):
         record = self.record
         boot = self.host.boot()
         forward = record.phase is Phase.START
-        if asked_in := record.reboot_from if forward else record.rollback_reboot_from:
-            reboots.check_rebooted(self.host, asked_in)
+        if requesting_boot := record.reboot_from if forward else record.rollback_reboot_from:
+            reboots.check_rebooted(self.host, requesting_boot)
             return
         installs = record.plan.changes_program and (forward or record.plan.is_rollback)
         has_booted_new = not forward and record.reboot_from not in ("", boot)
@@ -331,6 +343,7 @@ class ServiceWorkflow(Part):
             reboots.reboot(self.host, reboots.max_wait(self.host.config), self._record_reboot)
 
     def _record_reboot(self) -> None:
+        """Persist the ID of the current boot just before the reboot, so that keadm can tell later that it happened."""
         record = self.record
         boot = self.host.boot()
         forward = record.phase is Phase.START
@@ -350,6 +363,7 @@ class ServiceWorkflow(Part):
 
     def _note_downtime(self) -> None:
         if self.record.stopped_at:
+            # After a reboot, the downtime counts from the boot.
             since = self.record.stopped_at if self.record.stopped_boot == boot_id() else 0.0
             self.record = replace(self.record, down=max(0.0, uptime() - since))
 

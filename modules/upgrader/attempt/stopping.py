@@ -71,7 +71,7 @@ class Stopping(Part):
         )
 
     def note_healthy_run(self) -> None:
-        """Record which run is the healthy one. A rollback may come to stop it, if the change needed no stop."""
+        """Record the service's current run if it is healthy, so that a rollback also gives it time to stop."""
         run = self.host.status().run if self.record.was_healthy else ""
         self.record = self.record.with_section(StopSection, healthy_run=run)
 
@@ -106,11 +106,13 @@ class Stopping(Part):
         with contextlib.suppress(OSError):
             members = self._members()
             older = [process for process in members if _is_older(process, members, began)]
-            if older and self.host.status().pid not in {process.pid for process in older}:  # Or it never stopped.
+            # If the main process is among the older ones, the service never stopped and nothing is left over.
+            if older and self.host.status().pid not in {process.pid for process in older}:
                 named = self.record.section(StopSection).process_remarks.get(FILES_IN_USE, ())
                 self._remark_on(LEFT_RUNNING, [process for process in older if process.describe() not in named])
 
     def _stops_healthy_version(self) -> bool:
+        """Return whether the next stop ends the version that was healthy, which may take time to save its data."""
         record = self.record
         if not record.was_healthy:
             return False
@@ -172,6 +174,10 @@ class Stopping(Part):
         return max((start for start in starts if start is not None), default=0.0)
 
     def _release_began(self, record: Record) -> float | None:
+        """Return when the attempt put its release in place, in seconds since this boot.
+
+        The result is 0 if that was in an earlier boot, and None if no release was put in place.
+        """
         section = record.section(StopSection)
         if not section.release_boot:
             return None
@@ -181,6 +187,7 @@ class Stopping(Part):
         self._remark(prefix, [process.describe() for process in processes])
 
     def _remark(self, prefix: str, names: Sequence[str]) -> None:
+        """Log the names, and add them to the record's remark that begins with `prefix`."""
         if not names:
             return
         keadm_log.warning("%s%s", prefix, ", ".join(names))

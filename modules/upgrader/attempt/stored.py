@@ -122,10 +122,11 @@ def _read_flags(plan: dict[str, Any]) -> None:
 def _work_of(plan: dict[str, Any]) -> str:
     """Return the work that a stored plan stands for. An update without its fields or its file counts as damaged."""
     if (config := plan.get("config")) is not None:
+        # The result is not needed. The conversion raises an error if either value has the wrong type.
         msgspec.convert((config["fields"], config["location"]["path"]), tuple[dict[str, str], str])
     return "Reboot" if msgspec.convert(plan.get("reboot", False), bool) else "ConfigUpdate" if config else ""
 
 
 def _plans_in(stored: dict[str, Any]) -> list[dict[str, Any]]:
-    """Return a record's plans. A request has the same fields at its top level."""
+    """Return a record's plan, followed by the original plan if it has a fallback. A request is its own plan."""
     return [stored.get("order", stored), *([stored["fallback"]["first"]] if stored.get("fallback") else [])]

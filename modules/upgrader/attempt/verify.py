@@ -23,9 +23,10 @@ def baseline(host: Host, *, wait: bool, by_job: bool = False) -> tuple[tuple[Pro
     """Probe the service before it is stopped. Return the probes that pass, and the names of those that fail.
 
     With `wait`, a service that has only just started, as after a power cut, gets as long as a new version would.
-    Otherwise its probes would be ignored, and a broken version accepted. A job does not replace an agent that has lost
-    its connection, because nothing could then show that the new one can connect; that raises RejectedError. So does
-    a probe that cannot be run, with `wait`, unless the service is down and needs the repair.
+    Otherwise its probes would be ignored, and a broken version accepted.
+
+    Raises RejectedError in two cases. With `by_job`, the agent has lost its connection, so nothing could show that the
+    new agent can connect. With `wait`, a probe cannot be run although the service is running.
     """
     probing = host.config.probing
     deadline = time.monotonic() + (probing.timeout if wait else 0)
@@ -48,7 +49,7 @@ def baseline(host: Host, *, wait: bool, by_job: bool = False) -> tuple[tuple[Pro
 def _find_failing(
     host: Host, status: Status, probes: Sequence[ProbeSpec], deadline: float
 ) -> dict[ProbeSpec, UnavailableError]:
-    """Repeat the probes that fail until waiting is of no more use, and return their errors."""
+    """Retry the failing probes until the deadline or a restart of the service, and return the remaining errors."""
     probing = host.config.probing
     run = host.prober(status)
     failed = dict.fromkeys(probes, UnavailableError("not run"))
@@ -79,11 +80,15 @@ def verify(
     """
     watched = (host, *map(host.with_service, sharing))
     for restarts in itertools.count(1):
-        runs = [own.status().run for own in watched]
+        runs = [watched_host.status().run for watched_host in watched]
         try:
             _verify_run(host, version, probes, on_active, sharing)
         except RejectedError as error:
-            restarted = [own for own, run in zip(watched, runs, strict=True) if _was_restarted_on_request(own, run)]
+            restarted = [
+                watched_host
+                for watched_host, run in zip(watched, runs, strict=True)
+                if _was_restarted_on_request(watched_host, run)
+            ]
             if not restarted:
                 raise
             name = restarted[0].service.name
@@ -95,7 +100,7 @@ def verify(
 
 
 def _was_restarted_on_request(host: Host, run: str) -> bool:
-    """Return whether the service runs again, and this run and all later ones have ended only because of a request.
+    """Return whether the service runs again, and `run` and every later run were ended on request.
 
     A new run alone does not show that: a socket, a timer or a watchdog also starts a service that has crashed.
     """
@@ -117,9 +122,10 @@ def _verify_run(
     on_active: Callable[[], None],
     sharing: Sequence[Service],
 ) -> None:
+    """Verify one run of the service and of the services in `sharing`. Any restart raises RejectedError."""
     first = _until_active(host, version)
-    others = [(host.with_service(service), f"{version} in {service.name}") for service in sharing]
-    firsts = [_until_active(sibling, subject, runs_target=False) for sibling, subject in others]
+    siblings = [(host.with_service(service), f"{version} in {service.name}") for service in sharing]
+    sibling_statuses = [_until_active(sibling, subject, runs_target=False) for sibling, subject in siblings]
     on_active()
     health = _Health(host, version, probes(first) if callable(probes) else probes, first)
     health.wait_until_passing()
@@ -131,7 +137,7 @@ def _verify_run(
     if not same(running, version):
         raise RejectedError(f"{host.service.name} runs {running}, not {version}")
     health.soak()
-    for (sibling, subject), status in zip(others, firsts, strict=True):
+    for (sibling, subject), status in zip(siblings, sibling_statuses, strict=True):
         _check(sibling, subject, status)
         if sibling.replaced_executable(status):
             raise RejectedError(f"{sibling.service.name} still runs the program that was replaced")
@@ -173,6 +179,7 @@ class _Health:
         end = time.monotonic() + self._host.soak()
         while (left := end - time.monotonic()) > 0:
             self._poll(left)
+        # Make the passing probes due at once. A failing one keeps its interval.
         self._due = {probe: due if self._failures[probe] else 0.0 for probe, due in self._due.items()}
         self._probe()
         while any(self._failures.values()):
@@ -184,6 +191,7 @@ class _Health:
         self._probe()
 
     def _probe(self) -> None:
+        """Run the probes that are due. A probe's failures count only after it has passed once."""
         for probe in [probe for probe, due in self._due.items() if due <= time.monotonic()]:
             error = _failure(self._run, probe)
             if error and probe in self._pending:
@@ -206,6 +214,7 @@ def _failure(run: Callable[[ProbeSpec], None], probe: ProbeSpec) -> UnavailableE
 
 
 def _until_active(host: Host, version: str, *, runs_target: bool = True) -> Status:
+    """Wait until the service's process runs, and return its status. Raises RejectedError if it exits or is late."""
     deadline = time.monotonic() + host.config.start_timeout
     while True:
         status = host.services.status(host.service)
@@ -228,6 +237,7 @@ def _until_active(host: Host, version: str, *, runs_target: bool = True) -> Stat
 
 
 def _check(host: Host, version: str, first: Status) -> None:
+    """Raise RejectedError if the service has stopped or restarted since it had the status `first`."""
     status = host.services.status(host.service)
     if not status.active or status.stopping or status.pid != first.pid or status.restarts != first.restarts:
         raise _exit_error(host, version, status)

@@ -106,7 +106,7 @@ def _of_rancher(target: Target, preset: presets.Preset, layout: Layout, unit: Un
 
 
 def _data_dir(target: Target, layout: Layout, unit: Unit, options: Options) -> str:
-    """Return the data directory that K3s or RKE2 was given. Flags outrank the environment, and that the files."""
+    """Return the data directory of K3s or RKE2. Flags outrank the environment, which outranks the files."""
     candidates = [options.get("data-dir")]
     for pattern in target.files:
         with contextlib.suppress(OSError):
@@ -205,6 +205,7 @@ def _defaults(config: Config, argv: Sequence[str]) -> tuple[ProbeSpec, ...]:
 
 
 def _is(target: Target, program: str) -> bool:
+    """Return whether the target's preset, service or executable has the program's name."""
     return program in (target.preset, target.service, PurePosixPath(target.executable).name)
 
 
@@ -220,6 +221,7 @@ def listener_url(scheme: str, address: str, port: int) -> str:
 
 
 def _setting(document: object, path: str, default: Any) -> Any:
+    """Return the value at a dotted path, or `default` if it is missing or has another type than `default`."""
     for key in path.split("."):
         document = document.get(key) if isinstance(document, dict) else None
     return document if type(document) is type(default) else default

@@ -72,7 +72,10 @@ def _programs(config: Config) -> Iterator[tuple[str, Host]]:
 
 
 def _of(kind: str, host: Host, running: Sequence[str]) -> Endpoint:
-    """Read a program's settings. K3s rewrites its own command line, so the unit's counts too."""
+    """Return the endpoint that a program's flags and settings name. `running` is its process's command line.
+
+    The unit's command line is read too, because K3s rewrites its own.
+    """
     layout = host.layout
     argv = tuple(running)
     with contextlib.suppress(UnavailableError):

@@ -76,7 +76,7 @@ def _need(host: Host, version: str, image: Tagged) -> str:
 
 
 def _disk_space(host: Host, version: str, size: int) -> list[DiskSpace]:
-    """Return what the layers, the archive and the runtime's copy need. Two of them exist at a time."""
+    """Return the space needed for the layers, the archive and the runtime's copy. At most two exist at once."""
     layout = host.layout
     reserve = host.config.limits.reserve_bytes
     places = (layout.state, layout.etc, *filter(None, [layout.images_dir]))
@@ -150,6 +150,7 @@ def prune(host: Host, versions: Iterable[str]) -> None:
 
 
 def _not_loaded(host: Host, images: list[Tagged]) -> list[Tagged]:
+    """Return those of the images that are not in `imagesDir` or, if that is not set, in containerd."""
     directory = host.layout.images_dir
     if directory is None:
         stores = list(containerd.stores(host.layout.root, host.config.target.data_dir))[:1] if images else []
@@ -161,7 +162,7 @@ def _not_loaded(host: Host, images: list[Tagged]) -> list[Tagged]:
 
 
 def _public_name(image: Tagged) -> str:
-    """Return the name in the makers' own archives, which RKE2 accepts whatever its `system-default-registry` is."""
+    """Return the image's name in RKE2's official archives, which works with any `system-default-registry`."""
     return f"{DEFAULT_HOST}/{'/'.join(image.repository.path.split('/')[-2:])}:{image.tag}"
 
 

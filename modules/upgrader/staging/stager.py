@@ -127,8 +127,8 @@ async def find(host: Host, request: ImageRequest, access: Access | None = None) 
     """Resolve the request, and return the existing extraction instead if it came from the same image.
 
     An extraction is never reused for another image of the same version or after its tag has moved. A matching name is
-    enough only when no source is reachable. One whose kept signatures no longer satisfy the host's keys needs new ones
-    from a source, with which it is then returned. Raises RejectedError or UnavailableError.
+    enough only when no source is reachable. If the extraction's stored signatures no longer satisfy the host's keys, it
+    is returned only with new signatures from a source. Raises RejectedError or UnavailableError.
     """
     staged = await anyio.to_thread.run_sync(load_extracted, host.layout, request.version)
     refusal = ""
@@ -292,8 +292,8 @@ def load_extracted(layout: Layout, version: str) -> Extracted | None:
     if extracted is None:
         return None
     intact = same(extracted.version, version) and _digest(layout, layout.artefact(version)) == extracted.program
-    beside = _companion_digests(layout, layout.upgrade(version))
-    return extracted if intact and beside == extracted.companions else None
+    companion_digests = _companion_digests(layout, layout.upgrade(version))
+    return extracted if intact and companion_digests == extracted.companions else None
 
 
 def extracted_digests(layout: Layout) -> set[str]:
@@ -347,17 +347,17 @@ def disk_space(host: Host, version: str, image: int) -> list[DiskSpace]:
 
     `image` is the size of the version's layers in bytes, or 0 if the binary is already extracted.
     """
-    times = 2 if image else 1  # The extracted copy, and a temporary one while the binary is replaced.
+    copies = 2 if image else 1  # The extracted copy, and a temporary one while the binary is replaced.
     image = max(0, image - downloaded_bytes(host.layout.download(version)))
     layout = host.layout
     reserve = host.config.limits.reserve_bytes
     keadm = layout.keadm.stat().st_size if layout.is_kubeedge and is_upstream_keadm(layout.keadm) else 0
-    beside = sum(
+    companions_size = sum(
         path.stat().st_size if path.is_file() else size_of_tree(path) for path in _installed_companions(layout)
     )
     needs = {
         "backup": size_of_installed(layout, viewer(host)),
-        "program": times * (host.program.size() + keadm + beside),
+        "program": copies * (host.program.size() + keadm + companions_size),
     }
     # One copy is taken after the old version stops, and a temporary one is needed to restore it.
     database = 2 * size_of_data(layout)
@@ -415,16 +415,17 @@ async def ensure_staged(
 async def _find_bound(
     host: Host, request: ImageRequest, access: Access, builds: Sequence[Build]
 ) -> tuple[ImageRequest, Resolved | Extracted]:
-    """Find the image by its tag. If that is not the one to which the job is bound, try the bound one's digests.
+    """Find the image by its tag, or by a digest in `builds` if the tag leads to another image.
 
-    A source may hold the same program under other digests or under none, so a missing digest is no error yet. Without a
-    build of its own architecture, the host follows the index that another architecture has resolved.
+    `builds` are what the job's first nodes have staged. A source may hold the same program under other digests or under
+    none, so a missing digest is no error yet. Without a build of its own architecture, the host follows the index that
+    another architecture has resolved.
     """
     release = await find(host, request, access)
-    own = next((build for build in builds if build.architecture == request.architecture), None)
-    digests = [own.index, own.manifest] if own else [build.index for build in builds]
+    own_build = next((build for build in builds if build.architecture == request.architecture), None)
+    digests = [own_build.index, own_build.manifest] if own_build else [build.index for build in builds]
     pins = [digest for digest in digests if digest]
-    is_staged = own is not None and isinstance(release, Extracted) and _content(release) == own.program
+    is_staged = own_build is not None and isinstance(release, Extracted) and _content(release) == own_build.program
     if not is_staged and {release.manifest_digest, release.index_digest}.isdisjoint(pins):
         for pinned in (replace(request, pin=pin) for pin in pins):
             with contextlib.suppress(RejectedError, UnavailableError):
@@ -433,6 +434,7 @@ async def _find_bound(
 
 
 def _check_bound(staged: Extracted, request: ImageRequest, builds: Sequence[Build]) -> None:
+    """Raise RejectedError if the staged program differs from the job's build for this architecture."""
     for build in builds:
         if build.architecture == request.architecture and not build.matches(_build_of(staged, build.architecture)):
             raise RejectedError(
@@ -455,7 +457,7 @@ def _build_of(staged: Extracted, architecture: str) -> Build:
 
 
 def _content(staged: Extracted) -> str:
-    """Return the digest to which a job is bound. Released agents leave kubeadm's programs out of it."""
+    """Return the digest by which nodes compare their builds. As in released agents, it omits kubeadm's programs."""
     more = [digest for name, digest in sorted(staged.companions.items()) if name not in kubeadm.COMPANIONS]
     return combined((staged.program, *more)) if more else staged.program
 

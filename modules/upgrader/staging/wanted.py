@@ -24,14 +24,14 @@ def wanted_files(host: Host, program: Path) -> tuple[WantedFile, ...]:
     layout = host.layout
     if layout.packages:
         return (WantedFile(path=PACKAGES_IN_IMAGE, to=program, policy="any", directory=True),)
-    beside = PurePosixPath(target.image_path).parent
+    image_directory = PurePosixPath(target.image_path).parent
     of_kubeadm = (
-        WantedFile(path=str(beside / name), to=program.with_name(name), mode=0o755, policy=target.format)
+        WantedFile(path=str(image_directory / name), to=program.with_name(name), mode=0o755, policy=target.format)
         for name in kubeadm_programs(layout)
     )
     companions = (
         WantedFile(
-            path=str(beside / path.name),
+            path=str(image_directory / path.name),
             alternatives=(*_built_places(layout.origin(path)), layout.origin(path)),
             to=program.with_name(path.name),
             mode=0o755,
@@ -71,6 +71,7 @@ def _built_places(installed: str) -> tuple[str, ...]:
 
 
 def _policy_like(installed: Path) -> Policy:
+    """Require an ELF executable if the installed file is one, and otherwise accept anything."""
     with contextlib.suppress(OSError), view.seen(installed).open("rb") as file:
         if machine(file.read(HEADER_SIZE)):
             return "elf"

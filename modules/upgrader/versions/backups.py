@@ -123,13 +123,13 @@ class Backups(Part):
         return BackupWriter.begin(self.files, self.layout, backup, unit, source)
 
     def _begin_replaced(self) -> BackupWriter | None:
-        """Return None if the backup would take space that the rollback or the service needs."""
+        """Begin the backup of the version being replaced, or return None if the disk has no room to spare for it."""
         if space_lacking(self.host, read_manifest(self.layout.backup(self.plan.backup))):
             return None
         return self._begin(Backup(self.plan.from_version, (), replaced=True))
 
     def _begin_way_back(self) -> BackupWriter:
-        """Like `_begin_replaced`, for a rollback that keeps the data and so cannot do without this backup."""
+        """Begin the backup of the version being replaced, or raise RejectedError. Keeping the data requires it."""
         try:
             writer = self._begin_replaced()
         except (BeehiveError, OSError) as error:
@@ -177,7 +177,7 @@ class Backups(Part):
         )
 
     def _complete_backup(self) -> None:
-        """Bring the backup to the state in which the old version has left its files."""
+        """Update the backup with the files as the old version has left them at its stop."""
         plan = self.plan
         section = self.record.section(VersionSection)
         # When this phase is repeated, an interrupted provider or kubeadm may have changed the settings.
@@ -269,8 +269,8 @@ class VersionVerifier(Part):
         either verifies again or restores the backup.
         """
         plan = self.plan
-        follows = self.layout.is_kubeedge and is_upstream_keadm(self.layout.keadm)
-        extracted = load_extracted(self.layout, plan.to_version) if follows else None
+        has_upstream_keadm = self.layout.is_kubeedge and is_upstream_keadm(self.layout.keadm)
+        extracted = load_extracted(self.layout, plan.to_version) if has_upstream_keadm else None
         if extracted and extracted.keadm and extracted.program == plan.new_digest:
             update_keadm(
                 self.host, plan.to_version, extracted.keadm, load_backup(self.layout, plan.backup, whole=False)
@@ -279,7 +279,7 @@ class VersionVerifier(Part):
     def verify_old(self, on_active: Callable[[], None]) -> None:
         plan = self.plan
         probes = self.record.probes
-        # The agent that ran before is right even if the cloud is down.
+        # The agent that ran before need not connect, because the cloud may be down.
         if not plan.is_rollback or plan.operation.is_revert:
             probes = tuple(probe for probe in probes if probe.kind != CONNECTED)
         if self.record.section(VersionSection).restored and not self.record.rollback_error:
@@ -288,7 +288,7 @@ class VersionVerifier(Part):
         self._note_restored()
 
     def _note_restored(self) -> None:
-        """Record that the restored backup is healthy, and that those which failed on the same host before are not."""
+        """Mark the restored backup as healthy, and the backups that this rollback tried before it as unhealthy."""
         record = self.record
         if not record.section(VersionSection).restored or record.rollback_error:
             return

@@ -19,15 +19,18 @@ _FIRST_WITH_ETCD_3_6 = (1, 34)
 
 def why_unreadable(host: Host, version: str) -> str:
     """Return the evidence that this earlier version cannot start on etcd's data, or an empty string."""
-    data = cluster_version(host.layout.data_dir / ETCD) if host.layout.data_dir else None
+    data_version = cluster_version(host.layout.data_dir / ETCD) if host.layout.data_dir else None
     minor = (numbers(version) or ())[:2]
-    if data is None or not minor:
+    if data_version is None or not minor:
         return ""
-    seen = last_snapshot(host, version).etcd
-    readable = (seen or (3, 5)) if minor < _FIRST_WITH_ETCD_3_6 else max(seen or data, (3, 6))
-    if data <= readable or ((installed := numbers(host.installed_or_none())) and installed[:2] <= minor):
+    snapshot_version = last_snapshot(host, version).etcd
+    # The newest data that this version can read follows from its last snapshot, or else from the etcd that it ships.
+    readable = (
+        (snapshot_version or (3, 5)) if minor < _FIRST_WITH_ETCD_3_6 else max(snapshot_version or data_version, (3, 6))
+    )
+    if data_version <= readable or ((installed := numbers(host.installed_or_none())) and installed[:2] <= minor):
         return ""
-    return f"etcd's data is at {data[0]}.{data[1]}, which {version} cannot read"
+    return f"etcd's data is at {data_version[0]}.{data_version[1]}, which {version} cannot read"
 
 
 def procedure(host: Host, version: str) -> tuple[str, ...]:
@@ -50,7 +53,10 @@ def require_readable(host: Host, version: str) -> None:
 
 
 def summary(host: Host, version: str) -> str:
-    """Return `why_unreadable` with the way back, short enough for a job's status, or an empty string."""
+    """Return why this version cannot read etcd's data and how to go back, or an empty string if it can.
+
+    The text is short enough for a job's status.
+    """
     if not (why := why_unreadable(host, version)):
         return ""
     name = last_snapshot(host, version).path.rpartition("/")[2] or "a snapshot"

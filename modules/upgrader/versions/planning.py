@@ -39,9 +39,9 @@ def record_for(host: Host, request: Request) -> Record:
         return _rollback_without_record(host, request, _LOST)
     if not (request.undo or request.from_backup):
         return Record(plan=plan_of(request, host.current_digest()))
-    to = request.to_version if request.from_backup else request.from_version
+    backup_version = request.to_version if request.from_backup else request.from_version
     installed = host.installed_or_none() or request.to_version
-    plan = rollback(host, request.uid, installed, to, job=request.job, attempt=request.attempt)
+    plan = rollback(host, request.uid, installed, backup_version, job=request.job, attempt=request.attempt)
     plan = replace(plan, keeps_data=request.keeps_data)
     operation = Operation.ROLLBACK_JOB if request.from_backup else Operation.ROLLBACK
     return Record(plan=replace(plan, operation=operation, timeout=request.timeout, origin=request.origin))
@@ -174,13 +174,13 @@ def rollback(host: Host, uid: str, from_version: str, backup: str, *, job: str =
 
 def repair_command(host: Host, backup: str) -> str:
     """Return the command that repairs a failed rollback: restore this backup or the newest one, or reinstall."""
-    whole = [version for _, version, _ in _backups(host)]
+    intact_versions = [version for _, version, _ in _backups(host)]
     target = host.layout.target
-    if backup in whole:
+    if backup in intact_versions:
         return rollback_command(backup, target)
     return (
-        rollback_command(_preferred_backup(host, whole), target)
-        if whole
+        rollback_command(_preferred_backup(host, intact_versions), target)
+        if intact_versions
         else f"{keadm_command('upgrade', target)} --toVersion {backup}"
     )
 
@@ -209,6 +209,7 @@ def last_backup(host: Host, installed: str) -> str:
 
 
 def _preferred_backup(host: Host, oldest_first: list[str]) -> str:
+    """Return the newest of these versions whose backup is a rollback point, or else simply the newest."""
     points = rollback_points(host.layout)
     return ([name for name in oldest_first if host.layout.backups / name in points] or oldest_first)[-1]
 

@@ -104,11 +104,11 @@ def _run_provider(host: Host, plan: Plan) -> None:
             finished = RootShell(host, "provider").run(argv, environment, provider.timeout)
         except OSError as error:
             raise RejectedError(f"{plan.tool}: {argv[0]} cannot be run: {error.strerror}") from error
-        _, how, output = describe_end(finished, argv, provider.timeout)
-        if how:
+        _, failure, output = describe_end(finished, argv, provider.timeout)
+        if failure:
             if remaining := kill_provider(host, plan):
-                how = f"{how}; {remaining}"
-            raise RejectedError(with_last_log_line(f"{plan.tool} {how}", output))
+                failure = f"{failure}; {remaining}"
+            raise RejectedError(with_last_log_line(f"{plan.tool} {failure}", output))
 
 
 def argv_of(provider: Provider, values: Mapping[str, str]) -> tuple[str, ...]:
@@ -153,4 +153,5 @@ def kill_provider(host: Host, plan: Plan) -> str:
 
 
 def _key(host: Host, plan: Plan) -> str:
+    """Return the marker by which the processes of this attempt's provider are recognised."""
     return host.marker(attempt_key(plan.uid, plan.attempt))

@@ -63,16 +63,16 @@ def sweep(host: Host, version: str) -> None:
     The caller must hold the host lock, and no download may be in progress.
     """
     layout = host.layout
-    for left in (*layout.upgrades.glob(".*.new"), *layout.backups.glob(".*.new"), *layout.downloads.glob("*")):
-        if left != layout.download(version):
+    for leftover in (*layout.upgrades.glob(".*.new"), *layout.backups.glob(".*.new"), *layout.downloads.glob("*")):
+        if leftover != layout.download(version):
             with contextlib.suppress(OSError):  # The next check retries the removal.
-                (host.files.remove_tree if left.is_dir() else host.files.remove)(left)
+                (host.files.remove_tree if leftover.is_dir() else host.files.remove)(leftover)
 
 
 def _needed_versions(host: Host) -> set[str]:
     """Return the versions that unfinished attempts need."""
-    orders = [record.plan for record in all_records(host.layout).values() if record.result is None]
-    return {version for plan in orders for version in (plan.from_version, plan.to_version, plan.backup)}
+    plans = [record.plan for record in all_records(host.layout).values() if record.result is None]
+    return {version for plan in plans for version in (plan.from_version, plan.to_version, plan.backup)}
 
 
 def _way_back(layout: Layout) -> set[str]:
@@ -89,8 +89,8 @@ def _remove_versions(files: Files, path: Path, versions: Iterable[str]) -> None:
 
 def _programs_newest_first(layout: Layout) -> list[str]:
     """Return the binary digests of the recorded attempts, newest first by sequence number rather than by time."""
-    orders = [record.plan for record in reversed(all_records(layout).values())]
-    return [digest for plan in orders for digest in (plan.new_digest, plan.old_digest) if digest]
+    plans = [record.plan for record in reversed(all_records(layout).values())]
+    return [digest for plan in plans for digest in (plan.new_digest, plan.old_digest) if digest]
 
 
 def list_versions(location: Path) -> list[str]:
@@ -104,9 +104,9 @@ class _Manifest(Struct):
 
 
 def _is_own(directory: Path) -> bool:
-    """Return whether the directory is no symlink, and its manifest names no other version than its name does.
+    """Return whether Beehive may delete this directory of a version.
 
-    A copy that an administrator has made under another name is not Beehive's to delete.
+    It may not delete a symlink, or an administrator's copy, whose manifest names another version than the directory.
     """
     version = (read_json(directory / MANIFEST, _Manifest) or _Manifest()).version
     return not directory.is_symlink() and version.removeprefix("v") in ("", directory.name.removeprefix("v"))

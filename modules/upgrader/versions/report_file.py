@@ -48,9 +48,11 @@ def report_of(plan: Plan, result: AttemptResult) -> Report:
         return report("Upgrade", plan.from_version, plan.to_version)
     if is_reverted(plan):
         return report("Rollback", plan.from_version, plan.to_version, result.reason or "unknown error")
-    left = plan.from_version if plan.is_rollback else plan.to_version
-    done = report("Rollback", left, plan.backup, "" if result.ok else result.reason or "unknown error")
-    return msgspec.structs.replace(done, error_message=result.reason or msgspec.UNSET)
+    abandoned_version = plan.from_version if plan.is_rollback else plan.to_version
+    rollback_report = report(
+        "Rollback", abandoned_version, plan.backup, "" if result.ok else result.reason or "unknown error"
+    )
+    return msgspec.structs.replace(rollback_report, error_message=result.reason or msgspec.UNSET)
 
 
 def encode(report: Report) -> bytes:

@@ -71,6 +71,7 @@ def _origin_and_digest(keadm: KeadmRunner, current: str) -> tuple[str, str]:
 
 
 def _request_rollback(keadm: KeadmRunner) -> AttemptResult | None:
+    """Write the request to roll back and start the unit. Return a result instead if there is nothing to undo."""
     if _resume(keadm, undo=True):
         return None
     installed = keadm.host.installed_or_none()
@@ -99,7 +100,7 @@ def _request_revert(keadm: KeadmRunner) -> AttemptResult | None:
 
 
 def _resume(keadm: KeadmRunner, undo: bool) -> bool:
-    """Start keadm again if it has begun this attempt or is to revert it, and return whether that is so."""
+    """Start keadm again if it has begun this attempt or has to revert it. Return whether it was started."""
     record = keadm.record()
     request = keadm.request()
     if record:
@@ -120,6 +121,7 @@ def _has_not_begun(keadm: KeadmRunner, installed: str) -> bool:
 
 
 def _is_untouched(keadm: KeadmRunner, installed: str) -> bool:
+    """Return whether the host still runs an intact program of another version than the task's."""
     host = keadm.host
     return not same(installed, keadm.step.version) and is_complete(host, None) and inspection.is_healthy(host)
 

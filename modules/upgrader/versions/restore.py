@@ -80,7 +80,10 @@ class Restore(Part):
             self.record = replace(self.record, rollback_error=describe_refusals(self._planner.refusals))
 
     def _complete_unit(self, unit: Unit) -> None:
-        """Have systemd read the restored unit, which was `unit` before, and restore whether it starts at boot."""
+        """Reload systemd if the unit's files were restored, and restore whether the service starts at boot.
+
+        `unit` describes the unit before the restore.
+        """
         services = self.host.services
         is_resumed = self.record.starts + self.record.boots > 1
         if self._changed_roles & covered.UNITS or (unit.needs_reload and is_resumed):
@@ -92,7 +95,10 @@ class Restore(Part):
             self.files.sync_all()  # systemctl does not sync the symlinks it creates.
 
     def _begin(self) -> None:
-        """Note where replaced files go, and that only the backup has the data. A full disk prevents neither."""
+        """Choose the directory for replaced files, and mark the backup's data as not yet restored.
+
+        The mark keeps a later backup from overwriting the only good data. A full disk does not stop the restore.
+        """
         if not self.record.section(VersionSection).aside:
             self.record = self.record.with_section(VersionSection, aside=next_directory(self.layout.aside))
             self.attempt.save_if_possible()
@@ -103,6 +109,7 @@ class Restore(Part):
                 self.files.sync(self._path)
 
     def _roles(self) -> frozenset[str]:
+        """Return the roles to restore, without those that the failed version cannot have changed."""
         roles = self._planner.roles()
         if self._is_directory_untouched():
             roles -= {covered.DIRECTORY}
@@ -139,9 +146,9 @@ class Restore(Part):
                 raise
 
     def _remove_untrusted_parent(self) -> bool:
-        """Remove a symlink to another user's files that has taken the place of a directory above the program.
+        """Remove a symlink to another user's files that has replaced a directory above the program.
 
-        Return whether there was one. The program must be restored, and must not be written to where that leads.
+        Return whether one was removed. Otherwise the restored program would be written to where the symlink leads.
         """
         disk = covered.disk_of(self.layout)
         link = disk.untrusted_link(self.layout.origin((self.layout.link or self.layout.executable).parent))
@@ -162,6 +169,7 @@ class Restore(Part):
         return True
 
     def _newer_data(self) -> Data | None:
+        """Return data that was saved apart from the backup and is restored in place of the backup's data, if any."""
         if is_reverted(self.plan) or self._occasion in (Occasion.FALLBACK, Occasion.REQUEST_KEEPING_DATA):
             return None
         data = copy_beside(self.layout, self.attempt.key, self.record, self._backup)
@@ -239,9 +247,9 @@ def is_pointless(layout: Layout, record: Record) -> bool:
 def fall_back(host: Host, record: Record, problem: str) -> Record | None:
     """Return the record changed to restore the next backup, or None if nothing is left to try.
 
-    That is the newest one that was seen healthy, and so on. If none of them comes up, the cause is probably not the
-    version. The first backup is then restored again, so that the host is not left with an older version and older
-    data.
+    The backups that were seen healthy are tried from the newest to the oldest. If none of them comes up, the cause is
+    probably not the version. The first backup is then restored again, so that the host is not left with an older
+    version and older data.
     """
     if record.plan.keeps_data:  # An older backup would bring back its data.
         return None
@@ -264,7 +272,10 @@ def fall_back(host: Host, record: Record, problem: str) -> Record | None:
 
 
 def _suits_datastore(host: Host, first: Plan, version: str) -> bool:
-    """Return whether the version may run on a cluster's datastore, which is not restored and has a minor version."""
+    """Return whether the version suits the cluster's datastore, which no rollback restores.
+
+    If the target has such a datastore, only the minor version of the plan's own backup is safe.
+    """
     if not host.config.target.snapshot or same(first.from_version, first.to_version):
         return True
     return (numbers(version) or ())[:2] == (numbers(first.backup) or ())[:2]

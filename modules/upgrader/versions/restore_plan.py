@@ -133,7 +133,7 @@ class RestorePlanner:
 
     @functools.cached_property
     def _files_of_releases(self) -> set[str] | None:
-        """What the installed and the saved release have brought to the application's directory, if that is known."""
+        """The paths in the application's directory that belong to the installed or the saved release, if known."""
         layout = self._host.layout
         if layout.directory is None:
             return None
@@ -146,7 +146,7 @@ class RestorePlanner:
         return {top, *(f"{top}/{path}" for listed in lists for path in listed.paths)} if lists else None
 
     def _is_users_own(self, disk: Disk, path: str) -> bool:
-        """Return whether a path exists in the application's directory although no release has brought it."""
+        """Return whether a path exists in the application's directory but belongs to neither release."""
         brought = self._files_of_releases
         return brought is not None and path not in brought and "/__pycache__" not in path and bool(disk.stat(path))
 
@@ -173,7 +173,7 @@ class RestorePlanner:
         return differences
 
     def _may_stay(self, path: str, role: str) -> bool:
-        """Return whether a path that the backup lacks is left, because it holds settings that were made later.
+        """Return whether to keep a path that is not in the backup, because it holds settings that were made later.
 
         A requested rollback can come months after the upgrade, so an administrator may have added drop-ins since.
         """
@@ -195,7 +195,7 @@ class RestorePlanner:
         return [path for path in saved if self._named.setting_of(path)]
 
     def remarks(self) -> list[str]:
-        """Name what is left as it is, although nothing prevents the restore. Call this after `differences`."""
+        """Return remarks on the paths that the restore leaves as they are. Call this after `differences`."""
         is_backup_new = self._occasion is Occasion.FAILURE and self._backup.paths
         remarks = {
             NOT_RESTORED: [] if is_backup_new else self._unsaved_paths(),

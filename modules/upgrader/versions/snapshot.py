@@ -93,7 +93,7 @@ def _run_command(host: Host, timeout: float) -> str:
 
 
 def _directories(host: Host) -> list[Path]:
-    """Return where the preset's command may write. Where another command does is not known."""
+    """Return the directories in which the preset's command may write a snapshot, or none for any other command."""
     layout = host.layout
     if layout.data_dir is None or host.config.target.snapshot[: len(presets.SNAPSHOT)] != presets.SNAPSHOT:
         return []

@@ -102,7 +102,8 @@ async def _check(installer: Installer, step: Step) -> Outcome:
     has_image = not spec.from_backup and requests.needs_image(host, spec)
     build = await anyio.to_thread.run_sync(stager.read_build, host.layout, version) if has_image else None
     silence = await anyio.to_thread.run_sync(installer.check, step, current)
-    silence += await anyio.to_thread.run_sync(host.soak) - host.config.soak  # The job's timeout allows for the setting.
+    # The job's timeout already covers the configured soak time, so only the excess is added.
+    silence += await anyio.to_thread.run_sync(host.soak) - host.config.soak
     if not spec.from_backup:
         warnings = await anyio.to_thread.run_sync(_check_paths, step)
     note = "; ".join(filter(None, (*warnings, preflight.kubeadm_advice(host), note)))
@@ -125,7 +126,7 @@ async def _prefetch(installer: Installer, step: Step) -> Outcome:
 
 
 async def _already_begun(step: Step) -> Outcome | None:
-    """Pass a preparatory step of an attempt that keadm has begun, so that Upgrade reports its true outcome.
+    """Return a success if keadm has already begun this attempt, so that `Upgrade` reports the true outcome.
 
     The agent repeats these steps after it has lost its journal. By then the host may be at an unverified version.
     """

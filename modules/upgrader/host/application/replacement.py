@@ -80,7 +80,7 @@ class Replacement:
             owner = self._top.stat()
             give_tree(self._files, new, (owner.st_uid, owner.st_gid), service)
             self._adopt_directories(new, survey)
-            # It is written last, so that a later time on a file shows an edit.
+            # The release list is written last, so that any file with a later time has been edited.
             self._files.remove(new / release_list.NAME)
             self._files.write(new / release_list.NAME, release_list.encode(digest, paths), 0o644)
             self._files.sync(new)
@@ -153,7 +153,7 @@ class Replacement:
         carried = [path for path in map(unescaped, renames.carried) if is_within(path, waiting)]
         for path in filter(self._is_installed, carried):
             self._rename(self._top / path, self._new / path)
-        # They must be safe in the new entries before the old ones go.
+        # The carried files must be durable in the new entries before the old entries are moved out.
         self._sync_parents(self._new, carried)
         self._sync_parents(self._top, carried)
         entries = [*replaced, *map(unescaped, renames.removed)]
@@ -179,7 +179,7 @@ class Replacement:
 
     @contextlib.contextmanager
     def _in_work(self) -> Iterator[Path]:
-        """Yield a name for the subdirectory that stays valid. The service's user may own the directory around it."""
+        """Yield a pinned path to the work directory, since the service's user may be able to swap it for another."""
         with self._files.pinned(self._new) as new:
             if new.parent.stat().st_uid != os.geteuid():
                 raise RejectedError(f"{self._work} belongs to another user; remove it")

@@ -107,6 +107,7 @@ class Survey:
         return path in (self._executable, *beside_program, release_list.NAME, WORK)
 
     def _holds_what_stays(self, path: str) -> bool:
+        """Return whether the program or a preserved path is below this directory."""
         parts = path.split("/")
         patterns = (pattern for pattern in self._preserved if len(pattern) > len(parts))
         return self._executable.startswith(f"{path}/") or any(
@@ -116,7 +117,7 @@ class Survey:
     # ---- Entries that are replaced ----------------------------------------------------------------------------------
 
     def _examine(self, path: str, old: _Entry, new: _Entry | None) -> None:
-        """Find what must not be lost in an entry that is replaced or removed."""
+        """Note the user's files, edits and conflicts within an entry that is replaced or removed."""
         was_brought = self._earlier is not None and path in self._earlier.paths
         if _is_directory(old):
             carried_before = len(self.carried)
@@ -143,10 +144,10 @@ class Survey:
                 self.carried.append(inner)
 
     def _is_of_earlier_release(self, path: str, siblings: Collection[str]) -> bool:
-        """Return whether an entry that the new release lacks is to go. `siblings` are the release's names beside it.
+        """Return whether an entry that the new release lacks belongs to the old release, and so is removed.
 
-        Before the first upgrade, no list says what the installed release has brought. An entry then stays unless it
-        could be loaded instead of the new code.
+        `siblings` are the new release's names in the same directory. Before the first upgrade, no list says which files
+        belong to the old release. An entry then stays unless it could be loaded instead of the new code.
         """
         name = path.rpartition("/")[2]
         if name == "__pycache__":

@@ -171,6 +171,7 @@ def _verify_file(path: Path, backup: Backup, file: SavedFile) -> SavedFile:
     if not file.name or (file == NEEDS_NEWER and backup.paths):
         return file
     copy = path / file.name
+    # After an interrupted update, the listed content may still be in the pending copy.
     if (digest := digest_of(copy) or digest_of_tree(copy)) == file.sha256 or digest_of(
         pending(copy)
     ) == file.sha256 != "":
@@ -189,10 +190,10 @@ def _is_rewritten_by_kubeedge(location: Path, backup: Backup, file: SavedFile) -
     copies the database while EdgeCore writes to it, so the content is checked as well.
     """
     copy = location / file.name
-    manifest, written, program = (
+    manifest_time, copy_time, program_time = (
         path.stat().st_mtime_ns for path in (location / MANIFEST, copy, location / backup.executable.name)
     )
-    if program <= manifest or program < written:
+    if program_time <= manifest_time or program_time < copy_time:
         return False
     if file.role == "config":
         with contextlib.suppress(yaml.YAMLError, ValueError, RecursionError):

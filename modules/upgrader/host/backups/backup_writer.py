@@ -146,24 +146,27 @@ class BackupWriter:
         files = self._files
         layout = self._layout
         old = read_manifest(path)
-        good = read_manifest(layout.last_good)
-        kept = None
-        is_good = old and old.is_rollback_point and not old.replaced and (good is None or good.number <= old.number)
+        last_good = read_manifest(layout.last_good)
+        keep_at = None
+        is_good = (
+            old and old.is_rollback_point and not old.replaced and (last_good is None or last_good.number <= old.number)
+        )
         if is_good and not self.backup.is_rollback_point:
-            kept = layout.last_good
+            keep_at = layout.last_good
         elif (path / UNRESTORED).exists():
-            kept = layout.unrestored
+            keep_at = layout.unrestored
         elif path.exists() and not (path / MANIFEST).exists():  # KubeEdge's keadm or an administrator has made it.
             names = (path.with_name(f".{path.name}{'.foreign' * count}") for count in itertools.count(1))
-            kept = next(candidate for candidate in names if not candidate.exists())
+            keep_at = next(candidate for candidate in names if not candidate.exists())
         files.remove_tree(path.with_name(f".{path.name}.new"))
-        if (kept or path).exists():
-            files.discard_tree(kept or path)
-        if kept:
-            files.rename(path, kept)
+        if (keep_at or path).exists():
+            files.discard_tree(keep_at or path)
+        if keep_at:
+            files.rename(path, keep_at)
 
     @contextlib.contextmanager
     def _dropping_draft(self) -> Iterator[None]:
+        """Delete the draft if the block fails."""
         try:
             yield
         except (OSError, BeehiveError):
@@ -181,7 +184,10 @@ class BackupWriter:
             self._names[str(real / path.relative_to(copy))] = str(path.relative_to(copy.parent))
 
     def _single_files(self, disk: Disk) -> Iterator[tuple[Role | None, str, str]]:
-        """Give each single file a name, and yield its role, which is None for `files`, its origin and its real path."""
+        """Choose a name in the backup for each single file, and yield its role, its origin and its real path.
+
+        The role is None for the target's `files`.
+        """
         layout = self._layout
         paths: dict[Role, Path | None] = {"config": layout.config, "database": layout.database, "tool": layout.keadm}
         named: list[tuple[Role | None, str, str]] = [
@@ -221,6 +227,7 @@ class BackupWriter:
         return SavedFile(role, entry.copy, origin, entry.size, entry.sha256, access)
 
     def _described(self, program: SavedFile, listed: list[tuple[Role | None, str, str]]) -> Backup:
+        """Return the updated manifest. It lists `NEEDS_NEWER` if earlier releases would restore only a part."""
         saved = [(role, self._saved_file(role or "config", origin, real)) for role, origin, real in listed]
         names = {file.name for _, file in saved if file.name}
         named = (entry for entry in self.saver.entries.values() if entry.role in covered.NAMED and not entry.link)

@@ -91,13 +91,17 @@ def scopes_of(layout: Layout, disk: Disk, unit: Unit) -> tuple[Scope, ...]:
 def _unit_scopes(service: str, unit: Unit) -> Iterator[Scope]:
     """Cover the files that systemd has read, and the places in which it would find others after a reload."""
     name = service.partition("@")[0]
-    own = [f"{stem}.service" for stem in dict.fromkeys((service, f"{name}@" if "@" in service else service))]
-    own += [f"{unit_name}.{suffix}" for unit_name in own for suffix in ("d", "wants", "requires")]
-    shared = ["service.d", *(f"{name[: at + 1]}.service.d" for at, letter in enumerate(name) if letter == "-")]
-    read = (path for path in unit.files if Path(path).parent.name not in shared)
-    yield Scope(UNIT, (*read, *(f"{place}/{unit_name}" for place in UNIT_DIRECTORIES for unit_name in own)))
-    yield Scope(RUNTIME_UNIT, tuple(f"{place}/{unit_name}" for place in _RUNTIME_DIRECTORIES for unit_name in own))
-    yield Scope(SHARED_UNIT, tuple(f"{place}/{unit_name}" for place in UNIT_DIRECTORIES for unit_name in shared))
+    own_names = [f"{stem}.service" for stem in dict.fromkeys((service, f"{name}@" if "@" in service else service))]
+    own_names += [f"{unit_name}.{suffix}" for unit_name in own_names for suffix in ("d", "wants", "requires")]
+    shared_names = ["service.d", *(f"{name[: at + 1]}.service.d" for at, letter in enumerate(name) if letter == "-")]
+    loaded_files = (path for path in unit.files if Path(path).parent.name not in shared_names)
+    yield Scope(
+        UNIT, (*loaded_files, *(f"{place}/{unit_name}" for place in UNIT_DIRECTORIES for unit_name in own_names))
+    )
+    yield Scope(
+        RUNTIME_UNIT, tuple(f"{place}/{unit_name}" for place in _RUNTIME_DIRECTORIES for unit_name in own_names)
+    )
+    yield Scope(SHARED_UNIT, tuple(f"{place}/{unit_name}" for place in UNIT_DIRECTORIES for unit_name in shared_names))
 
 
 def _has_tool(layout: Layout) -> bool:

@@ -49,7 +49,7 @@ def listing_of_files(disk: Disk, directory: Path, files: Iterable[tuple[str, Sav
             continue
         has_logs = role == covered.DATABASE and is_sqlite(copy if file.name else Path(disk.at(path)))
         scopes.append(Scope(role, (path, *(logs_of(path) if has_logs else ()))))
-    # Those releases noted no mounts, so the present ones have to be taken for those of the time.
+    # Those releases recorded no mounts, so the present mounts are assumed to be those at the time of the backup.
     volumes = tuple((path, disk.identity(path)) for path in sorted(disk.volumes_of(scopes)))
     return Listing(tuple(scopes), tuple(entries.values()), parents=tuple(parents.values()), volumes=volumes)
 

@@ -148,6 +148,7 @@ def _check_companion(host: Host, disk: Disk, named: str) -> None:
 
 
 def _problem_of_named(host: Host, disk: Disk, named: str) -> str:
+    """Return why a path that the target names cannot be saved and restored, or an empty string if it can."""
     passed: set[str] = set()
     real = disk.chain(named, passed)[-1]
     layout = host.layout
@@ -211,7 +212,8 @@ def _check_share(disk: Disk, path: str, status: os.stat_result, tried_owners: se
     if (owner in tried_owners and not is_directory) or os.statvfs(place).f_flag & os.ST_RDONLY:
         return  # The service cannot change a read-only share either.
     is_allowed = os.access(place if is_directory else Path(place).parent, os.W_OK)
-    # Giving a file to its present owner changes nothing, unless it is a program with further rights.
+    # A chown to the present owner tests the right without changing anything. Executable and setuid or setgid files are
+    # spared, as they could lose privileges.
     if is_allowed and owner not in tried_owners and (is_directory or not status.st_mode & 0o6111):
         tried_owners.add(owner)
         try:
@@ -330,7 +332,7 @@ def check_left_behind(host: Host, version: str) -> str:
     disk = _disk(host)
     status = host.services.status(host.service)
     now = time.time()
-    left = []
+    left_behind = []
     tree = disk.real(layout.origin(layout.link))
     written = set(_open_for_writing(status.pid))
     started = now - host.age(status) + 1  # The start time is rounded, and may closely follow the installation.
@@ -340,9 +342,9 @@ def check_left_behind(host: Host, version: str) -> str:
         if not path.startswith(f"{tree}/") or "/__pycache__" in path:
             continue
         name = path.removeprefix(f"{tree}/")
-        is_left = not os.path.lexists(layout.artefact(version) / name)
+        is_missing_from_release = not os.path.lexists(layout.artefact(version) / name)
         is_data = (file_status.st_dev, file_status.st_ino) in written or (
-            is_left and 0 < started < file_status.st_mtime <= now + 1
+            is_missing_from_release and 0 < started < file_status.st_mtime <= now + 1
         )
         if is_data and stat.S_ISREG(file_status.st_mode):
             link = layout.origin(layout.link)
@@ -350,9 +352,9 @@ def check_left_behind(host: Host, version: str) -> str:
                 f"{link}/{shown(name)} is written while {host.service.name} runs, and an upgrade would leave it "
                 f"behind; move the data out of {link}"
             )
-        if is_left and os.path.lexists((layout.artefact(version) / name).parent):
-            left.append(shown(name))
-    return f"{LEFT_BEHIND}{version}, so left in {shown(tree)}: {some(sorted(left))}" if left else ""
+        if is_missing_from_release and os.path.lexists((layout.artefact(version) / name).parent):
+            left_behind.append(shown(name))
+    return f"{LEFT_BEHIND}{version}, so left in {shown(tree)}: {some(sorted(left_behind))}" if left_behind else ""
 
 
 def _open_for_writing(pid: int) -> Iterator[tuple[int, int]]:
@@ -373,15 +375,17 @@ def needs_keadm(host: Host) -> bool:
     """Return whether the backup is left to keadm, because it may be large or the agent's sandbox would spoil it."""
     if host.layout.directory:
         return True
-    own = covered.disk_of(host.layout)
+    agent_disk = covered.disk_of(host.layout)
     count = 0
     for path, role, status in covered.contents(host.layout, _disk(host)):
-        seen = own.stat(path)
+        agent_status = agent_disk.stat(path)
         count = count + (role in covered.NAMED)
-        if not (seen and os.path.samestat(seen, status)) or status.st_mode & (stat.S_ISUID | stat.S_ISGID):
+        if not (agent_status and os.path.samestat(agent_status, status)) or status.st_mode & (
+            stat.S_ISUID | stat.S_ISGID
+        ):
             return True
         if count > MAX_NAMED_FILES or (role in covered.NAMED and stat.S_ISDIR(status.st_mode)):
             return True
-        if role == covered.DATABASE and not os.access(own.at(path), os.W_OK):  # SQLite writes in order to read.
+        if role == covered.DATABASE and not os.access(agent_disk.at(path), os.W_OK):  # SQLite writes in order to read.
             return True
     return False

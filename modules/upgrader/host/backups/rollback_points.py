@@ -25,7 +25,7 @@ def rollback_points(layout: Layout) -> dict[Path, Backup]:
 def last_known_good(layout: Layout) -> set[str]:
     """Return the names of the backups that must never be deleted.
 
-    These are the newest rollback point, and the newest one that the host has not left by a requested rollback.
+    These are the newest rollback point, and the newest rollback point that no requested rollback has made.
     """
     points = rollback_points(layout)
     chosen = [path for path, backup in points.items() if not backup.replaced]

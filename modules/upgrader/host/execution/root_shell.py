@@ -131,6 +131,7 @@ class RootShell:
             raise OSError(errno.EIO, error.reason) from error
         if finished.code not in good_codes:
             self._end_failed(unit)
+        # A shell exits with 126 for a command that is not executable, and with 127 for one that is missing.
         if finished.code in (126, 127) and not shutil.which(argv[0], path=environment["PATH"]):
             number = errno.EACCES if finished.code == 126 else errno.ENOENT
             raise OSError(number, os.strerror(number), argv[0])
@@ -177,31 +178,40 @@ class RootShell:
                 command=shlex.join(argv),
             )
             os.write(script, os.fsencode(text))
-            own = (f"Description=Beehive runs a command ({self._purpose})", f"TimeoutStartSec={timeout + _MARGIN:.0f}")
-            systemd.launch_transient(unit, (*_PROPERTIES, *own), ("/usr/bin/env", "-i", "/bin/sh", _path_of(script)))
+            unit_properties = (
+                f"Description=Beehive runs a command ({self._purpose})",
+                f"TimeoutStartSec={timeout + _MARGIN:.0f}",
+            )
+            systemd.launch_transient(
+                unit, (*_PROPERTIES, *unit_properties), ("/usr/bin/env", "-i", "/bin/sh", _path_of(script))
+            )
             return self._follow(unit, code, output[0], timeout, meanwhile)
 
     def _follow(self, unit: Service, code: int, output: int, timeout: float, meanwhile: Callable[[], None]) -> Finished:
         """Collect the output until the script has written the exit code, its unit has ended, or the time is up."""
         printed = bytearray()
         is_gone = False
-        began = asked = time.monotonic()
+        began = status_checked_at = time.monotonic()
         while True:
-            written = os.pread(code, 16, 0)  # This comes first, so that the read below gets the last of the output.
-            if select.select([output], [], [], 0 if written else _POLL)[0]:
+            exit_code_text = os.pread(
+                code, 16, 0
+            )  # This comes first, so that the read below gets the last of the output.
+            if select.select([output], [], [], 0 if exit_code_text else _POLL)[0]:
                 printed += os.read(output, fcntl.fcntl(output, fcntl.F_GETPIPE_SZ))
                 del printed[:-MAX_OUTPUT]
-            if written or is_gone or time.monotonic() > began + timeout:
+            if exit_code_text or is_gone or time.monotonic() > began + timeout:
                 break
             meanwhile()
-            if time.monotonic() > asked + _STATUS_INTERVAL:
+            if time.monotonic() > status_checked_at + _STATUS_INTERVAL:
                 with contextlib.suppress(UnavailableError):  # The command may be upgrading systemd.
                     status = systemd.status_of(unit)  # At boot, the host's manager calls every service stopped.
                     is_gone = not (status.active or status.starting)
-                asked = time.monotonic()
+                status_checked_at = time.monotonic()
         text = printed.decode("utf-8", "replace")
-        if written:
-            return Finished(128 - int(written) if int(written) in _SIGNALLED else int(written), text)
+        if exit_code_text:
+            return Finished(
+                128 - int(exit_code_text) if int(exit_code_text) in _SIGNALLED else int(exit_code_text), text
+            )
         if is_gone:
             raise UnavailableError(f"its unit was killed or did not start; see journalctl -u {unit.name}")
         return Finished(None, text)

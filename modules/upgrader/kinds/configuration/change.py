@@ -87,12 +87,14 @@ class ConfigChange(Part, Fallbacks):
         self._before = observe(self.host, self._program())
 
     def _program(self) -> Program:
+        """Return the model of the program. If its flags show only while it runs, those seen earlier are used."""
         invocation = next_invocation(self.host)
         if invocation.doubt and self._before and not self.host.status().active:
             invocation = self._before.program.sources.invocation
         return program_of(self.host, self._config.location.path, invocation, self.plan.from_version)
 
     def _save_copies(self) -> None:
+        """Work out the file's new content, save the old and the new content, and put their digests into the plan."""
         edit = edit_of(self.host, self._config, self._program(), read(self._config.location))
         before = save_copy(self.host, self.attempt.key, BEFORE, edit.before)
         after = save_copy(self.host, self.attempt.key, AFTER, edit.after)

@@ -33,7 +33,7 @@ class Comparison:
         return [field for value in sides if value is not None for field, _ in tree.leaves(value, keys)] or [keys]
 
     def _value(self, side: Running, keys: Keys) -> tuple[Any, str]:
-        """Return a value and its origin. What the process says counts more than what follows from its files."""
+        """Return a field's value and origin. A value that the process reports overrides the one from its files."""
         value = side.effective.get(keys)
         answered = tree.get(side.answer.values, keys)
         if side.answer.covers(keys) and not self._program.equal(keys, value, answered):
@@ -44,8 +44,9 @@ class Comparison:
         return not self._program.equal(keys, self._value(self._before, keys)[0], self._value(self._after, keys)[0])
 
     def is_in_use(self) -> bool:
-        """Return whether the job's fields had their values before, as far as that can be established."""
+        """Return whether the program is known to have used the requested values even before the update."""
         before = self._before
+        # If a file was edited after the program had started, only the process can tell which values it uses.
         is_known = not before.edited or all(map(before.answer.covers, self.fields))
         return is_known and not any(map(self._differs, self.fields))
 
@@ -57,6 +58,7 @@ class Comparison:
                 yield f"{show(keys)} as {self._shown(keys, value)}"
 
     def _side_effects(self) -> list[Keys]:
+        """Return the fields whose values change although the job does not name them."""
         before = self._before
         after = self._after
         changed = [difference.keys for difference in tree.differences(before.effective.values, after.effective.values)]

@@ -91,7 +91,9 @@ def _parser(body: str) -> YAML:
         """Has its own table of types, so that `null` is chosen for each file."""
 
     null = "null" if not body or re.search(r": null\b", body) else ""
-    Representer.add_representer(type(None), lambda own, _: own.represent_scalar("tag:yaml.org,2002:null", null))
+    Representer.add_representer(
+        type(None), lambda representer, _: representer.represent_scalar("tag:yaml.org,2002:null", null)
+    )
     parser = YAML(pure=True)
     parser.Representer = Representer
     parser.preserve_quotes = True
@@ -133,6 +135,7 @@ def _delete_entry(node: Any, key: Any, *, is_list: bool) -> None:
     comment = _take_comment(node, key, own_line=True)
     del node[key]
     if len(keys) > 1:
+        # The neighbour is the previous entry, or the next one if the first entry was deleted.
         _give_comment(node, keys[max(keys.index(key) - 1, 0) or int(keys[0] == key)], comment)
 
 
@@ -157,6 +160,7 @@ def _take_comment(node: Any, key: Any, *, own_line: bool = False) -> Any:
 
 
 def _give_comment(node: Any, key: Any, token: Any) -> None:
+    """Attach comments after a value, behind any that are there already."""
     if token:
         slot, at = _comment_slot(node, key)
         slot[at] = type(token)(slot[at].value + token.value.lstrip("\n"), slot[at].start_mark) if slot[at] else token

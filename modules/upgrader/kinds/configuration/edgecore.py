@@ -62,7 +62,7 @@ class EdgeCore(Program):
 
     def caveats(self, before: Effective, effective: Effective, fields: Sequence[Keys]) -> Iterator[str]:
         for keys in fields:
-            # EdgeCore writes its fields to its file, which is all that shows those of an older version.
+            # We have no table for an older EdgeCore, but a field that it has written to its file must exist.
             is_listed = schema.type_at(self.root, keys) != schema.ANY and self._version > edgecore_fields.VERSION
             is_written = self._version < edgecore_fields.VERSION and before.origin(keys) != DEFAULT
             if not (is_listed or is_written or self._version == edgecore_fields.VERSION):

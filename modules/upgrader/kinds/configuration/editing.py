@@ -44,6 +44,7 @@ def update(content: bytes, fields: Mapping[str, str], rules: Rules) -> Edit:
     program = rules.program
     seen: dict[Keys, str] = {}
     resolved = [(path, *_resolve_path(path, wanted, rules)) for path in fields]
+    # The padding sorts list indexes by number, so that earlier items are set first.
     for path, keys, kind in sorted(resolved, key=lambda resolution: [f"{key:>3}" for key in resolution[1]]):
         with _naming(path):
             if seen.setdefault(keys, path) != path:
@@ -62,7 +63,10 @@ def _resolve_path(path: str, current: Tree, rules: Rules) -> tuple[Keys, str]:
 
 
 def _set(own: Tree, keys: Keys, value: Any, program: Program) -> Tree:
-    """Return the file's settings with the value. Raises RejectedError if the program would use another."""
+    """Return the edited file's settings, `own`, with the value set, or removed if it is None.
+
+    Raises RejectedError if the program would still use another value, as when a flag overrides the file.
+    """
     before = program.effective(own)
     if (whole := _without_index(keys)) != keys:  # A file replaces a list, so it needs the other items too.
         value = tree.get(tree.put(before.values, keys, value), whole)
@@ -79,14 +83,14 @@ def _set(own: Tree, keys: Keys, value: Any, program: Program) -> Tree:
         # Removing the file's own value uncovers that of an earlier file.
         if value is not None or changed == own or program.outranks(after.origin(field)):
             raise program.refusal(after, field)
-    # A flag with a zero value looks like no value, but would keep a rollback from bringing the removed one back.
+    # A flag with a zero value causes no conflict above. It would still override the value that a rollback puts back.
     if value is None and changed != own and not is_append(keys) and program.outranks(after.origin(keys)):
         raise program.refusal(after, keys)
     return _without_outranked(changed, own, keys, after, program) if isinstance(value, dict) else changed
 
 
 def _without_outranked(changed: Tree, own: Tree, keys: Keys, after: Effective, program: Program) -> Tree:
-    """Leave out the changes of a map's keys that a later source decides, because a rollback would refuse them."""
+    """Undo the changes to those keys of a map that a later file or a flag overrides. A rollback would refuse them."""
     for change in tree.differences(own, changed):
         if change.keys[: len(keys)] == keys and program.outranks(after.origin(change.keys)):
             changed = _put_like(changed, change.keys, change.old, own)
@@ -108,7 +112,7 @@ def undo(content: bytes, earlier: Edit, rules: Rules) -> Edit:
     for change in differences(earlier):
         field = program.field_of(change.keys)
         value = tree.entry(current, change.keys)
-        # Such a field, like the other eviction thresholds, may have been written only to keep its value.
+        # The job may have written this field only to preserve its default, as with the other eviction thresholds.
         kept_default = old.origin(field) == DEFAULT and program.equal(field, old.get(field), new.get(field))
         with _naming(show(change.keys)):
             if not (_has_new(value, change) or _has_old(value, change)):
@@ -135,7 +139,7 @@ def _is_result_of(change: Difference, effective: Effective, program: Program) ->
 
 
 def _with_defaults(own: Tree, fields: Sequence[Keys], old: Effective, program: Program) -> Tree:
-    """Write those earlier defaults that no longer apply, such as eviction thresholds beside a later one."""
+    """Write out the earlier defaults that would now be lost, as when another eviction threshold was set since."""
     effective = program.effective(own)
     for keys in fields:
         if effective.get(keys) is None and old.get(keys) is not None and old.origin(keys) == DEFAULT:
@@ -221,10 +225,12 @@ def _appended(change: Difference) -> list[Any]:
 
 
 def _has_new(value: Any, change: Difference) -> bool:
+    """Return whether the value is the change's new value, or contains an item that the change has appended."""
     return _holds(value, change.new) or any(item in tree.items(value) for item in _appended(change))
 
 
 def _has_old(value: Any, change: Difference) -> bool:
+    """Return whether the value is the change's old value, or lacks all items that the change has appended."""
     return _holds(value, change.old) or bool(_appended(change) and not _has_new(value, change))
 
 
@@ -284,6 +290,7 @@ def _rewrite(content: bytes, wanted: Tree) -> bytes:
 
 @contextlib.contextmanager
 def _naming(path: str) -> Iterator[None]:
+    """Add the field's path to any RejectedError that the block raises."""
     try:
         yield
     except RejectedError as error:

@@ -131,6 +131,7 @@ class Program:
 
     def outranks(self, origin: str) -> bool:
         """Return whether a value of this origin is used instead of the edited file's."""
+        # The edited file is appended so that `index` finds it even if the program does not read it.
         paths = [*self.sources.files, self.sources.own]
         return origin.startswith("-") or origin in paths[paths.index(self.sources.own) + 1 : -1]
 

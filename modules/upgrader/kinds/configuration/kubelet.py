@@ -49,6 +49,7 @@ class Kubelet(Program):
         return effective
 
     def _of_main(self, settings: Tree) -> Effective:
+        """Return the configuration that results from the main file and the defaults alone."""
         effective = Effective()
         path = self.sources.main
         for keys, value in tree.leaves(settings):
@@ -58,15 +59,17 @@ class Kubelet(Program):
                 else:
                     effective.put(keys, value, path)
         self._apply_defaults(effective)
-        merges = ("mergeDefaultEvictionSettings",)
-        if tree.get(settings, _EVICTION) is None or (merges in self._fields and effective.get(merges)):
+        merge_defaults_field = ("mergeDefaultEvictionSettings",)
+        if tree.get(settings, _EVICTION) is None or (
+            merge_defaults_field in self._fields and effective.get(merge_defaults_field)
+        ):
             for keys, value in tree.leaves(self._fields[_EVICTION].default, _EVICTION):
                 if effective.get(keys) is None:
                     effective.put(keys, value, DEFAULT)
         return effective
 
     def _without_main(self) -> Effective:
-        """Return the defaults of a kubelet without --config, which has no eviction thresholds and lets everybody in."""
+        """Return the defaults of a kubelet without --config: no eviction thresholds, and anonymous access."""
         effective = Effective()
         for keys, field in self._fields.items():
             if field.without_file is not None:
@@ -101,16 +104,16 @@ class Kubelet(Program):
         return bool(value) or field.type == "duration" or keys in _ALWAYS_ENCODED
 
     def _apply_defaults(self, effective: Effective) -> None:
-        update = effective.get(("nodeStatusUpdateFrequency",))
-        parallel = effective.get(("maxParallelImagePulls",))
-        dependent: dict[Keys, Any] = {_EVICTION: None}
-        if values.seconds(update):
-            dependent["nodeStatusReportFrequency",] = update
-        if isinstance(parallel, int) and parallel > 1:
-            dependent["serializeImagePulls",] = False
+        update_frequency = effective.get(("nodeStatusUpdateFrequency",))
+        parallel_pulls = effective.get(("maxParallelImagePulls",))
+        dependent_defaults: dict[Keys, Any] = {_EVICTION: None}
+        if values.seconds(update_frequency):
+            dependent_defaults["nodeStatusReportFrequency",] = update_frequency
+        if isinstance(parallel_pulls, int) and parallel_pulls > 1:
+            dependent_defaults["serializeImagePulls",] = False
         gates = self._flags.get(_GATES, ("", {}))[1] | (effective.get(_GATES) or {})
         for keys, field in self._fields.items():
-            default = dependent.get(keys, field.default)
+            default = dependent_defaults.get(keys, field.default)
             is_enabled = field.gate is None or gates.get(*field.gate)
             if default is not None and is_enabled and _is_unset(effective.get(keys), field):
                 effective.put(keys, default, DEFAULT)

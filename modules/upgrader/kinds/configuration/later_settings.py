@@ -53,8 +53,8 @@ class _Section(Struct, frozen=True):
 def find_later(layout: Layout, version: str, leaving: str) -> Iterator[tuple[LaterFile, dict[str, bytes]]]:
     """Yield each configuration file in which jobs have set fields that the backup of `version` lacks.
 
-    Each comes with three contents: the present one, the restored one with those fields, and the restored one without
-    them. `leaving` is the version that a requested rollback replaces.
+    Each file comes with three contents: its current content, the restored content with the later fields, and the
+    restored content without them. `leaving` is the version that a requested rollback replaces.
     """
     backup = read_manifest(layout.backup(version))
     if backup is None:
@@ -65,8 +65,10 @@ def find_later(layout: Layout, version: str, leaving: str) -> Iterator[tuple[Lat
             if copy := copy_of(layout, backup, Path(location.path)):
                 without = copy.read_bytes()
             else:  # No backup has this drop-in, so only the versions tell which updates came later.
-                for ran, edit in reversed(updates):
-                    if is_newer(ran, version) or (same(ran, leaving) and not same(ran, version)):
+                for running_version, edit in reversed(updates):
+                    if is_newer(running_version, version) or (
+                        same(running_version, leaving) and not same(running_version, version)
+                    ):
                         without = editing.take_back(without, edit)
             kept = editing.carry_over(current, without, [edit for _, edit in updates])
             if changes := editing.differences(Edit(without, kept)):
@@ -106,6 +108,7 @@ class LaterSettings(Part, Restorer):
         self._note(name, [field for file in section.later_files for field in file.fields])
 
     def _save(self) -> None:
+        """Find the files with later settings, and save the three contents of each before anything is restored."""
         plan = self.plan
         later_files = list(find_later(self.layout, plan.backup, plan.from_version))
         self.record = self.record.with_section(_Section, later_files=())
@@ -122,6 +125,7 @@ class LaterSettings(Part, Restorer):
         self.attempt.save_if_possible()
 
     def _note(self, name: str, fields: list[str]) -> None:
+        """Record a note on whether the later settings were kept or undone. `name` says which content was installed."""
         version = self.plan.backup
         note = ""
         if name == _WITHOUT:

@@ -56,8 +56,8 @@ def locate(host: Host) -> Location:
         if kind == presets.KUBELET:
             raise RejectedError(f"{host.service.name} reads no configuration file; start it with --config")
         raise RejectedError(f"{host.service.name} has no configuration file; name it in {host.layout.setting}.config")
-    own = (layout.state, *map(layout.below, _OWN_DIRECTORIES))
-    is_own = any(path.resolve().is_relative_to(own_path.resolve()) for own_path in own)
+    beehive_directories = (layout.state, *map(layout.below, _OWN_DIRECTORIES))
+    is_own = any(path.resolve().is_relative_to(directory.resolve()) for directory in beehive_directories)
     if is_own or kind == presets.BEEHIVE or layout.control:
         raise RejectedError("a job cannot change Beehive's own settings; use the chart's agent.config")
     return Location(path=str(path), is_drop_in=bool(drop_in), main=str(main) if main and drop_in else "")

@@ -109,7 +109,7 @@ def is_append(keys: Keys) -> bool:
 
 
 def skipped_options(log: Sequence[str]) -> set[Keys]:
-    """Return the options of which the program has said at its start that it does not know them."""
+    """Return the options that the program's log reports as unknown."""
     return {(name,) for name in re.findall(r"Unknown flag --?([\w.-]++) found in config", "\n".join(log))}
 
 

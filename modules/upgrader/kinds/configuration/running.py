@@ -89,7 +89,7 @@ def _edited_within(paths: Iterable[Path], seconds: float) -> str:
 
 
 def _ask(program: Program, effective: Effective) -> Answer:
-    """Ask without credentials. A kubelet that refuses still shows whether it accepts anonymous requests."""
+    """Query `/configz` without credentials. Even a refusal shows whether anonymous requests are enabled."""
     import http.client  # noqa: PLC0415 - an idle agent does not need it
 
     if not (url := program.configz(effective)):
@@ -97,6 +97,7 @@ def _ask(program: Program, effective: Effective) -> Answer:
     errors = (OSError, http.client.HTTPException, ValueError, LookupError, TypeError)
     with contextlib.suppress(*errors), http_get(url, _TIMEOUT) as response:
         if response.status in (HTTPStatus.UNAUTHORIZED, HTTPStatus.FORBIDDEN):
+            # 403 means that the anonymous user was authenticated, and 401 that it was not.
             return Answer(tree.put({}, _ANONYMOUS, response.status == HTTPStatus.FORBIDDEN), _ANONYMOUS, program.root)
         shown = dict(json.loads(response.read(_MAX_ANSWER))["kubeletconfig"])
         return Answer(tree.put({}, program.served, shown), program.served, program.root)

@@ -138,7 +138,10 @@ def member(parent: Keys, section: str, name: str, *, strict: bool) -> tuple[str,
 
 
 def _nearest(root: str, parent: Keys, section: str, name: str) -> str:
-    """Return a similar field of the section, or else one of this name elsewhere, or else the least different."""
+    """Return the path to suggest for an unknown field.
+
+    It prefers a similar name in the section, then the same name elsewhere, then the section's closest name.
+    """
     by_case = {key.lower(): key for key in fields_of(section)}
     if not difflib.get_close_matches(name.lower(), by_case, 1, 0.8):
         elsewhere = [keys for keys in all_fields(root) if str(keys[-1]).lower() == name.lower()]

@@ -178,9 +178,10 @@ def _masked(keys: Keys, value: Any) -> Any:
 
 
 def disclosed(keys: Keys, value: Any, root: str, given: Collection[str] = ()) -> Any:
-    """Return a value without the texts that a job's reader may not learn from the host's files and flags.
+    """Return the value with every text masked that may be a secret from the host's files or flags.
 
-    Only the name of a known field tells whether it is secret. Any other text is shown only if the job has `given` it.
+    The text of an unknown field is masked unless the job has `given` it. Known fields are left to `shown`, which
+    recognises secrets by the field's name.
     """
     if isinstance(value, dict):
         return {key: disclosed((*keys, str(key)), inner, root, given) for key, inner in value.items()}

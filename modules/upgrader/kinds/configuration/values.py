@@ -111,7 +111,7 @@ def _scalar(text: str, kind: str) -> Any:
 
 
 def _by_text(text: str) -> Any:
-    """Type a value whose field is unknown. A number that would not read the same again, such as `0644`, stays text."""
+    """Infer the type of an unknown field's value from its text. A number such as `0644` stays text."""
     if _INTEGER.fullmatch(text):
         return int(text) if str(int(text)) == text else text
     if _FLOAT.fullmatch(text):

@@ -62,6 +62,7 @@ class KubeadmChange(Part):
         return replace(self._installer.observe(), partial=self._copies.is_remembered())
 
     def _repair(self) -> None:
+        """Kill what an interrupted kubeadm has left running, and put back the files that it has damaged."""
         try:
             RootShell(self.host, "kubeadm").interrupt()
             kill_leftovers(self._mark)
@@ -72,7 +73,10 @@ class KubeadmChange(Part):
     # ---- Forward ----------------------------------------------------------------------------------------------------
 
     def prepare(self) -> None:
-        if self._copies.is_remembered():  # The phase is repeated for its hooks.
+        """Check that kubeadm can upgrade this node, and let the installer prepare the new kubelet."""
+        # kubeadm may have run already, so the checks no longer apply. A resumed attempt comes back to this phase only
+        # to run its hooks again.
+        if self._copies.is_remembered():
             return
         if not self.plan.is_rollback:
             check_host(self.host, self.plan.tool)
@@ -84,24 +88,29 @@ class KubeadmChange(Part):
         self._installer.prepare()
 
     def _back_up_control_plane(self) -> None:
+        """Back up a control-plane node, unless an unfinished upgrade has done so, and record where the backup is."""
         tool = self._tool()
         if not self.plan.is_rollback and tool.is_control_plane:
             note = f"the first try's backup is in {self._copies.backup}" if tool.begun else self._copies.back_up()
             self.record = self.record.with_section(VersionSection, snapshot=note)
 
     def apply(self) -> None:
+        """Run `kubeadm upgrade` under the old kubelet, and then install the new kubeadm, kubectl and kubelet."""
         tool = self._tool()
         self.host.services.start(self.host.service)
         tool.wait_for_api()
+        # Copy the files that kubeadm changes, so that `repair` can put back any that it leaves damaged.
         self._copies.remember()
         if tool.is_control_plane:
             begun = kubeadm.Begun(tool.version, tool.applies)
             self.files.replace(kubeadm.begun_path(self.layout), msgspec.json.encode(begun))
         try:
+            # The mark identifies kubeadm's processes after an interruption. `sync` flushes its files while it runs.
             self._run_keeping_log(lambda: tool.upgrade(mark(self._mark), self._copies.sync))
         finally:
             self._copies.repair()
             self._copies.sync()
+        # `snapshot` is a note for the job's status. The downtime counts from now, as the kubelet has kept running.
         note = "; ".join(filter(None, (f"ran {tool.command}", self.record.section(VersionSection).snapshot)))
         self.record = replace(
             self.record.with_section(VersionSection, snapshot=note), stopped_at=uptime(), stopped_boot=boot_id()
@@ -148,7 +157,8 @@ class KubeadmChange(Part):
         )
         reason = shortened(sanitised(self.record.reason), MAX_REASON - len(advice)) + advice
         log = log_excerpt((*result.log, *state))
-        self.record = replace(self.record, acknowledged=True)  # KubeEdge's report to the cloud cannot say this.
+        # `acknowledged` keeps keadm from posting the result in KubeEdge's format, which cannot express a halt.
+        self.record = replace(self.record, acknowledged=True)
         return AttemptResult(
             ROLL_BACK, False, ReasonCode.CONTROL_PLANE_HALTED, reason, result.from_version, result.to_version, log
         )

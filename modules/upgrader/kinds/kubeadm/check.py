@@ -37,7 +37,7 @@ def check_host(host: Host, upgrade_tool: str) -> None:
 
 
 def silence(host: Host) -> float:
-    """Return the seconds for which the upgrade may keep the host or its API server silent."""
+    """Return for how many seconds the upgrade may keep the host or its API server from answering."""
     return API_TIMEOUT + (UPGRADE_TIMEOUT if kubeadm.is_control_plane(host.layout) else 0.0)
 
 
@@ -70,18 +70,18 @@ def _check_control_plane(tool: Kubeadm, report: Callable[[str], None]) -> None:
 
 def version_problem(wanted: str, cluster: str, api_server: str) -> str:
     """Return why the node cannot go to this version, or an empty string. A worker has no `api_server`."""
-    new = numbers(wanted)
+    wanted_numbers = numbers(wanted)
     recorded = numbers(cluster)
-    if not (new and recorded):
+    if not (wanted_numbers and recorded):
         return f"kubeadm-config has the kubernetesVersion {cluster[:64]!r}; set it to the version that runs"
     if not api_server:
-        is_early = new[:2] > recorded[:2]
+        is_early = wanted_numbers[:2] > recorded[:2]
         return f"the control plane is at {cluster}; upgrade its nodes to {wanted} first" if is_early else ""
     if newer := next((version for version in (cluster, api_server) if is_newer(version, wanted)), ""):
         return f"the control plane is at {newer}, newer than {wanted}; {NO_WAY_BACK}"
-    old = min(recorded, numbers(api_server) or recorded)
-    if new[1] > old[1] + 1:
-        return f"kubeadm cannot skip a minor version; upgrade to v{old[0]}.{old[1] + 1} before {wanted}"
+    oldest = min(recorded, numbers(api_server) or recorded)
+    if wanted_numbers[1] > oldest[1] + 1:
+        return f"kubeadm cannot skip a minor version; upgrade to v{oldest[0]}.{oldest[1] + 1} before {wanted}"
     return ""
 
 
@@ -90,11 +90,11 @@ def _disk_space(tool: Kubeadm) -> list[DiskSpace]:
     snapshot, data = etcd.sizes(tool.layout)
     own_etc = tool.layout.etc
     kubeadm_etc = tool.layout.below(kubeadm.ETC)
-    places: dict[int, tuple[Path, dict[str, int]]] = {}
+    needs_by_device: dict[int, tuple[Path, dict[str, int]]] = {}
     for path, needs in ((own_etc, {"etcd snapshot": snapshot}), (kubeadm_etc, {"kubeadm's copy of etcd": data})):
         reserve = {"reserve": tool.host.config.limits.reserve_bytes}
-        places.setdefault(path.stat().st_dev, (path, reserve))[1].update(needs)
-    return [DiskSpace(str(path), resources.disk_free(path), needs) for path, needs in places.values()]
+        needs_by_device.setdefault(path.stat().st_dev, (path, reserve))[1].update(needs)
+    return [DiskSpace(str(path), resources.disk_free(path), needs) for path, needs in needs_by_device.values()]
 
 
 def _images(tool: Kubeadm) -> list[str]:

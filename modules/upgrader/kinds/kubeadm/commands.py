@@ -57,12 +57,14 @@ def run(argv: Sequence[str | Path], environment: Mapping[str, str] | None = None
 
 
 def _name(argv: Sequence[str | Path]) -> str:
+    """Return a short name of the command for messages, such as `kubeadm config images`."""
     return " ".join(
         (Path(argv[0]).name, *(argument for argument in map(str, argv[1:3]) if not argument.startswith("-")))
     )
 
 
 def _explained(problem: str, output: str) -> ExplainedError:
+    """Return an error that adds the most likely cause in the command's output to `problem`."""
     lines = [line for line in output.splitlines() if line.strip() and not line.startswith(_NO_CAUSE)]
     causes = [line for line in lines if "[ERROR " in line] or [line for line in lines if line.startswith("error")]
     if causes and causes[0].endswith("errors:"):
@@ -101,7 +103,10 @@ class Kubeadm:
 
     @property
     def applies(self) -> bool:
-        """Whether this host runs `apply`. It repeats its own, which may have failed after recording the version."""
+        """Whether this host runs `kubeadm upgrade apply` rather than `kubeadm upgrade node`.
+
+        An unfinished `apply` is repeated, because it may have failed after recording the new version in the cluster.
+        """
         is_repeated = self.begun is not None and self.begun.applies
         return self.is_control_plane and (is_repeated or not same(self.cluster_version, self.version))
 
@@ -117,13 +122,14 @@ class Kubeadm:
         path = self.layout.below(given or _DEFAULT_PATCHES)
         if given and not path.is_dir():
             raise RejectedError(f"{path} is not a directory; correct upgrader.targets.{self.layout.target}.patches")
+        # None selects the default directory, and an empty string turns patches off.
         return path if given != "" and path.is_dir() else None
 
     def proxy_variables(self) -> dict[str, str]:
-        """Return the proxy variables of the kubeadm that wrote the manifests, which it keeps nowhere else.
+        """Return the proxy variables with which kubeadm wrote the manifests. They are stored nowhere else.
 
-        It copies them into all three. A manifest says nothing about a variable that the component's `extraEnvs` or its
-        patches have set, or that its patches may have removed.
+        kubeadm copies them into all three manifests. A manifest is ignored for a variable that the component's
+        `extraEnvs` or patches have set, or that its patches may have removed.
         """
         proxies_by_component = [
             _proxies(kubeadm.container(self.layout, component).get("env")) for component in kubeadm.COMPONENTS
@@ -135,6 +141,7 @@ class Kubeadm:
             for name in values.keys() - extra.keys():
                 if not (patches and own.get(name, "") in patches):
                     values[name].append(own.get(name, ""))
+        # A variable counts only if every manifest that was not ignored has it. The most frequent value wins.
         return {name: max(seen, key=seen.count) for name, seen in values.items() if seen and all(seen)}
 
     def _patches_of(self, component: str) -> str:
@@ -194,7 +201,10 @@ class Kubeadm:
         self._run_upgrade("kubeadm's preflight", form)
 
     def upgrade(self, marker: Mapping[str, str], meanwhile: Callable[[], None]) -> None:
-        """Run `kubeadm upgrade`. Raises RejectedError."""
+        """Run `kubeadm upgrade`. Raises RejectedError.
+
+        `marker` is added to its environment, and `meanwhile` is called repeatedly while it runs.
+        """
         form = ("apply", self.version, "--yes") if self.applies else ("node",)
         patches = (f"--patches={self.patches}",) if self.patches else ()
         keadm_log.info("running kubeadm upgrade %s", " ".join((*form, self._ignore_preflight_flag(), *patches)))

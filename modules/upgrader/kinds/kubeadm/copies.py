@@ -22,7 +22,7 @@ _PATTERNS = (
 
 
 class Copies:
-    """The two copies of a host's files."""
+    """Two copies of the files that kubeadm changes: a backup for the administrator, and one for `repair`."""
 
     def __init__(self, files: Files, layout: Layout, key: str) -> None:
         self._files = files
@@ -72,6 +72,7 @@ class Copies:
 
     @staticmethod
     def _present(root: Path) -> list[Path]:
+        """Return the files below `root` that kubeadm may change."""
         return [path for pattern in _PATTERNS for path in sorted(root.glob(pattern.lstrip("/"))) if path.is_file()]
 
     def repair(self) -> None:

@@ -51,7 +51,7 @@ def _values(value: object, path: str = "") -> Iterator[tuple[tuple[str, str], ob
 
 
 def _by_flag(command: list[object]) -> dict[str, list[str]]:
-    """Group a command's words. One that is no flag belongs to the flag before it, or else to the program."""
+    """Group a command's arguments by flag. A value joins the flag before it, and the program has the key ""."""
     groups = defaultdict(list)
     flag = ""
     for argument in map(str, command):

@@ -38,9 +38,9 @@ def check_edits(tool: Kubeadm) -> bytes:
     Raises ExplainedError with the settings that would be lost, or RejectedError if kubeadm cannot tell.
     """
     instance = tool.layout.below(_INSTANCE)
-    own = _load(instance) if instance.exists() else {}
-    generated = _kubelet_file(tool, tool.config_map("kubelet-config", "kubelet"), tool.patches) | own
-    edits = [*_of_manifests(tool), *_of_kubelet(tool, generated, own)]
+    instance_settings = _load(instance) if instance.exists() else {}
+    generated = _kubelet_file(tool, tool.config_map("kubelet-config", "kubelet"), tool.patches) | instance_settings
+    edits = [*_of_manifests(tool), *_of_kubelet(tool, generated, instance_settings)]
     if edits:
         more = f" and {len(edits) - 1} more" if len(edits) > 1 else ""
         advice = "kubeadm would overwrite an edit; undo it, or put it into kubeadm's ConfigMap or patches"
@@ -49,12 +49,13 @@ def check_edits(tool: Kubeadm) -> bytes:
 
 
 def _of_kubelet(tool: Kubeadm, generated: dict[str, Any], own: dict[str, Any]) -> Iterator[str]:
+    """Describe the edits in the kubelet's configuration file. `own` has the settings of instance-config.yaml."""
     path = tool.layout.below(kubeadm.KUBELET_CONFIG)
     actual = _load(path)
     edits = differences(actual, generated)
     if not (own.get(_RUNTIME) and actual.get(_RUNTIME)):  # Before 1.34, a flag of the kubelet names the runtime.
         edits = [edit for edit in edits if edit.path != _RUNTIME]
-    # A cluster on cgroup v1 must put this into the ConfigMap for the upgrade to 1.35 to deliver.
+    # A cluster on cgroup v1 must add this setting to the ConfigMap before 1.35, so the host's file may still lack it.
     edits = [edit for edit in edits if edit != Difference("failCgroupV1", "", None, False)]
     if any(map(_may_be_notation, edits)):
         with contextlib.suppress(ExplainedError):  # kubeadm rejects the host's file, so the differences are real.
@@ -73,6 +74,7 @@ def _may_be_notation(difference: Difference) -> bool:
 
 
 def _kubelet_file(tool: Kubeadm, settings: dict[str, Any], patches: Path | None) -> dict[str, Any]:
+    """Return the kubelet's configuration as the new kubeadm would write it from these settings and patches."""
     # kubeadm would take a worker's CA certificate, which has no key, for an incomplete external CA.
     cluster = tool.cluster | {"kubernetesVersion": tool.version, "certificatesDir": "/nonexistent"}
     generated = _generate(tool, tool.program, [("kubelet-start",)], patches, cluster, settings)
@@ -80,7 +82,10 @@ def _kubelet_file(tool: Kubeadm, settings: dict[str, Any], patches: Path | None)
 
 
 def _of_manifests(tool: Kubeadm) -> Iterator[str]:
-    """Compare the manifests with those of the kubeadm that wrote them. An unfinished upgrade has left a mixture."""
+    """Describe the edits in the static Pods' manifests, compared with what kubeadm of their version generates.
+
+    Nothing is compared after an unfinished upgrade, which may have left manifests of two versions.
+    """
     if not tool.is_control_plane or tool.begun:
         return
     layout = tool.layout
@@ -122,7 +127,7 @@ def _generate(
     tool: Kubeadm, program: Path, phases: Sequence[Sequence[str]], patches: Path | None, *documents: dict[str, Any]
 ) -> dict[str, bytes]:
     """Return, by name, the files that these phases of `kubeadm init` write in a dry run."""
-    own = {
+    init_configuration = {
         "apiVersion": tool.cluster.get("apiVersion"),
         "kind": "InitConfiguration",
         "localAPIEndpoint": _endpoint(tool),
@@ -132,7 +137,7 @@ def _generate(
     with tempfile.TemporaryDirectory() as directory:
         config = Path(directory, "kubeadm.yaml")
         output = Path(directory, "output")
-        config.write_text(yaml.safe_dump_all((own, *documents)), encoding="utf-8")
+        config.write_text(yaml.safe_dump_all((init_configuration, *documents)), encoding="utf-8")
         output.mkdir()
         for phase in phases:
             argv = (str(program), "init", "phase", *phase, "--dry-run", f"--config={config}")

@@ -69,6 +69,7 @@ def write_snapshot(lines: Iterable[bytes], file: IO[bytes]) -> None:
     for line in lines:
         if "result" not in (message := json.loads(line)):
             raise ValueError(f"etcd answered {line[:200].decode(errors='replace')}")
+        # Each chunk is hashed one round late, because the final chunk is the digest itself.
         digest.update(last)
         file.write(last := base64.b64decode(message["result"].get("blob", "")))
     if last != digest.digest():

@@ -24,6 +24,7 @@ from modules.upgrader.versions.steps import VersionKind, version_kind
 
 
 def _check(step: Step, current: str) -> float:
+    """Check that kubeadm can upgrade the host, and return the seconds that the attempt may need beyond its timeout."""
     host = step.host
     spec = step.task.spec
     if spec.from_backup:

@@ -130,12 +130,12 @@ class Apt(Dpkg):
             named |= exact
 
     def _may_name(self, dependency: Package, options: Sequence[str]) -> bool:
-        """Return whether the version exists. Raises RejectedError if naming it would override a pin."""
+        """Return whether this version of a dependency is available. Raises RejectedError if a pin keeps it out."""
         offers = self._offers(dependency.name, options)
-        if (own := offers.get(dependency.version)) is None:
+        if (needed_offer := offers.get(dependency.version)) is None:
             return False
-        preferred = [offer for offer in offers.values() if offer.priority > own.priority]
-        if own.priority < 0 or any(offer.is_pinned or own.is_pinned for offer in preferred):
+        preferred = [offer for offer in offers.values() if offer.priority > needed_offer.priority]
+        if needed_offer.priority < 0 or any(offer.is_pinned or needed_offer.is_pinned for offer in preferred):
             raise _forbidden(dependency)
         return True
 
@@ -161,7 +161,10 @@ class Apt(Dpkg):
         return _REMOVES.findall(require_success(output))
 
     def _update_once(self) -> str:
-        """Update the lists, and return the problem. A repository that is down matters only if a package is missing."""
+        """Update the package lists on the first call, and return apt's complaint or an empty string.
+
+        The complaint is not raised, because a repository that is down matters only if a package is missing.
+        """
         if self._problem is None:
             output = self._update()
             if _CHANGED_REPOSITORY.search(output.errors):  # The administrator may have accepted that in apt's lists.
@@ -218,7 +221,8 @@ class Apt(Dpkg):
         missing = files.keys() - {
             Package(name, state.version) for name, state in self.installed().items() if state.complete
         }
-        if missing or not had_broken_packages:  # apt also tries to configure those, and they may fail again.
+        # apt also tries to configure packages that were broken before. Their failure alone is not an error.
+        if missing or not had_broken_packages:
             require_change(output)
         if missing:
             raise RejectedError(f"apt did not install {missing.pop()}; see `apt-config dump APT::Get`")

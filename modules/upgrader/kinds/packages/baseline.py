@@ -94,7 +94,8 @@ class Baseline:
     def restore(self, paths: Iterable[str], *, is_last: bool = True) -> None:
         """Put the saved files back, and delete those that did not exist.
 
-        A directory that was not saved is left to the package manager, which knows its mode, unless this `is_last`.
+        A missing parent directory is created only with `is_last`. Until then, the package manager may still create it
+        with the right mode.
         """
         wanted = set(paths)
         for number, (name, before) in enumerate(self._saved.before.items()):

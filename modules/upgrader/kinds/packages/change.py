@@ -138,9 +138,9 @@ class PackageChange(Part):
             self._backups.restore(with_program=with_program)
 
     def _restore_packages(self) -> bool:
-        """Install the earlier packages, and return whether their program must stay.
+        """Install the earlier packages, and return whether their program is kept instead of the backup's.
 
-        It then stays even if the backup has another build of the same version.
+        A requested rollback keeps it, even if the backup has another build of the same version.
         """
         plan = self.plan
         transaction = self._transaction

@@ -87,7 +87,8 @@ class Commands:
         if "/beehive-recover.service" in Path("/proc/self/cgroup").read_text(encoding="utf-8"):
             variables["SYSTEMD_OFFLINE"] = "1"  # A script that starts the service would wait for this very unit.
         command = tuple(map(str, argv))
-        try:  # The failure of one package does not end what another's script has started.
+        # Every exit code counts as good, so that one package's failure does not kill what other scripts have started.
+        try:
             code, text = self._shell.run(command, variables, self.timeout, good_codes=range(256))
         finally:
             with contextlib.suppress(OSError):

@@ -78,6 +78,7 @@ class Dnf(Rpm):
         return {(package, repository) for repository, _, rest in rows for package in parse_packages(rest)}
 
     def _builds(self, names: Sequence[str], version: str, among: Iterable[Package], source: str) -> list[list[Package]]:
+        """Return, for each name, the available or installed builds of the job's version, the newest first."""
         installed = [Package(name, state.version) for name, state in self.installed().items() if name in names]
         known = self._newest_first({*(package for package in among if package.name in names), *installed})
         builds = []
@@ -87,7 +88,7 @@ class Dnf(Rpm):
         return builds
 
     def _choose(self, builds: Sequence[Package], repositories: Collection[str]) -> Package:
-        """Prefer the releases of a version that the host allows, and let dnf choose by the repositories' priorities."""
+        """Choose one of a version's builds. Allowed builds come first, and dnf decides by repository priority."""
         name = builds[0].name
         if len(builds) > 1:
             visible = {
@@ -135,6 +136,7 @@ class Dnf(Rpm):
                 return plan
             versions = self._newest_first({package for package, _ in self._available(held, *self._without_holds)})
             newest = {package.name: package for package in reversed(self._allowed(versions, *options))}
+            # Refuse a held package that has no allowed version, or for which naming one has not helped.
             refuse_held(held - (newest.keys() - {package.name for package in named}), self.suffix)
             named += newest.values()
             plan = self._plan(named, *self._without_holds)
@@ -278,7 +280,10 @@ def _pattern(versions: Sequence[str]) -> str:
 
 
 def _installs(plan: Output) -> list[Package]:
-    """Return what a plan installs. dnf also fails if it has only been told not to go on. Raises RejectedError."""
+    """Return what a plan installs. Raises RejectedError if dnf printed no plan and failed.
+
+    The exit code alone says nothing, because dnf also fails when `--assumeno` declines a valid plan.
+    """
     if not _SECTION.search(plan.text):
         require_success(plan)
     return _rows(plan, removing=False)

@@ -133,7 +133,7 @@ class Dpkg:
         return owners
 
     def _qualified(self, names: Collection[str]) -> list[str]:
-        """Return the host's packages among these, as dpkg needs them named if it has them for two architectures."""
+        """Return those of the packages that dpkg knows, as `name:architecture`, which is never ambiguous."""
         listed = self._commands.run("dpkg-query", "--show", "--showformat=${Package}:${Architecture}\n").text.split()
         return [qualified for qualified in listed if self._name(*qualified.split(":")) in names]
 
@@ -181,6 +181,7 @@ class Dpkg:
         require_change(output)
 
     def _lacking_files(self, files: Mapping[Package, Path]) -> dict[Package, Path]:
+        """Return the packages that have files which dpkg lists for no installed package."""
         unlisted = {package: self._unlisted({package: file}) for package, file in files.items()}
         return {package: files[package] for package, paths in unlisted.items() if paths - self._owners(paths).keys()}
 
@@ -250,7 +251,7 @@ def apt_cause(output: Output) -> str:
 
 
 def _dpkg_cause(output: Output) -> str:
-    """Return dpkg's first error, which continues on its next line, after the line that a script printed last."""
+    """Return dpkg's first error with its continuation line, and the line before it, which a script may have printed."""
     lines = [line.strip() for line in output.lines]
     first = next(
         (number for number, line in enumerate(lines) if line.startswith("dpkg: ") and "warning" not in line), 0

@@ -140,6 +140,7 @@ class Rpm:
             self._change("rpm", "--erase", "--nodeps", "--allmatches", *present)
 
     def _change(self, *argv: str | Path) -> None:
+        """Run an rpm command that changes packages, and retry it while another program holds rpm's lock."""
         outputs: list[Output] = []
 
         def has_run() -> bool:  # Without a terminal, rpm does not wait for its lock.
@@ -189,7 +190,7 @@ def require_success(output: Output) -> str:
 
 @contextlib.contextmanager
 def preserve_files(directory: Path, find: Callable[[], Iterable[Path]]) -> Iterator[None]:
-    """Copy the files into `directory`, and put them back at the end. After a power cut, the earlier copies count.
+    """Save the files in `directory`, and put them back after the block. Copies from an interrupted run are reused.
 
     rpm replaces the edited configuration files that lack `noreplace`.
     """

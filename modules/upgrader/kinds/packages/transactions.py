@@ -96,9 +96,9 @@ class Packages:
             install = []
             for package in self._manager.resolve(self._names, version, offered):
                 # A package that is already installed is installed again if possible, as its files may have changed.
-                is_there = installed.get(package.name, Installed("")).version == package.version
-                with contextlib.suppress(*((UnavailableError,) if is_there else ())):
-                    install.append(self._obtain(package, offered or {}, is_installed=is_there))
+                is_installed = installed.get(package.name, Installed("")).version == package.version
+                with contextlib.suppress(*((UnavailableError,) if is_installed else ())):
+                    install.append(self._obtain(package, offered or {}, is_installed=is_installed))
             return self._complete(
                 Transaction(name=name, install=tuple(install)), offered or {}, require_previous=require_previous
             )
@@ -111,6 +111,7 @@ class Packages:
             return self._complete(reversal, {}, require_previous=require_previous)
 
     def _reversal(self, name: str, version: str) -> Transaction | None:
+        """Return a transaction that reverses the stored upgrade from `version`, or None if there is none to reverse."""
         earlier = next(
             (transaction for transaction in self._store.transactions() if self._leads_back(transaction, version)), None
         )
@@ -186,11 +187,11 @@ class Packages:
     def _check_plan(self, files: Mapping[Package, Path], remove: Sequence[str]) -> None:
         """Require that the plan removes no other package, and changes no held one that the target does not list."""
         installed = self._manager.installed()
-        own = {*(package.name for package in files), *remove}
-        is_broken = any(not installed[name].complete for name in own & installed.keys())
+        planned_names = {*(package.name for package in files), *remove}
+        is_broken = any(not installed[name].complete for name in planned_names & installed.keys())
         if not files or (is_broken and self._store.unfinished()):  # Nothing can be resolved before the repair.
             return
-        refuse_removals(files, set(self._manager.removals(list(files.values()), remove)) - own)
+        refuse_removals(files, set(self._manager.removals(list(files.values()), remove)) - planned_names)
         self._check_holds(files, remove, installed)
 
     def _check_holds(
@@ -277,7 +278,7 @@ class Packages:
         return baseline
 
     def _mark(self, transaction: Transaction, baseline: Baseline) -> None:
-        """Leave the marks as if the administrator had named only the target's packages, and had held them again."""
+        """Restore the packages' holds, and mark the newly added dependencies as automatically installed."""
         earlier = self._store.baseline(transaction.reverses).entries if transaction.reverses else {}
         added = [name for name in transaction.added if name not in earlier]
         wanted = {}
@@ -315,6 +316,7 @@ class Packages:
         ]
 
     def _is_undone(self, transaction: Transaction) -> bool:
+        """Return whether all earlier versions are completely installed, and none of the added packages is."""
         installed = self._manager.installed()
         versions = {name: state.version for name, state in installed.items() if state.complete}
         return transaction.before.items() <= versions.items() and installed.keys().isdisjoint(transaction.added)

@@ -26,13 +26,16 @@ class ProgramChange(Part):
         self.backups = Backups(attempt)
         self._companions = Companions(self.files, self.layout, self.plan.to_version)
         self._directory = Replacement(self.files, self.layout, self.plan.to_version) if self.layout.directory else None
-        # That needs a target without a database, whose process keeps its own file when another is renamed over it.
+        # The program can be replaced while it runs only if it is a single binary without a database. The process then
+        # keeps its old file when the new one is renamed over it.
         target = self.host.config.target
         is_plain = target.format == "elf" and not (target.database or target.link or target.runs_from)
-        # Its backup must also be complete before the stop. The presets' programs write no settings as they stop.
-        written = [setting for setting, _ in chosen_paths(target) if setting == FILES or not preset_of(target)]
+        # The backup must also be complete before the stop. The presets' programs write no settings as they stop.
+        settings_written_at_stop = [
+            setting for setting, _ in chosen_paths(target) if setting == FILES or not preset_of(target)
+        ]
         is_alone = not (target.companions or target.directory or target.also_restart)
-        self.applies_while_running = is_plain and is_alone and not written and is_builtin(self.plan)
+        self.applies_while_running = is_plain and is_alone and not settings_written_at_stop and is_builtin(self.plan)
         self.applies_at_boot = is_builtin(self.plan)  # A provider may need other services, so the old binary boots.
         self.extra_steps: ExtraSteps = [
             *self.backups.extra_steps,
@@ -77,6 +80,7 @@ class ProgramChange(Part):
                 self._prepare_companions()
 
     def _prepare_companions(self) -> None:
+        """Record the old and the new digest of the release's further files, and copy those files ahead of the stop."""
         if not (self.layout.companions or self._directory):
             return
         staged = load_extracted(self.layout, self.plan.to_version)

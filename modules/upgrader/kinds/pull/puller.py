@@ -108,11 +108,11 @@ class Puller:
         A runtime chooses by platform from an index, but takes a single manifest whatever it is built for.
         """
         built = await self._cri.platform(image.name)
-        own = architecture_of(platform.machine())
-        if not built.architecture or can_run(built, own):
+        native = architecture_of(platform.machine())
+        if not built.architecture or can_run(built, native):
             return None
         name = "/".join(filter(None, (built.os, built.architecture, built.variant)))
-        return f"it is built for {name}, and this node is linux/{own}; publish it for this node's platform too"
+        return f"it is built for {name}, and this node is linux/{native}; publish it for this node's platform too"
 
     @contextlib.asynccontextmanager
     async def _keeping_pins(self, image: PodImage) -> AsyncIterator[None]:
@@ -131,6 +131,7 @@ class Puller:
                         await self._cri.label_as_pinned(name)
 
     async def _pull(self, image: PodImage, label: str) -> None:
+        """Pull the image through the runtime or from the hub, trying each in turn. Raises RejectedError if all fail."""
         logins = [login for login in await self._logins() if login.repository == image.repository.name]
         ways: list[_Way] = [partial(self._from_registry, logins)]
         if await anyio.to_thread.run_sync(hub_mirror.sources, self._config, image.repository):
@@ -211,6 +212,7 @@ class Puller:
             if (present := await self._cri.image(image.name)) and present.pinned:
                 return None
             await anyio.sleep(_POLL)
+        # The remaining images will fare no better, so they wait less.
         self._pin_timeout = _PIN_TIMEOUT / 10
         return "not pinned: this containerd ignores the label that pins an image; upgrade it to 1.7 or later"
 

@@ -80,6 +80,7 @@ class RebootWorkflow(Part):
         return AttemptResult("RollBack" if code else "Upgrade", not code, code, sanitised(reason), log=log)
 
     def _describe_unverified(self) -> str:
+        """Return a remark on the targets that were unhealthy before the reboot, and so were not verified."""
         healthy = self.record.section(RebootSection).healthy_targets
         names = ", ".join(name for name in self._targets if name not in healthy)
         return names and UNVERIFIED_TARGETS + names

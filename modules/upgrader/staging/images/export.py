@@ -33,19 +33,19 @@ def write_archive(
     media_type = read_document(top).media_type or (oci.INDEX if between else oci.MANIFEST)
     entry = {"mediaType": media_type, "digest": content_digest(top), "size": len(top)}
     entries = [entry | {"annotations": dict.fromkeys(NAMES, name)} for name in dict.fromkeys(names)]
-    saved = {
+    docker_manifest = {
         "Config": _path(content_digest(config)),
         "RepoTags": [name for name in names if "@" not in name],
         "Layers": [_path(layer.digest) for layer in layers],
     }
-    small = {
-        "manifest.json": msgspec.json.encode([saved]),
+    metadata_files = {
+        "manifest.json": msgspec.json.encode([docker_manifest]),
         "oci-layout": b'{"imageLayoutVersion":"1.0.0"}',
         "index.json": msgspec.json.encode({"schemaVersion": 2, "mediaType": oci.INDEX, "manifests": entries}),
         **{_path(content_digest(document)): document for document in documents},
     }
     with to.open("wb") as file:
-        for path, data in small.items():
+        for path, data in metadata_files.items():
             _add(file, path, len(data), io.BytesIO(data).read, checkpoint)
         for digest, extent in {layer.digest: layer.extent for layer in layers}.items():
             with open_extent(extent) as read:

@@ -224,7 +224,8 @@ async def _try_sources(
             async with _opened(source, repository, access, limits) as images:
                 result = await use(images)
         except (RejectedError, UnavailableError) as problem:
-            # That the store lacks an image is not news.
+            # containerd's store rarely has the image, so its error counts only if it is the first or concerns a
+            # signature.
             if not (isinstance(source, StoreSource) and problems) or isinstance(problem, SignatureError):
                 problems.append(problem)
             if isinstance(problem, RejectedError) and isinstance(source, RegistrySource) and source.is_hub:
@@ -273,6 +274,7 @@ def _reason_to_give_up(
 
 
 def _serves(source: RegistrySource, repository: Repository, request: ImageRequest, access: Access) -> bool:
+    """Return whether this registry may be asked for the image."""
     if source.is_hub and not access.use_hub:
         return False
     return source.mirrors in ("", repository.host) and (source.resolves or bool(request.pin))
@@ -324,6 +326,7 @@ def _place(downloaded: _Downloaded, files: tuple[WantedFile, ...], architecture:
 
 
 def _of_disk(error: OSError) -> UnavailableError:
+    """Convert an error of the local disk into a transient one with advice."""
     where = f" ({error.filename})" if error.filename else ""
     if error.errno in (errno.ENOSPC, errno.EDQUOT):
         return UnavailableError(f"The disk is full{where}; free some space and try again.")

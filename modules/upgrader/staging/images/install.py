@@ -38,7 +38,7 @@ class Staged:
             rest = rest[os.write(self._handle, rest) :]
 
     def complete(self) -> None:
-        """Set the mode, then sync and close the file now."""
+        """Set the file's mode, and sync and close it."""
         self._open()
         os.fchmod(self._handle, self.file.mode & 0o777)
         os.fsync(self._handle)

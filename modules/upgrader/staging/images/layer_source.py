@@ -48,7 +48,7 @@ class LayerSource:
             images.on_progress = lambda size: report(self._done + size, self._total)
 
     async def layers(self, bases: Sequence[Path], *, whole: bool) -> tuple[Layer, ...]:
-        """Return the layers, lowest first. With a delta that fits one of `bases`, omit the base image unless `whole`.
+        """Return the layers, lowest first. If a delta applies to `bases`, omit the base image unless `whole` is set.
 
         The layers above a file are never omitted, because only their content proves that they do not replace it.
         """
@@ -134,9 +134,10 @@ class LayerSource:
         return extent
 
     async def _run_delta_step(self, step: Callable[[], Awaitable[_T]]) -> _T:
-        """Run a step of using the delta. Raises _DeltaError if the layers are to be downloaded instead.
+        """Run a step of applying the delta. Raises _DeltaError if the full layers must be downloaded instead.
 
-        A lost connection is no reason for that, so its error is raised and the next try resumes the patch.
+        If the registry fails, it is probed. A registry that is down raises its own error, so that the next try resumes
+        the patch. If it answers but the step fails twice, the delta is given up.
         """
         reason = ""
         for _ in range(2):

@@ -90,21 +90,23 @@ class Tree:
 
     def find(self, path: str) -> Node:
         """Return the regular file that a process in the image would open at `path`, or raise RejectedError."""
-        way = f"{path} in the image"
-        node = self._walk(self._root, _split(path), way)
+        subject = f"{path} in the image"
+        node = self._walk(self._root, _split(path), subject)
         if node is None:
             raise RejectedError(f"The image has no {path}.")
         if node.kind == "missing":
-            raise RejectedError(f"{way} is a hard link to {_shown(node.target)}, which does not exist.")
+            raise RejectedError(f"{subject} is a hard link to {_shown(node.target)}, which does not exist.")
         if node.kind != "file":
             descriptions = {
                 "directory": "a directory",
                 "sparse": "a sparse file",
                 "special": "a device, pipe or unknown file type",
             }
-            raise RejectedError(f"{way} is {descriptions.get(node.kind, node.kind)}, not a regular file.")
+            raise RejectedError(f"{subject} is {descriptions.get(node.kind, node.kind)}, not a regular file.")
         if node.size > self._limits.file:
-            raise RejectedError(f"{way} has {node.size:,} bytes, more than the {self._limits.file:,} that are allowed.")
+            raise RejectedError(
+                f"{subject} has {node.size:,} bytes, more than the {self._limits.file:,} that are allowed."
+            )
         return node
 
     def has(self, path: str, *, directory: bool | None = None) -> bool:
@@ -118,8 +120,8 @@ class Tree:
 
     def entries_below(self, path: str) -> dict[str, Node]:
         """Return the non-directory entries below a directory by their relative paths. No link is followed."""
-        way = f"{path} in the image"
-        directory = self._walk(self._root, _split(path), way)
+        subject = f"{path} in the image"
+        directory = self._walk(self._root, _split(path), subject)
         if directory is None or directory.kind != "directory":
             raise RejectedError(f"The image has no directory {path}.")
         names: dict[str, Node] = {}
@@ -132,7 +134,7 @@ class Tree:
                 else:
                     names[f"{above}{name}"] = child
             if len(names) > self._limits.files:
-                raise RejectedError(f"{way} holds more than the {self._limits.files:,} files that are allowed.")
+                raise RejectedError(f"{subject} holds more than the {self._limits.files:,} files that are allowed.")
         return names
 
     def file_at(self, path: str, node: Node) -> Node:
@@ -141,6 +143,7 @@ class Tree:
         return node if is_plain else self.find(path)
 
     def _parts(self, member: Member) -> list[str]:
+        """Count the member against the limits, validate its names, and return the components of its path."""
         self._bytes += member.size
         self._names += len(member.name) + len(member.target)
         self._count()
@@ -159,6 +162,7 @@ class Tree:
             raise RejectedError(f"The image has more than the {self._limits.entries:,} files that are allowed.")
 
     def _remove(self, above: list[str], mark: str) -> None:
+        """Apply the whiteout entry `mark` to the directory whose path is `above`."""
         directory: Node | None = self._root
         for part in above:
             directory = directory.children.get(part) if directory else None
@@ -191,9 +195,9 @@ class Tree:
 
     def _node(self, layer: int, number: int, member: Member) -> Node:
         if member.kind == "link":
-            named = self._walk(self._root, _split(member.target), "", last=False)
-            if named is not None and named.kind != "directory":
-                return named.twin(layer)
+            link_target = self._walk(self._root, _split(member.target), "", last=False)
+            if link_target is not None and link_target.kind != "directory":
+                return link_target.twin(layer)
             node = Node("missing", layer)
         else:
             node = Node(member.kind, layer)
@@ -235,8 +239,12 @@ class Tree:
             implicit.contested = link.contested
             followed.children[parts[-1]] = implicit
 
-    def _walk(self, start: Node, parts: list[str], way: str, *, last: bool = True) -> Node | None:
-        """Resolve a path as the kernel would with the image as root. If `way` is set, reject contested paths."""
+    def _walk(self, start: Node, parts: list[str], subject: str, *, last: bool = True) -> Node | None:
+        """Resolve a path as the kernel would with the image as root, or return None if it does not exist.
+
+        `subject` names the path in errors. If it is empty, contested paths and bad links raise none. Without `last`, a
+        symlink in the last component is not followed.
+        """
         stack = [start]
         todo = deque(parts)
         links = 0
@@ -253,16 +261,16 @@ class Tree:
             node = stack[-1].children.get(part)
             if node is None:
                 return None
-            if node.contested and way:
-                raise RejectedError(f"{way} is ambiguous: {node.contested}.")
+            if node.contested and subject:
+                raise RejectedError(f"{subject} is ambiguous: {node.contested}.")
             if node.kind != "symlink" or (not todo and not last):
                 stack.append(node)
                 continue
             links += 1
             if links > _MAX_LINKS or not node.target or len(node.target) > _MAX_PATH:
-                if not way:
+                if not subject:
                     return None
-                raise RejectedError(f"{way} leads through too many links, or an empty one.")
+                raise RejectedError(f"{subject} leads through too many links, or an empty one.")
             stack = [start] if node.target.startswith("/") else stack
             todo.extendleft(reversed(_split(node.target)))
         return stack[-1]

@@ -112,6 +112,7 @@ class RegistryImages:
             partial.close()
 
     async def _complete(self, partial: Partial, blob: Descriptor) -> None:
+        """Download the rest of the blob. Only failures that bring no new bytes count against the allowed attempts."""
         failures = 0
         while partial.size < blob.size:
             before = partial.size
@@ -132,6 +133,7 @@ class RegistryImages:
         return await call()
 
     async def _rest(self, error: UnavailableError, failures: int) -> None:
+        """Wait before a retry, for as long as the registry asks or else with exponential backoff."""
         wait = error.retry_after or self._access.pause * 2 ** (failures - 1)
         await anyio.sleep(min(wait, _MAX_BACKOFF) if failures else 0)
 
@@ -171,7 +173,7 @@ async def _pieces(body: AsyncIterator[bytes]) -> AsyncIterator[bytes]:
     import httpx  # noqa: PLC0415
 
     gathered = bytearray()
-    cut = None
+    transport_error = None
     flush_at = anyio.current_time() + 1
     try:
         async for data in body:
@@ -181,11 +183,11 @@ async def _pieces(body: AsyncIterator[bytes]) -> AsyncIterator[bytes]:
                 gathered.clear()
                 flush_at = anyio.current_time() + 1
     except httpx.TransportError as error:
-        cut = error
+        transport_error = error
     if gathered:
         yield bytes(gathered)
-    if cut is not None:
-        raise cut
+    if transport_error is not None:
+        raise transport_error
 
 
 @asynccontextmanager

@@ -111,6 +111,7 @@ class _Search:
             await self._listed(await self._images.referrers(digest))
 
     async def _listed(self, entries: Sequence[Descriptor]) -> None:
+        """Add the signatures in those of an index's entries that may hold some."""
         # cosign 3.0 lists its bundles under a wrong artifact type, so only the manifest itself tells what it is.
         likely = [entry for entry in entries if entry.media_type in MANIFEST_TYPES and not _is_attestation(entry)]
         likely.sort(key=_looks_like_signature)  # Other attachments must not crowd a signature out.
@@ -129,6 +130,7 @@ class _Search:
 
     @contextlib.contextmanager
     def _noting(self) -> Iterator[None]:
+        """Record an error of the block and go on. A missing document is ignored, and a second outage is raised."""
         try:
             yield
         except ImageNotFoundError:

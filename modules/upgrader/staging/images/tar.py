@@ -69,6 +69,7 @@ class TarReader:
     def __iter__(self) -> Iterator[Member]:
         while (block := self._next_header()) is not None:
             extras = _Extras()
+            # These types extend the next member: a PAX header, a global one, a GNU long name and a GNU long link.
             while (flag := block[156:157]) in (b"x", b"g", b"L", b"K"):
                 self._take_extra(flag, self._whole_data(block), extras)
                 following = self._next_header()
@@ -124,6 +125,7 @@ class TarReader:
         return block
 
     def _exactly(self, count: int, *, may_end: bool = False) -> bytes:
+        """Read exactly `count` bytes. With `may_end`, the stream may instead end before the first of them."""
         first = self._source(count) if count else b""
         if len(first) == count:
             return first
@@ -168,6 +170,7 @@ class TarReader:
 
 
 def _once(before: str | None, data: bytes) -> str:
+    """Return the text of a GNU long name. Raises RejectedError if the member already has one."""
     if before is not None:
         raise RejectedError("A layer of the image has two names for one entry.")
     return _text(data)
@@ -191,6 +194,7 @@ def _size(block: bytes, pax: dict[str, str]) -> int:
 
 
 def _number(field: bytes) -> int:
+    """Parse a numeric header field. It is octal text, or GNU's base-256 form if the top bit is set."""
     if field[0] & 0x80:
         value = int.from_bytes(bytes([field[0] & 0x7F]) + field[1:], "big")
         if field[0] & 0x40 or value >= 1 << 63:

@@ -88,11 +88,11 @@ def extract(
 def read_tree(layers: Sequence[Layer], limits: Limits, checkpoint: Checkpoint) -> Tree:
     """Return the file tree that the layers make up. Raises RejectedError for a bad image."""
     tree = Tree(limits)
-    left = limits.unpacked
+    remaining_bytes = limits.unpacked
     for layer in layers:
-        with _opened(layer, left, checkpoint) as (reader, packed_out):
+        with _opened(layer, remaining_bytes, checkpoint) as (reader, uncompressed):
             tree.apply(reader)
-        left -= packed_out.size
+        remaining_bytes -= uncompressed.size
     return tree
 
 
@@ -120,6 +120,7 @@ def _check_space(directory: Path, size: int, limits: Limits) -> None:
 
 
 def _located(tree: Tree, file: WantedFile) -> WantedFile:
+    """Return the request with the first of its alternative paths that the image has."""
     paths = (path for path in (file.path, *file.alternatives) if tree.has(path, directory=file.directory))
     return msgspec.structs.replace(file, path=next(paths, file.path)) if file.alternatives else file
 
@@ -129,7 +130,7 @@ def _is_needed(tree: Tree, file: WantedFile) -> bool:
 
 
 def _contents(tree: Tree, directory: WantedFile, singles: Iterable[WantedFile]) -> dict[str, Node]:
-    """Return what is to be written below a directory. A file that is also requested singly keeps that request."""
+    """Return the entries to write below a directory, except for the files that have a request of their own."""
     requested = {str(file.to.relative_to(directory.to)) for file in singles if directory.to in file.to.parents}
     contents = {}
     for name, node in tree.entries_below(directory.path).items():
@@ -239,6 +240,7 @@ def open_extent(extent: Extent) -> Iterator[Read]:
 
 
 def _piece(source: Read, size: int) -> Read:
+    """Return a reader that ends after `size` bytes of the source."""
     left = size
 
     def read(count: int) -> bytes:

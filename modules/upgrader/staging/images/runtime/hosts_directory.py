@@ -78,7 +78,7 @@ def _certificates(directory: Path) -> _Host:
 
 
 def _tls_choices(host: _Host, directory: Path) -> list[Tls]:
-    """Return the settings with each client certificate. Go offers the one that the server asks for; Python has one."""
+    """Return one TLS setting for each client certificate. Unlike Go, Python cannot choose among several."""
     tls = Tls(ca_files=tuple(directory / name for name in _as_tuple(host.ca)), verify=not host.skip_verify)
     choices = []
     for pair in _as_tuple(host.client):

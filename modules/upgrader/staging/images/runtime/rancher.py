@@ -42,8 +42,10 @@ def route(files: RuntimeFiles, program: str, repository: Repository, data_dir: s
     settings.tidy(files, path)
     for name in (repository.host, "*"):
         if configured := _route(files, settings, name, repository):
-            is_closed = name in settings.mirrors and is_true(options.get("disable-default-registry-endpoint"))
-            return replace(configured, origins=[]) if is_closed else configured
+            has_no_default_endpoint = name in settings.mirrors and is_true(
+                options.get("disable-default-registry-endpoint")
+            )
+            return replace(configured, origins=[]) if has_no_default_endpoint else configured
     # The generated files also have what was given by a flag, by a template or by hand.
     generated = (
         f"{directory}/agent/etc/containerd/config.toml" for directory in data_directories(files, program, data_dir)
@@ -57,7 +59,7 @@ def _options(files: RuntimeFiles, program: str) -> Options:
 
 
 def _route(files: RuntimeFiles, settings: Registries, name: str, repository: Repository) -> Route | None:
-    """Return the route of the entries with this name. As in K3s, those of a registry hide all that `*` has."""
+    """Return the route that the entries for `name` give. As in K3s, a registry's own entries replace those of `*`."""
     mirror = settings.mirrors.get(name) or Mirror()
     config = settings.config_of(name)
     if not mirror.endpoint and config == HostConfig():

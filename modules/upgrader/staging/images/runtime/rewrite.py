@@ -45,6 +45,7 @@ def replace_all(pattern: str, text: str, replacement: str) -> str:
 
 
 def _translated(match: re.Match[str]) -> str:
+    """Return Python's spelling of a piece of Go's regular expression syntax."""
     if match[1] is not None:
         return re.escape(match[1])
     return _CLASSES[match[2]] if match[2] else {r"\z": r"\Z", "(?<": "(?P<"}.get(match[0], match[0])
