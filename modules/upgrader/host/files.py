@@ -68,7 +68,7 @@ class Files(files.Files):
 
     @contextlib.contextmanager
     def pinned(self, path: Path) -> Iterator[Path]:
-        """Yield a name for a path that stays in its directory, even if another process then replaces a parent.
+        """Yield a path through a descriptor of the parent directory, so that replacing a parent cannot redirect it.
 
         No parent may be a symlink. Raises OSError if one is.
         """
@@ -281,7 +281,7 @@ def is_full(error: Exception) -> bool:
 
 
 def attributes_of(file: Path | str | int) -> Attributes:
-    """Return the attributes of a descriptor, or of a path itself, without the one that the kernel derives."""
+    """Return the extended attributes of a descriptor or an unfollowed path, without the kernel's `security.evm`."""
     follow = isinstance(file, int)
     try:
         names = sorted(set(os.listxattr(file, follow_symlinks=follow)) - {"security.evm"})
@@ -328,6 +328,7 @@ def _copy_range(source: int, target: int, start: int, end: int) -> None:
 
 
 def _adopt(like: Path | int, descriptor: int) -> None:
+    """Give an open file the owner, mode and extended attributes of `like`, as far as that is permitted."""
     status = os.stat(like)  # noqa: PTH116 - it may be a descriptor
     if os.geteuid() == 0:
         # The agent lacks CAP_CHOWN. The backup's manifest records the owner instead.

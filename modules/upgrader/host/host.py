@@ -114,8 +114,8 @@ class Host:
         """Return the running units that a change stops with the service and these others. Raises UnavailableError."""
         if not self.has_systemd:
             return self.services.dependents(self.service)
-        held = [*activation.triggers_of((self.service, *others)), *map(systemd.unit_name, others)]
-        unit_names = {*self.services.dependents(self.service), *systemd.stopped_with(held)}
+        also_stopped = [*activation.triggers_of((self.service, *others)), *map(systemd.unit_name, others)]
+        unit_names = {*self.services.dependents(self.service), *systemd.stopped_with(also_stopped)}
         return tuple(sorted(unit_names - {systemd.unit_name(self.service)}))
 
     def version_of(self, program: Path, staged: str = "") -> str:
@@ -206,7 +206,7 @@ class Host:
         return self.program.digest_of(source) if source else self.program.digest()
 
     def replaced_executable(self, status: Status) -> Path | None:
-        """Return the path of the running program if its file was replaced or renamed without a restart."""
+        """Return a path to the program that still runs, if its file was replaced or renamed without a restart."""
         if not status.pid or self.layout.link:
             return None
         if self.config.target.format != "elf":

@@ -151,6 +151,7 @@ def _aside(path: Path) -> Path:
 
 
 def _is_still(path: Path, descriptor: int) -> bool:
+    """Return whether the path still names the open file."""
     try:
         named = path.stat(follow_symlinks=False)
         opened = os.fstat(descriptor)

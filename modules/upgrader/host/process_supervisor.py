@@ -26,6 +26,7 @@ def start_ticks(pid: int) -> int:
             fields = file.read().rpartition(")")[2].split()
     except OSError:
         return 0
+    # After the command's name, field 0 is the state (Z and X mean dead), and field 19 is the start time.
     return 0 if fields[0] in "ZX" else int(fields[19])
 
 

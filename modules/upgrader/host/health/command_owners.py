@@ -22,7 +22,7 @@ _WRAPPERS = ("!", "busybox", "do", "else", "env", "exec", "if", "ionice", "nice"
 
 
 def ownership_warning(host: Host) -> str | None:
-    """Return a remark on the probes, hooks and other commands of the target that give root's rights to another user."""
+    """Return a remark on the target's probes, hooks and commands that run as root but another user can change."""
     disk = Disk(Path("/"), (), viewer(host))
     findings = []
     for name, argv in _commands(host):

@@ -26,7 +26,7 @@ _MAX_SCRIPT = 64 * 1024
 
 
 def check_target(host: Host) -> Current:
-    """Run the checks that need no release in a job's order, and return the current version."""
+    """Run the checks that need no image, in the same order as a job, and return the current version."""
     check_service(host)
     current = host.current()
     check_replaceable(host)
@@ -128,7 +128,7 @@ def check_replaceable(host: Host) -> None:
 
 
 def _replaced_file(host: Host, path: Path) -> Path:
-    """Return the file that a path leads to. A symlink that root does not follow is replaced itself."""
+    """Return the file that an upgrade replaces: the end of the path's symlinks, or the first untrusted one."""
     layout = host.layout
     with contextlib.suppress(OSError):
         if link := Disk(layout.root, (), viewer(host)).untrusted_link(layout.origin(path)):
@@ -166,7 +166,10 @@ def viewer(host: Host) -> Path:
 
 
 def _other_program(host: Host) -> str | None:
-    """Return what the service runs instead of the target: an empty string if nothing, or None if it is stopped."""
+    """Return the program that the service runs instead of the target.
+
+    The result is an empty string if it runs the target, and None if it is stopped.
+    """
     deadline = time.monotonic() + _EXEC_TIMEOUT
     while True:
         status = host.services.status(host.service)

@@ -103,7 +103,7 @@ class Prober:
             raise UnavailableError(describe_error(error)) from error
 
     def _check_link(self, probe: ProbeSpec) -> None:
-        """Require that the agent has had a session. It may lose it again, as at a leader change, through no fault."""
+        """Require that the agent has connected once. Losing the session later, as at a leader change, is no fault."""
         if self._has_connected:
             return
         link = agent_link(Path(probe.arguments[0]), probe.timeout)
@@ -122,6 +122,7 @@ class Prober:
         now = time.monotonic()
         if probe not in self._leases:
             written = now - (time.time() - value.timestamp())
+            # A renewal from before this run, or from the future, does not count.
             self._leases[probe] = value, written if self._started <= written <= now else None
         elif value != self._leases[probe][0]:
             self._leases[probe] = value, now

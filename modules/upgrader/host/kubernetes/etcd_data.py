@@ -35,6 +35,7 @@ class _Database:
         self._descriptor = descriptor
         first = _META.unpack(os.pread(descriptor, _META.size, 0))
         second = _META.unpack(os.pread(descriptor, _META.size, first[1]))
+        # bbolt has two meta pages. The valid one with the higher transaction number is current.
         _, self._size, self._root, _ = max(
             (meta for meta in (first, second) if meta[0] == _MAGIC), key=lambda meta: meta[3]
         )
@@ -55,6 +56,7 @@ class _Database:
             element = _BRANCH if flags & _IS_BRANCH else _LEAF
             child = 0
             for at in range(_PAGE.size, _PAGE.size + count * element.size, element.size):
+                # `number` is the child page in a branch, and the size of the value in a leaf.
                 offset, length, number = element.unpack_from(page, at)
                 end = at + offset + length
                 if element is _BRANCH and page[at + offset : end] <= key:

@@ -54,9 +54,9 @@ def companions(layout: Layout) -> dict[str, Path]:
 
 
 def without_removed_flags(layout: Layout, flags: Sequence[str]) -> list[str]:
-    """Leave out the kubelet's flags that `kubeadm upgrade` takes out of its own file when they become obsolete."""
-    own = layout.below(FLAGS).read_text(encoding="utf-8", errors="replace") if is_managed(layout) else ""
-    return [argument for argument in flags if not (argument.startswith(_REMOVED_FLAGS) and argument in own)]
+    """Return the kubelet's flags without the obsolete ones that `kubeadm upgrade` removes from its flags file."""
+    kubeadm_flags = layout.below(FLAGS).read_text(encoding="utf-8", errors="replace") if is_managed(layout) else ""
+    return [argument for argument in flags if not (argument.startswith(_REMOVED_FLAGS) and argument in kubeadm_flags)]
 
 
 def manifest_path(layout: Layout, component: str) -> Path:

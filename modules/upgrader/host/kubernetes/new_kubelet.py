@@ -57,7 +57,7 @@ def check_kubelet(host: Host, program: Path, from_kubeadm: bytes | None = None) 
 
 
 def _validates(program: Path) -> bool:
-    """Return False for a wrapper or another program, which would run until the timeout."""
+    """Return whether the program is a real kubelet. A wrapper or another program would run until the timeout."""
     with program.open("rb") as file:
         return buildinfo.read_build_info(file.fileno()).package == _PACKAGE
 
@@ -98,7 +98,7 @@ def _read_files(host: Host, invocation: Invocation, from_kubeadm: bytes | None) 
 
 @contextlib.contextmanager
 def _copies(main: bytes | None, drop_ins: Sequence[bytes]) -> Iterator[tuple[list[str], list[int]]]:
-    """Yield the flags and descriptors that give the sandbox's user these files. No other user can read them."""
+    """Copy the kubelet's files into memory for the sandbox, and yield the flags and descriptors that name them."""
     flags = []
     descriptors = []
     with contextlib.ExitStack() as opened:

@@ -41,7 +41,10 @@ class Aside:
         """Whether something was given up for lack of space."""
 
     def keep(self, source: Path, path: str, *, by_copy: bool = False) -> None:
-        """Keep a file or a symlink, which stays where it is. Other types hold no data. Raises OSError."""
+        """Save a link to or a copy of a file or symlink, and leave the original. Other types are skipped.
+
+        `path` is the name under which it is kept. Raises OSError.
+        """
         status = source.lstat()
         if stat.S_IFMT(status.st_mode) not in (stat.S_IFREG, stat.S_IFLNK):
             return
@@ -93,7 +96,7 @@ class Aside:
         self._files.rename(temporary, place)
 
     def make_space(self, place: Path, needed: int) -> None:
-        """Give up kept files until `place` has that much space: earlier rollbacks' first, and the largest first."""
+        """Delete kept files until `place` has `needed` bytes free: oldest rollback first, largest file first."""
         if _has_space(place, needed) or not self._shares_disk(place):
             return
         for directory in directories_in(self.directory.parent):
@@ -116,6 +119,7 @@ class Aside:
 
 
 def _has_space(place: Path, needed: int) -> bool:
+    """Return whether the file system has `needed` bytes free, and some free inodes."""
     usage = os.statvfs(place)
     return disk_free(place) >= needed and (usage.f_favail >= min(100, usage.f_files // 10))
 

@@ -88,11 +88,12 @@ class Differences:
     def _scan(self, unseen: dict[str, Entry], wanted: Wanted, skipped: set[str]) -> None:
         """Compare each path on the disk with its saved entry, and record the differences.
 
-        The entries in `unseen` that are not found on the disk are handled last.
+        `unseen` starts with all saved entries by path. Those that remain in it after the walk are missing.
         """
         disk = self.disk
         unsaved_mounts = {path for path in disk.mounts if path not in unseen}
         staying = {*disk.excluded, *skipped}
+        # The directories above a path that stays. They cannot be removed, even if the backup lacks them.
         holders: set[str] = set()
         for path, role, status in disk.walk(self.listing.scopes, wanted.roles, skipped):
             saved = unseen.get(path)
@@ -168,7 +169,7 @@ class Differences:
         return path if is_file and not os.access(self.disk.at(path), os.W_OK) else None
 
     def _find_outside_names(self, entries: Collection[Entry]) -> dict[object, int]:
-        """Return the inode of each file that also had a name outside the set, and that the set still has."""
+        """Return the inodes of the saved files that had, and still have, a hard link outside the set."""
         names = Counter(entry.shared for entry in entries)
         inodes = dict[object, int]()
         for entry in entries:
@@ -194,24 +195,26 @@ class Differences:
         return {entry.path: entry.role for entry in (*self.wrong, *self.missing)} | self.added
 
     def _compare(self, entry: Entry, status: os.stat_result) -> None:
+        """Classify a path that exists as unchanged, `altered` or `wrong`. Directories are only collected."""
         if entry.is_directory:
             self.directories.append(entry)
             return
         has_outside_name = self._with_outside_name.get(entry.shared) == status.st_ino
-        is_pinned = (
+        must_keep_inode = (
             entry.is_file and stat.S_ISREG(status.st_mode) and (has_outside_name or entry.path in self.disk.mounts)
         )
         is_alike = has_metadata(self.disk, entry, status)
-        has_new_name = status.st_nlink > (entry.shared[2] if entry.shared else 1)  # A chmod would change that one too.
+        # A chmod would also affect a hard link that was made since, so such a file is replaced instead.
+        has_new_hard_link = status.st_nlink > (entry.shared[2] if entry.shared else 1)
         if (
             self._has_content(entry, status)
-            and (is_alike or is_pinned or not has_new_name)
+            and (is_alike or must_keep_inode or not has_new_hard_link)
             and self._claim(entry, status)
         ):
             self.altered += [] if is_alike else [entry]
             return
         self.wrong.append(entry)
-        if is_pinned:
+        if must_keep_inode:
             self.in_place.add(entry.path)
 
     def _has_content(self, entry: Entry, status: os.stat_result) -> bool:
@@ -226,7 +229,10 @@ class Differences:
         )
 
     def _claim(self, entry: Entry, status: os.stat_result) -> bool:
-        """Return whether the path shares its inode with the same paths as before, among those seen so far."""
+        """Return whether the file is hard-linked to the same paths as when it was saved, as far as seen yet.
+
+        This also records the file's inode for the paths that follow.
+        """
         file = identity_of(entry)
         if self._with_outside_name.get(entry.shared, status.st_ino) != status.st_ino:
             return False

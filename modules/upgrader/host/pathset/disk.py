@@ -115,7 +115,7 @@ class Disk:
         return {path for path in touched if not is_within(path, self.excluded) and not self._is_bound_to_itself(path)}
 
     def _is_bound_to_itself(self, path: str) -> bool:
-        """Return whether a mount shows the same files as would be there without it."""
+        """Return whether a mount is a directory's bind mount onto itself, as systemd's sandboxes make them."""
         place = self._root + path
         mount = self._all_mounts[place]
         for parent in (*ancestors(place), ""):
@@ -133,27 +133,30 @@ class Disk:
         return self.chain(path, set())[-1]
 
     def chain(self, path: str, passed: set[str]) -> list[str]:
-        """Return the path and, if it is a symlink, each that it leads to. Symlinks among parents go into `passed`."""
+        """Resolve a path. Return each symlink that its last component leads through, followed by the real path.
+
+        The symlinks among the parent directories are added to `passed`.
+        """
         chain = []
-        done = ""
+        resolved = ""
         links = 0
-        left = _reversed_parts(path)
-        while left:
-            name = left.pop()
-            following = done.rpartition("/")[0] if name == ".." else f"{done}/{name}"
+        remaining_parts = _reversed_parts(path)
+        while remaining_parts:
+            name = remaining_parts.pop()
+            following = resolved.rpartition("/")[0] if name == ".." else f"{resolved}/{name}"
             if not following or self.type_of(following) != stat.S_IFLNK:
-                done = following
+                resolved = following
                 continue
             if (links := links + 1) > _MAX_LINKS:
                 raise OSError(errno.ELOOP, os.strerror(errno.ELOOP), path)
-            if left:
+            if remaining_parts:
                 passed.add(following)
             else:
                 chain.append(following)
             text = self.link_text(following)
-            done = "" if text.startswith("/") else done
-            left += _reversed_parts(text.removeprefix(f"{self._root}/"))
-        return [*chain, done or "/"]
+            resolved = "" if text.startswith("/") else resolved
+            remaining_parts += _reversed_parts(text.removeprefix(f"{self._root}/"))
+        return [*chain, resolved or "/"]
 
     def matches(self, pattern: str) -> list[str]:
         """Return the existing paths that a pattern matches. `*` also matches a leading dot."""
@@ -241,13 +244,15 @@ class Disk:
         taken = {*self.excluded, *skipped}
         roots: set[str] = set()
         for scope in scopes:
-            is_open = functools.cache(lambda parent: self.real(parent) == parent and not is_within(parent, roots))
+            is_unvisited_real_directory = functools.cache(
+                lambda parent: self.real(parent) == parent and not is_within(parent, roots)
+            )
             is_excluded = functools.cache(lambda parent: is_within(parent, self.excluded))
             for path in sorted(
                 (*scope.paths, *(match for pattern in scope.patterns for match in self.matches(pattern)))
             ):
                 parent = dirname(path)
-                if path in taken or is_within(path, skipped) or not is_open(parent):
+                if path in taken or is_within(path, skipped) or not is_unvisited_real_directory(parent):
                     continue
                 taken.add(path)
                 status = self.stat(path)

@@ -100,7 +100,10 @@ class Restorer:
                 self._give(place, entry)
 
     def _set_aside(self) -> None:
-        """Keep all that will go, and remove what was added. A database needs its log until it is replaced."""
+        """Keep copies of all that will be replaced or removed, and remove the added paths.
+
+        The logs of a database stay until the database itself is replaced.
+        """
         differences = self._differences
         for path in (
             *differences.added,
@@ -110,8 +113,8 @@ class Restorer:
                 self._attempt(path, partial(self._keep, path))
         self._aside.sync()
         for path in sorted(differences.added, reverse=True):
-            owner = path.rpartition("-")[0]
-            if not (owner in self._outdated and path in logs_of(owner) and self._at(path).is_file()):
+            database_path = path.rpartition("-")[0]
+            if not (database_path in self._outdated and path in logs_of(database_path) and self._at(path).is_file()):
                 self._attempt(path, partial(self._remove, path))
         self._sync()
 
@@ -143,7 +146,7 @@ class Restorer:
         ]
 
     def _with_space(self, entry: Entry) -> None:
-        """Put one entry back. On a full disk, give up kept files, and then the files that are yet to be replaced."""
+        """Put one entry back. On a full disk, delete outdated files and kept copies, and try again."""
         try:
             self._making_space(partial(self._put, entry))
         except OSError as error:

@@ -84,9 +84,10 @@ class Saver:
         self.commit()
 
     def update(self, disk: Disk, selection: Selection, roles: Collection[str] | None = None, *, stopped: bool) -> bool:
-        """Bring the copies of these roles up to date, durably, and return whether `listing` has changed.
+        """Update the copies of these roles, durably, and return whether `listing` has changed.
 
-        The caller then stores the listing and calls `commit`. Raises BeehiveError or OSError, which ends this object.
+        The caller then stores the listing and calls `commit`. After a BeehiveError or an OSError, this object must not
+        be used again.
         """
         passed: set[str] = set()
         kept = {scope.role: scope for scope in self.listing.scopes if roles is not None and scope.role not in roles}
@@ -164,7 +165,7 @@ class Saver:
                 yield from filter(None, batch)
 
     def _save(self, disk: Disk, selection: Selection, path: str, role: str, *, stopped: bool) -> Entry | None:
-        """Return the path's entry, or None if the running service has removed it."""
+        """Copy the path unless an identical copy exists, and return its entry, or None if the path has vanished."""
         now = time.time_ns()
         source = selection.sources.get(path)
         status = disk.stat(path)
@@ -233,6 +234,7 @@ class Saver:
         return replace(entry, copy=name, size=size, sha256=digest) if digest and digest == digest_of(content) else None
 
     def _store(self, entry: Entry, name: str, write: Callable[[Path], None]) -> Entry:
+        """Write a copy and return its entry. If the name is taken, the copy stays pending until `commit`."""
         name = name or self._new_name()
         copy = self.directory / name
         if copy.exists():
@@ -255,6 +257,7 @@ class Saver:
         return links | {ancestor for holder in holders for ancestor in ancestors(f"{holder}/")}
 
     def _listed(self, disk: Disk, scopes: tuple[Scope, ...], passed: set[str]) -> Listing:
+        """Return the listing of the current entries. If many have changed, they are written to a new index."""
         listing = self.listing
         entries = self.entries
         if len(self._amended) > MAX_INLINE:

@@ -64,9 +64,10 @@ def _run(trial: Trial) -> Printed:
 
 
 def _usable(source: Path, copy: Path, *, is_stranger: bool) -> Path:
-    """Return the file, or a copy if it has been deleted or the sandbox's own user may not run it.
+    """Return the file, or a copy of it if it was deleted or the sandbox's own user may not run it.
 
-    The service's user gains no access by a copy, since that user may have chosen the file with a symlink.
+    `is_stranger` means that the sandbox's own user runs it. The service's user gains no access through a copy, because
+    that user may have chosen the file with a symlink.
     """
     is_closed = is_stranger and source.stat().st_mode & 0o005 != 0o005
     if not source.is_file() or not (is_closed or source.is_relative_to("/proc")):

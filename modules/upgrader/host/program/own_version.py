@@ -60,6 +60,7 @@ def _interpreter_with_version(host: HostParts, question: Question, version: str)
 
 
 def _first_answer(host: HostParts, program: Path, question: Question, staged: str) -> str:
+    """Try each way of asking for the version. If all fail, raise the most telling error."""
     errors: list[RejectedError] = []
     for ask in _ways(host, program, question, staged):
         try:
@@ -68,7 +69,7 @@ def _first_answer(host: HostParts, program: Path, question: Question, staged: st
             errors.append(error)
             if isinstance(error, NoVersionError) and error.timed_out:
                 break
-    # The last way is the best for a binary, and the first for anything else.
+    # The error of the last way is the most telling for a binary, and that of the first for anything else.
     errors = errors[::-1] if _is_one_binary(host) else errors
     raise next((failure for failure in errors if isinstance(failure, NoVersionError)), errors[0])
 
@@ -87,9 +88,9 @@ def _ways(host: HostParts, program: Path, question: Question, staged: str) -> It
     """
     layout = host.layout
     timeout = host.config.version_timeout
-    alone = partial(version_of, view.seen(program), timeout, question)
+    run_alone = partial(version_of, view.seen(program), timeout, question)
     if _is_one_binary(host):
-        yield alone
+        yield run_alone
     unit = Unit()
     with contextlib.suppress(UnavailableError):
         unit = host.services.unit(Service(layout.service))
@@ -98,9 +99,9 @@ def _ways(host: HostParts, program: Path, question: Question, staged: str) -> It
     if is_root:
         yield lambda: answer(_in_place(host, _launch(host, unit, layout.executable, question), program, staged))
     # Only the staging directory has a companion that is new to this host.
-    beside = lambda: answer(printed_by(_launch(host, unit, program, question), timeout))  # noqa: E731
+    run_as_unit_does = lambda: answer(printed_by(_launch(host, unit, program, question), timeout))  # noqa: E731
     if not _is_one_binary(host):
-        yield from (beside, alone) if is_root else (alone, beside)
+        yield from (run_as_unit_does, run_alone) if is_root else (run_alone, run_as_unit_does)
 
 
 def _launch(host: HostParts, unit: Unit, program: Path, question: Question) -> Launch:
@@ -131,7 +132,7 @@ def _interpreter(words: Sequence[str], directory: Path, program: Path) -> Sequen
 
 
 def _as_user(launch: Launch, unit: Unit) -> Launch:
-    """Take the service's user, who can read the program's files. Root and its group are never taken."""
+    """Return the launch with the service's user, who can read the program's files. Root is never used."""
     with contextlib.suppress(KeyError):
         account = pwd.getpwuid(int(unit.user)) if unit.user.isdecimal() else pwd.getpwnam(unit.user)
         named = unit.group or str(account.pw_gid)
@@ -157,6 +158,7 @@ def _in_place(host: HostParts, launch: Launch, program: Path, staged: str) -> Pr
 
 
 def _sources(host: HostParts, program: Path, staged: str) -> dict[str, str]:
+    """Return the files to mount for a trial run, by the installed path at which each is to appear."""
     layout = host.layout
     if not staged:
         place = view.real(layout.executable)

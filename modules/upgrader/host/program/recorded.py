@@ -17,10 +17,10 @@ _KEPT = 100
 
 
 def recorded_version(layout: Layout, program: Path) -> str:
-    """Return the version with which Beehive last installed this content. Raises RejectedError if it cannot be read.
+    """Return the version under which Beehive last installed these files. Raises RejectedError if unreadable.
 
-    Other content has the version of its package, if the target is one. Without that, it is older than every release,
-    and has a name of its own so that its backups replace no others.
+    Unknown files have the version of their package, if any. Otherwise they get `v0.0.0+DIGEST`, which is older than
+    every release and keeps their backups apart.
     """
     try:
         view.seen(program).stat()

@@ -25,7 +25,7 @@ def type_of(path: Path) -> str:
 
 
 def label(tree: Path, program: Path) -> bool:
-    """Label the tree like its parent, and its program as one. Return whether that is a change. Raises OSError.
+    """Give the tree its parent's label, and the program `bin_t`. Return whether anything changed. Raises OSError.
 
     A copy would otherwise keep the labels of the directory in which it was staged.
     """

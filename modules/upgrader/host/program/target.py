@@ -198,8 +198,8 @@ class TreeProgram:
         budget = max(0, keep - len(needed))
         if len(others) <= budget:
             return
-        age = {digest: path for path, digest in reversed(list(enumerate(newest_first)))}
-        others.sort(key=lambda tree: age.get(digest_of_tree(tree), len(newest_first)))
+        position_by_digest = {digest: position for position, digest in reversed(list(enumerate(newest_first)))}
+        others.sort(key=lambda tree: position_by_digest.get(digest_of_tree(tree), len(newest_first)))
         for tree in others[budget:]:
             with contextlib.suppress(OSError):  # The next attempt retries the removal.
                 self._files.discard_tree(tree)
@@ -254,9 +254,9 @@ class TreeProgram:
         self._files.sync(link.parent)
 
     def _own_trees(self) -> Iterator[Path]:
-        """Yield the directories that Beehive has made, that nobody has changed, and that no other symlink here uses.
+        """Yield the directories that Beehive has made, that nobody has changed, and that no other symlink uses.
 
-        The proof is the digest in the name. Python's caches do not count as a change.
+        A directory is unchanged if it matches the digest in its name. Python's caches do not count as a change.
         """
         entries = sorted(self._trees.iterdir()) if self._trees.is_dir() else []
         own_links = (self._link.name, self._tool and self._tool.name)

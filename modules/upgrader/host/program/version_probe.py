@@ -116,12 +116,16 @@ _QUERIES = {
 
 
 def guess_arguments(ask: Callable[[Question], str]) -> tuple[tuple[str, ...], str]:
-    """Return the first usual arguments for which a program prints a version, and that. Raises the first error."""
+    """Try the usual arguments, and return the first that print a version, with that version.
+
+    Raises the first NoVersionError if none do.
+    """
     errors: list[NoVersionError] = []
     for arguments in USUAL_ARGUMENTS:
         try:
             version = ask(question := Question(arguments, is_guess=True))
-            if not errors or ask(question) == version:  # `-v` may give a verbose log, with times and sizes.
+            # Ask twice for any later guess, since `-v` may print a verbose log whose numbers vary.
+            if not errors or ask(question) == version:
                 return arguments, version
         except NoVersionError as error:
             errors.append(error)
@@ -180,9 +184,7 @@ def _matches(running: Path, pattern: str) -> bool:
 
 
 def _version(descriptor: int, name: str, timeout: float, question: Question | None = None) -> str:
-    """Return the version of an open file and close it. The descriptor ensures that the inspected file is the one
-    run.
-    """
+    """Return the version of an open file, and close it. A descriptor ensures that the inspected file is run."""
     try:
         info = buildinfo.read_build_info(descriptor)
         if question and info.package not in _QUERIES:

@@ -69,9 +69,9 @@ def version_in(output: str) -> str:
 def any_version_in(output: str, *, failed: bool = False) -> str:
     """Return the version, which has two to four numbers, or an empty string.
 
-    It is on the first line that has one, and that is neither a complaint nor about an interpreter or an application
-    server. If the program has `failed`, any number may occur in its output. Less is then accepted, and nothing from a
-    crash report.
+    It is taken from the first line that has one and is neither an error message nor about an interpreter or an
+    application server. If the program has `failed`, only a labelled or three-part version counts, and nothing from a
+    crash report does.
     """
     lines = [line for line in _PATH.sub("", output).splitlines() if not _OF_A_RUNTIME.search(line[:_MAX_LINE])]
     if failed:
@@ -83,6 +83,7 @@ def any_version_in(output: str, *, failed: bool = False) -> str:
 
 
 def _on_line(line: str, *, failed: bool) -> str:
+    """Return the likeliest version on a line, preferring one outside parentheses, or an empty string."""
     matches = [match for match in _ANY.finditer(line) if _is_plausible(match, failed=failed)]
     if not matches:
         return ""

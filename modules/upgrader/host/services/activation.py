@@ -34,7 +34,7 @@ def closed_sockets(services: Sequence[Service], names: Sequence[str]) -> list[st
 
 
 def allow_blocking(manager: ServiceManager, services: Sequence[Service]) -> None:
-    """Give a start condition to those services that another unit or D-Bus can start. Such units cannot be stopped."""
+    """Add a start condition to the services that D-Bus or another unit can start, so that `block` applies to them."""
     added = False
     for unit in systemd.show_units(map(systemd.unit_name, services), "BusName", "UpheldBy", *_PULLED_IN_BY):
         is_pulled_in = any(not name.endswith(".target") for name in systemd.names_in(unit, *_PULLED_IN_BY))

@@ -65,9 +65,9 @@ async def _pinned(images: Images, pin: str, tag: str) -> tuple[bytes, str]:
         body, declared = await images.document(pin)
     except ImageNotFoundError as error:
         with contextlib.suppress(ImageNotFoundError):
-            tagged_body, _ = await images.document(tag)
+            tagged, _ = await images.document(tag)
             raise RejectedError(
-                f"{images.name} has nothing with the pinned digest {pin}; its tag {tag} is {content_digest(tagged_body)}."
+                f"{images.name} has nothing with the pinned digest {pin}; its tag {tag} is {content_digest(tagged)}."
             ) from error
         raise
     if content_digest(body) != pin:
