@@ -83,28 +83,32 @@ def evaluate_removals(observed: ClusterSnapshot, known: Facts) -> RemovalPlan:
     """Evaluate every requested removal, and choose an action for at most one of them."""
     refused: dict[str, str] = {}
     fulfilled: dict[str, str] = {}
-    first: Action | None = None
+    action: Action | None = None
     claims = nodes_of(observed)
     for node in sorted(observed.removals & observed.nodes.keys()):
         name = observed.nodes[node]
-        named = [member for member in observed.members if member.name == name]
+        members = [member for member in observed.members if member.name == name]
         if not name:
             refused[node] = "the Node has no annotation that names its member"
-        elif len(claims[name]) > 1 or len(named) > 1:
+        elif len(claims[name]) > 1 or len(members) > 1:
             refused[node] = f"the member name {name} is ambiguous: {', '.join(claims[name])} claim it"
-        elif not named:
+        elif not members:
             # A list that no majority confirmed may be stale, so it does not prove that the member is gone.
             if known.has_quorum and observed.fenced:
                 fulfilled[node] = name
-        elif why := why_not_remove(named[0], observed, known):
+        elif why := why_not_remove(members[0], observed, known):
             refused[node] = why
-        elif first is None:
-            first, why = _removal(named[0], node, observed, known)
+        elif action is None:
+            action, why = _removal(members[0], node, observed, known)
             refused |= {node: why} if why else {}
-    return RemovalPlan(first, refused, fulfilled)
+    return RemovalPlan(action, refused, fulfilled)
 
 
 def _removal(member: Member, node: str, observed: ClusterSnapshot, known: Facts) -> tuple[Action | None, str]:
+    """Return the action that leads to the member's removal, or None and the reason why there is none.
+
+    The leader is not removed directly. Its leadership first moves to the healthy voter that has applied the most.
+    """
     if member.id != known.leader:
         return Remove(member.id, member.name, node), ""
     successors = [voter for voter in known.voters if voter.id != member.id and state_of(voter, observed) == ANSWERED]

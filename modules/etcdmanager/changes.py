@@ -62,6 +62,7 @@ class Changes:
         Do not skip this write while there is a learner. In etcd 3.6, an idle learner that joined from a snapshot hangs
         until a new entry is committed.
         """
+        # K3s's record has room for one learner, so it gets the one that has gone longest without progress.
         oldest = min(clocks, key=lambda member_id: (clocks[member_id].since, member_id), default=0)
         puts = [
             rpc.RequestOp(request_put=rpc.PutRequest(key=key(member_id).encode(), value=write_own(clock)))

@@ -59,9 +59,9 @@ class Channels:
 
     async def refresh(self) -> None:
         """Close all channels if a certificate file has changed. This is called at the start of each probe."""
-        now = stamp(self._config)
-        if now != self._stamp:
-            self._stamp = now
+        current = stamp(self._config)
+        if current != self._stamp:
+            self._stamp = current
             self._credentials = None
             self.reloads += 1
             await self.close()

@@ -55,7 +55,10 @@ class _Responses(Struct):
     refusal: str = ""
 
     def rivals(self, listing: Listing) -> list[str]:
-        """Return the URLs that belong to another cluster. After a restore, it may have the same cluster ID."""
+        """Return the URLs whose member list is from another cluster than `listing`.
+
+        The cluster ID alone does not show that, because a restored cluster may have the same one.
+        """
         others = sorted(self.listings.items())
         return [url for url, other in others if not (_includes(listing, other) and _includes(other, listing))]
 
@@ -68,7 +71,7 @@ class _Responses(Struct):
 
 
 def _includes(listing: Listing, other: Listing) -> bool:
-    """Return whether this list has the member that returned the other list."""
+    """Return whether `listing` has the same cluster ID as `other`, and contains the member that returned `other`."""
     responder = {(member.id, member.client_urls) for member in other.members if member.id == other.responder}
     listed = {(member.id, member.client_urls) for member in listing.members}
     return listing.cluster_id == other.cluster_id and responder <= listed
@@ -105,6 +108,7 @@ class EtcdClient:
         if listing is None:
             raise responses.error()
         why_unconfirmed = "" if listing.fenced else responses.refusal
+        # The endpoints belong to several clusters. Report the largest, as unconfirmed, so that nothing is changed.
         if rivals := responses.rivals(listing):
             url, listing = max(sorted(responses.listings.items()), key=lambda item: len(item[1].members))
             rivals = responses.rivals(listing)
@@ -145,6 +149,10 @@ class EtcdClient:
         return responses.listings.get(url)
 
     async def _confirmed(self, url: str, again: bool = True) -> Listing:
+        """Read the progress records and a member list that a majority confirms. Raise EtcdError.
+
+        With `again`, try once more if the leader has just changed.
+        """
         key = self._config.progress_key.encode()
         try:
             record = await self._call(url, rpc.KVStub, "Range", rpc.RangeRequest(key=key))
@@ -154,6 +162,7 @@ class EtcdClient:
                 "Range",
                 rpc.RangeRequest(
                     key=PREFIX.encode(),
+                    # "0" follows "/" in ASCII, so this selects every key with the prefix.
                     range_end=PREFIX[:-1].encode() + b"0",
                     limit=64,
                 ),
@@ -215,9 +224,11 @@ class EtcdClient:
         responses = await anyio.gather(*(self._probe(member, url) for url in member.client_urls))
         successful = [probe for probe in responses if not probe.problem]
         own = [probe for probe in successful if probe.member_id == member.id]
+        # Prefer the member's own response, then any response, and then the failure that shows some sign of life.
         return (own or successful or sorted(responses, key=lambda probe: probe.state == SILENT))[0]
 
     async def _probe(self, member: Member, url: str) -> Probe:
+        """Request the member's status at one URL. If that takes long, also find out whether it is busy or starting."""
         diagnosis: tuple[str, str] | None = None
         diagnosing = False
 
@@ -282,6 +293,7 @@ class EtcdClient:
             return refused.reason
 
     async def _with_progress(self, observed: ClusterSnapshot) -> ClusterSnapshot:
+        """Add the followers' replication progress from the leader, if there is a learner or an unresponsive member."""
         leader_id = facts(observed).leader
         leader = next((member for member in observed.members if member.id == leader_id), None)
         if leader is None or not any(

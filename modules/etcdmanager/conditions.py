@@ -72,7 +72,8 @@ def foreign_writer(
 ) -> str:
     """Return a Node whose condition another controller wrote within `FOREIGN` seconds, or an empty string.
 
-    No controller can write during an outage, so the time counts from `outage_at`, when one was last seen, if later.
+    `written` has the conditions that this process wrote. `outage_at` is when etcd or the API server was last found
+    unavailable. No controller can write during an outage, so the seconds count from then if that is later.
     """
     for name, observed in sorted(nodes.items()):
         # K3s never writes Unknown, so that status comes from another Beehive process.

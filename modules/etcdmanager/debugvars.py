@@ -139,18 +139,21 @@ async def flags(url: str, config: Config, seconds: float) -> Flags:
         words = ()
     if not words:
         raise UnavailableError(f"{url}/debug/vars does not show a command line")
-    election, reading = (
+    # If a flag is repeated, its last value counts. A missing flag gives an empty string.
+    election_text, read_text = (
         "".join(pattern.findall(" ".join(words))[-1:]) for pattern in (_ELECTION_TIMEOUT, _READ_TIMEOUT)
     )
-    read_timeout = sum(float(number) * _UNITS[unit] for number, unit in _DURATION.findall(reading))
-    return Flags(any(map(_FORCE.fullmatch, words)), int(election or 0) / 1000, max(_MIN_READ_TIMEOUT, read_timeout) / 3)
+    read_timeout = sum(float(number) * _UNITS[unit] for number, unit in _DURATION.findall(read_text))
+    return Flags(
+        any(map(_FORCE.fullmatch, words)), int(election_text or 0) / 1000, max(_MIN_READ_TIMEOUT, read_timeout) / 3
+    )
 
 
 async def _get(url: str, path: str, config: Config, seconds: float) -> bytes:
     page = url.rstrip("/") + path
     try:
-        own = context(config) if address(url).scheme == "https" else ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-        async with httpx.AsyncClient(timeout=seconds * 2, **http.options(own, None)) as client:
+        tls_context = context(config) if address(url).scheme == "https" else ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+        async with httpx.AsyncClient(timeout=seconds * 2, **http.options(tls_context, None)) as client:
             with anyio.fail_after(seconds):
                 async with client.stream("GET", page, headers={"Accept-Encoding": "identity"}) as response:
                     return await _body(response)

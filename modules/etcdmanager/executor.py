@@ -75,7 +75,11 @@ class Executor:
     async def probe_cluster(
         self, nodes: Mapping[str, str], removals: frozenset[str]
     ) -> tuple[ProbeResult, Evaluation, tuple[str, ...]]:
-        """Probe and evaluate the cluster, and remember only the findings. Raise UnavailableError if that fails."""
+        """Probe and evaluate the cluster. Raise UnavailableError if no endpoint lists the members.
+
+        Also return the errors of damaged progress records. Of the evaluation's memory only the findings are kept
+        here, because a cycle may probe several times but must count as one.
+        """
         self._etcd.suspects_data = any(finding.check == DATA for finding in self.memory.findings)
         began = self._environment.now()
         probed = await self._etcd.probe_cluster(nodes, removals, self.memory.leaving)
@@ -103,10 +107,10 @@ class Executor:
             problems = (*problems, f"progress record not written: {write_error}")
         if evaluation.action is None:
             return await self.observe(probed, evaluation, problems)
-        again, fresh, _ = await self.probe_cluster(probed.observed.nodes, probed.observed.removals)
-        leader = next((member for member in again.observed.members if member.id == fresh.facts.leader), None)
-        if fresh.action != evaluation.action or leader is None or not again.observed.fenced or not may_act():
-            return await self.observe(again, fresh, problems)
+        reprobed, fresh, _ = await self.probe_cluster(probed.observed.nodes, probed.observed.removals)
+        leader = next((member for member in reprobed.observed.members if member.id == fresh.facts.leader), None)
+        if fresh.action != evaluation.action or leader is None or not reprobed.observed.fenced or not may_act():
+            return await self.observe(reprobed, fresh, problems)
         outcome = await self._changes.apply_change(evaluation.action, leader)
         self._log_outcome(evaluation.action, outcome)
         if isinstance(evaluation.action, Evict | Remove) and outcome.kind in (DONE, "unknown"):
@@ -116,6 +120,7 @@ class Executor:
     async def _probe_after_change(
         self, probed: ProbeResult, action: Action, outcome: Outcome, problems: tuple[str, ...]
     ) -> Result:
+        """Probe again to show the change's result. After a promotion, wait briefly until the member reports it too."""
         last, evaluation, _ = await self.probe_cluster(probed.observed.nodes, probed.observed.removals)
         promoted = outcome.kind == DONE and isinstance(action, Promote)
         for _ in range(_MAX_PROBES_AFTER_PROMOTION):

@@ -67,18 +67,18 @@ def findings(
     kept: dict[tuple[int, str], Standing] = {}
     for member in known.voters:
         has_result = _checks_made(member, observed, known)
-        own = [differing[member.id]] if member.id in differing else []
-        own += _of_member(member, observed, known, now)
-        own += [
+        member_findings = [differing[member.id]] if member.id in differing else []
+        member_findings += _of_member(member, observed, known, now)
+        member_findings += [
             Finding(standing.text, standing.check != _LINKS, figures="as last checked", check=standing.check)
             for standing in earlier
             if standing.id == f"{member.id:x}" and not has_result.get(standing.check, True)
         ]
-        if own:
+        if member_findings:
             most_serious[member.id] = min(
-                own, key=lambda finding: (not finding.prevents_restarts, finding.is_uncertain)
+                member_findings, key=lambda finding: (not finding.prevents_restarts, finding.is_uncertain)
             )
-        for finding in own:
+        for finding in member_findings:
             kept.setdefault((member.id, finding.check), Standing(f"{member.id:x}", finding.check, finding.text))
     return most_serious, tuple(standing for standing in kept.values() if standing.check)
 
@@ -97,9 +97,9 @@ def _checks_made(member: Member, observed: ClusterSnapshot, known: Facts) -> dic
 
 
 def unchecked(observed: ClusterSnapshot, known: Facts) -> str:
-    """Return why the comparison of the data or a check of the links has no result, or an empty string if all have.
+    """Return why the members' data or links could not be checked, or an empty string if these checks have results.
 
-    A check without a result has no findings either, which must not be taken for health.
+    A check without a result produces no finding, so the absence of findings alone does not show that all is well.
     """
     if observed.why_not_compared:
         return f"the members' data could not be compared ({observed.why_not_compared})"
@@ -120,10 +120,11 @@ def link_warnings(observed: ClusterSnapshot) -> tuple[str, ...]:
         links = observed.inspections.get(member.id, Inspection()).links
         if links and not links.is_served and len(observed.members) > 2:
             names.setdefault(links.problem, []).append(label(member))
-    return tuple(f"the links of {', '.join(them)} are not checked: {why}" for why, them in names.items())
+    return tuple(f"the links of {', '.join(members)} are not checked: {why}" for why, members in names.items())
 
 
 def _of_member(member: Member, observed: ClusterSnapshot, known: Facts, now: float) -> Iterator[Finding]:
+    """Yield the voter's findings about its certificates, ports, flags, lag and connections."""
     inspection = observed.inspections.get(member.id, Inspection())
     responds = not probe_problem(member, observed)
     follows = responds and observed.probes[member.id].leader == known.leader != 0
@@ -157,6 +158,10 @@ def _ports(inspection: Inspection) -> list[tuple[str, Handshake]]:
 
 
 def _why_unusable(result: Handshake, now: float, *, knows_ca: bool) -> str | None:
+    """Say why a port's certificate would fail a restarted member's connection, or return None.
+
+    A certificate from another CA counts only with `knows_ca`, which says that the right CA is known.
+    """
     if validity := result.validity:
         if now >= validity.ends - min(_RESTART, (validity.ends - validity.begins) / 10):
             return _expiry(validity, now)
@@ -202,15 +207,17 @@ def _peers_with_heartbeats(inspection: Inspection) -> frozenset[int]:
 
 
 def _different_data(inspections: Mapping[int, Inspection]) -> dict[int, Finding]:
-    """Name the members that differ from the most others.
+    """Return a finding for each member whose data differs from that of the greatest number of other members.
 
-    With etcd's initial corruption check, which kubeadm and K3s turn on, a member may not start beside such a peer.
+    With etcd's initial corruption check, which kubeadm and K3s turn on, a member may refuse to start beside such a
+    peer.
     """
     revisions = {
         member_id: inspection.revisions for member_id, inspection in inspections.items() if inspection.revisions
     }
     differs: dict[int, list[int]] = {}
     for first, second in combinations(revisions, 2):
+        # Each member was read twice. With the same data, the ranges between those two revisions overlap.
         overlap = revisions[first][0] <= revisions[second][1] and revisions[second][0] <= revisions[first][1]
         if not overlap or inspections[first].hash != inspections[second].hash:
             differs.setdefault(first, []).append(second)

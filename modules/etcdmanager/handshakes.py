@@ -40,8 +40,9 @@ def as_peer(config: Config) -> Config | None:
 async def handshake(url: str, config: Config, seconds: float, *, finish: bool) -> Handshake:
     """Connect to a client URL or peer URL. Errors are returned in the result.
 
-    `finish` sends the last message of a TLS 1.3 handshake, which holds our certificate. Before 3.6, etcd logs a warning
-    without it. Later versions do not, but log a certificate that the port does not accept.
+    `finish` sends the last message of a TLS 1.3 handshake, which holds our certificate. It is meant for etcd before
+    3.6, which logs a warning if that message is missing. Later versions accept its absence, and would instead log a
+    warning if the port does not accept our certificate.
     """
     try:
         with anyio.fail_after(seconds):
@@ -57,30 +58,31 @@ async def handshake(url: str, config: Config, seconds: float, *, finish: bool) -
 
 
 async def _verify(url: str, config: Config, finish: bool) -> Handshake:
+    """Connect and verify the server's certificate. If it is invalid, connect again unverified to read its dates."""
     if address(url).scheme != "https":
         return Handshake(url, await _connect(url, None))
-    own = context(config)
+    tls_context = context(config)
     try:
-        return Handshake(url, await _connect(url, own, finish))
+        return Handshake(url, await _connect(url, tls_context, finish))
     except ssl.SSLCertVerificationError as error:
         if error.verify_code == _SELF_SIGNED:
             return Handshake(url)  # Members with --peer-auto-tls do not verify each other.
-        own.check_hostname = False
-        own.verify_mode = ssl.CERT_NONE
-        validity = await _connect(url, own)
+        tls_context.check_hostname = False
+        tls_context.verify_mode = ssl.CERT_NONE
+        validity = await _connect(url, tls_context)
         return Handshake(url, validity, invalid=error.verify_message, has_other_ca=error.verify_code in _UNKNOWN_ISSUER)
 
 
-async def _connect(url: str, own: ssl.SSLContext | None, finish: bool = False) -> Validity | None:
+async def _connect(url: str, tls_context: ssl.SSLContext | None, finish: bool = False) -> Validity | None:
     """Return the validity of the server's certificate."""
     parts = address(url)
     reader, writer = await asyncio.open_connection(parts.hostname, parts.port)
     with contextlib.closing(writer):
-        if own is None:
+        if tls_context is None:
             return None
         incoming = ssl.MemoryBIO()
         outgoing = ssl.MemoryBIO()
-        session = own.wrap_bio(incoming, outgoing, server_hostname=parts.hostname)
+        session = tls_context.wrap_bio(incoming, outgoing, server_hostname=parts.hostname)
         while True:
             with contextlib.suppress(ssl.SSLWantReadError):
                 session.do_handshake()

@@ -75,6 +75,7 @@ class Hasher:
             if hashes:
                 self._scanned = None
                 return Comparison(hashes)
+        # A scan blocks the member's writes, so the larger the database, the longer the last result is reused.
         pause = size / _HASHED_PER_SECOND / (_URGENCY if is_suspect or self._problem else 1)
         if self._scanned == (databases.epoch, urls) and anyio.current_time() < self._scanned_at + pause:
             return Comparison(problem=self._problem)
@@ -85,7 +86,11 @@ class Hasher:
         return result
 
     def _usable_compaction(self, latest: int) -> int:
-        """Return the compaction that the previous probe saw, or 0. One that is still running has no hash yet."""
+        """Return the revision of a recent compaction whose stored hashes can be compared, or 0 if there is none.
+
+        It is the compaction that the previous probe saw, because the `latest` one may still be running and have no
+        hash.
+        """
         previous = self._compacted or latest
         now = anyio.current_time()
         if latest and latest != self._compacted:
@@ -106,10 +111,11 @@ class Hasher:
         return _comparable(responses)
 
     async def _scan(self, urls: Mapping[int, str], seconds: float) -> Comparison:
-        """Have one member after another scan, so that the others keep applying writes.
+        """Have the members hash their databases one after another, so that the others keep applying writes.
 
-        A compaction in between spoils an attempt. The last one asks for the latest revision, because etcd 3.4 refuses
-        that by its number when it has been compacted.
+        A compaction between two of them spoils the comparison, so there are three tries. The last one asks for
+        revision 0, which means the latest, because etcd 3.4 refuses that revision by its number once it has been
+        compacted.
         """
         problem = "the members have compacted to different revisions"
         for is_last in (False, False, True):
@@ -132,6 +138,7 @@ class Hasher:
 
 
 def _comparable(responses: Mapping[int, Any]) -> dict[int, int]:
+    """Return the hashes by member ID, or nothing if the members have compacted to different revisions."""
     if len({response.compact_revision for response in responses.values()}) > 1:
         return {}
     return {member_id: int(response.hash) for member_id, response in responses.items()}

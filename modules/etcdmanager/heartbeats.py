@@ -86,5 +86,6 @@ def _all_arrived(first: Sample, last: Sample, links: Collection[Link]) -> bool |
     longest = last.answered - first.asked + _EARLY
     if arrived < sum(link.size * math.floor(shortest / link.interval) for link in links):
         return False
+    # All links work if more has arrived than could have with any one of them down.
     most = [link.size * math.ceil(longest / link.interval) for link in links]
     return True if arrived > sum(most) - min(most) else None

@@ -134,7 +134,10 @@ class Inspector:
         return outcomes
 
     async def _read(self, url: str) -> int | str:
-        """Return the revision of a linearizable read, or why it fails. The member must reach the leader's index."""
+        """Return the revision of a linearizable read, or why the read fails.
+
+        A member serves such a read only once it has caught up with the leader.
+        """
         request = rpc.RangeRequest(key=self._config.progress_key.encode(), count_only=True)
         seconds = max(self._election_timeout, float(self._config.probe_timeout) / 2)
         why = ""

@@ -62,6 +62,7 @@ def clocks(observed: ClusterSnapshot, before: Mapping[int, LearnerClock], now: f
 
 
 def _clock(member: Member, observed: ClusterSnapshot, old: LearnerClock | None, now: float) -> LearnerClock:
+    """Return the learner's clock, which restarts if an index has grown or a snapshot is being sent to it."""
     probe = observed.probes.get(member.id)
     progress = observed.progress
     applied = probe.applied if probe and state_of(member, observed) == ANSWERED else 0
@@ -97,6 +98,7 @@ def why_not_promoted(member: Member, observed: ClusterSnapshot, known: Facts, li
     behind = lag(member, observed, known)
     if behind is None or behind > limits.lag:
         return f"catching up, {behind:,} entries behind"
+    # Count the learner as a voter, and leave out the voters that have a finding.
     if known.responding_voters - len(known.doubtful & known.alive) + 1 < majority(len(known.voters) + 1):
         return "promoting it would leave no live majority"
     return ""

@@ -92,6 +92,7 @@ class LinkWatcher:
         return {member_id: self._count(member_id, observed, readings) for member_id in readings}
 
     def _count(self, member_id: int, observed: ClusterSnapshot, readings: Mapping[int, Reading]) -> Links:
+        """Add a sample to the member's heartbeat counter, and return whether the heartbeats of all its peers arrive."""
         reading = readings[member_id]
         probes = observed.probes
         if (metrics := reading.metrics) is None:

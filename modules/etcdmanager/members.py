@@ -144,6 +144,7 @@ def _member_states(observed: ClusterSnapshot, known: Facts, before: Memory) -> d
 
 
 def _member_state(member: Member, observed: ClusterSnapshot, before: Memory, last: MemberState | None) -> MemberState:
+    """Return the state for the condition of the member's Node. `last` is its state in the previous cycle."""
     if not member.client_urls:
         return UNSTARTED
     state = state_of(member, observed)
@@ -152,6 +153,7 @@ def _member_state(member: Member, observed: ClusterSnapshot, before: Memory, las
     if state == BUSY or (state == STARTING and member.is_learner):
         return MemberState(role.status, role.reason, f"{role.message}; {problem}")
     if problem:
+        # One failed probe keeps the last known state. The second in a row makes the member Unhealthy.
         kept = last if last and last.status != "Unknown" else None
         return kept if kept and member.id not in before.silent else MemberState("False", "Unhealthy", problem)
     probe = observed.probes[member.id]

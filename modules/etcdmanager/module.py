@@ -139,6 +139,7 @@ class EtcdManager:
         """
         renewals = (envelope.body.until for envelope in self._arrived if isinstance(envelope.body, LeadershipChanged))
         ends = (self._leadership.until, *renewals)
+        # An end of 0.0 means that the Lease was lost.
         return all(ends) and anyio.current_time() < ends[-1]
 
     # ---- one cycle --------------------------------------------------------------------------------------------------
@@ -168,7 +169,10 @@ class EtcdManager:
             self._report_failed_cycle(endpoint, f"a Kubernetes request failed: {error}")
 
     async def _recall(self, endpoint: Endpoint) -> None:
-        """Read what other observers have found. Until that has succeeded once, there is no verdict and no report."""
+        """Read the findings that other observers have stored in the report's ConfigMap.
+
+        Until that has succeeded once in this leader term, this process gives no verdict and writes no report.
+        """
         try:
             with anyio.fail_after(_LIST_TIMEOUT):
                 self._executor.adopt(await stored_data(endpoint, self.config.report))
@@ -178,6 +182,7 @@ class EtcdManager:
                 self._unread = f"the earlier findings could not be read: {str(error) or 'the request timed out'}"
 
     async def _begin(self, endpoint: Endpoint) -> _Cycle:
+        """List the Nodes, and decide whether this cycle may only observe."""
         try:
             listed = (await endpoint.ask(ListNodes(), _LIST_TIMEOUT)).items
         except (RequestTimeoutError, PeerFailedError):
@@ -200,6 +205,7 @@ class EtcdManager:
         return _Cycle(self._environment.now(), True, nodes, former, observing, unselected)
 
     def _why_only_observe(self, nodes: Mapping[str, Node]) -> str:
+        """Return why Beehive must change no member and write no condition, or an empty string if it may."""
         if self.config.observe_only:
             return "etcdmanager.observeOnly is set"
         if not self.config.take_over and (manager := own_manager(nodes.values(), self.config.distribution)):
@@ -307,6 +313,7 @@ class EtcdManager:
     async def _write(
         self, endpoint: Endpoint, cycle: _Cycle, evaluation: Evaluation, cluster_report: Report, acts: bool
     ) -> None:
+        """Write the report, and the Nodes' conditions and annotations. `acts` is the result of `_may_act`."""
         if not self._unread and (acts or await self._stands_in(endpoint, has_members=True)):
             await self._writer.report(endpoint, cluster_report)
         await self._writer.mismatches(endpoint, cycle.nodes, mismatches(evaluation) if acts else {})
@@ -326,7 +333,11 @@ class EtcdManager:
                 await self._writer.clean(endpoint, node)
 
     async def _stands_in(self, endpoint: Endpoint, *, has_members: bool = False) -> bool:
-        """Return whether this process must write the report, because the one on the etcd leader's server does not."""
+        """Return whether this process must write the report in place of the one on the etcd leader's server.
+
+        It must if the stored report is missing, invalid, overdue or its own. With `has_members`, which says that
+        this process could list the members, it also replaces a report that lists none.
+        """
         try:
             stored = await stored_report(endpoint, self.config.report)
         except UnavailableError:
@@ -338,6 +349,7 @@ class EtcdManager:
         return self._environment.now() - probed_at(stored) > _PERIODS_UNTIL_OVERDUE * stored.period + 1
 
     def _states_to_write(self, cycle: _Cycle, evaluation: Evaluation, acts: bool) -> Mapping[str, MemberState] | None:
+        """Return the state to write for each Node, or None if this process must write no conditions."""
         self._leaderless = 0 if evaluation.facts.leader else self._leaderless + 1
         if acts:
             return evaluation.states

@@ -141,6 +141,7 @@ class NodeWriter:
 
     async def annotate(self, endpoint: Endpoint, node: Node, values: Mapping[str, str | None]) -> bool:
         """Set or delete annotations, and return whether the Node has these values now. A conflict is retried."""
+        # Begin as if after a conflict, so that every try takes the Node from the last response.
         response: WriteResult = Conflict(node)
         for _ in range(_ATTEMPTS):
             if not isinstance(response, Conflict) or not isinstance(response.object, Node):
@@ -195,14 +196,14 @@ def _why(response: WriteResult) -> str:
 
 def annotating(node: Node, values: Mapping[str, str | None]) -> tuple[PatchOperation, ...]:
     """Return the JSON Patch that sets these annotations, where None deletes. It is empty if nothing changes."""
-    have: Mapping[str, Any] = node.metadata.annotations or {}
+    existing: Mapping[str, Any] = node.metadata.annotations or {}
     operations = []
     if not node.metadata.annotations and any(value is not None for value in values.values()):
         operations.append(PatchOperation("add", "/metadata/annotations", {}))
     for name, value in values.items():
         path = f"/metadata/annotations/{name.replace('~', '~0').replace('/', '~1')}"
-        if value is None and name in have:
+        if value is None and name in existing:
             operations.append(PatchOperation("remove", path))
-        elif value is not None and have.get(name) != value:
+        elif value is not None and existing.get(name) != value:
             operations.append(PatchOperation("add", path, value))
     return tuple(operations)

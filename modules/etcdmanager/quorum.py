@@ -59,6 +59,7 @@ def quorum(
     obstacle, unknown = _obstacle(observed, known, findings)
     not_added = unknown or why_not_add(observed, known, silent_before) or _listed(known, findings)
     critical = _critical(observed, known, findings, healthy, holds_all=bool(obstacle or unknown))
+    # If a check has no result, no live member may go down, because the check might have found a problem.
     running = [voter for voter in known.voters if voter.id in known.alive and voter not in critical]
     if running and (why := unchecked(observed, known)):
         critical += [member for member in observed.members if member.id in known.alive and member not in critical]
@@ -93,7 +94,7 @@ def _critical(
 
 
 def _obstacle(observed: ClusterSnapshot, known: Facts, findings: Mapping[int, Finding]) -> tuple[str, str]:
-    """Return two reasons, of which at most one is set: why no member may go down, and why that is not known."""
+    """Return why no member may go down, and why it is unknown whether one may. At least one of the two is empty."""
     serious = {member_id: finding for member_id, finding in findings.items() if finding.prevents_restarts}
     if raised := alarms(observed):
         return f"etcd takes no writes while the alarm {raised[0].kind} is raised", ""
@@ -105,6 +106,7 @@ def _obstacle(observed: ClusterSnapshot, known: Facts, findings: Mapping[int, Fi
 
 
 def _listed(known: Facts, findings: Mapping[int, Finding]) -> str:
+    """Return the voters' findings as one line, each after the name of its voter."""
     return "; ".join(
         sorted(f"{label(voter)}: {findings[voter.id].text}" for voter in known.voters if voter.id in findings)
     )
@@ -113,8 +115,9 @@ def _listed(known: Facts, findings: Mapping[int, Finding]) -> str:
 def _critical_nodes(observed: ClusterSnapshot, critical: list[Member]) -> tuple[str, ...]:
     """Return the Nodes that may run a critical member.
 
-    A Node that matches no member of its own may run one that lacks a Node. If all members are critical, as the only
-    member is after a faulty restore, it may also run another part of the cluster.
+    A Node that cannot be matched to exactly one member is included in two cases. If a critical member has no Node,
+    this Node may be running it. If all members are critical, as the single member is after a faulty restore, this
+    Node may be running another part of the cluster.
     """
     claims = nodes_of(observed)
     names = Counter(member.name for member in observed.members if member.name)
@@ -125,7 +128,11 @@ def _critical_nodes(observed: ClusterSnapshot, critical: list[Member]) -> tuple[
 
 
 def _is_certainly_healthy(member: Member, observed: ClusterSnapshot) -> bool:
-    """Return whether the member responds as a voter, has no errors, is meant to stay and cannot be mistaken."""
+    """Return whether the member can be counted on for the quorum.
+
+    It must respond as a voter, know a leader and have no errors. Its removal must not be requested, and its name
+    must not be shared by another member or claimed by several Nodes.
+    """
     if not member.name or probe_problem(member, observed):
         return False
     probe = observed.probes[member.id]

@@ -207,7 +207,7 @@ def _line(member: Member, observed: ClusterSnapshot, evaluation: Evaluation, con
     probe = observed.probes.get(member.id)
     answered = state_of(member, observed) == ANSWERED and probe is not None
     silent = evaluation.memory.silent.get(member.id)
-    removable = why_not_remove(member, observed, evaluation.facts)
+    removal_obstacle = why_not_remove(member, observed, evaluation.facts)
     return MemberLine(
         node,
         label(member),
@@ -220,7 +220,7 @@ def _line(member: Member, observed: ClusterSnapshot, evaluation: Evaluation, con
         probe.db_size if answered and probe else None,
         probe.version if answered and probe else "",
         rfc3339(silent.last_seen) if silent and silent.last_seen else None,
-        removable or "yes",
+        removal_obstacle or "yes",
         "no" if member.id in evaluation.quorum.critical_members else "yes",
         member.id in evaluation.findings,
     )
@@ -229,6 +229,7 @@ def _line(member: Member, observed: ClusterSnapshot, evaluation: Evaluation, con
 def _describe_problem(
     member: Member, node: str, observed: ClusterSnapshot, evaluation: Evaluation, context: ReportContext
 ) -> str:
+    """Return the text that explains the member's row, or an empty string for a healthy voter."""
     if refused := evaluation.removals.refused.get(node):
         return f"not removed: {refused}"
     if finding := evaluation.findings.get(member.id):

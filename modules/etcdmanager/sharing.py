@@ -63,6 +63,7 @@ def with_shared_links(observed: ClusterSnapshot, data: Mapping[str, str], now: f
         if inspection.links and not inspection.links.is_served
     ]
     records = {member_id: record for member_id in unseen if (record := _current(data.get(_key(member_id), ""), now))}
+    # `is_served` makes the quorum gate wait, which it must only if more than one observer is absent.
     absent = Links(problem=_ABSENT, is_served=len(unseen) - len(records) > 1)
     for member_id in unseen:
         record = records.get(member_id)
@@ -75,12 +76,14 @@ def with_shared_links(observed: ClusterSnapshot, data: Mapping[str, str], now: f
 
 
 def _adopt(inspection: Inspection, record: _Record, peers: set[int]) -> Inspection:
+    """Return the inspection with the link state from another observer's record, if that covers all of the `peers`."""
     if not peers <= record.links.peers:  # It was counted before a member returned, or not at all.
         return replace(inspection, links=Links(problem=record.links.problem))
     return replace(inspection, links=record.links, connected=record.connected)
 
 
 def _current(text: str, now: float) -> _Record | None:
+    """Decode another observer's record. Return None if it is invalid or out of date."""
     try:
         record = msgspec.json.decode(text, type=_Record)
     except (msgspec.MsgspecError, RecursionError):

@@ -78,10 +78,11 @@ async def explain(url: str, config: Config, seconds: float) -> str:
 
 
 async def _handshake(parts: SplitResult, config: Config) -> str:
-    own = context(config) if parts.scheme == "https" else None
-    reader, writer = await asyncio.open_connection(parts.hostname, parts.port, ssl=own)
+    """Connect to the address, and return an empty string if that works. Errors are raised."""
+    tls_context = context(config) if parts.scheme == "https" else None
+    reader, writer = await asyncio.open_connection(parts.hostname, parts.port, ssl=tls_context)
     try:
-        if own:
+        if tls_context:
             # With TLS 1.3, the server's rejection of the client certificate arrives with the first read.
             writer.write(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\x00\x00\x00\x04\x00\x00\x00\x00\x00")
             await reader.read(1)
@@ -93,6 +94,7 @@ async def _handshake(parts: SplitResult, config: Config) -> str:
 
 
 async def _open_or_dead(parts: SplitResult, seconds: float) -> str:
+    """After a handshake has timed out, say whether the port accepts plain TCP connections."""
     try:
         with anyio.fail_after(seconds):
             _, writer = await asyncio.open_connection(parts.hostname, parts.port)

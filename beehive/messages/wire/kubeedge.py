@@ -153,7 +153,7 @@ def legacy_results(report: TaskReport) -> tuple[ActionResult, ...]:
     # `CODES`, at the end of this file, has a pair for each action: the reason code after a failure, and that after a
     # success. None in the pair means that KubeEdge's flow continues after such a result.
     ends_flow = last is not None and CODES.get(last.action, _GOES_ON)[last.status == "True"] is not None
-    # Nothing is appended if the last result already ends the flow, or if the attempt is still running.
+    # Unless the node is busy, append nothing if the last result ends the flow or the attempt is still running.
     if report.code != BUSY and (ends_flow or not report.final):
         return report.results
     succeeded = report.code in ("", ALREADY_AT_VERSION)

@@ -177,7 +177,7 @@ class Verifier(Feature):
             subject.observation = Observation(self._term.environment.now(), old.has_lease, is_renewed=old.is_renewed)
         problem = node_problem(state.job, entry, node, subject.observation.has_lease, subject.observation.is_renewed)
         needs_lookup = problem.polled or not problem.certain if problem else bool(checked_pods(state.job, node))
-        # Other Nodes of this job have shown their new version, so this one probably will before a lookup is needed.
+        # If other Nodes of the job have shown their new version, this one probably will too, so its lookup can wait.
         is_delayed = problem is not None and state.uid in self._shows_versions and not work_of(state.job.spec)
         if needs_lookup and not (is_delayed and self._timer.postpone_until(subject.since + POLL_SECONDS)):
             lease = GetLeaseRenewal(node=name) if work_of(state.job.spec) else GetNodeLease(node=name)
