@@ -554,6 +554,7 @@ def to_json(config: Config) -> bytes:
     """Encode the settings for the request file that keadm reads."""
     settings = msgspec.to_builtins(config, enc_hook=float)
     settings["cloud"]["patience"] = settings["cloud"].pop("timeout")  # A released keadm knows only the former name.
+    # Keys that later releases added to a target move to sections of their own. `from_json` moves them back.
     for section, keys in _ADDED_TO_TARGETS.items():
         settings[section] = {}
         for name, entry in settings["targets"].items():

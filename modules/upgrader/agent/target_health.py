@@ -90,7 +90,8 @@ class TargetHealth:
     def _excuse(self, health: Health | None, now: float) -> Health | None:
         """Return the health to report, given that a shutdown, a boot or another change may explain a fault.
 
-        During a grace period, a broken service counts as unknown. If it is still broken afterwards, it has failed.
+        During a grace period, a broken service counts as unknown. If it is still broken afterwards, it has failed,
+        unless it was stopped on request or starts on demand.
         """
         is_broken = health is not None and health.is_broken
         is_new_fault = self._failure is not None or (is_broken and not self.health.is_broken)

@@ -259,7 +259,10 @@ class ServiceWorkflow(Part):
             raise reboots.BlockedError(inhibitor)
 
     def _stop(self) -> None:
-        """Stop the service, unless the change can be applied while it runs, and record when the downtime began."""
+        """Stop the service, and record when the downtime began.
+
+        On the way forward, the service keeps running if the change can be applied meanwhile.
+        """
         self._related.note()
         if not self.record.stopped_at:
             self.record = replace(self.record, stopped_at=uptime(), stopped_boot=boot_id())

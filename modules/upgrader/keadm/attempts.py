@@ -34,9 +34,9 @@ def finish_interrupted(host: Host, *, excluding: str = "") -> None:
     """Finish or roll back every interrupted attempt except `excluding`. This must precede any new work on the host."""
     for key, record in (unreported_records(host.layout) | open_records(host.layout)).items():
         if key != excluding:
-            own = host_of(host, record)
+            attempt_host = host_of(host, record)
             with contextlib.suppress(DeferredError):  # That attempt has ended with nothing changed.
-                finish(own, executor_of(own, key, record))
+                finish(attempt_host, executor_of(attempt_host, key, record))
 
 
 def executor_of(host: Host, key: str, record: Record) -> Executor:

@@ -44,7 +44,8 @@ class _Parser(argparse.ArgumentParser):
         raise _UsageError(self, message)
 
     def lacks_command(self, argv: Sequence[str]) -> bool:
-        """Return whether rejected arguments name another command, as opposed to one of ours with a mistake."""
+        """Return whether the rejected arguments name an unknown command, rather than misuse a known one."""
+        # `prog` is `keadm` or `keadm ACTION`, so this is the index of the argument that this parser expects.
         depth = self.prog.count(" ")
         if not self.subjects or len(argv) <= depth:
             return False

@@ -73,11 +73,13 @@ def rollback(arguments: argparse.Namespace, config: Config) -> int:
     if arguments.keep_data and arguments.for_restore:
         raise RejectedError("--keep-data verifies the old version, which --for-restore leaves stopped; give only one")
     if arguments.dry_run:
-        to = arguments.historical_version or planning.last_backup(host, host.installed_or_none() or "unknown")
+        backup_version = arguments.historical_version or planning.last_backup(
+            host, host.installed_or_none() or "unknown"
+        )
         if arguments.for_restore:
             raise RejectedError("--for-restore has no dry run; leave out one of the two flags")
-        datastore.require_readable(host, checked_version(to))
-        return _print_dry_run(dry_run.rollback(host, checked_version(to), keeps_data=keeps_data))
+        datastore.require_readable(host, checked_version(backup_version))
+        return _print_dry_run(dry_run.rollback(host, checked_version(backup_version), keeps_data=keeps_data))
     with lock_host(host, "RollBack") as lock:
         finish_interrupted(host)
         installed = host.installed_or_none() or "unknown"
@@ -92,13 +94,13 @@ def rollback(arguments: argparse.Namespace, config: Config) -> int:
             write_report(host.files, host.layout, report("Rollback", installed, installed))
             return _post_run(arguments)
         try:
-            to = arguments.historical_version or planning.last_backup(host, installed)
-            plan = planning.rollback(host, str(uuid.uuid4()), installed, checked_version(to))
+            backup_version = arguments.historical_version or planning.last_backup(host, installed)
+            plan = planning.rollback(host, str(uuid.uuid4()), installed, checked_version(backup_version))
             plan = replace(plan, keeps_data=keeps_data)
             if arguments.for_restore:
                 plan = replace(plan, operation=Operation.ROLLBACK_FOR_RESTORE)
             else:
-                datastore.require_readable(host, to)
+                datastore.require_readable(host, backup_version)
             _run_hook(arguments.pre_run)
             backup_to_restore = load_backup(host.layout, plan.backup, whole=False)
             preview_rollback(host, backup_to_restore, Occasion.of_request(keeps_data=keeps_data))
@@ -264,22 +266,23 @@ def _ask_for_confirmation(host: Host, version: str) -> bool:
 
 
 def _finish(host: Host, arguments: argparse.Namespace, result: AttemptResult, plan: Plan) -> int:
+    """Print the result and the notes of a manual attempt, run `--post-run` on success, and return the exit code."""
     record = load_record(host.layout, attempt_key(plan.uid, plan.attempt))
-    more = (
+    details = (
         f" The replaced version and its data are saved in {replaced_backup(host.layout, plan)}."
         if record and record.kept
         else ""
     )
     if record and (since := record.section(VersionSection).data_since):
-        more += (
+        details += (
             f" The restored data are {describe_copy(since)}."
             f" To restore the backup's data, run: {rollback_command(plan.backup, host.layout.target)}"
         )
     if plan.keeps_data:
-        more = f" Its data was kept.{more}"
+        details = f" Its data was kept.{details}"
     if plan.operation is Operation.ROLLBACK_FOR_RESTORE:
-        more += " It is stopped; restore its datastore before you start it."
-    code = _print_result(result, host, more)
+        details += " It is stopped; restore its datastore before you start it."
+    code = _print_result(result, host, details)
     if not result.ok and datastore.why_unreadable(host, plan.backup):
         print(*datastore.procedure(host, plan.backup), sep="\n", file=sys.stderr)
     if record and (snapshot := record.section(VersionSection).snapshot):

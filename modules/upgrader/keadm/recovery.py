@@ -75,7 +75,7 @@ def _target_is_running(host: Host) -> bool:
     """Return whether an unfinished attempt's service is up, as when this unit was installed after the boot."""
     hosts = [host_of(host, record) for record in open_records(host.layout).values()]
     with contextlib.suppress(UnavailableError):
-        return any(own.services.status(own.service).active for own in hosts)
+        return any(attempt_host.services.status(attempt_host.service).active for attempt_host in hosts)
     return False
 
 
@@ -103,18 +103,19 @@ def _repair_boot_order(host: Host) -> None:
 
 
 def _recover_all(host: Host, unfinished: Mapping[str, Record]) -> int:
+    """Run the on-disk phases of the unfinished attempts, write the missing reports, and return an exit code."""
     problems: list[Exception] = []
     with _collect_errors(problems), _lock(host, unfinished):
         _sweep(host)
         for key, record in unfinished.items():
             with _collect_errors(problems):
-                own = host_of(host, record)
-                stopped = Host(own.config, files=host.files, services=_StoppedServices(own.services))
+                attempt_host = host_of(host, record)
+                stopped = Host(attempt_host.config, files=host.files, services=_StoppedServices(attempt_host.services))
                 executor_of(stopped, key, record).run_at_boot()
         for key, record in unreported_records(host.layout).items():
             with _collect_errors(problems):
-                own = host_of(host, record)
-                finish(own, executor_of(own, key, record))
+                attempt_host = host_of(host, record)
+                finish(attempt_host, executor_of(attempt_host, key, record))
     return EXIT_FAILED if problems else EXIT_OK
 
 
@@ -138,12 +139,12 @@ def _sweep(host: Host) -> None:
     layout = host.layout
     with contextlib.suppress(OSError):
         for directory in (layout.records, layout.requests, layout.config_copies):
-            for left in directory.glob(".*.new"):
-                host.files.remove(left)
-        for left in layout.report.parent.glob(f".{layout.report.name}.new"):
-            host.files.remove(left)
-        for left in layout.backups.glob(".*.new"):
-            host.files.remove_tree(left)
+            for leftover in directory.glob(".*.new"):
+                host.files.remove(leftover)
+        for leftover in layout.report.parent.glob(f".{layout.report.name}.new"):
+            host.files.remove(leftover)
+        for leftover in layout.backups.glob(".*.new"):
+            host.files.remove_tree(leftover)
         host.program.sweep()
         sweep_keadm(host)
 
@@ -198,8 +199,8 @@ def _keadm_restarts(host: Host) -> bool:
 
 def _roll_back(host: Host) -> None:
     for key, record in open_records(host.layout).items():
-        own = _ignoring_order(host_of(host, record))
-        finish(own, executor_of(own, key, give_up(record, _GAVE_UP)), undo=True)
+        attempt_host = _ignoring_order(host_of(host, record))
+        finish(attempt_host, executor_of(attempt_host, key, give_up(record, _GAVE_UP)), undo=True)
 
 
 def _ignoring_order(host: Host) -> Host:

@@ -59,12 +59,12 @@ def _control_group() -> str:
 def _wait_for_result(host: Host, plan: Plan) -> AttemptResult:
     unit = host.tool_unit(plan.uid, plan.attempt)
     key = attempt_key(plan.uid, plan.attempt)
-    alive = time.monotonic()
+    last_seen_alive = time.monotonic()
     while True:
         holder = current_holder(host.layout.lock)
         if holder and (holder.uid, holder.attempt) == (plan.uid, plan.attempt):
             time.sleep(_POLL)  # Queries would keep systemd busy while it stops and starts the service.
-            alive = time.monotonic()
+            last_seen_alive = time.monotonic()
             continue
         status = host.services.status(unit)
         record = load_record(host.layout, key)
@@ -73,10 +73,10 @@ def _wait_for_result(host: Host, plan: Plan) -> AttemptResult:
         if not status.active:
             raise_if_deferred(host, plan.uid, plan.attempt)
         if status.active or current_holder(host.layout.lock):
-            alive = time.monotonic()
+            last_seen_alive = time.monotonic()
         if not status.active and status.exit_code == EXIT_BUSY and record is None:
             raise Busy(current_holder(host.layout.lock) or Holder(), time.time())
-        if time.monotonic() - alive > _RESUME_TIMEOUT:
+        if time.monotonic() - last_seen_alive > _RESUME_TIMEOUT:
             raise UnavailableError(
                 f"keadm {describe_exit(status)} without a result (unit {unit_key(plan.uid, plan.attempt)}); "
                 f"to finish the operation, run: {KEADM_COMMAND} recover edge"

@@ -84,6 +84,7 @@ def remove_cycles(host: Host) -> list[str]:
 
 
 def _order_before(host: Host, name: str) -> None:
+    """Write the drop-in that orders recovery before this service, leaving out whatever would close a cycle."""
     unit = f"{name}.service"
     files = host.services.unit(_RECOVER).files
     if not files:

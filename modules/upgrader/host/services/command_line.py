@@ -65,6 +65,7 @@ def _assignments(text: str) -> Iterator[tuple[str, str]]:
     while at < len(text) and (line := _LINE_START.match(text, at)):
         at = line.end()
         value = ""
+        # `line[2]` is the equals sign. The groups of `part` are single-quoted, double-quoted and unquoted text.
         while line[2] and (part := _VALUE_PART.match(text, at)):
             at = part.end()
             if part[3] is not None:

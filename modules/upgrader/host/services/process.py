@@ -188,11 +188,11 @@ class ProcessServices:
     def _wait_for_exit(self, service: Service, before: _State) -> _State:
         """Wait up to two seconds for the supervisor to record how the process exited, and return the new state."""
         deadline = time.monotonic() + 2.0
-        while (now := self._load(service)) == before and time.monotonic() < deadline:
+        while (state := self._load(service)) == before and time.monotonic() < deadline:
             if not _runs(before.supervisor, before.supervisor_ticks):
                 return self._load(service)
             time.sleep(_POLL)
-        return now
+        return state
 
     def _end(self, service: Service, number: signal.Signals) -> None:
         state = self._load(service)
@@ -201,6 +201,7 @@ class ProcessServices:
                 os.killpg(state.pid, number)
 
     def _wait(self, service: Service, seconds: float) -> bool:
+        """Return whether the service stops within `seconds`."""
         deadline = time.monotonic() + seconds
         while self.status(service).active:
             if time.monotonic() > deadline:

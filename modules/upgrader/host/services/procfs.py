@@ -84,7 +84,7 @@ def origin_of(process: Process, family: Mapping[int, Process]) -> Process:
 
 
 class FileSet:
-    """The files at or below some paths. `add` makes one known under any other path that leads to it too."""
+    """The files at or below some paths. A file given to `add` is also recognised by its name and inode."""
 
     def __init__(self, paths: Iterable[Path]) -> None:
         self._paths = {spelling for path in paths for spelling in (str(path), os.path.realpath(path))}
@@ -103,7 +103,7 @@ class FileSet:
         return any(self._has(path, _PROC / str(pid) / "root" / path.lstrip("/")) for path in _mapped_files(pid))
 
     def is_used_by(self, pid: int) -> bool:
-        """Return whether the process holds or runs one of the files, works in one, or names one in its arguments.
+        """Return whether the process has one of the files open, runs it, works in it, or names it as an argument.
 
         That includes a file which has been replaced since. A worker may open its data only for each write.
         """

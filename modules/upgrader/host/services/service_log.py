@@ -22,7 +22,7 @@ def without_given_values(service: Service, lines: list[str]) -> list[str]:
 
 
 def _updated_values(records: Path) -> Iterator[str]:
-    """Read the stored form of the records, which all releases share. Those of other changes have no such fields."""
+    """Yield the values that configuration updates have set, from the records in the form that all releases store."""
     for path in records.glob("*.json"):
         with contextlib.suppress(OSError, msgspec.MsgspecError, LookupError, TypeError):
             fields = msgspec.json.decode(path.read_bytes())["wrapped"]["order"]["config"]["fields"]

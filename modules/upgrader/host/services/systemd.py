@@ -90,10 +90,10 @@ class SystemdServices:
         with contextlib.suppress(UnavailableError):
             shown = _properties(_show(_STOP_TIMES, service))
             began = _number(shown, "ActiveExitTimestampMonotonic")
-            microseconds = _number(shown, "InactiveEnterTimestampMonotonic") - began
-            allowed = _seconds(shown.get("TimeoutStopUSec") or "infinity")
-            # The unit counts as stopping from a moment after its timer has begun.
-            if not run or microseconds / 1_000_000 < allowed - _POLL or shown.get("SendSIGKILL") == "no":
+            stop_microseconds = _number(shown, "InactiveEnterTimestampMonotonic") - began
+            allowed_seconds = _seconds(shown.get("TimeoutStopUSec") or "infinity")
+            # The timestamp is taken just after systemd's timer has started, so a kill can seem slightly early.
+            if not run or stop_microseconds / 1_000_000 < allowed_seconds - _POLL or shown.get("SendSIGKILL") == "no":
                 return
             messages = []
             with contextlib.suppress(UnavailableError):
@@ -138,6 +138,7 @@ class SystemdServices:
         longest = stop_limit(service, self._stop_timeout)
         if service.may_finish:
             return longest
+        # A unit that raises TimeoutStopSec above systemd's default gets that time, up to the job's limit.
         if longest[0] > self._stop_timeout:
             allowed = _seconds(self._shown(service, "TimeoutStopUSec"))
             if _DEFAULT_STOP_TIMEOUT < allowed < math.inf and allowed + _MARGIN > self._stop_timeout:
@@ -255,8 +256,9 @@ class SystemdServices:
             raise UnavailableError(f"logind: {cause}; see systemctl status {_LOGIND.name}") from error
 
     def _run_with_retry(self, service: Service, command: Sequence[str], timeout: float) -> None:
-        """Run a systemctl command, and retry once if it failed without the service exiting: systemd may have lost
-        it.
+        """Run a systemctl command, and retry once if it fails although the service has not exited.
+
+        systemd may have lost the request.
         """
         end = time.monotonic() + timeout
         try:
@@ -284,7 +286,10 @@ class SystemdServices:
             self._explain_failed_start(service, error)
 
     def _explain_failed_start(self, service: Service, error: UnavailableError) -> None:
-        """Raise UnavailableError with the cause, unless the program ran and exited, which the status shows."""
+        """Raise UnavailableError with the cause of a failed start.
+
+        Nothing is raised if the program ran and exited, because the caller learns that from the status.
+        """
         if timed_out := self._start_timed_out(service):
             raise UnavailableError(timed_out) from error
         if not self._ended_at_once(service):
@@ -480,9 +485,7 @@ def read_status(text: str) -> Status:
 
 
 def read_unit(text: str) -> Unit:
-    """Parse a unit from the output of `systemctl show`. Runtime files under /run are omitted, as they need no
-    backup.
-    """
+    """Parse a unit from the output of `systemctl show`. Files under /run are omitted, as they need no backup."""
     shown = _properties(text)
     files = [shown.get("FragmentPath", ""), *shown.get("DropInPaths", "").split()]
     # ExecStart={ path=/usr/bin/edgecore ; argv[]=/usr/bin/edgecore --config … ; … }

@@ -24,9 +24,9 @@ _FLOCK = struct.Struct("hhqqi4x")
 
 
 def busy_manager(layout: Layout) -> str:
-    """Describe a package manager that is or may be at work, or return an empty string. This needs only to read.
+    """Describe a package manager that is or may be at work, or return an empty string. It needs only read access.
 
-    It ends the effect of `excluding_managers`, because closing a file releases the process's POSIX lock on it.
+    Do not call it within `excluding_managers`: closing a file releases this process's POSIX lock on it.
     """
     for place in (*_LOCKS, _UNATTENDED_UPGRADES, *_PID_FILES):
         try:

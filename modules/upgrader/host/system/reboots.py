@@ -62,7 +62,7 @@ def _needs_restarting(layout: Layout) -> tuple[str, ...]:
 
 
 def is_wanted(host: Host) -> bool:
-    """Return whether the target's setting asks for a reboot now. `IfRequired` does so in doubt."""
+    """Return whether the target's setting asks for a reboot now. With `IfRequired`, an unknown state means yes."""
     policy = host.config.target.reboot
     try:
         return policy == "Always" or (policy == "IfRequired" and is_pending(host))
@@ -91,7 +91,10 @@ def check_return(hosts: Iterable[Host]) -> None:
 
 
 def inhibitor(host: Host) -> str:
-    """Describe an inhibitor that blocks a reboot, or return an empty string. Before 257, logind lets root pass it."""
+    """Describe an inhibitor that blocks a reboot, or return an empty string.
+
+    Beehive must check this itself, because logind before systemd 257 lets root ignore inhibitors.
+    """
     try:
         blockers = host.services.reboot_blockers()
     except UnavailableError as error:

@@ -50,6 +50,7 @@ def find_application(service: RunningService, report: Report) -> NamedTarget:
 
 
 def _program(service: RunningService) -> tuple[NamedTarget, str]:
+    """Return a target that names the service's program, and the evidence for that choice. Raises RejectedError."""
     if not _is_interpreted(service):
         return NamedTarget(executable=str(_as_unit_names(service, service.binary))), "the main process runs it"
     interpreter = (str(service.binary),)
@@ -117,7 +118,7 @@ def _launched_script(launcher: Path) -> Path | None:
 
 
 def _script_in(service: RunningService, arguments: Sequence[str]) -> Path | None:
-    """Return the first file among an interpreter's arguments. What follows the name of a module is not its own."""
+    """Return the first file among an interpreter's arguments. Arguments after `-m` belong to a module instead."""
     paths = filter(None, map(service.find, itertools.takewhile(lambda argument: argument != "-m", arguments)))
     files = (path for path in paths if path.is_file() and path.suffix not in CONFIG_SUFFIXES)
     return next((path for path in files if not path.samefile(service.binary)), None)
@@ -200,14 +201,16 @@ def _project(service: RunningService, executable: Path, *, is_script: bool) -> F
     for directory in directories:
         if environment := _own_environment(service, directory):
             return Finding(directory, f"it holds the program and its virtual environment {environment}")
-    own = real.parent.parent if real.parent.name in ("bin", "sbin", "lib") else real.parent
-    if own not in directories or own.name == ".local":
+    project_directory = real.parent.parent if real.parent.name in ("bin", "sbin", "lib") else real.parent
+    if project_directory not in directories or project_directory.name == ".local":
         return None
-    loaded = (path for path in service.loaded if path.is_relative_to(own) and path != real and _is_code(path))
+    loaded = (
+        path for path in service.loaded if path.is_relative_to(project_directory) and path != real and _is_code(path)
+    )
     if library := next(loaded, None):
-        return Finding(own, f"the process has also loaded {library}")
-    if is_script and (code := next(_other_code(own, real), None)):
-        return Finding(own, f"it holds the program and further code, such as {code}")
+        return Finding(project_directory, f"the process has also loaded {library}")
+    if is_script and (code := next(_other_code(project_directory, real), None)):
+        return Finding(project_directory, f"it holds the program and further code, such as {code}")
     return None
 
 
@@ -241,7 +244,7 @@ def _other_code(directory: Path, program: Path) -> Iterator[Path]:
 
 
 def _neighbour(script: Path) -> Path | None:
-    """Return a file in the script's language that lies beside it, or in a directory there, and is no program itself."""
+    """Return a file in the script's language, beside it or one level below, that has no shebang of its own."""
     if script.suffix not in CODE_SUFFIXES or script.suffix == ".jar":
         return None
     patterns = (f"*{script.suffix}", f"[!.]*/*{script.suffix}")

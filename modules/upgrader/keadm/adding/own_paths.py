@@ -52,14 +52,14 @@ class OwnPaths:
     def _named_configuration(self) -> Iterator[Finding]:
         for flag, finding in self._named_paths():
             path = finding.path
-            is_named_so = "conf" in flag or flag == "-c" or path.suffix in CONFIG_SUFFIXES
-            if path in self._service.written or not (is_named_so or path.is_relative_to("/etc")):
+            looks_like_configuration = "conf" in flag or flag == "-c" or path.suffix in CONFIG_SUFFIXES
+            if path in self._service.written or not (looks_like_configuration or path.is_relative_to("/etc")):
                 continue
             if path.suffix in _CREDENTIALS:
                 self._leave_out(path, "a rollback must not bring back an expired certificate")
             elif str(path) in self._service.named_by_others:
                 self._leave_out(path, f"{self._service.named_by_others[str(path)]}.service uses it too")
-            elif is_named_so or any(name in str(path) for name in self._names):
+            elif looks_like_configuration or any(name in str(path) for name in self._names):
                 yield finding
             else:
                 self._leave_out(path, self._why_shared(path) or "nothing shows that it is this service's own")
@@ -157,7 +157,10 @@ class OwnPaths:
                 yield file
 
     def _store_of(self, file: Path) -> Path | None:
-        """Return the outermost directory above a written file that is evidently the service's own."""
+        """Return the store that a written file belongs to, or None if that is unclear.
+
+        The store is the outermost directory that is evidently the service's own, or else the file if it is SQLite.
+        """
         entry = self._entry_of_application(file)
         if entry and entry != file:
             return entry
@@ -211,7 +214,7 @@ class OwnPaths:
         return self._directory / path.relative_to(self._directory).parts[0]
 
     def _is_apart(self, path: Path) -> bool:
-        """Return whether a path holds none of the release's files, and is not replaced together with them."""
+        """Return whether a path neither contains nor lies within the release's files, and is no common directory."""
         real = path.resolve()
         release = [
             Path(place).resolve() for place in (self._entry.link or self._program, *(self._entry.companions or ()))

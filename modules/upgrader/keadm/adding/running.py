@@ -171,6 +171,7 @@ def _listeners(opened: Sequence[str]) -> Iterator[tuple[str, int]]:
         for fields in map(str.split, table.read_text().splitlines()[1:]):
             if fields[3] == _LISTENING and f"socket:[{fields[9]}]" in opened:
                 address, _, port = fields[1].partition(":")
+                # The kernel prints an address as 32-bit words in the host's byte order.
                 words = [int(address[at : at + 8], 16) for at in range(0, len(address), 8)]
                 ip = ipaddress.ip_address(struct.pack(f"={len(words)}I", *words))
                 yield str(getattr(ip, "ipv4_mapped", None) or ip), int(port, 16)

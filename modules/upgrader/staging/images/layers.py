@@ -242,8 +242,8 @@ class Tree:
     def _walk(self, start: Node, parts: list[str], subject: str, *, last: bool = True) -> Node | None:
         """Resolve a path as the kernel would with the image as root, or return None if it does not exist.
 
-        `subject` names the path in errors. If it is empty, contested paths and bad links raise none. Without `last`, a
-        symlink in the last component is not followed.
+        `subject` names the path in errors. If it is empty, a contested path or a bad link is not an error. Without
+        `last`, a symlink in the last component is not followed.
         """
         stack = [start]
         todo = deque(parts)
