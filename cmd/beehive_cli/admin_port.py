@@ -40,7 +40,10 @@ def avoiding_edgecore(source: Source) -> Source:
 
 
 def _claimed_port(path: Path, *, is_edgecore: bool) -> int | None:
-    """Return the port that an EdgeCore with this file listens on. Another target's file must state its `kind`."""
+    """Return the port that an EdgeCore with this configuration file listens on, or None if there is none.
+
+    `is_edgecore` is true for EdgeCore's standard path. A file elsewhere counts only if its `kind` is EdgeCore.
+    """
     try:
         document = yaml.safe_load(path.read_bytes())
     except (FileNotFoundError, NotADirectoryError):

@@ -25,7 +25,7 @@ _HUB_PORT = 10000
 
 
 class ScriptCommand(click.Command):
-    """A command that a script passes its arguments to, and that reports wrong ones in that script's words."""
+    """A command to which a shell script passes its arguments. It reports wrong ones as that script would."""
 
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
         last = args[-1:]

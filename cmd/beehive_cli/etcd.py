@@ -50,6 +50,7 @@ def status(where: Cluster, output: str | None, direct: bool, endpoints: str, **f
 
 
 def _in_terms_of_flags(text: str) -> str:
+    """Replace the names of settings in an error message with the corresponding flags."""
     for setting, flag in {
         "endpoints": "--endpoints",
         "caFile": "--cacert",
@@ -61,6 +62,7 @@ def _in_terms_of_flags(text: str) -> str:
 
 
 def _stored_or_probed(where: Cluster, config: Config) -> Report:
+    """Return the stored report. If the API server is unavailable and endpoints are set, ask etcd directly."""
     try:
         settings = where.connect(where.installation)
         return asyncio.run(fetch(settings["informer"], settings["etcdmanager"].report))

@@ -70,6 +70,7 @@ def _file(command: Any) -> Any:
 
 
 def _one(file: str | None, option: str | None) -> str | None:
+    """Return the file that was given as an argument or with --config. Raise UsageError if both were given."""
     if file and option:
         raise click.UsageError("give the file once: FILE, or --config FILE")
     return file or option

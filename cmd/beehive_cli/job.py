@@ -72,12 +72,13 @@ job.add_command(validate)
 @list_options()
 def list_(output: str | None, kind: str | None, options: ListOptions, where: Cluster) -> None:
     """List the jobs, newest first."""
-    only = find_kind(kind) if kind else None if output in (None, "wide") else UPGRADES
+    # None means all kinds, which is the default for a table. JSON, YAML and names default to upgrades alone.
+    only_kind = find_kind(kind) if kind else None if output in (None, "wide") else UPGRADES
     if options.watch:
-        where.connect(lambda client: _watch_list(client, only, options, output))
+        where.connect(lambda client: _watch_list(client, only_kind, options, output))
         return
     listed_jobs = where.do(
-        lambda jobs: jobs.all(only, options.selector) if only else jobs.of_all_kinds(options.selector)
+        lambda jobs: jobs.all(only_kind, options.selector) if only_kind else jobs.of_all_kinds(options.selector)
     )
     if output in ("json", "yaml"):
         show({"apiVersion": "v1", "kind": "List", "items": [item.raw for item in listed_jobs]}, output)
@@ -187,6 +188,8 @@ def plan(output: str | None, at: float | None, where: Cluster, **flags: Any) -> 
 
 
 def _previews(where: Cluster, manifests: list[build.Manifest], at: float | None = None) -> list[job_plan.Preview]:
+    """Return what each of these jobs would do if it were created now, or at the time `at`."""
+
     async def preview(client: Client) -> list[job_plan.Preview]:
         jobs = Jobs(client)
         settings = await where.installation(client)

@@ -67,7 +67,11 @@ class Cluster(NamedTuple):
         return settings
 
     async def installation(self, client: Client, *, required: bool = False) -> dict[str, Any]:
-        """Return the settings with the namespace and the names of the installation, which `--config` gives outright."""
+        """Return the settings with the namespace and the object names of Beehive's installation.
+
+        With `--config`, they are taken from that file. Otherwise the installation is looked up in the cluster. If there
+        is none, raise NotInstalledError if it is `required`, and else return the settings as they are.
+        """
         settings = self.settings()
         is_named = self.namespace or settings["informer"].namespace != ApiConfig().namespace
         try:

@@ -32,6 +32,7 @@ def joined(_: click.Context, __: click.Parameter, given: tuple[str, ...]) -> str
 
 
 def duration(_: click.Context, __: click.Parameter, value: str) -> float | None:
+    """Parse an option such as `5m` into seconds, or return None if it was not given."""
     try:
         return float(Duration.parse(value)) if value else None
     except ValueError as error:
@@ -50,6 +51,7 @@ def moment(_: click.Context, __: click.Parameter, value: str) -> float | None:
 
 
 def windows(_: click.Context, __: click.Parameter, given: tuple[str, ...]) -> list[dict[str, Any]] | None:
+    """Parse each `--window`, or return None if none was given."""
     try:
         return [build.window(text) for text in given] or None
     except ValueError as error:
@@ -215,6 +217,7 @@ def _manifests_in(file: str) -> list[build.Manifest]:
 
 
 def _names_in(file: str, cluster: Cluster | None) -> tuple[str, ...]:
+    """Return the node names in a file. Ambiguous names are accepted only if each is a Node of the cluster."""
     try:
         listed = nodes_file.read(text_of(file))
         if listed.doubt and not (cluster and set(listed.names) <= cluster.do(Jobs.nodes).keys()):

@@ -14,7 +14,11 @@ _TRIED = "_BEEHIVE_KEADM_TRIED"
 
 
 def run(arguments: Sequence[str], program: str = "") -> int:
-    """Run keadm and return its exit code. `program` is its path if it was called as `keadm`, which may hide another."""
+    """Run keadm and return its exit code.
+
+    `program` is this program's path if it was called under the name `keadm`. It may then stand before another keadm on
+    the PATH, to which it can pass a command on.
+    """
     pass_on = partial(_execute_next, program, arguments) if program else None
     return cli.run(arguments, pass_on=pass_on, tell_agent=_tell_agent)
 

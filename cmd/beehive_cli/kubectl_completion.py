@@ -13,9 +13,11 @@ def kubectl(name: str, arguments: Sequence[str]) -> int:
     """Print the possible completions of the last argument."""
     from beehive_cli.root import beehive  # noqa: PLC0415 - imported only for completion
 
-    *before, begun = arguments or [""]
-    inside = ["job"] if name.endswith("-nuj") else []
-    completions = ShellComplete(beehive, {}, "beehive", "_BEEHIVE_COMPLETE").get_completions([*inside, *before], begun)
+    *complete_words, partial_word = arguments or [""]
+    command_prefix = ["job"] if name.endswith("-nuj") else []
+    completions = ShellComplete(beehive, {}, "beehive", "_BEEHIVE_COMPLETE").get_completions(
+        [*command_prefix, *complete_words], partial_word
+    )
     for completion in completions:
         click.echo(f"{completion.value}\t{completion.help}" if completion.help else str(completion.value))
     click.echo(_NO_FILES)

@@ -65,7 +65,7 @@ def list_options(*, has_labels: bool = True) -> Decorator:
 async def watch_objects(
     client: Client, selectors: Mapping[Kind, str], print_updates: Callable[[list[Update]], None]
 ) -> None:
-    """Print the objects of these kinds, and then their changes. Errors that pass go to stderr."""
+    """Print the objects of these kinds, and then their changes. Temporary errors go to stderr."""
     await watch_lists(client, selectors, print_updates, lambda error: click.echo(error, err=True))
 
 

@@ -29,6 +29,8 @@ T = TypeVar("T")
 
 
 def _with_jobs(where: Cluster, read: Callable[[Client], Awaitable[T]]) -> tuple[T, tuple[NodeUpgradeJob, ...]]:
+    """Return the result of `read` together with all jobs, using one connection."""
+
     async def both(client: Client) -> tuple[T, tuple[NodeUpgradeJob, ...]]:
         return await read(client), await list_jobs(client)
 
@@ -143,6 +145,7 @@ def reboot(name: str, yes: bool, dry: bool, offline: bool, output: str | None, w
     return create_jobs([manifest], where, output, yes=yes, dry=dry, offline=offline)
 
 
+# `reboot` takes those options of `job create` whose fields a NodeRebootJob also has.
 reboot.params[:0] = [
     option
     for option in reversed(spec_options(click.Command("job")).params)
@@ -151,7 +154,7 @@ reboot.params[:0] = [
 
 
 def _change(where: Cluster, names: Sequence[str], patch: Callable[[Node], Patch], dry: bool) -> list[Node]:
-    """Patch the Nodes, unless one of them does not exist."""
+    """Patch the Nodes. All are read first, so that nothing is changed if one of them does not exist."""
 
     async def change_all(client: Client) -> list[Node]:
         nodes = [await get_node(client, name.removeprefix("node/")) for name in dict.fromkeys(names)]

@@ -273,6 +273,7 @@ def promote(
 ) -> int:
     """End the current soak. Checks, the hosts' health, windows and budgets still apply."""
     shown = do(where, lambda rollouts: rollouts.get_current(name)).rollout
+    # The patch is discarded. This call raises before the question is asked if the rollout cannot be promoted.
     actions.promote(shown, revision, full=full)
     if not yes and not dry:
         lines([*wrapped(actions.would_promote(shown, full=full), columns())], err=True)
@@ -358,6 +359,7 @@ def undo(name: str, keep_data: bool, yes: bool, dry: bool, output: str | None, w
 
 
 def _follow(stored: StoredRollout) -> str:
+    """Return the sentence that suggests the next command: `resume` if the rollout is paused, and otherwise `watch`."""
     name = stored.rollout.metadata.name
     is_held = stored.rollout.status.held and RESUMED not in (stored.rollout.metadata.annotations or {})
     if stored.rollout.spec.suspend or is_held:

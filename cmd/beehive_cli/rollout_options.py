@@ -82,7 +82,10 @@ def spec_options(command: click.Command) -> click.Command:
 
 
 def manifest_of(name: str, flags: dict[str, Any], *, required: bool) -> Manifest:
-    """Return the rollout that `-f` or the other options describe, or nothing if none is given or required."""
+    """Return the rollout that `-f` or the other options describe.
+
+    If none of them is given and a rollout is not `required`, return an empty dict.
+    """
     file = flags.pop("filename")
     version = flags.pop("version")
     given = {key: value for key, value in flags.items() if value is not None and value is not False and value != ""}

@@ -62,6 +62,7 @@ class Commands(click.Group):
 
 
 def _nearest(argument: str, known: Sequence[str]) -> str:
+    """Return the end of an error message that suggests the closest known word, or else lists them all."""
     near = difflib.get_close_matches(argument, known, n=1)
     return f". Did you mean {near[0]}?" if near else f". Choose from {', '.join(known)}."
 
@@ -186,6 +187,7 @@ def _check_modules(mode: str, modules: str | None) -> None:
 
 
 def _pairs(settings: Sequence[str]) -> dict[str, str]:
+    """Parse the `--set PATH=VALUE` options into values by path."""
     pairs = {}
     for setting in settings:
         path, equals, value = setting.partition("=")

@@ -31,6 +31,7 @@ def unread_files(path: Path, source: Source) -> Iterator[str]:
 
 def unused_settings(settings: Mapping[str, Struct], source: Source) -> Iterator[tuple[str, str]]:
     """Yield the path of each setting that is outranked, misspelt or in a group that is off, and the reason."""
+    # By setting, the file whose value is in effect, and that value. The files are visited from the highest rank down.
     winners: dict[str, tuple[str, object]] = {}
     for name, text in reversed((*source.drop_ins, (Path(source.name).name, source.text))):
         tree = _tree_of(text)
@@ -38,13 +39,13 @@ def unused_settings(settings: Mapping[str, Struct], source: Source) -> Iterator[
             yield name, "it is not a group of settings; write one `name: value` per line"
             continue
         for path, value in _leaves(tree, ""):
-            below = (
+            nested_winners = (
                 source_and_value
                 for known_path, source_and_value in winners.items()
                 if known_path.startswith(f"{path}.")
             )
-            winner, used = next(below, None) or winners.setdefault(path, (name, value))
-            if used != value:
+            winner, effective_value = next(nested_winners, None) or winners.setdefault(path, (name, value))
+            if effective_value != value:
                 yield f"{path} in {name}", f"{winner} outranks it; remove one of the two"
         for section in settings.keys() & tree.keys():
             yield from _unknown_keys(tree[section], type(settings[section]), section)
@@ -64,6 +65,7 @@ def _tree_of(text: str) -> object:
 
 
 def _leaves(value: object, path: str) -> Iterator[tuple[str, object]]:
+    """Yield the dotted path and the value of each setting in nested dicts, without those that are None."""
     if isinstance(value, dict):
         for key, inner in value.items():
             yield from _leaves(inner, join(path, str(key)))
@@ -93,6 +95,7 @@ def _unknown_keys(value: object, kind: Any, path: str) -> Iterator[tuple[str, st
 
 
 def _switched_off(group: Struct, path: str) -> Iterator[str]:
+    """Yield the path of each group of settings that is not enabled although some of its settings were changed."""
     if getattr(group, "enabled", None) is False and group != type(group)():
         yield path
     for field in msgspec.structs.fields(group):

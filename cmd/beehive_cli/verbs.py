@@ -7,7 +7,11 @@ import click
 
 
 class GroupWithSynonyms(click.Group):
-    """A group that runs our command for a verb with the same meaning, and names ours for a verb that differs."""
+    """A command group that also accepts other tools' verbs.
+
+    `synonyms` maps a verb to the command that does the same, which is then run. `advice` maps a verb that has no
+    equivalent to a hint, which is shown in the error.
+    """
 
     def __init__(self, *args: Any, synonyms: Mapping[str, str], advice: Mapping[str, str], **options: Any) -> None:
         super().__init__(*args, **options)

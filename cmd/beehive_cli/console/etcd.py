@@ -152,14 +152,16 @@ def lines(report: Report, now: float, screen: int | None = None) -> list[str]:
     notes += [f"Warning: {warning}" for warning in (*report.warnings, *report.unobserved)]
     if report.observing:
         notes.append(f"Beehive only observes: {report.observing}.")
-    go_down = report.may_go_down
-    add = "Yes." if report.may_add == "yes" else f"No: {report.may_add}."
+    go_down_answer = report.may_go_down
+    add_answer = "Yes." if report.may_add == "yes" else f"No: {report.may_add}."
+    # If etcd's state is unknown, both questions have the same answer. `may_go_down` already says "Unknown" with the
+    # reason, whereas `add` would wrongly say "No".
     if report.unknown and report.unknown == report.may_add:
-        add = go_down
+        add_answer = go_down_answer
     if why := stale(report, now):
         notes.append(why)
-        go_down = add = "Unknown, because the report is stale."
-    notes += [f"May a node go down now?  {go_down}", f"May a member be added?   {add}"]
+        go_down_answer = add_answer = "Unknown, because the report is stale."
+    notes += [f"May a node go down now?  {go_down_answer}", f"May a member be added?   {add_answer}"]
     summary = wrapped([_plain(_summary(report, now))], screen, 10)
     return [*summary, *members, *wrapped([_plain(note) for note in notes], screen)]
 

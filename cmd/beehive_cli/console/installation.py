@@ -51,11 +51,14 @@ class _Names(Struct):
 
 
 async def locate(client: Client, settings: dict[str, Any], *, search: bool) -> dict[str, Any]:
-    """Return the settings with the installation's namespace and names. Without `search`, their namespace is binding.
+    """Return the settings with the installation's namespace and the names of its objects filled in.
 
-    An installation is known by the chart's ConfigMap, or else by its Lease or its hub's certificate. A CA alone proves
-    nothing, because commands of earlier releases created one wherever they looked.
-    Raise NotInstalledError if there is none, and RejectedError if there are several.
+    With `search`, all namespaces are searched. Without it, only the namespace in `settings` is.
+
+    An installation is recognized by the chart's ConfigMap, or else by its Lease or its hub's certificate. A CA alone
+    proves nothing, because commands of earlier releases created one wherever they looked.
+
+    Raise NotInstalledError if there is no installation, and RejectedError if there are several.
     """
     namespace = settings["informer"].namespace
     hub = settings["cloudhub"]
@@ -119,6 +122,7 @@ def variables_of(deployment: dict[str, Any] | None) -> dict[str, str]:
 
 
 async def _get(client: Client, path: str) -> Reply:
+    """Read a path. A 403 or a 404 is returned like a success, and any other error is raised."""
     reply = await client.get(path)
     if not succeeded(reply) and reply.status not in (_FORBIDDEN, _NOT_FOUND):
         raise (RejectedError if reply.status == 401 else UnavailableError)(error_message(reply))

@@ -128,7 +128,7 @@ def read(text: str) -> tuple[Validation, list[dict[str, Any]]]:
 
 
 def _with_paste_advice(problems: list[Problem], text: str) -> tuple[Problem, ...]:
-    """Add to each problem whether its line has a character that is hard to tell from the right one."""
+    """Add advice to each problem whose line has a look-alike character, as pasted text often does."""
     if not problems or text.isascii():
         return tuple(problems)
     wanted = {problem.line for problem in problems}
@@ -141,6 +141,7 @@ def _with_paste_advice(problems: list[Problem], text: str) -> tuple[Problem, ...
 
 
 def _current(job: dict[str, Any]) -> dict[str, Any]:
+    """Return the job converted to the current API version."""
     return converted(job, V1ALPHA2) if job["apiVersion"] == V1ALPHA1 else job
 
 
@@ -301,6 +302,7 @@ _TYPE_NAMES: Mapping[type[shapes.Type], tuple[str, str]] = {
 
 
 def _leaf(node: Node, kind: shapes.Type, path: str) -> Iterator[Problem]:
+    """Yield a problem unless the YAML value has the expected type. A number must also not be too long."""
     tag, wanted = _TYPE_NAMES[type(kind)]
     actual = documents.type_of(node)
     if actual == tag or (actual == "float" and type(_plain(node)).__name__ == tag):
@@ -316,6 +318,7 @@ def _leaf(node: Node, kind: shapes.Type, path: str) -> Iterator[Problem]:
 
 
 def _hint(node: Node, tag: str, path: str, written: str) -> str:
+    """Return advice on how to write a scalar of the wrong type, beginning with "; ", or an empty string."""
     if not isinstance(node, yaml.ScalarNode):
         return ""
     if path in ("spec.version", "spec.template.version"):
@@ -380,6 +383,7 @@ def with_version_hint(problem: str, spec: NodeUpgradeJobSpec) -> str:
 
 
 def _with_path(message: str, spec: NodeUpgradeJobSpec) -> tuple[str, str]:
+    """Split a validation message into its field's path and its text. KubeEdge's messages name no path themselves."""
     path, colon, rest = message.partition(": ")
     if colon and path.startswith("spec.") and " " not in path:
         return path, rest

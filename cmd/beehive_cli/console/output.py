@@ -143,9 +143,13 @@ def format_duration(seconds: float) -> str:
     rest = max(0, int(seconds))
     for index, (size, unit) in enumerate(_UNITS):
         if rest >= size:
-            count, below = divmod(rest, size)
-            small = below // _UNITS[index + 1][0] if count < 10 and index + 1 < len(_UNITS) else 0
-            return f"{count}{unit}{small}{_UNITS[index + 1][1]}" if small else f"{count}{unit}"
+            count, remainder = divmod(rest, size)
+            count_of_smaller_unit = remainder // _UNITS[index + 1][0] if count < 10 and index + 1 < len(_UNITS) else 0
+            return (
+                f"{count}{unit}{count_of_smaller_unit}{_UNITS[index + 1][1]}"
+                if count_of_smaller_unit
+                else f"{count}{unit}"
+            )
     return "0s"
 
 

@@ -13,15 +13,15 @@ def metric_names(query: str) -> list[str]:
     """Return each metric that the query selects by name, once. Those that a regular expression selects are left out."""
     words = [token for token in _WORD.findall(query) if not token.startswith("#")]
     names = []
-    closing = ""
+    closing_bracket = ""
     for index, word in enumerate(words):
         following = words[index + 1].lower() if index + 1 < len(words) else ""
-        if closing:  # inside a list of labels or of matchers
+        if closing_bracket:  # inside a list of labels or of matchers
             if word == "__name__" and following == "=":
                 names += [quoted[1:-1] for quoted in words[index + 2 : index + 3] if re.fullmatch(_NAME, quoted[1:-1])]
-            closing = "" if word == closing else closing
+            closing_bracket = "" if word == closing_bracket else closing_bracket
         elif word == "{" or (word.lower() in _BEFORE_LABELS and following == "("):
-            closing = ")" if following == "(" else "}"
+            closing_bracket = ")" if following == "(" else "}"
         elif re.fullmatch(_NAME, word) and word.lower() not in _KEYWORDS and following not in ("(", "by", "without"):
             names.append(word)
     return list(dict.fromkeys(names))

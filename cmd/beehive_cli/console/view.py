@@ -91,7 +91,7 @@ def whole(rows: Sequence[Row], width: int, *, versions: bool = True) -> list[lis
 
 
 def _starts(table: Sequence[tuple[str, ...]]) -> Iterator[tuple[str, str]]:
-    """Yield each row as its aligned leading columns and its last column."""
+    """Yield two strings for each row: all columns but the last, aligned, and the last column."""
     widths = [column_width(table, column) for column in range(len(table[0]) - 1)]
     for row in table:
         yield "".join([" ", *(f"{text:<{size}}  " for text, size in zip(row, widths, strict=False))]), row[-1]

@@ -78,6 +78,8 @@ class EtcdRunner(ScenarioRunner):
         return outcome
 
     def _await(self, reason: str) -> None:
+        """Wait until the joining Node's etcd condition has this reason, and print it."""
+
         def condition() -> dict[str, str]:
             conditions = self.cluster.node(self._joiner.name)["status"]["conditions"]
             return next(
@@ -112,6 +114,7 @@ class EtcdRunner(ScenarioRunner):
             self._print_line(f"    {line}".rstrip())
 
     def _follow(self, job: NodeUpgradeJob, seconds: float) -> None:
+        """Print the job's progress and check that no node starts while the voter is down. Then bring the voter back."""
         for entry in job.status.node_status or ():
             name = entry.node_name
             if self._is_down and entry.phase != api.PENDING:

@@ -33,11 +33,13 @@ def remove_rule(layout: Layout) -> None:
 
 
 def _rules(layout: Layout) -> set[str]:
+    """Return those of Beehive's path patterns that the host's local SELinux rules already have."""
     files = layout.root.glob("etc/selinux/*/contexts/files/file_contexts.local")
     return {word for file in files for word in file.read_text(errors="replace").split()} & {_PROGRAMS, _ALIASED}
 
 
 def _semanage(*words: str) -> bool:
+    """Run `semanage fcontext` with these arguments, and return whether it succeeded."""
     with contextlib.suppress(OSError, subprocess.SubprocessError):
         command = ("semanage", "fcontext", *words)
         subprocess.run(command, stdin=subprocess.DEVNULL, capture_output=True, env=COMMAND_ENVIRONMENT, check=True)

@@ -40,8 +40,8 @@ def install(
     Raises UpgradingError, another BeehiveError, or OSError.
     """
     files = Files()
-    live = start and host.has_running_systemd(layout)
-    if live:
+    manages_services = start and host.has_running_systemd(layout)
+    if manages_services:
         host.require_idle()
     changed = package is not None and place_files(files, layout, package)
     changed |= enable_targets(layout, allow)
@@ -52,7 +52,7 @@ def install(
         if cloud:
             _join(cloud, settings, joined=joined)
             changed |= _name_hub(files, layout, cloud.hub, settings)
-    if not live:
+    if not manages_services:
         say(
             "nothing was started. Start it with: systemctl enable beehive-recover beehive-edge && "
             "systemctl restart beehive-recover beehive-edge"
@@ -68,7 +68,7 @@ def place_files(files: Files, layout: Layout, package: Package) -> bool:
     """Install the program, its links, its units and missing settings. Return whether the agent must be restarted."""
     package.verify()
     version = package.version()
-    was = link_text(layout.lib / "current")
+    previous_version = link_text(layout.lib / "current")
     links = [layout.bin / name for name in COMMANDS]
     for link in links:
         if (link.exists() or link.is_symlink()) and link_text(link) != PROGRAM:
@@ -91,7 +91,7 @@ def place_files(files: Files, layout: Layout, package: Package) -> bool:
         files.replace(layout.settings, (package.directory / "edge.yaml").read_bytes())
     for path, text in unit_files(layout, package).items():
         changed |= _put(files, path, text, 0o644)
-    previously = f" (previously {was})" if was else ""
+    previously = f" (previously {previous_version})" if previous_version else ""
     say(f"version {version} is installed{previously}" if changed else f"version {version} is already installed")
     return changed
 
@@ -163,7 +163,11 @@ def _join(cloud: Cloud, settings: Uplink, *, joined: bool) -> None:
 
 
 def _name_hub(files: Files, layout: Layout, hub: str, settings: Uplink) -> bool:
-    """Replace the placeholder for the hub's address, but never an address. Return whether the settings changed."""
+    """Write the hub's address into the settings if they still have the shipped placeholder.
+
+    If the settings already name servers, they are left alone, and a note is printed if `hub` is not among them. Return
+    whether the file was changed.
+    """
     text = layout.settings.read_text()
     if PLACEHOLDER in text:
         return _put(files, layout.settings, text.replace(PLACEHOLDER, f'"{hub}"'), 0o600)
@@ -181,6 +185,6 @@ def start_agent(files: Files, layout: Layout, *, changed: bool) -> None:
     systemctl("enable", "--quiet", RECOVER, AGENT)
     for directory in (*layout.units.glob("multi-user.target.wants"), layout.units):
         files.sync(directory)
-    agent = int(systemctl("show", "--property", "MainPID", "--value", AGENT))
-    if changed or not versions.runs(agent, layout.program):
+    agent_pid = int(systemctl("show", "--property", "MainPID", "--value", AGENT))
+    if changed or not versions.runs(agent_pid, layout.program):
         systemctl("restart", AGENT)

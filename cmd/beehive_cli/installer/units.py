@@ -30,6 +30,6 @@ def adapted(unit: str, version: int | None) -> str:
 
 
 def systemd_version(root: Path) -> int | None:
-    """Return the version of the systemd that is installed below `root`, which its private library's name has."""
+    """Return the version of the systemd below `root`, read from the name of its private library, or None."""
     names = (path.name for directory in _SHARED for path in root.glob(f"{directory}/libsystemd-shared-*.so"))
     return max((int(match[1]) for name in names if (match := re.search(r"-(\d+)", name))), default=None)

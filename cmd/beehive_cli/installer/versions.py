@@ -16,7 +16,7 @@ from modules.upgrader.host.program.tree import digest_of_tree, walk
 
 def switch(files: Files, lib: Path, tree: Path, version: str) -> bool:
     """Make `tree` the current program, and keep only the previous one. Return whether the program has changed."""
-    was = link_text(lib / "current")
+    previous_name = link_text(lib / "current")
     digest = digest_of_tree(tree)
     name = _name_for(lib, version, digest)
     is_missing = digest_of_tree(lib / name) != digest
@@ -26,18 +26,19 @@ def switch(files: Files, lib: Path, tree: Path, version: str) -> bool:
     for link in ("current", "tool"):  # A version that was installed by hand is trusted to run keadm.
         if link_text(lib / link) != name:
             files.replace_with(lib / link, lambda new: files.link(new, name))
-    if was != name:
+    if previous_name != name:
         _sweep(files, lib)
         for old in sorted(lib.iterdir()):
-            if is_agent_tree(old) and old.name not in (name, was) and not _is_running(old):
+            if is_agent_tree(old) and old.name not in (name, previous_name) and not _is_running(old):
                 files.discard_tree(old)
-    return is_missing or is_relabelled or was != name
+    return is_missing or is_relabelled or previous_name != name
 
 
 def remove_all(files: Files, lib: Path) -> None:
     """Remove the installed versions, and their directory unless an administrator keeps something else in it."""
     _sweep(files, lib)
     current = link_text(lib / "current")
+    # The current version is removed last, so that it can repeat an interrupted removal.
     for tree in sorted(filter(is_agent_tree, lib.glob("*")), key=lambda path: path.name == current):
         files.discard_tree(tree)
     for name in ("current", "tool", ".current.new", ".tool.new", "uninstall.sh"):
@@ -62,6 +63,7 @@ def _name_for(lib: Path, version: str, digest: str) -> str:
 
 
 def _replace(files: Files, tree: Path, place: Path) -> None:
+    """Copy `tree` to `place`. The copy is completed under a temporary name and then renamed into place."""
     new = place.with_name(".new")
     old = place.with_name(".old")
     for left in (new, old):

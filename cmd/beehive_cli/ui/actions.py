@@ -157,6 +157,8 @@ def _of_job(job: NodeUpgradeJob, snapshot: Snapshot) -> Iterator[Action]:
 def _patch_job(
     seen: NodeUpgradeJob, change: Callable[[NodeUpgradeJob], job_actions.Change]
 ) -> Callable[[Client], Awaitable[str]]:
+    """Return a function that applies `change` to the job, unless it was recreated since the operator saw it."""
+
     def guarded(job: NodeUpgradeJob) -> job_actions.Change:
         if job.metadata.uid != seen.metadata.uid:
             raise _changed("job")
@@ -226,10 +228,13 @@ def _of_rollout(rollout: NodeRollout, snapshot: Snapshot, now: float) -> Iterato
 
 
 def _state_of(rollout: NodeRollout) -> str:
+    """Return a text that changes when the rollout is recreated, or gets a new revision, attempt or stage."""
     return f"{rollout.metadata.uid}/{noderollout.request_value(rollout.status)}/{rollout.status.stage}"
 
 
 def _patch_rollout(seen: NodeRollout, change: Callable[[NodeRollout], Patch]) -> Callable[[Client], Awaitable[str]]:
+    """Return a function that applies `change` to the rollout, unless it has moved on since the operator saw it."""
+
     def guarded(rollout: NodeRollout) -> Patch:
         if _state_of(rollout) != _state_of(seen):
             raise _changed("rollout")

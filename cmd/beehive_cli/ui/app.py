@@ -128,6 +128,7 @@ class Page:
                 await changed.wait()
 
     def _state(self, view: str, snapshot: Snapshot) -> dict[str, object]:
+        """Return what every view shows about the connection: who is logged in, outages and unreadable kinds."""
         kinds = _KINDS.get(view, ())
         return {
             "where": self._client.where,

@@ -114,6 +114,7 @@ class ClusterView:
             errors = {
                 title: reflector.last_error for title, reflector in self._reflectors.items() if reflector.last_error
             }
+            # After an outage, a kind's old objects are still shown until its new reflector has listed them.
             relisting = any(
                 reflector is not self._reflectors[title] and title not in errors
                 for title, reflector in self._listed.items()
@@ -139,6 +140,7 @@ class ClusterView:
         return {resource.metadata.name: resource for resource in reflector.cache.objects()} if reflector else {}
 
     def _notify(self) -> None:
+        """Discard the cached snapshot, and wake everyone who waits for a change."""
         self._snapshot = None
         self._changed.set()
         self._changed = asyncio.Event()
@@ -159,6 +161,7 @@ class ClusterView:
         return not outage
 
     async def _read_etcd_report(self) -> None:
+        """Read the etcd report. If the API server is unavailable, keep the last report."""
         report: Report | str
         is_off = False
         try:

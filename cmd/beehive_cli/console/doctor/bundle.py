@@ -41,6 +41,8 @@ def redacted(value: Any, arguments: Collection[str] = ()) -> Any:
 
 
 def _member(key: str, value: Any, arguments: Collection[str]) -> Any:
+    """Return the redacted value of one key of a JSON object."""
+    # `start` is usually a command line, but in a maintenance window it is a time of day, which may stay.
     is_window = key == "start" and isinstance(value, str) and re.fullmatch(CLOCK, value)
     if value and (_SECRET_NAME.search(key) or (key in _COMMANDS and not is_window)):
         return _HIDDEN

@@ -64,7 +64,11 @@ class Cluster:
         return f"kubectl -n {self.namespace} {arguments}"
 
     def helm(self, *values: str) -> str:
-        """Return the command that applies the chart again with these values, or else what to change in its source."""
+        """Return the remedy that applies the chart again with these values.
+
+        It is a `helm upgrade` command if a user runs Helm directly. For a subchart, a release that Flux manages or
+        plain manifests, it is a sentence that says what to change and apply.
+        """
         metadata = at(self._objects.get(self.path("deployments", "beehive", _APPS)), "metadata")
         release = at(metadata, "annotations", "meta.helm.sh/release-name") if metadata else "beehive"
         subchart = at(metadata, "annotations", "beehive/subchart")

@@ -67,6 +67,7 @@ async def try_limits(cluster: Cluster, user: str) -> dict[str, bool]:
 
 
 async def _forbidden_changes(cluster: Cluster, user: str) -> AsyncIterator[tuple[str, Reply]]:
+    """Yield the name of each admission policy, with the response to a dry run of a change that it forbids."""
     client = cluster.client.impersonating(user)
     secret = msgspec.json.encode({"metadata": {"generateName": "doctor-"}})
     yield "beehive-secrets", await client.create(f"{cluster.path('secrets')}?dryRun=All", secret)

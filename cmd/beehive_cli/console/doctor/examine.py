@@ -73,6 +73,7 @@ async def _own_settings(cluster: Cluster) -> str:
 
 
 async def _adopt_settings(cluster: Cluster, check: Check) -> list[Finding]:
+    """Load the cloud side's settings from the chart's ConfigMap into `cluster`. Report them if they are invalid."""
     if text := await _own_settings(cluster):
         variables = variables_of(await cluster.workload("deployments", "beehive"))
         try:
@@ -135,6 +136,7 @@ async def _pods(cluster: Cluster, parts: dict[str, object]) -> list[Object]:
 
 
 def _without_request(value: Any) -> Any:
+    """Return the data without the annotation `beehive/request`, which holds the files that hosts are sent."""
     if isinstance(value, dict):
         return {key: _without_request(inner) for key, inner in value.items() if key != "beehive/request"}
     return [_without_request(inner) for inner in value] if isinstance(value, list) else value

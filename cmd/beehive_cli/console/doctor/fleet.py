@@ -121,19 +121,23 @@ async def installer(cluster: Cluster, check: Check) -> list[Finding]:
 
 
 def _unready(cluster: Cluster, check: Check, pods: Iterator[Object]) -> Iterator[Finding]:
-    """Yield one finding for each of the most common reasons."""
+    """Group the installer's Pods that are not Ready by their reason, and yield a finding for each of a few groups.
+
+    Failures of the installer itself come first, and larger groups before smaller ones.
+    """
     by_reason: dict[tuple[bool, str], list[Object]] = {}
     for pod in pods:
         if why := why_not_ready(pod):
             name = pod["metadata"]["name"]
             node = pod["spec"].get("nodeName") or "NODE"
-            general = re.sub(rf"(?<![\w.-]){re.escape(node)}(?![\w-])", "NODE", why.rpartition("beehive: ")[2])
+            # Replacing the node's name makes the same reason on different nodes equal.
+            general_reason = re.sub(rf"(?<![\w.-]){re.escape(node)}(?![\w-])", "NODE", why.rpartition("beehive: ")[2])
             has_failed = "beehive: " in why  # The installer wrote it.
-            by_reason.setdefault((has_failed, shortened(general, 500)), []).append({"name": name, "node": node})
+            by_reason.setdefault((has_failed, shortened(general_reason, 500)), []).append({"name": name, "node": node})
     failures_first = sorted(by_reason.items(), key=lambda group: (not group[0][0], -len(group[1])))
-    for (has_failed, why), same in failures_first[:_MAX_REASONS]:
-        where = some([pod["node"] for pod in same])
-        pod_name = same[0]["name"]
+    for (has_failed, why), affected_pods in failures_first[:_MAX_REASONS]:
+        where = some([pod["node"] for pod in affected_pods])
+        pod_name = affected_pods[0]["name"]
         if has_failed:
             yield check.error(f"the installer failed on {where}: {why}", cluster.kubectl(f"logs {pod_name}"))
         else:
@@ -162,6 +166,7 @@ async def work(cluster: Cluster, check: Check) -> list[Finding]:
 
 
 def _of_job(check: Check, job: NodeUpgradeJob, now: float) -> Finding | None:
+    """Return a finding if an unfinished job is held, suspended, never reconciled or stalled, and otherwise None."""
     name = job.metadata.name
     status = job.status
     times = (job.metadata.creation_timestamp, *(entry.since for entry in status.node_status or ()))

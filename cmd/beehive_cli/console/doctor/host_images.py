@@ -35,6 +35,7 @@ def registries(hosts: Hosts, check: Check) -> Iterator[Finding]:
 
 
 def _of_image(check: Check, config: Config, image: str) -> Finding:
+    """Return whether any of the host's sources can provide this repository, as a finding."""
     repository = parse_repository(image)
     problems = []
     is_offered = False

@@ -51,6 +51,7 @@ def _denial(line: str, now: float) -> str | None:
         return None
     assignments = (word.partition("=") for word in rest.split())
     fields = {key: value.strip('"') for key, _, value in assignments}
+    # A context has the form user:role:type:level, of which only the type is shown.
     source, target = ("".join(fields.get(key, "").split(":")[2:3]) for key in ("scontext", "tcontext"))
     resource = " ".join(fields[key] for key in ("tclass", "path", "name", "dest") if key in fields)
     return f"SELinux denied {fields.get('comm', 'a process')} ({source}) the access {access} to {resource} ({target})"

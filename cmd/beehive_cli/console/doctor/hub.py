@@ -80,6 +80,7 @@ async def _host_addresses(cluster: Cluster, service: object) -> tuple[list[str],
 
 
 def _advertise(cluster: Cluster, name: str) -> str:
+    """Return the remedy that adds this name to the chart value `hub.advertise`."""
     return cluster.helm(
         f"'hub.advertise={{{','.join(dict.fromkeys((*cluster.settings['cloudhub'].advertise, name)))}}}'"
     )
@@ -92,6 +93,7 @@ def _trusting(ca: bytes) -> ssl.SSLContext:
 
 
 async def _https(cluster: Cluster, check: Check, url: str, ca: bytes) -> Finding:
+    """Check that the hub's HTTPS port responds at this URL with a certificate from the hub's CA."""
     try:
         await hub_time(url, _trusting(ca))
     except RejectedError as error:
@@ -102,6 +104,7 @@ async def _https(cluster: Cluster, check: Check, url: str, ca: bytes) -> Finding
 
 
 async def _port(cluster: Cluster, check: Check, server: str, ca: bytes) -> Finding:
+    """Check that the hub's websocket port accepts TLS at this address, with a certificate from the hub's CA."""
     try:
         address = urlsplit(f"//{server}")
         with anyio.fail_after(5):

@@ -88,6 +88,8 @@ async def _optional_crd(cluster: Cluster, check: Check, kind: JobKind) -> list[F
 
 
 def _fields(definition: Object) -> set[str]:
+    """Return the dotted path of every field in a CRD's served versions. Each path begins with its version."""
+
     def below(schema: Any, path: str) -> Iterator[str]:
         yield path
         for name, inner in (at(schema, "properties") or at(schema, "items", "properties") or {}).items():
@@ -140,6 +142,7 @@ async def _separate_hubs(cluster: Cluster, check: Check) -> list[Finding]:
 
 
 async def _room(cluster: Cluster, check: Check) -> list[Finding]:
+    """Say how to install Beehive, and warn if no Node could run the cloud side's Pods."""
     install = f"helm upgrade --install beehive {CHART} -n {cluster.namespace} --create-namespace"
     findings = [
         check.ok(

@@ -57,6 +57,7 @@ async def _controller_manager(cluster: Cluster, check: Check) -> Finding:
 
 
 async def _writers(cluster: Cluster, check: Check) -> list[Finding]:
+    """Report it if another controller has recently written the status of a job."""
     recent = {}
     for raw in await cluster.items(JOBS, msgspec.Raw):
         if (writer := foreign(raw)) and cluster.now - writer.at < RECENT:

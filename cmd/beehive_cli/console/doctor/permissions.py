@@ -112,6 +112,7 @@ async def limits(cluster: Cluster, check: Check) -> list[Finding]:
         findings.append(check.error("without the admission policy beehive-holds, beehive-operator can edit Nodes", fix))
     account = at(await cluster.workload("deployments", "beehive"), "spec", "template", "spec", "serviceAccountName")
     user = f"system:serviceaccount:{cluster.namespace}:{account or 'beehive'}"
+    # Fewer than two denials means that at least one of the two verbs is allowed.
     if len(await _denied(cluster, user, (Need("get list", "secrets", namespaced=True),))) < 2:
         fix = f"take {cluster.namespace} out of pullSecrets.namespaces, and remove other roles that grant this"
         findings.append(check.warning(f"the cloud side can read every Secret in {cluster.namespace}", fix))
@@ -163,6 +164,7 @@ def _features(cluster: Cluster, specs: list[Object]) -> Iterator[tuple[str, tupl
 
 
 async def _denied(cluster: Cluster, user: str, needs: tuple[Need, ...]) -> list[str]:
+    """Return a description of each needed permission that the user lacks. An empty `user` means the caller."""
     asked = [(verb, need) for need in needs for verb in need.verbs.split()]
     answers = await asyncio.gather(*(_is_allowed(cluster, user, *access) for access in asked), return_exceptions=True)
     for answer in answers:
@@ -176,7 +178,7 @@ async def _denied(cluster: Cluster, user: str, needs: tuple[Need, ...]) -> list[
 
 
 async def _is_allowed(cluster: Cluster, user: str, verb: str, need: Need) -> bool:
-    """Return whether this user, or else the caller, may do this."""
+    """Ask the API server whether the user may use this verb on the resource. An empty `user` means the caller."""
     kind, _, subresource = need.resource.partition("/")
     plural, _, group = kind.partition(".")
     attributes = {"verb": verb, "group": group, "resource": plural, "subresource": subresource, "name": need.name}

@@ -48,6 +48,7 @@ def unpack(archive: Path, directory: Path) -> Path:
     except _ERRORS as error:
         cause = str(error).partition("\n")[0].rstrip(":")
         raise RejectedError(f"{archive} cannot be read: {cause}. Download it again, or unpack it first.") from error
+    # `directory` is appended so that `first` exists even for an empty archive. One item in `more` means one entry.
     first, *more = [*directory.iterdir(), directory]
     is_wrapped = len(more) == 1 and first.is_dir() and not first.is_symlink() and first.name not in ("bin", "usr")
     return first if is_wrapped else directory
@@ -136,7 +137,11 @@ def links_of_environments(top: Path) -> list[Path]:
 
 
 def files_in(top: Path, directory: Path | None = None, above: tuple[Path, ...] = ()) -> Iterator[Path]:
-    """Yield the files below `top` in a stable order, also through symlinks. Raises RejectedError if one leaves it."""
+    """Yield the files below `top` in a stable order, following symlinks.
+
+    Raises RejectedError for a symlink that is broken or leads out of `top`. `directory` and `above` are for the
+    recursion: `above` has the directories being visited, so that a loop of links ends.
+    """
     above = (*above, (directory or top).resolve())
     for path in sorted((directory or top).iterdir()):
         if is_link_of_environment(path):

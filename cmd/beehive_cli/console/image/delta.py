@@ -104,6 +104,7 @@ class DeltaMaker:
         return _Image(resolved, tuple(layers), read_tree(layers, _LIMITS, _never_cancelled))
 
     async def _between(self, old: _Image, new: _Image, origin: str, paths: Sequence[str]) -> list[StoredPatch]:
+        """Compute and store the patches from the `old` image, whose version is `origin`, to the `new` one."""
         architecture = new.resolved.image.architecture
         digest = new.resolved.image.manifest_digest
         assert digest
@@ -178,16 +179,17 @@ def _is_file(tree: Tree, path: str) -> bool:
 
 
 def _pairs(new: _Image, places: dict[str, int], lowest: int) -> Iterator[tuple[int, tuple[str, ...]]]:
-    """Yield each layer that hosts need, with each set of older files from which it should be rebuilt.
+    """Yield the index of each layer to patch, once with each set of older files that it could be rebuilt from.
 
-    The best base is the older version of the layer's own files. A host may have only its program, though, which as
-    another Go program of the same project still shares much with keadm.
+    The best base is the older version of the files in that same layer. But a host may have only its target's program
+    and no keadm, so each program alone is offered as a base too. That still gives a small patch for keadm's layer,
+    because Go programs of the same project share much of their code.
     """
-    alone = [(path,) for path in places if path != KEADM_IN_IMAGE]
+    single_programs = [(path,) for path in places if path != KEADM_IN_IMAGE]
     for number in range(lowest, len(new.layers)):
-        own = tuple(path for path, place in places.items() if place == number)
-        if own or new.resolved.manifest.layers[number].size > _SMALL_LAYER:
-            yield from ((number, names) for names in dict.fromkeys([own, *alone]) if names)
+        files_of_layer = tuple(path for path, place in places.items() if place == number)
+        if files_of_layer or new.resolved.manifest.layers[number].size > _SMALL_LAYER:
+            yield from ((number, names) for names in dict.fromkeys([files_of_layer, *single_programs]) if names)
 
 
 def _diff(bases: Sequence[Path], content: bytes) -> bytes:

@@ -84,6 +84,7 @@ def _configured_helpers() -> list[str]:
 
 
 def _from_file(file: Path, address: str, repository: str) -> Credentials | None:
+    """Return the login from a file like Docker's config.json, or from the credential helper that the file names."""
     try:
         data = file.read_bytes().removeprefix(b"\xef\xbb\xbf").strip() or b"{}"
         logins = parse(data, is_legacy=file.name == _LEGACY)

@@ -161,6 +161,11 @@ def _main_of(programs: Sequence[Path], target: str) -> Path | None:
 
 
 def _check_main(main: Path | None, files: Sequence[Path], release: Release) -> None:
+    """Check that the release has the stated version, and say which settings its target needs.
+
+    The `main` program is asked for its version. If it gives none, one of the `files` must contain the version as text.
+    Raises RejectedError otherwise, unless the release is unversioned.
+    """
     needs = ["`format: any`"] if main and not architecture_in(header_of(main)) else []
     if release.is_unversioned:
         needs.append("`versionArgs: []`")

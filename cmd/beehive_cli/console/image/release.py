@@ -49,7 +49,11 @@ def _directory_of(files: Sequence[Path], release: Release) -> Path | None:
 
 
 def _place_programs(files: Sequence[Path], top: Path | None, target: str) -> dict[str, Path]:
-    """A single file is the preset's program, whatever its name. Several must have their programs' names."""
+    """Return the programs of a preset by their paths in the image.
+
+    If the preset needs one program and there is one file, the file's name does not matter. Otherwise each needed
+    program must be there under its own name.
+    """
     if target == presets.BEEHIVE:
         raise RejectedError("The agent's own image is built by `make images`.")
     main = PurePosixPath(presets.PRESETS[target].target.image_path)
@@ -65,6 +69,7 @@ def _place_programs(files: Sequence[Path], top: Path | None, target: str) -> dic
 
 
 def _check_program(file: Path, release: Release) -> None:
+    """Raise RejectedError unless the file is a program of the release's architecture and version."""
     name = release.shown(file)
     version = release.version
     if not is_executable(file):

@@ -134,10 +134,11 @@ class _LayoutWriter:
         self._replace(file, msgspec.json.encode(index))
 
     def _is_own(self, name: str) -> bool:
+        """Return whether a name in the layout's index is a full name in this repository, with any tag."""
         return is_name(name, self._repository, name.rpartition(":")[2])
 
     def _replace(self, file: Path, data: bytes) -> None:
-        """Write atomically, because a hub may be serving the layout, and as readable as its index."""
+        """Write a file atomically, because a hub may be serving the layout. It gets the permissions of index.json."""
         temporary = file.with_name(f".{file.name}.{os.getpid()}.new")
         try:
             with temporary.open("wb") as opened_file:

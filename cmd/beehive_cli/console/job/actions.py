@@ -124,6 +124,7 @@ def would_delete(job: NodeUpgradeJob) -> str:
 
 
 def _unless(job: NodeUpgradeJob) -> str:
+    """Return the clause that says which nodes in progress can no longer be stopped, or an empty string."""
     kind = kind_of(job)
     return f", unless they have begun to {kind.verb if kind.work else 'replace their program'}" if kind.disrupts else ""
 
@@ -143,6 +144,7 @@ def _must_be_open(job: NodeUpgradeJob, verb: str) -> None:
 
 
 def _has_ended(job: NodeUpgradeJob) -> str:
+    """Return the sentence that says that the job has ended, without its full stop."""
     phase = "Completed" if job.status.phase == COMPLETED else FAILURE
     return f"Job {job.metadata.name} has ended ({phase})"
 

@@ -85,6 +85,7 @@ def selector(text: str) -> dict[str, Any]:
                 f'"{term}" is not a valid requirement; write key=value, key!=value, key, !key or key in (a,b)'
             )
         key = match["key"]
+        # An equality becomes a label. A second, different value for the same key can only be an expression.
         if match["op"] in ("=", "==") and labels.setdefault(key, match["value"]) == match["value"]:
             continue
         expressions.append({"key": key, **_expression(match, negated)})

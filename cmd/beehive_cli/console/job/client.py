@@ -78,7 +78,11 @@ class Jobs:
         return {resource.kind: resource for resource in resources}
 
     async def _find(self, reference: str) -> tuple[Resource[NodeUpgradeJob], str]:
-        """Return the kind and the name in `KIND/NAME`, or the kind that has a job of this name, upgrades first."""
+        """Return the client for a job's kind, and the job's name. `reference` is `KIND/NAME` or only a name.
+
+        For a name alone, a NodeUpgradeJob wins. Otherwise the other kinds are searched, and RejectedError is raised if
+        several of them have such a job.
+        """
         prefix, slash, name = reference.rpartition("/")
         if slash and (kind := find_kind(prefix)):
             return self._kinds[kind.name], name

@@ -156,6 +156,7 @@ def _unreconciled(job: NodeUpgradeJob, now: float) -> Iterator[str]:
 
 
 def _end(job: NodeUpgradeJob) -> Iterator[str]:
+    """Yield the sentences that say how a finished job ended, and what to do next."""
     status = job.status
     accepted = condition(status.conditions or (), "Accepted")
     if accepted and accepted.status == "False":
@@ -184,6 +185,7 @@ def _end(job: NodeUpgradeJob) -> Iterator[str]:
 
 
 def _waiting(job: NodeUpgradeJob, now: float) -> Iterator[str]:
+    """Yield the sentences that say what an unfinished job is doing or waiting for."""
     status = job.status
     spec = job.spec
     name = reference(job)

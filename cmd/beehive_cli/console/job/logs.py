@@ -84,7 +84,7 @@ def _of_log(job: NodeUpgradeJob, node: str) -> Iterator[Line]:
 
 
 def missing_log_note(job: NodeUpgradeJob, node: str) -> str:
-    """Say where the logs of failed nodes are, unless `lines` has shown what there is to show."""
+    """Return a note on where to find the logs of failed nodes, or an empty string if none is needed."""
     kept = [log.node_name for log in job.status.logs or ()]
     if not node:
         return f"For the log of a failed node, add --node: {some(kept)}" if kept else ""

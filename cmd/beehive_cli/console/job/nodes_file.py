@@ -86,7 +86,12 @@ def _rows(lines: Sequence[_Line], delimiter: str) -> Iterator[tuple[int, list[st
 
 
 def _table(lines: Sequence[_Line], delimiter: str, above: Sequence[_Line], comments: Sequence[_Line]) -> NodeNames:
-    (first, heading), *rows = _rows(lines, delimiter)
+    """Return the names in a table whose first line is its heading.
+
+    `above` are the lines before the heading, and `comments` the lines after it that begin with #. Both are skipped, and
+    are passed only so that the notes can mention them.
+    """
+    (heading_line, heading), *rows = _rows(lines, delimiter)
     columns = [index for index, cell in enumerate(heading) if _HEADING.fullmatch(cell)]
     if delimiter == _SPACES and columns == [0]:  # The other columns may have spaces in their values.
         heading = heading[:1]
@@ -94,7 +99,7 @@ def _table(lines: Sequence[_Line], delimiter: str, above: Sequence[_Line], comme
     numbered_names = []
     for number, cells in rows:
         if any(cells) and cells != heading:
-            numbered_names.append((number, _name_in_row(cells, number, heading, first, columns)))
+            numbered_names.append((number, _name_in_row(cells, number, heading, heading_line, columns)))
     if not numbered_names and len(_words(lines[0].text)) > 1:  # not a table, but one line of names
         return _list([*above, lines[0]])
     notes = [f"line {line.number} is above the heading, and was skipped" for line in above]
@@ -121,6 +126,7 @@ def _name_in_row(cells: Sequence[str], number: int, heading: Sequence[str], firs
 
 
 def _list(lines: Sequence[_Line]) -> NodeNames:
+    """Return the names in a file without a heading, where each word is a name."""
     rows = [(line.number, _words(line.text)) for line in lines]
     if all(len(parts := line.text.split()) > 1 and _NODE_STATUS.fullmatch(parts[1]) for line in lines):
         rows = [(number, words[:1]) for number, words in rows]  # kubectl get nodes --no-headers
@@ -152,6 +158,7 @@ def _columns(rows: Sequence[tuple[int, list[str]]]) -> DocumentError | None:
 
 
 def _unlikely_name(numbered_names: Sequence[tuple[int, str]]) -> DocumentError | None:
+    """Return an error for the first name that looks like a heading or a total, or None."""
     for number, name in numbered_names:
         if _NOT_A_NAME.fullmatch(name):
             advice = "Head the nodes' column with name, and remove other lines that name no node"

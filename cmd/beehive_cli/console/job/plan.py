@@ -169,6 +169,7 @@ def _remarks(job: NodeUpgradeJob, exists: bool) -> Iterator[str]:
 def _grouped(
     status: JobStatus, job: NodeUpgradeJob, others: Sequence[NodeUpgradeJob], nodes: Mapping[str, Node]
 ) -> tuple[Group, ...]:
+    """Group the nodes by their expected phase and its reason, beginning with those that would start."""
     before = _owners([other for other in others if kind_of(other).disrupts], nodes)
     groups: dict[tuple[str, str], list[str]] = defaultdict(list)
     for entry in status.node_status or ():
@@ -191,6 +192,7 @@ def _open_nodes(job: NodeUpgradeJob, nodes: Mapping[str, Node]) -> Sequence[str]
 
 
 def _why(entry: NodeEntry, job: NodeUpgradeJob, before: Mapping[str, str], nodes: Mapping[str, Node]) -> str:
+    """Return why a node would not start, or an empty string if it would. `before` maps nodes to earlier jobs."""
     if entry.phase == IN_PROGRESS:
         return ""
     if entry.phase != PENDING:

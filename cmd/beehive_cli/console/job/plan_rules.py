@@ -58,6 +58,7 @@ def with_rules(
         if isinstance(skew := check_skew(job.spec, nodes[name], servers, api_server), Failed):
             started[name] = replace(entry, phase=SKIPPED, reason=skew.reason)
             continue
+        # The nodes that follow are checked for version skew as if this server had been upgraded.
         if name in servers and step_of(job.spec, nodes[name]):
             servers[name] = job.spec.version_for(name)
             api_server = servers[name] if upgrades_control_plane(job.spec, nodes[name]) else api_server
@@ -107,6 +108,7 @@ def _control_plane_order(job: NodeUpgradeJob, started: list[Node]) -> list[str]:
     """Say when the control-plane nodes have their turn, if the job has such nodes and the order matters."""
     if servers := [node.metadata.name for node in started if upgrades_control_plane(job.spec, node)]:
         return [*kubeadm_order(servers)]
+    # One version step for a control-plane node (True) and one for a worker (False). Order matters only with both.
     steps = {is_control_plane(node): step for node in started if (step := step_of(job.spec, node))}
     if len(steps) < 2:
         return []

@@ -82,7 +82,10 @@ def _was_upgraded(entry: NodeEntry) -> bool:
 
 
 def _previous_version(job: NodeUpgradeJob, entry: NodeEntry | None, node: Node | None) -> tuple[str, str]:
-    """Return the version that the job replaced on the node, or else why the node cannot return to it."""
+    """Return the version that the job replaced on the node, and why the node cannot return to it.
+
+    Exactly one of the two strings is empty.
+    """
     if entry is None:
         return "", f"it is not in job {job.metadata.name}"
     if not _was_upgraded(entry) and entry.phase != UNKNOWN:
@@ -103,7 +106,10 @@ def _previous_version(job: NodeUpgradeJob, entry: NodeEntry | None, node: Node |
 
 
 def manifest(job: NodeUpgradeJob, selection: Selection, name: str, overrides: Mapping[str, Any]) -> Manifest:
-    """Return the rollback job. Its version is the most common one, so that only the other nodes are listed twice."""
+    """Return the manifest of the rollback job.
+
+    Its `version` is the one that most nodes return to, so `nodeVersions` needs to list only the other nodes.
+    """
     kind = kind_of(job)
     work = work_of(job.spec)
     fields = msgspec.to_builtins(job.spec)

@@ -117,8 +117,8 @@ def progress(job: NodeUpgradeJob, now: float, width: int = 120) -> str:
         if left
         else [""]
     )
-    bare = len(bar(status, tolerated, seconds, 0))
-    fitting = [part for part in suffixes if bare + len(part) + MIN_BAR_WIDTH <= width]
+    width_without_bar = len(bar(status, tolerated, seconds, 0))
+    fitting = [part for part in suffixes if width_without_bar + len(part) + MIN_BAR_WIDTH <= width]
     return fitted(status, tolerated, seconds, width, fitting[-1] if fitting else "")
 
 
@@ -145,6 +145,7 @@ class Lines:
             line = "  ".join(
                 part for part in (row.node, row.phase, step, message_of(entry, job)) if part and part != "-"
             )
+            # A node is printed when its line changes. One that is Pending when it is first seen is not printed.
             if self._printed.get(entry.node_name, "" if entry.phase != PENDING else line) != line:
                 self._print(line)
             self._printed[entry.node_name] = line

@@ -52,8 +52,8 @@ def described(
     if targets := list(_target_rows(node, summary)):
         lines += ["", *table([["TARGET", "VERSION", "HISTORY"], *targets], screen=screen)]
     reported_targets = inventory.targets if inventory else ()
-    if ways := [row for target in reported_targets if (row := _way_back_row(target))]:
-        lines += ["", *table([["TARGET", "INSTALLED BY", "BACKUPS"], *ways], screen=screen)]
+    if backup_rows := [row for target in reported_targets if (row := _way_back_row(target))]:
+        lines += ["", *table([["TARGET", "INSTALLED BY", "BACKUPS"], *backup_rows], screen=screen)]
     if entries:
         rows = [
             [
@@ -131,7 +131,10 @@ def _target_rows(node: Node, summary: NodeSummary) -> Iterator[list[str]]:
 
 
 def backups(target: TargetInfo) -> list[str]:
-    """Return the versions of the backups. A rollback saves the version that it withdraws too, so that one is marked."""
+    """Return the versions of the target's backups, with `(withdrawn)` after any that the host was taken back from.
+
+    Such a backup exists because a rollback also saves the version that it replaces.
+    """
     record = target.installation
     withdrawn = [target.withdrawn]
     if record and (record.rollback or is_newer(record.from_version, record.runs)):

@@ -188,16 +188,16 @@ def would_undo(snapshot: Snapshot, *, keeps_data: bool = False) -> list[str]:
     rollout = snapshot.rollout
     undo(rollout)
     returning: dict[str, list[str]] = defaultdict(list)
-    left: dict[str, list[str]] = defaultdict(list)
+    left_out: dict[str, list[str]] = defaultdict(list)
     for node, version in find_returning(snapshot, is_undo=True).items():
         obstacle = find_lasting_obstacle(snapshot, node, version)
-        (left if obstacle else returning)[one_line(obstacle) or clean_version(version)].append(node)
+        (left_out if obstacle else returning)[one_line(obstacle) or clean_version(version)].append(node)
     count = len({*snapshot.find(IN_PROGRESS), *(node for names in returning.values() for node in names)})
     return [
         f"Revision {rollout.status.revision} of rollout {rollout.metadata.name} will stop. Once the nodes in progress "
         f"have finished, it restores the backups of {nodes(count)}, last first.",
         *(f"  To {version}: {some(names)}" for version, names in returning.items()),
-        *(f"  Left out: {some(names)}: {why}" for why, names in left.items()),
+        *(f"  Left out: {some(names)}: {why}" for why, names in left_out.items()),
         KEPT_DATA_NOTE if keeps_data else DATA_WARNING,
     ]
 
@@ -226,6 +226,7 @@ def advice(rollout: NodeRollout) -> str:
 
 
 def _must_be_current(rollout: NodeRollout, revision: int | None, *, may_be_invalid: bool = False) -> None:
+    """Raise RejectedError unless the rollout is valid, has started its current template, and is at `revision`."""
     name = rollout.metadata.name
     if rollout.status.phase == api.INVALID and not may_be_invalid:
         raise RejectedError(f"Rollout {name} is invalid: {rollout.status.waiting}")

@@ -142,6 +142,7 @@ def released_by_approval(expected: Preview) -> list[str]:
 
 
 def _find_reverting(snapshot: Snapshot) -> list[str]:
+    """Return the due nodes that return to the template's version before the stages begin."""
     return list(filter(snapshot.is_reverting, snapshot.find(DUE)))
 
 

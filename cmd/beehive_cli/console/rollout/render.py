@@ -161,6 +161,7 @@ def soak_end(stage: Stage, row: StageStatus) -> float | None:
 
 
 def _then(stage: Stage, row: StageStatus, now: float) -> str:
+    """Return the cell of the column THEN: what follows the stage's jobs, and how far that has come."""
     left = (soak_end(stage, row) or now) - now
     promoter = f" by {one_line(row.promoted_by)}" if row.promoted_by else ""
     parts = (

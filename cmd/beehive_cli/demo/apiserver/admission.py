@@ -73,10 +73,10 @@ def updated(write: Write, body: Any, old: Object, rules: Rules) -> Object:
     value = _shaped(kind, shaping.graft(_typed(kind, body), old), old, write.options)
     given = metadata.check_namespace(kind, value.get("metadata") or {}, write.namespace)
     _check_identity(write, given, stored)
-    free = write.subresource == "" or kind.metadata_by_status
-    if free:
+    may_change_metadata = write.subresource == "" or kind.metadata_by_status
+    if may_change_metadata:
         _reject(kind, old, metadata.change_causes(given, stored))
-    value = {**value, "metadata": metadata.kept(given, stored) if free else stored}
+    value = {**value, "metadata": metadata.kept(given, stored) if may_change_metadata else stored}
     value = _only(write.subresource, kind, value, old)
     filled: Object = shaping.graft(shaping.default(builtin.prepared(kind, value), kind.whole, old), old)
     if filled is old:
@@ -124,6 +124,10 @@ def _another_kind(kind: Kind, given: Any, body: Object) -> status.StatusError:
 
 
 def _shaped(kind: Kind, value: Object, old: Any, options: Options) -> Object:
+    """Prune a body's unknown fields, and warn of them or reject them as `fieldValidation` asks.
+
+    A type error that the real server would meet while decoding is rejected here too.
+    """
     unknown: list[str] = []
     note: Callable[[str], None] = unknown.append
     shaped = shaping.prune(value, kind.whole, old, unknown=note)
@@ -144,6 +148,7 @@ def _typed_at_once(kind: Kind) -> Mapping[str, Any]:
 
 
 def _check_identity(write: Write, given: Object, old: Object) -> None:
+    """Raise a StatusError unless the name, UID and resourceVersion in an update fit the stored object."""
     kind = write.kind
     name = old["name"]
     if given.get("name", name) != name:
@@ -171,15 +176,17 @@ def _only(subresource: str, kind: Kind, value: Object, old: Object) -> Object:
 
 
 def _with_status(value: Object, giver: Object) -> Object:
+    """Return `value` with the status of `giver`, or without a status if `giver` has none."""
     rest = {key: part for key, part in value.items() if key != "status"}
     return {**rest, "status": giver["status"]} if "status" in giver else rest
 
 
 def _with_generation(kind: Kind, value: Object, old: Object) -> Object:
+    """Return a custom resource with its generation raised if more than its metadata or status has changed."""
     if not kind.custom:
         return value
-    apart = {"metadata", "status"} if kind.has_status else {"metadata"}
-    if all(same(value.get(key), old.get(key)) for key in (value.keys() | old.keys()) - apart):
+    ignored_keys = {"metadata", "status"} if kind.has_status else {"metadata"}
+    if all(same(value.get(key), old.get(key)) for key in (value.keys() | old.keys()) - ignored_keys):
         return value
     return {**value, "metadata": {**value["metadata"], "generation": old["metadata"]["generation"] + 1}}
 

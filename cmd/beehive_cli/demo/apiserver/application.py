@@ -97,7 +97,7 @@ class Application:
         return Starlette(routes=routes, exception_handlers={StatusError: _error_response, Exception: _failed})
 
     def _guarded(self, handler: Callable[[Request], Any]) -> Callable[[Request], Awaitable[Response]]:
-        """Wrap the handler ``answer`` with the bearer token check."""
+        """Wrap a handler with the check of the bearer token."""
 
         async def guarded(request: Request) -> Response:
             given = request.headers.get("authorization", "").encode()
@@ -246,6 +246,7 @@ class Application:
     def _one(
         self, target: Target, stored: Stored, form: render.Form, code: int = 200, options: Options | None = None
     ) -> Response:
+        """Return the response with one object, and a Warning header for each warning in `options`."""
         response = _bytes(render.one(target.served, stored, form, self._now()), code)
         if options is None:
             return response

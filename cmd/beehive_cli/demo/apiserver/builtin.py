@@ -255,12 +255,16 @@ def causes(kind: Kind, value: Object) -> Iterator[Cause]:
 
 
 def _event_causes(value: Object) -> Iterator[Cause]:
-    about = (value.get("involvedObject") or {}).get("namespace", "")
-    lives = value["metadata"].get("namespace", "")
-    fits = lives in {"default", "kube-system"} if not about else about == lives
+    object_namespace = (value.get("involvedObject") or {}).get("namespace", "")
+    event_namespace = value["metadata"].get("namespace", "")
+    fits = (
+        event_namespace in {"default", "kube-system"} if not object_namespace else object_namespace == event_namespace
+    )
     if not fits:
         yield Cause(
-            "FieldValueInvalid", f'Invalid value: "{about}": does not match event.namespace', "involvedObject.namespace"
+            "FieldValueInvalid",
+            f'Invalid value: "{object_namespace}": does not match event.namespace',
+            "involvedObject.namespace",
         )
 
 

@@ -29,6 +29,7 @@ def target(path: str, tables: Mapping[tuple[str, str], Table]) -> Target:
     name, sub = (*rest[1:], "", "")[:2]
     if sub and not (sub == "status" and table.kind.has_status):
         raise status.no_such_path()
+    # The path must have a namespace exactly if the kind does. Only a collection may be read across namespaces.
     if bool(namespace) is not table.kind.namespaced and (namespace or name):
         raise status.no_such_path()
     return Target(table, namespace, name, sub)

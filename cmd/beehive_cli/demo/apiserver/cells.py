@@ -107,6 +107,7 @@ def human(seconds: int) -> str:
 
 
 def _two(much: int, unit: str, rest: int, smaller: str) -> str:
+    """Format an amount in two units, as in `3m20s`. The smaller one is left out if it is 0."""
     return f"{much}{unit}{rest}{smaller}" if rest else f"{much}{unit}"
 
 

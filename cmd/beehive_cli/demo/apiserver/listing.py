@@ -68,6 +68,7 @@ class Listing:
         return self._cut(rest, limit)
 
     def _cut(self, rest: _Rest, limit: int) -> Page:
+        """Return the next page of at most `limit` items, and keep any others under a new continue token."""
         metadata: dict[str, Any] = {"resourceVersion": str(rest.version)}
         if not limit or len(rest.items) <= limit:
             return Page(rest.items, metadata)

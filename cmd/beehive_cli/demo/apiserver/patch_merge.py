@@ -45,6 +45,7 @@ def strategic(document: Any, patch: Any, keys: MergeKeys, path: str = "") -> Any
 
 
 def _retain(merged: dict[str, Any], patch: dict[str, Any]) -> None:
+    """Apply the directive `$retainKeys`, which removes every key that it does not list."""
     if "$retainKeys" in patch:
         kept = _list(patch["$retainKeys"])
         for key in [key for key in merged if key not in kept]:

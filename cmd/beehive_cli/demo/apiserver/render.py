@@ -102,11 +102,11 @@ def _definition(column: Any) -> Object:
 
 
 def _row_maker(kind: Kind, wanted: Form, now: datetime) -> Callable[[Object], Object]:
-    named = not kind.columns or kind.columns[0].name != "Name"
+    needs_name_cell = not kind.columns or kind.columns[0].name != "Name"
 
     def row(value: Object) -> Object:
         cells = [cell(column, value, now) for column in kind.columns]
-        row: Object = {"cells": [value["metadata"]["name"], *cells] if named else cells}
+        row: Object = {"cells": [value["metadata"]["name"], *cells] if needs_name_cell else cells}
         if wanted.include == "Metadata":
             row["object"] = _partial(value)
         elif wanted.include == "Object":

@@ -79,6 +79,7 @@ class Resources:
         return self._change(target, old, body, Write(kind, target.namespace, options, target.sub)), False
 
     def _change(self, target: Target, old: Stored, body: Any, write: Write) -> Stored:
+        """Validate and store an update. An object under deletion is removed once it has no finalizer left."""
         body = conversion.for_storage(body, target.served, write.kind, write.options)
         value = admission.updated(write, body, old.value, self._rules)
         if value is old.value:

@@ -74,6 +74,7 @@ def _type_cause(value: Any, schema: Schema, path: str) -> Cause | None:
 
 
 def _of_any(value: Any, schema: Schema, path: str) -> Iterator[Cause]:
+    """Yield the violations of the keywords that apply to every type: enum, allOf, anyOf, oneOf and not."""
     allowed = schema.get("enum")
     if allowed is not None and not any(same(value, choice) for choice in allowed):
         rendered = ", ".join(quoted(choice) for choice in allowed)

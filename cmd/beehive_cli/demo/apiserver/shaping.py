@@ -46,6 +46,7 @@ def prune(value: Any, schema: Schema, old: Any = NOTHING, path: str = "", unknow
 
 
 def _kept(value: dict[str, Any], schema: Schema, old: Any, path: str, unknown: Unknown) -> Iterator[tuple[str, Any]]:
+    """Yield the fields of an object that survive pruning, and report each unknown one to `unknown`."""
     loose = schema.get("x-kubernetes-preserve-unknown-fields") or schema.get("additionalProperties") is True
     for key, child in value.items():
         child_schema = field_schema(schema, key)
@@ -107,4 +108,5 @@ def join(path: str, key: str) -> str:
 
 
 def _unless_same(value: list[Any], listed: list[Any]) -> list[Any]:
+    """Return the original list if no item was replaced, so that it keeps its identity, and else the new list."""
     return value if all(new is before for new, before in zip(listed, value, strict=True)) else listed

@@ -61,8 +61,9 @@ class Rules:
     """The compiled rules of the schemas that a server serves."""
 
     def __init__(self, *schemas: Schema) -> None:
-        """Compile the rules. Raise ``ValueError`` for an unsupported one, as skipping it would admit invalid
-        objects.
+        """Compile the rules of these schemas.
+
+        Raise ``ValueError`` for an unsupported rule, because skipping it would admit invalid objects.
         """
         self._rules: dict[int, tuple[_Rule, ...]] = {}
         self._schemas = schemas

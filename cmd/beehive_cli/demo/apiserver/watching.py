@@ -96,6 +96,7 @@ class Watcher:
             await _wait(wakeup, min(bookmark_at, end) - now if self._watch.bookmarks else end - now)
 
     def _next_bookmark(self, now: float, end: float) -> float:
+        """Return when the next bookmark is due. After the final one, that is a time beyond the watch's end."""
         last = end - _BEFORE_THE_END
         return min(now + self._every, last) if now < last else end + 1
 

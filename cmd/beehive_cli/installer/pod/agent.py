@@ -35,6 +35,7 @@ class Program(Enum):
 def program_of(layout: Layout) -> Program:
     """Find out what the installed program can do, by running it."""
     try:
+        # The drop-in is deliberately invalid. A program that reads drop-ins rejects it, and an older one ignores it.
         checked = _check(layout, Source(drop_ins=(("probe.yaml", "probe: 1"),)))
         if checked.returncode == EXIT_CONFIG:
             return Program.CURRENT
@@ -53,6 +54,7 @@ def require_accepted(layout: Layout, source: Source) -> None:
 
 
 def _check(layout: Layout, source: Source) -> subprocess.CompletedProcess[str]:
+    """Have the installed program validate these settings in a temporary directory."""
     with tempfile.TemporaryDirectory() as directory:
         file = Path(directory, layout.settings.name)
         file.write_text(source.text)

@@ -79,7 +79,10 @@ def _restarted(files: Files, layout: Layout, *, changed: bool = True) -> str | N
 
 
 class Reconciler:
-    """One run. The constructor observes and validates, and changes nothing. Both raise BeehiveError or OSError."""
+    """One run of the installer's Pod on this host.
+
+    The constructor only observes and validates, and `run` makes the changes. Either may raise BeehiveError or OSError.
+    """
 
     def __init__(self, layout: Layout, package: Package, pod: Pod) -> None:
         self._layout = layout
@@ -151,6 +154,10 @@ class Reconciler:
         return True
 
     def _change(self) -> None:
+        """Apply the change and restart the agent. Undo the change if the agent then does not connect.
+
+        A first installation is never undone, because there is nothing to go back to.
+        """
         layout = self._layout
         if self._program is Program.MISSING:  # There is nothing to go back to.
             self._write()
@@ -182,8 +189,8 @@ class Reconciler:
         The change is recorded as refused only if the agent connects without it.
         """
         say(f"the agent does not connect, so the change is undone: {problem}")
-        if still := _undo(self._layout):
-            return RejectedError(f"the agent connects neither with the change nor without it: {still}")
+        if problem_without_change := _undo(self._layout):
+            return RejectedError(f"the agent connects neither with the change nor without it: {problem_without_change}")
         reason = (
             f"the change was undone, because the agent did not connect with it: {problem}. "
             "Correct the chart's values, or delete this Pod to try again"
@@ -192,6 +199,7 @@ class Reconciler:
         return RejectedError(reason)
 
     def _write(self) -> None:
+        """Write the files that differ, install the program if needed, and enable the targets."""
         layout = self._layout
         files = self._files
         for path, text in self._changes.items():

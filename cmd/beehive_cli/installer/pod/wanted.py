@@ -53,7 +53,13 @@ def units(layout: Layout, package: Package) -> Wanted:
 
 
 def settings(layout: Layout, package: Package, request: Request) -> Wanted:
-    """Return the drop-in, the delivered files, and the host's own settings if it has made none."""
+    """Return the wanted text of each settings file, with None for a file that must be removed.
+
+    These are the cluster's drop-in, the files that the Pod delivers, and the record of those deliveries. The host's own
+    edge.yaml is included in two cases: a missing one is created, and one that is still as shipped loses the lines that
+    would outrank the cluster's values.
+    """
+    # Every file that was delivered earlier is removed, unless the next line asks for it again.
     wanted: dict[Path, str | None] = dict.fromkeys(delivered(layout))
     wanted |= {layout.delivered / name: text for name, text in request.files.items()}
     digests = {name: f"sha256:{hashlib.sha256(text.encode()).hexdigest()}" for name, text in request.files.items()}
@@ -76,6 +82,7 @@ def delivered(layout: Layout) -> list[Path]:
 
 
 def _is_as_shipped(text: str, package: Package) -> bool:
+    """Return whether edge.yaml is the one that this or an earlier release shipped, apart from the hub's address."""
     shipped = _HUB.sub(PLACEHOLDER, text)
     digest = hashlib.sha256(shipped.encode()).hexdigest()
     return digest in _RELEASED or shipped == (package.directory / "edge.yaml").read_text()
@@ -101,14 +108,20 @@ def source(layout: Layout, wanted: Wanted) -> Source:
 
 
 def validated(layout: Layout, wanted: Wanted) -> dict[str, Any]:
-    """Return the settings that the agent would have, by section. Raises ConfigError or RejectedError."""
-    whole = source(layout, wanted)
-    load(sections(MODULES), replace(whole, text=""))  # A value that this host outranks would still fail on the next.
-    loaded = load(sections(MODULES), whole)
+    """Return the settings that the agent would have with the wanted files, by section.
+
+    Raises ConfigError if a setting is invalid, and RejectedError if the settings name a delivered file that is missing,
+    or a delivered key that cannot be read.
+    """
+    full_source = source(layout, wanted)
+    # First validate the drop-ins without the host's edge.yaml. That file could hide an invalid value of the cluster
+    # here, which would then fail on other hosts.
+    load(sections(MODULES), replace(full_source, text=""))
+    loaded = load(sections(MODULES), full_source)
     images: Images = loaded["upgrader"].images
     keys = {Path(file) for files in images.signatures.values() for file in files}
-    others = (images.ca_file, images.auth_file, loaded["edgehub"].ca_file, loaded["upgrader"].cloud.ca_file)
-    for path in sorted((*keys, *map(Path, others))):
+    other_files = (images.ca_file, images.auth_file, loaded["edgehub"].ca_file, loaded["upgrader"].cloud.ca_file)
+    for path in sorted((*keys, *map(Path, other_files))):
         if path.parent != layout.delivered:
             continue
         text = wanted[path] if path in wanted else _text_of(path)
@@ -132,6 +145,7 @@ def outranked(layout: Layout, request: Request) -> list[str]:
 
 
 def _leaves(value: Any, path: str = "") -> Iterator[tuple[str, Any]]:
+    """Yield the dotted path and the value of each setting in nested dicts, without those that are None."""
     if isinstance(value, dict):
         for key, inner in value.items():
             yield from _leaves(inner, f"{path}.{key}" if path else key)

@@ -38,7 +38,10 @@ class Failures:
         self._results: dict[str, _Results] = {}
 
     def __call__(self, snapshot: Snapshot) -> dict[str, str]:
-        """Return the job of each node that failed, unless one of the same kind and target has succeeded there since."""
+        """Return, by node, the name of the latest job in which it failed.
+
+        A failure does not count if a job of the same kind and target has succeeded on the node since.
+        """
         former = self._results
         self._results = {
             name: known if (known := former.get(name)) and known.job is job else _read(job)
@@ -48,13 +51,15 @@ class Failures:
         for name, results in sorted(
             self._results.items(), key=lambda item: item[1].job.metadata.creation_timestamp or ""
         ):
-            alike = [
+            settled_in_similar_jobs = [
                 other.settled
                 for other in self._results.values()
                 if results.failed and _is_alike(results.job, other.job)
             ]
-            for node, at in results.failed.items():
-                if node in snapshot.nodes and not any(settled.get(node, "") >= (at or "0") for settled in alike):
+            for node, failed_at in results.failed.items():
+                if node in snapshot.nodes and not any(
+                    settled.get(node, "") >= (failed_at or "0") for settled in settled_in_similar_jobs
+                ):
                     job_by_node[node] = name
         return job_by_node
 
@@ -95,9 +100,10 @@ def waiting_objects(snapshot: Snapshot, failures: dict[str, str], now: float) ->
 
 
 def etcd_nodes_without_a_vote(snapshot: Snapshot, now: float) -> Iterator[dict[str, str]]:
-    """Yield the etcd Nodes that have no member or an unhealthy one. A learner is promoted without an operator.
+    """Yield the etcd Nodes that have no member or an unhealthy one.
 
-    The observers' report counts while it is current. Otherwise the condition does, which K3s writes by itself.
+    Learners are left out, because they are promoted without an operator. The observers' report is used while it is
+    current. Otherwise each Node's etcd condition is used, which K3s writes by itself.
     """
     report = snapshot.etcd
     if isinstance(report, str) or etcd.stale(report, now):

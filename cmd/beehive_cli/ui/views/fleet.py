@@ -107,7 +107,7 @@ _SORT_KEYS: Mapping[str, Callable[[NodeSummary], Any]] = {
 
 
 def _sorted(selected: list[tuple[Node, NodeSummary]], sort: str, snapshot: Snapshot) -> list[str]:
-    """Return the names in the order of a column, reversed if `-` precedes its heading, and otherwise by name."""
+    """Return the names, sorted by the column that `sort` names, or by name. A leading `-` reverses the order."""
     column = sort.removeprefix("-")
     nodes = [node_summary for _, node_summary in selected]
     if column in ("Current job", "Last result"):

@@ -105,6 +105,7 @@ def _progress(job: NodeUpgradeJob) -> list[tuple[float, int, int]]:
         points.append((max(at, parse_time(since) or at), upgraded, failed))
     times = [point[0] for point in points]
     step = (points[-1][0] - start) / _MAX_POINTS
+    # The chart keeps the first and the last point, and the latest one at each of evenly spaced times.
     kept = {0, len(points) - 1, *(bisect.bisect_right(times, start + step * index) - 1 for index in range(_MAX_POINTS))}
     return [points[index] for index in sorted(kept)]
 
