@@ -69,7 +69,8 @@ def arranged(settings: dict[str, Any], invalid: tuple[InvalidDropIn, ...] = ()) 
     secrets = hub.secrets
     makers: dict[str, Make] = {"informer": functools.partial(informer.make, secrets=astuple(secrets))}
     makers["inventory"] = functools.partial(inventory.make, labels_offline=bool(hub.agent_account))
-    makers["notifier"] = functools.partial(notifier.make, namespace=settings["informer"].namespace)
+    if "informer" in settings:
+        makers["notifier"] = functools.partial(notifier.make, namespace=settings["informer"].namespace)
     if settings["bridge"].servers:
         makers["cloudhub"] = cloudhub.make_lookups
         makers["bridge"] = functools.partial(

@@ -3,6 +3,7 @@
 import json
 import os
 import platform
+import re
 from pathlib import Path
 
 from PyInstaller.utils.hooks import collect_data_files, collect_submodules, copy_metadata
@@ -22,7 +23,9 @@ analysis = Analysis(  # noqa: F821
     # The CRD's descriptions are the docstrings of fields, which only the source has.
     module_collection_mode={"beehive.api": "pyz+py"} if "beehive_cli.ui" in order["roots"] else {},
 )
-modules, path = list(analysis.pure), os.environ["PATH"]
+# rich and Markdown import Pygments, whose hook collects 1.5 MB of lexers. Beehive highlights no code.
+modules = [entry for entry in analysis.pure if not re.fullmatch(r"pygments\.lexers\.(?!_mapping$).+", entry[0])]
+path = os.environ["PATH"]
 result = {"modules": [source for _, source, _ in modules], "executables": {}}
 for target in order["targets"]:
 

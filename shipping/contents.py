@@ -6,7 +6,7 @@ Both consist of all of Beehive's modules and whatever those import, except for t
 FULL, EDGE = "beehive", "beehive-edge"
 
 _UNUSED = (
-    "tkinter", "pip", "setuptools", "pkg_resources", "lib2to3", "idlelib", "curses", "readline",
+    "tkinter", "pip", "setuptools", "pkg_resources", "lib2to3", "idlelib", "curses", "readline", "pydoc_data",
     # The CEL package's command line and its dependencies, which other libraries import if they are installed.
     "cel.cli", "typer", "prompt_toolkit", "wcwidth", "pydantic", "pydantic_core",
     # modules/clients/kube/credentials.py loads only this library's reader of kubeconfigs.

@@ -1,7 +1,7 @@
 """Convert a job's status losslessly between v1alpha2 and v1alpha1, as plain JSON.
 
-`shown` returns the part of a v1alpha2 status that v1alpha1 can express. `taken` applies a v1alpha1 client's status on
-top of a v1alpha2 status, and leaves whatever the client did not change exactly as it was.
+`project_status` returns the part of a v1alpha2 status that v1alpha1 can express. `apply_status` applies a v1alpha1
+client's status on top of a v1alpha2 status, and leaves whatever the client did not change exactly as it was.
 
 What the target version cannot express is carried in a preserved field: `status.v1alpha2` in v1alpha1, and
 `status.v1alpha1` in v1alpha2. The latter is used only while applying it again would change nothing, so a later write by

@@ -17,6 +17,7 @@ from beehive_cli.demo.cluster import Cluster, running
 from shipping.contents import EXCLUDED, FULL
 from shipping.inventory import may_be_shipped
 from shipping.packing import TOOL
+from tests.support.fakes.webhook import webhook
 from tests.support.servers.shipped import TOP, Root, bare_root, copy_source, edge_file, tarball, toolchain_directory
 
 SIZE_LIMIT = 45e6
@@ -79,6 +80,15 @@ def test_tarball_is_small_and_lists_its_contents(packed: Path, unpacked: Path) -
     assert packed.name == f"{members[0].name}.tar.gz"
     tree = unpacked / "root" / "beehive"
     assert re.fullmatch(r"2\.[0-9]+\n", (tree / "GLIBC").read_text())
+
+
+def test_program_finds_the_services_of_apprise(unpacked: Path, tmp_path: Path) -> None:
+    """Apprise lists a directory to find them, which a frozen program has only if the build provides it."""
+    with webhook() as (url, messages):
+        (tmp_path / "urls").write_text(url)
+        command = (unpacked / "root/beehive/beehive", "notify", "test", "--urls-file", tmp_path / "urls")
+        done = subprocess.run(command, capture_output=True, text=True, timeout=120, check=False)
+    assert (done.stdout, done.stderr, len(messages)) == ("URL 1 took the message.\n", "", 1)
 
 
 def test_sbom_is_cyclonedx_and_complete(unpacked: Path) -> None:

@@ -41,6 +41,8 @@ def test_policy_creates_a_job_and_its_stop_is_announced(own_apiserver, registry,
             type_guide("from-kured.md", tmp_path, server.kubeconfig)
             assert status()["phase"] == "Idle"
 
+            stays_open = {"spec": {"template": {"onOffline": "Wait"}}}  # The Node has no agent.
+            server.kubectl("patch", "nrp", "monthly", "--type=merge", "-p", json.dumps(stays_open))
             inventory = Inventory(reboot_pending=True, allows_reboot=True, capabilities=("reboot",))
             fleet.add_node("edge-1", {}, {INVENTORY: encoded(inventory)})
             connected = {"status": {"conditions": [{"type": AGENT_CONNECTED, "status": "True"}]}}
