@@ -86,7 +86,7 @@ def test_program_finds_the_services_of_apprise(unpacked: Path, tmp_path: Path) -
     """Apprise lists a directory to find them, which a frozen program has only if the build provides it."""
     with webhook() as (url, messages):
         (tmp_path / "urls").write_text(url)
-        command = (unpacked / "root/beehive/beehive", "notify", "test", "--urls-file", tmp_path / "urls")
+        command = (unpacked / "root/beehive/beehive/beehive", "notify", "test", "--urls-file", tmp_path / "urls")
         done = subprocess.run(command, capture_output=True, text=True, timeout=120, check=False)
     assert (done.stdout, done.stderr, len(messages)) == ("URL 1 took the message.\n", "", 1)
 
