@@ -1,18 +1,25 @@
 """`make bench NAME=controller [NODES=10000,100000] [UPGRADES=3000] [CONCURRENCY=250]`: equal work in several fleets.
 
-This is the short form of `scale.py`. Two real controllers run on a real kube-apiserver with the Nodes of `fleet.py`.
-The hosts have no connections: their processes stand in for the hubs too, behind real bridges and a real NATS server.
+This is the short form of `scale.py`. Each fleet has two real controllers and a real kube-apiserver with the Nodes of
+`fleet.py`. The hosts have no connections: their processes stand in for the hubs too, behind real bridges and a real
+NATS server. Each rollout begins half done, with the finished jobs for that half, because those cost time too.
 
-The rollout begins half done, with the finished jobs for that half, because those cost time too. The leader's CPU time
-is measured over `UPGRADES` nodes, from when the first nodes have ended, so it leaves out the first pass over the fleet.
-Then the leader is killed, and its successor upgrades a few more. The results are written to `.bench/controller.json`.
+The fleets run side by side, in waves. A started host waits until every fleet has started a full wave, and then all of
+them upgrade at once. So the leaders do the same work in the same seconds, and a change in the machine's speed affects
+them alike. All of a leader's CPU time counts, also while it waits for another fleet. Only the first two waves are left
+out, because they include the first pass over the fleet, which a leader makes once.
+
+Afterwards, in one fleet at a time, the leader is killed and its successor upgrades a few more nodes. The results are
+written to `.bench/controller.json`.
 """
 
+import math
 import os
 import sys
 import time
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Sequence
 from contextlib import ExitStack
+from typing import NamedTuple
 
 import msgspec
 from msgspec.structs import replace
@@ -22,96 +29,174 @@ from beehive.api.noderollout import NodeRollout, RolloutStatus
 from beehive.api.nodeupgradejob import COMPLETED, SUCCESSFUL, JobStatus
 from beehive.api.rollout_records import JobRelease
 from beehive.environment import rfc3339
+from beehive_cli.demo.children import wait_until
 from benchmarks import fleet, large_run
 from benchmarks.large_run import note
 from benchmarks.measure import write
 from benchmarks.wave import cpu_of, peak_of, watching
+from benchmarks.wave_gate import WaveGate
 from modules.clients.kube import kinds
 from modules.clients.kube.client import MERGE_PATCH
 from modules.rollout.plan.jobs import JOB_SIZE, build_job
 from tests.support.fakes.edges import names
 from tests.support.fakes.jobs import NEW, an_entry
 from tests.support.noderollouts import REST, ROLLOUTS, decoded, manifest
-from tests.support.rollout import JOBS, RolloutEnvironment
+from tests.support.rollout import JOBS
 from tests.support.servers.apiserver import ApiServer
 from tests.support.servers.nats import nats_cluster
 
 _CONCURRENCY = int(os.environ.get("CONCURRENCY", "250"))
 _TEMPLATE = {**fleet.TEMPLATE, "concurrency": _CONCURRENCY, "timeoutSeconds": 1800, "onOffline": "Skip"}
+_FIRST_WAVES = 2
+"""The waves before the measurement."""
+_LAST_WAVES = 4
+"""The waves that a fleet needs after it, for the change of leader."""
+_FULL_WAVE = math.ceil(0.98 * _CONCURRENCY)
+"""How many hosts must wait. A host that has just lost its connection keeps its slot, and joins a later wave."""
+_WAVE_TIMEOUT = 600.0
+
+
+class _Cost(NamedTuple):
+    """What a leader has spent on one wave."""
+
+    nodes: int
+    cpu_seconds: float
+
+
+class _Cluster:
+    """One fleet, with its own servers and controllers."""
+
+    def __init__(self, stack: ExitStack, count: int) -> None:
+        """Start the servers, and create the Nodes and the suspended rollout."""
+        self.count = count
+        self.figures: dict[str, float] = {}
+        self._stack = stack
+        self._nodes = names(count)
+        self._upgraded = fleet.with_fate(self._nodes[::2], fleet.HEALTHY)
+        self._offline = set(fleet.with_fate(self._nodes, fleet.OFFLINE))
+        self._field = large_run.new_cluster(stack)
+        self._server = self._field.server
+        self._nats = stack.enter_context(nats_cluster(self._field.directory / "nats"))
+        self.gate = WaveGate(self._field.directory / "gate")
+        self.gate.close()
+        fleet.create_nodes(self._field, self._nodes, set(self._upgraded))
+        _create_half_done_rollout(self._server, self._upgraded)
+        note(f"{count:,} Nodes exist")
+        self._list_seconds = large_run.time_to_list_nodes(self._server)
+
+    def start_controllers(self) -> None:
+        large_run.start_like_the_chart(self._field, self._nats)
+        self.leader = self._field.wait_for_leader()
+        note(f"the leader of {self.count:,} nodes is process {self.leader.process.pid}")
+
+    def start_hosts(self) -> None:
+        self._hosts = large_run.start_hosts(
+            self._stack,
+            self._field,
+            [name for name in self._nodes if name not in self._offline],
+            realistic=True,
+            upgraded=self._upgraded,
+            bridge=msgspec.to_builtins(self._nats.config("hub")),
+            gate=str(self.gate.directory),
+        )
+
+    def resume(self) -> None:
+        _patch(self._server, f"{ROLLOUTS}/north", {"spec": {"suspend": False}})
+
+    def change_leader(self) -> None:
+        """Kill the leader in the middle of the rollout, let its successor upgrade some nodes, and check the results."""
+        self.gate.open()
+        ended = self._wait_until_ended(self.gate.released + _CONCURRENCY // 2)
+        peak = peak_of(self.leader)
+        summed_up = large_run.summed_up(self.leader)
+        successor, leased_at = large_run.kill_leader(self._field, self.leader)
+        self._wait_until_ended(ended + 2 * _CONCURRENCY)
+        _patch(self._server, f"{ROLLOUTS}/north", {"spec": {"suspend": True}})
+        large_run.until_quiet(self._server)
+        records = [process.saw() for process in self._hosts]
+        ran = [node for record in records for node, _, _ in record.runs]
+        assert len(set(ran).difference(self._upgraded)) == len(ran), "no node ran twice"
+        self.figures |= {
+            large_run.RSS: max(peak, peak_of(successor)) / 1e6,
+            "Normal Events that were summed up": summed_up + large_run.summed_up(successor),
+            large_run.RESUMED: large_run.resumed_after(leased_at, records),
+            large_run.LISTED: self._list_seconds,
+            **large_run.count_mistakes(self._server, self._offline, large_run.warned_nodes(self._server)),
+        }
+        note(f"{self.count:,} nodes: {self.figures}")
+
+    def _wait_until_ended(self, count: int) -> int:
+        """Wait until at least this many nodes have succeeded or failed since the start, and return their number."""
+        ended_by_job: dict[str, int] = {}
+        with watching(self._server) as lines:
+            for line in lines:
+                job = kinds.JOBS.read(kinds.line_of(line).object)
+                assert job.status.phase != "Failure", job.status.conditions
+                ended_by_job[job.metadata.name] = job.status.successful + job.status.failed
+                ended = sum(ended_by_job.values()) - len(self._upgraded)
+                if ended >= count:
+                    return ended
+        raise AssertionError("the watch of the jobs ended early")
 
 
 def main(counts: Sequence[int], upgrades: int) -> None:
     """Run the benchmark, print the results and write them to a file."""
-    if min(counts) < (least := 2 * (upgrades + 5 * _CONCURRENCY)):
+    waves = math.ceil(upgrades / _CONCURRENCY)
+    least = 2 * _CONCURRENCY * (_FIRST_WAVES + waves + _LAST_WAVES + 1)
+    if min(counts) < least:
         sys.exit(f"NODES must be at least {least}; raise it, or lower UPGRADES or CONCURRENCY")
-    found = {count: measured(count, upgrades) for count in sorted(counts)}
-    large_run.show(found)
-    print(f"written: {write('controller', found)}", file=sys.stderr)
-
-
-def measured(count: int, upgrades: int) -> dict[str, float]:
-    """Run the upgrades with new servers and a fleet of `count` nodes."""
-    nodes = names(count)
-    upgraded, offline = fleet.with_fate(nodes[::2], fleet.HEALTHY), set(fleet.with_fate(nodes, fleet.OFFLINE))
     with ExitStack() as stack:
-        field = large_run.new_cluster(stack)
-        server, nats = field.server, stack.enter_context(nats_cluster(field.directory / "nats"))
-        fleet.create_nodes(field, nodes, set(upgraded))
-        _create_half_done_rollout(server, upgraded)
-        note(f"{count:,} Nodes exist")
-        listed = large_run.time_to_list_nodes(server)
-        large_run.start_like_the_chart(field, nats)
-        connected, bridge = [name for name in nodes if name not in offline], msgspec.to_builtins(nats.config("hub"))
-        hosts = large_run.start_hosts(stack, field, connected, realistic=True, upgraded=upgraded, bridge=bridge)
-        found, leased = _upgrade(field, len(upgraded), upgrades)
-        records = [one.saw() for one in hosts]
-        ran = [node for one in records for node, _, _ in one.runs]
-        assert len(set(ran).difference(upgraded)) == len(ran), "no node ran twice"
-        found |= {large_run.RESUMED: large_run.resumed_after(leased, records), large_run.LISTED: listed}
-        found |= large_run.count_mistakes(server, offline, large_run.warned_nodes(server))
-        note(f"{count:,} nodes: {found}")
-        return found
+        clusters = [_Cluster(stack, count) for count in sorted(counts)]
+        # The largest fleet takes longest to start. With it first, all leaders have watched their hosts for about
+        # as long, which decides when they skip the offline ones.
+        for cluster in reversed(clusters):
+            cluster.start_controllers()
+        for cluster in reversed(clusters):
+            cluster.start_hosts()
+        for cluster in clusters:
+            cluster.resume()
+        _measure(clusters, waves)
+        for cluster in clusters:
+            cluster.change_leader()
+    figures = {cluster.count: cluster.figures for cluster in clusters}
+    large_run.show(figures)
+    print(f"written: {write('controller', figures)}", file=sys.stderr)
 
 
-def _upgrade(field: RolloutEnvironment, done: int, upgrades: int) -> tuple[dict[str, float], float]:
-    """Resume the rollout for a while. Return the figures, and when the second leader acquired the Lease."""
-    server, first = field.server, field.wait_for_leader()
-    with watching(server) as lines:
-        progress = _count_ended(lines)
-
-        def until_ended(count: int) -> int:
-            reached = next(ended for ended in progress if ended >= count)
-            note(f"{reached:,} nodes have ended")
-            return reached
-
-        _patch(server, f"{ROLLOUTS}/north", {"spec": {"suspend": False}})
-        before, cpu, begun = until_ended(done + _CONCURRENCY), cpu_of(first), time.monotonic()
-        after = until_ended(before + upgrades)
-        spent, seconds, peak = cpu_of(first) - cpu, time.monotonic() - begun, peak_of(first)
-        summed = large_run.summed_up(first)
-        second, leased = large_run.kill_leader(field, first)
-        until_ended(after + 2 * _CONCURRENCY)
-    _patch(server, f"{ROLLOUTS}/north", {"spec": {"suspend": True}})
-    large_run.until_quiet(server)
-    found = {
-        large_run.CPU: 1000 * spent / (after - before),
-        large_run.RSS: max(peak, peak_of(second)) / 1e6,
-        "upgrades per second": (after - before) / seconds,
-        "Normal Events that were summed up": summed + large_run.summed_up(second),
-        "load average": os.getloadavg()[1],
-    }
-    return found, leased
+def _measure(clusters: Sequence[_Cluster], waves: int) -> None:
+    """Run the waves, and add each leader's CPU time per node to its cluster's figures."""
+    _wait_for_full_waves(clusters)
+    for _ in range(_FIRST_WAVES):
+        _run_wave(clusters)
+    note("the measurement begins")
+    began = time.monotonic()
+    costs = [_run_wave(clusters) for _ in range(waves)]
+    seconds = time.monotonic() - began
+    note("the measurement has ended")
+    for cluster in clusters:
+        nodes = sum(wave[cluster].nodes for wave in costs)
+        cluster.figures |= {
+            large_run.CPU: 1000 * sum(wave[cluster].cpu_seconds for wave in costs) / nodes,
+            "upgrades per second": nodes / seconds,
+            "load average": os.getloadavg()[1],
+        }
 
 
-def _count_ended(lines: Iterable[bytes]) -> Iterator[int]:
-    """Yield the number of nodes that have succeeded or failed, after each event of a watch of the jobs."""
-    by_job: dict[str, int] = {}
-    for line in lines:
-        job = kinds.JOBS.read(kinds.line_of(line).object)
-        assert job.status.phase != "Failure", job.status.conditions
-        by_job[job.metadata.name] = job.status.successful + job.status.failed
-        yield sum(by_job.values())
-    raise AssertionError("the watch of the jobs ended early")
+def _run_wave(clusters: Sequence[_Cluster]) -> dict[_Cluster, _Cost]:
+    """Let the waiting hosts upgrade, and return what each leader has spent by the time that the next ones wait."""
+    cpu_before = {cluster: cpu_of(cluster.leader) for cluster in clusters}
+    released = {cluster: cluster.gate.release() for cluster in clusters}
+    _wait_for_full_waves(clusters)
+    costs = {cluster: _Cost(released[cluster], cpu_of(cluster.leader) - cpu_before[cluster]) for cluster in clusters}
+    note("a wave took " + " and ".join(f"{cost.cpu_seconds:.2f} s for {cost.nodes} nodes" for cost in costs.values()))
+    return costs
+
+
+def _wait_for_full_waves(clusters: Sequence[_Cluster]) -> None:
+    def are_full() -> bool:
+        return all(len(cluster.gate.list_waiting()) >= _FULL_WAVE for cluster in clusters)
+
+    wait_until(are_full, _WAVE_TIMEOUT, "every fleet has started a full wave")
 
 
 def _create_half_done_rollout(server: ApiServer, upgraded: Sequence[str]) -> None:
@@ -154,6 +239,6 @@ def _patch(server: ApiServer, path: str, patch: object) -> None:
 
 if __name__ == "__main__":
     main(
-        [int(one) for one in os.environ.get("NODES", "10000,100000").split(",")],
+        [int(count) for count in os.environ.get("NODES", "10000,100000").split(",")],
         int(os.environ.get("UPGRADES", "3000")),
     )

@@ -22,6 +22,7 @@ from beehive.messages.fleet import InventoryReported, NodeMessage, NodeOffline, 
 from beehive.messages.hubs import SendSessions, SessionsListed
 from beehive.messages.tasks import FEATURES, StartTask, TaskReport
 from benchmarks import fleet
+from benchmarks.wave_gate import WaveGate
 from modules import bridge
 from modules.bridge.hub_side import HubBridge
 from modules.edgehub.client import Uplink
@@ -39,11 +40,13 @@ class Hosts(Edges):
 
     def __init__(self, settings: Settings) -> None:
         super().__init__(replace(settings, failing=fleet.with_fate(settings.nodes, fleet.FAILING)))
-        upgraded, hosts = set(settings.upgraded), map(fleet.host, settings.nodes)
+        upgraded = set(settings.upgraded)
+        hosts = map(fleet.host, settings.nodes)
         self._inventories = {
-            one.name: fleet.inventory(one, NEW if one.name in upgraded else one.version) for one in hosts
+            host.name: fleet.inventory(host, NEW if host.name in upgraded else host.version) for host in hosts
         }
         self._away: set[str] = set()
+        self._gate = WaveGate(Path(settings.gate)) if settings.gate else None
 
     async def run(self) -> None:
         async with asyncio.TaskGroup() as group:
@@ -91,19 +94,23 @@ class Hosts(Edges):
         await super()._take_steps(node, about, fleet.host(node).version if node in self.settings.failing else version)
 
     async def _work(self, key: tuple[str, str, int], order: StartTask) -> None:
+        host = fleet.host(key[0])
+        version = order.spec.version
+        if self._gate:
+            await self._gate.wait(host.name)
         await super()._work(key, order)
-        host, version = fleet.host(key[0]), order.spec.version
         if host.fate != fleet.FAILING:
             record = replace(order.spec.origin, from_version=host.version, result=SUCCEEDED, runs=version)
             self._inventories[host.name] = fleet.inventory(host, version, record)
             await self._send_inventory(host.name)
 
-    async def _say(self, node: str, report: TaskReport) -> None:
-        fields = (field for field in ("from_version", "to_version") if getattr(report, field) == OLD)
-        await self._send_report(node, replace(report, **dict.fromkeys(fields, fleet.host(node).version)))
-
     async def _send_report(self, node: str, report: TaskReport) -> None:
-        await super()._say(node, report)
+        """Send the report with the host's own former version, instead of the one that all scripted nodes share."""
+        fields = (field for field in ("from_version", "to_version") if getattr(report, field) == OLD)
+        await self._transmit(node, replace(report, **dict.fromkeys(fields, fleet.host(node).version)))
+
+    async def _transmit(self, node: str, report: TaskReport) -> None:
+        await super()._send_report(node, report)
 
     async def _send_inventory(self, node: str) -> None:
         frame = wire.inventory_frame(self._inventories[node], self._environment.new_id(), time.time())
@@ -146,7 +153,7 @@ class BridgedHosts(Hosts):
             before = set().union(*self._unseen.values())
             await asyncio.sleep(self.settings.repeat)
             for key in before & set().union(*self._unseen.values()):
-                await self._say(key[0], self._said[key])
+                await self._send_report(key[0], self._latest_reports[key])
 
     async def _connect_all(self, nodes: Sequence[str]) -> None:
         await asyncio.Future()
@@ -160,7 +167,7 @@ class BridgedHosts(Hosts):
         self._hub.publish(NodeOnline(node=node, epoch=self._epochs[node], features=FEATURES))
         await self._send_inventory(node)
 
-    async def _send_report(self, node: str, report: TaskReport) -> None:
+    async def _transmit(self, node: str, report: TaskReport) -> None:
         if node in self.online:
             await self._hub.send(
                 NodeMessage(node=node, epoch=self._epochs[node], body=report, message_id=self._environment.new_id())
