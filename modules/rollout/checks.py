@@ -16,6 +16,7 @@ from modules.rollout.plan.model import CheckResult
 Query = Callable[[str], Awaitable[str]]
 """Runs a query as `prometheus.query` does."""
 _MAX_CONCURRENT_QUERIES = 8
+_MIN_DELAY = 0.01
 
 
 class Checks:
@@ -49,11 +50,11 @@ class Checks:
         tasks = self._tasks.setdefault(uid, {})
         results = self._results.setdefault(uid, {})
         wanted = {(query, soak_end) for query in queries}
-        for key in tasks.keys() - wanted:
-            tasks.pop(key).cancel()
-            results.pop(key[0], None)
-        for key in wanted - tasks.keys():
-            tasks[key] = self._group.create_task(self._poll(*key, results))
+        for query, former_end in tasks.keys() - wanted:
+            tasks.pop((query, former_end)).cancel()
+            results.pop(query, None)
+        for query, _ in wanted - tasks.keys():
+            tasks[query, soak_end] = self._group.create_task(self._poll(query, soak_end, results))
 
     def keep(self, uids: Collection[str]) -> None:
         """Stop the queries of all other rollouts."""
@@ -70,14 +71,15 @@ class Checks:
             result = await self._ask(query)
             await checkpoint_if_cancelled()  # The result of a forgotten query must not be stored.
             results[query] = result
-            self._metrics.add(
-                declared.CHECKS, "failed" if result.found else "unavailable" if result.error else "passed"
-            )
+            self._metrics.add(declared.CHECKS, _outcome_of(result))
             self._on_result()
             if result.found:
                 return
-            left = max(0.01, soak_end - self._environment.now()) if result.asked_at < soak_end else self._interval
-            await asyncio.sleep(min(self._interval, left))
+            delay = self._interval
+            if result.asked_at < soak_end:
+                until_soak_end = max(_MIN_DELAY, soak_end - self._environment.now())
+                delay = min(delay, until_soak_end)
+            await asyncio.sleep(delay)
 
     async def _ask(self, query: str) -> CheckResult:
         async with self._slots:
@@ -86,3 +88,10 @@ class Checks:
                 return CheckResult(asked_at, found=await self._query(query))
             except UnavailableError as error:
                 return CheckResult(asked_at, error=error.reason)
+
+
+def _outcome_of(result: CheckResult) -> str:
+    """Return the result's label in the metric of checks."""
+    if result.found:
+        return "failed"
+    return "unavailable" if result.error else "passed"

@@ -48,8 +48,10 @@ class FleetView:
                 self._session_events[name] = _Seen(epoch, event.inventory)
             case NodeOffline(node=name) if self._session_events is not None:
                 self._session_events[name] = None
-            case PresenceChanged() if event.relist or not (event.open_since and self.has_all_sessions):
-                self._session_events = None
+            case PresenceChanged():
+                stays_known = event.open_since and self.has_all_sessions
+                if event.relist or not stays_known:
+                    self._session_events = None
             case Lagged() | StoreRestored():
                 self.relist()
 
@@ -90,7 +92,8 @@ class FleetView:
         """Store these Nodes, remove those whose value is None, and return the names of the changed ones."""
         changed = {name for name, node in nodes.items() if node is not self.nodes.get(name)}
         for name in changed:
-            if (node := nodes[name]) is None:
+            node = nodes[name]
+            if node is None:
                 del self.nodes[name]
             else:
                 self.nodes[name] = node

@@ -65,7 +65,9 @@ class _Milestones(NamedTuple):
     generation: int = 1
     failures: int = 0
     is_idle: bool = False
+    """Whether the job is suspended and has no node in progress."""
     runs_out: bool = False
+    """Whether the job has ended, or has too few Pending nodes left to fill its slots once more."""
 
 
 class RolloutModule:
@@ -128,7 +130,9 @@ class RolloutModule:
     @property
     def warning(self) -> str:
         """Why rollouts are not watched or not reconciled, or an empty string."""
-        return self._reconciler.problem or self._reconciler.error if self._reconciler else ""
+        if self._reconciler is None:
+            return ""
+        return self._reconciler.problem or self._reconciler.error
 
     async def run(self, endpoint: Endpoint) -> None:
         """Receive events until the inbox is closed. Passes run in another task, so that the inbox does not fill up."""
@@ -166,7 +170,8 @@ class RolloutModule:
 
     async def _notice_edits(self, reconciler: Reconciler) -> None:
         """Schedule a pass after each change of a rollout. It is urgent unless the change is this module's own."""
-        while await self._rollouts_changed.wait():
+        while True:
+            await self._rollouts_changed.wait()
             self._rollouts_changed.clear()
             is_own = self._leadership.is_held() and await reconciler.shows_only_own_progress()
             self._schedule(_routine_delay(reconciler) if is_own else _URGENT_DELAY)
@@ -193,8 +198,7 @@ class RolloutModule:
                 self._schedule(_URGENT_DELAY)
 
     def _reached_milestone(self, job: NodeUpgradeJob) -> bool:
-        """Record the job's state, and return whether it has changed in more than its counts, so that a pass is
-        urgent.
+        """Record the job's state, and return whether its change needs an urgent pass. New counts alone do not.
 
         A job's completion is not urgent while another job of the rollout still has enough nodes to start. A pass
         follows anyway when that job runs out of nodes.
@@ -208,12 +212,15 @@ class RolloutModule:
         state = _Milestones(rollout, has_ended, generation, status.failed + status.unknown, is_idle, runs_out)
         before = self._milestones.get(job.metadata.uid, _Milestones(rollout))
         self._milestones[job.metadata.uid] = state
-        if status.phase == COMPLETED and state == before._replace(has_ended=True) and not job.spec.suspend:
-            siblings = (
-                sibling for sibling in self._milestones.values() if sibling.rollout == rollout and not sibling.is_idle
-            )
-            return not before.has_ended and all(sibling.runs_out for sibling in siblings)
+        has_only_completed = status.phase == COMPLETED and state == before._replace(has_ended=True)
+        if has_only_completed and not job.spec.suspend:
+            return not before.has_ended and self._runs_out_of_nodes(rollout)
         return state != before
+
+    def _runs_out_of_nodes(self, rollout: str) -> bool:
+        """Return whether no running job of the rollout with this UID has enough nodes left to fill its slots."""
+        running = (job for job in self._milestones.values() if job.rollout == rollout and not job.is_idle)
+        return all(job.runs_out for job in running)
 
     def _schedule(self, delay: float) -> None:
         due = self._loop.time() + delay
@@ -235,16 +242,17 @@ class RolloutModule:
             else:
                 delays = doubling(_FIRST_BACKOFF, _MAX_BACKOFF)
             if reconciler.wake_at is not None:
-                self._schedule(min(_MAX_SLEEP, max(_URGENT_DELAY, reconciler.wake_at - self._environment.now())))
+                delay = max(_URGENT_DELAY, reconciler.wake_at - self._environment.now())
+                self._schedule(min(_MAX_SLEEP, delay))
 
     async def _until_due(self) -> None:
         """Sleep until the next pass is due. `_schedule` can bring that time forward meanwhile."""
         while self._due > self._loop.time():
             self._wakeup.clear()
-            with anyio.move_on_at(self._due):
+            with anyio.move_on_at(self._due) as timeout:
                 await self._wakeup.wait()
-                continue
-            break
+            if timeout.cancelled_caught:
+                break
         self._due = math.inf
 
 

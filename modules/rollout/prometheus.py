@@ -92,15 +92,22 @@ def interpret(status: int, body: bytes) -> str:
             f"the response, with HTTP status {status}, is not from Prometheus' query API; check rollout.prometheus"
         ) from None
     if series:
-        labels = dict(series[0].metric)
-        name = labels.pop("__name__", "")
-        first = name + "{" + ", ".join(f'{key}="{value}"' for key, value in labels.items()) + "}"
-        return first + (f" and {len(series) - 1:,} more series" if len(series) > 1 else "")
+        return _describe(series)
     _require_complete(response)
     return ""
 
 
+def _describe(series: list[_Series]) -> str:
+    """Name the first series as PromQL does, and count the others."""
+    labels = dict(series[0].metric)
+    name = labels.pop("__name__", "")
+    matchers = ", ".join(f'{key}="{value}"' for key, value in labels.items())
+    others = f" and {len(series) - 1:,} more series" if len(series) > 1 else ""
+    return f"{name}{{{matchers}}}{others}"
+
+
 def _require_complete(response: _Response) -> None:
+    """Raise UnavailableError if the response says that its result may lack some series."""
     for warning in response.warnings or ():
         if warning.startswith(_DROPPED):
             raise UnavailableError(f"the query cannot evaluate some series, so correct it: {warning}")

@@ -43,14 +43,15 @@ def headers(config: Prometheus) -> dict[str, str]:
     return listed | ({"Authorization": login} if login else {})
 
 
-def _login(config: Prometheus) -> str:
+def _login(config: Prometheus) -> str | None:
+    """Return the value of the Authorization header, or None if no login is configured."""
     if config.token_file:
         token = _text("tokenFile", config.token_file).strip()
         if not (token and token.isascii() and token.isprintable()):  # an HTTP library's error would quote it
             raise UnavailableError("rollout.prometheus.tokenFile must hold one line with a token")
         return f"Bearer {token}"
     if not config.username_file:
-        return ""
+        return None
     user = _text("usernameFile", config.username_file).strip()
     password = _text("passwordFile", config.password_file).strip("\r\n")
     if not (user and user.isprintable()) or ":" in user:
@@ -69,9 +70,10 @@ def _listed_headers(file: str) -> dict[str, str]:
         where = f"rollout.prometheus.headersFile, line {number}"
         if not header:
             raise UnavailableError(f"{where}: write a header in ASCII, like X-Scope-OrgID: edge")
-        if header[1].lower() in (*_SET_BY_THE_CLIENT, *map(str.lower, by_name)):
-            raise UnavailableError(f"{where}: {header[1]} is set already; remove this line")
-        by_name[header[1]] = header[2]
+        name, value = header.groups()
+        if name.lower() in (*_SET_BY_THE_CLIENT, *map(str.lower, by_name)):
+            raise UnavailableError(f"{where}: {name} is set already; remove this line")
+        by_name[name] = value
     return by_name
 
 

@@ -141,28 +141,30 @@ class Reconciler:
         ask = self._endpoint.ask
         fresh = self.fresh
         listed = await ask(ListRollouts(fresh=fresh), _TIMEOUT)
-        rollouts = self.rollouts = [
-            listed_rollout for listed_rollout in listed.items if not listed_rollout.metadata.deletion_timestamp
-        ]
-        uids = {listed_rollout.metadata.uid for listed_rollout in rollouts}
+        rollouts = [rollout for rollout in listed.items if not rollout.metadata.deletion_timestamp]
+        uids = {rollout.metadata.uid for rollout in rollouts}
+        self.rollouts = rollouts
         self.problem = listed.problem
         self._checks.keep(uids)
         self._poll_lookups(uids)
         self._expected = _by_uid(listed.items)
         self._rejections = {uid: why for uid, why in self._rejections.items() if uid in uids}
-        # There is either nothing to do, or the rollouts cannot be watched. The latter is an error only if there are
-        # any.
-        if not rollouts or listed.problem:  # a cached rollout may have been suspended or deleted since
+        if not rollouts:
             self._forget_fleet()
-            return [listed.problem] if rollouts else []
+            return []
+        if listed.problem:  # Without a watch, a cached rollout may have been suspended or deleted since.
+            self._forget_fleet()
+            return [listed.problem]
         # Reset this before the requests below, so that an event or a failed write can set it again.
         self.fresh = False
         jobs = (await ask(ListJobs(fresh=fresh), _TIMEOUT)).items
         claimed = await self._follow_fleet(rollouts, fresh=fresh)
-        errors = []
         if self._waits_for_hubs():
+            self._waits_left -= 1
             self.wake_at = self._environment.now() + 1.0
             return []
+        self._waits_left = 0
+        errors = []
         for rollout in rollouts:
             uid = rollout.metadata.uid
             observed = Observed(
@@ -180,15 +182,13 @@ class Reconciler:
         return errors
 
     def _waits_for_hubs(self) -> bool:
-        """Return whether to postpone this pass, and count the postponement.
+        """Return whether to postpone this pass.
 
         A new leader of a large fleet waits until all hubs have reported their sessions, at most `_WAITS_FOR_HUBS`
         times. A pass before that would slow down the connections to the hubs, which the open jobs need, and would
         have to be repeated as the sessions are reported.
         """
-        waits = self._waits_left > 0 and self.node_count >= _LARGE_FLEET and not self.fleet.has_all_sessions
-        self._waits_left = self._waits_left - 1 if waits else 0
-        return waits
+        return self._waits_left > 0 and self.node_count >= _LARGE_FLEET and not self.fleet.has_all_sessions
 
     async def _follow_fleet(self, rollouts: Sequence[NodeRollout], *, fresh: bool) -> dict[str, Claim]:
         """Tell each rollout's indexes which nodes have changed, and return the claims by UID."""
@@ -205,8 +205,8 @@ class Reconciler:
 
     async def _reconcile_one(
         self, rollout: NodeRollout, jobs: Sequence[NodeUpgradeJob], claim: Claim, observed: Observed
-    ) -> str:
-        """Plan one rollout, store its status, and act on the plan. Return the first error, or an empty string.
+    ) -> str | None:
+        """Plan one rollout, store its status, and act on the plan. Return the first error, or None.
 
         Open jobs are suspended, resumed or closed in any case. Jobs are created and deleted only once the status is
         stored.
@@ -215,7 +215,7 @@ class Reconciler:
         annotation_result = await self._mark_original(rollout)
         if isinstance(annotation_result, Patched):
             self.wake_at = observed.now  # The status cannot be written to the former resourceVersion.
-            return ""
+            return None
         decision = None
         with self._boundary.guarding(rollout=rollout.metadata.name) as guard:
             plan = functools.partial(decide, rollout, jobs, claim, observed, self._indexes[rollout.metadata.uid])
@@ -227,19 +227,22 @@ class Reconciler:
         self._wanted_lookups[rollout.metadata.uid] = decision.lookups
         if decision.wake_at is not None:
             self.wake_at = min(decision.wake_at, self.wake_at or decision.wake_at)
-        # Each write adds its error message, or an empty string if it has none.
+        errors = await self._carry_out(rollout, decision)
+        if annotation_result:
+            errors.append(self._check_write("it cannot be annotated", annotation_result))
+        return next(filter(None, errors), None)
+
+    async def _carry_out(self, rollout: NodeRollout, decision: Decision) -> list[str | None]:
+        """Make the writes and the requests of a decision. Return the error message of each write, or None for it."""
         errors = [await self._change(change) for change in decision.changes]
         stored = await self._store(rollout, decision)
-        if isinstance(stored, Patched):
-            self._checks.want(rollout.metadata.uid, decision.queries, decision.soak_end)
-            errors += [
-                await self._create(rollout, decision.create),
-                *[await self._delete(job) for job in decision.prune],
-            ]
-            await self._ask_hosts(decision)
-        errors.append(self._failed("its status cannot be written", stored))
-        errors.append(self._failed("it cannot be annotated", annotation_result) if annotation_result else "")
-        return next(filter(None, errors), "")
+        if not isinstance(stored, Patched):
+            return [*errors, self._check_write("its status cannot be written", stored)]
+        self._checks.want(rollout.metadata.uid, decision.queries, decision.soak_end)
+        errors.append(await self._create(rollout, decision.create))
+        errors += [await self._delete(job) for job in decision.prune]
+        await self._ask_hosts(decision)
+        return errors
 
     async def _ask_hosts(self, decision: Decision) -> None:
         """Send the requests for the nodes' health, at a rate at which the inboxes have room for the answers."""
@@ -291,15 +294,15 @@ class Reconciler:
         )
         return await self._endpoint.ask(request, _TIMEOUT)
 
-    async def _create(self, rollout: NodeRollout, job: NodeUpgradeJob | None) -> str:
+    async def _create(self, rollout: NodeRollout, job: NodeUpgradeJob | None) -> str | None:
         """Create the job, if there is one, and remember a rejection for the rollout's next status.
 
-        Return the error message, or an empty string.
+        Return the error message, or None.
         """
         meta = rollout.metadata
         earlier_rejection = self._rejections.pop(meta.uid, "")
         if job is None:
-            return ""
+            return None
         name = job.metadata.name
         result = await self._endpoint.ask(CreateJob(job=job, owner=meta.name, owner_uid=meta.uid), _TIMEOUT)
         if isinstance(result, Patched):
@@ -312,26 +315,26 @@ class Reconciler:
             self._rejections[meta.uid] = result.reason
         elif isinstance(result, Unreachable) and earlier_rejection:
             self._rejections[meta.uid] = earlier_rejection
-        return self._failed(f"job {name} cannot be created", result)
+        return self._check_write(f"job {name} cannot be created", result)
 
-    async def _change(self, change: JobChange) -> str:
+    async def _change(self, change: JobChange) -> str | None:
         """Patch a job whatever its resourceVersion is, as the status of a busy job changes all the time."""
         meta = change.job.metadata
         request = PatchJob(name=meta.name, uid=meta.uid, resource_version="", operations=_operations(change.action))
-        return self._failed(f"job {meta.name} cannot be changed", await self._endpoint.ask(request, _TIMEOUT))
+        return self._check_write(f"job {meta.name} cannot be changed", await self._endpoint.ask(request, _TIMEOUT))
 
-    async def _delete(self, job: NodeUpgradeJob) -> str:
+    async def _delete(self, job: NodeUpgradeJob) -> str | None:
         meta = job.metadata
         request = DeleteJob(name=meta.name, uid=meta.uid, resource_version=meta.resource_version)
-        return self._failed(f"job {meta.name} cannot be deleted", await self._endpoint.ask(request, _TIMEOUT))
+        return self._check_write(f"job {meta.name} cannot be deleted", await self._endpoint.ask(request, _TIMEOUT))
 
-    def _failed(self, summary: str, result: WriteResult) -> str:
-        """Return the error message for a failed write, or an empty string.
+    def _check_write(self, summary: str, result: WriteResult) -> str | None:
+        """Return the error message if a write has failed, and otherwise None.
 
         If the write's outcome is unknown, also make the next pass list from the API server.
         """
         self.fresh = self.fresh or isinstance(result, Unreachable)
-        return f"{summary}: {result.reason}" if isinstance(result, Rejected | Unreachable) else ""
+        return f"{summary}: {result.reason}" if isinstance(result, Rejected | Unreachable) else None
 
 
 def _by_uid(rollouts: Sequence[NodeRollout]) -> dict[str, NodeRollout]:

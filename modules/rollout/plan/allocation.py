@@ -168,9 +168,12 @@ def _fill(snapshot: Snapshot, share: Share, row: StageStatus, free: _FreeNodes, 
     pools = {pool for pool in free.counts if stage.name in pool.stages}
     in_jobs = [name for name in snapshot.find(QUEUED) if _queued_for(snapshot, name) == stage.name]
     queued = [name for name in in_jobs if nodes[name].pool in pools and name not in free.taken]
-    if row.soak_start_time or (stage.size is not None and share.counts[OFFLINE]):
-        pools = {pool for pool in pools if pool.is_available}  # Otherwise it would wait for the others again.
-    candidates = sum(map(free.counts.__getitem__, pools)) - sum(nodes[name].pool in pools for name in queued)
+    # A stage that soaks, or that replaces offline nodes, takes only available ones. Otherwise it would wait again.
+    replaces_offline = stage.size is not None and share.counts[OFFLINE] > 0
+    if row.soak_start_time or replaces_offline:
+        pools = {pool for pool in pools if pool.is_available}
+    already_queued = sum(nodes[name].pool in pools for name in queued)
+    candidates = sum(free.counts[pool] for pool in pools) - already_queued
     return share._replace(
         queued=tuple(queued[:room]),
         pools=tuple(sorted(pools, key=lambda pool: (_priority(pool, stage), pool))),

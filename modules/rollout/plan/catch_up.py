@@ -48,8 +48,8 @@ def revert(snapshot: Snapshot) -> Step | None:
     step = _continue(snapshot, names)
     if step is None or step.failure:
         return step
-    if not any(snapshot.state_of(name) != DUE or snapshot.is_available(name) for name in names):
-        return None
+    if all(snapshot.state_of(name) == DUE and not snapshot.is_available(name) for name in names):
+        return None  # The stages do not wait for offline nodes.
     return replace(step, is_reverting=True, waiting=f"returning nodes to {snapshot.status.version}: {step.waiting}")
 
 
@@ -61,8 +61,9 @@ def advance(snapshot: Snapshot) -> Step:
         failure = Failure(stage=CATCH_UP_STAGE, reason=model.NODES_CHANGED, message=message)
         return Step(reason=failure.reason, failure=failure)
     names = snapshot.find(QUEUED, DUE)
-    pause = None
-    if any(map(snapshot.is_available, names)) and (pause := _wait_for_recovery(snapshot, counts[UPDATED])):
+    has_work = any(map(snapshot.is_available, names))
+    pause = _wait_for_recovery(snapshot, counts[UPDATED]) if has_work else None
+    if pause:
         names = list(health.find_broken(snapshot, names))  # The version may still repair these.
     step = _continue(snapshot, names) or pause or Step(reason=model.UP_TO_DATE, waiting=_explain(snapshot))
     if step.failure is None and (unreturned := _explain_unreturned(snapshot)):
@@ -138,7 +139,7 @@ def _explain(snapshot: Snapshot) -> str:
     return "; ".join(notes)
 
 
-def _explain_unreturned(snapshot: Snapshot) -> str:
+def _explain_unreturned(snapshot: Snapshot) -> str | None:
     """Name the nodes that still run a version which this rollout has installed and then withdrawn."""
     if newer := find_unreturned(snapshot):
         return explain_newer(snapshot, newer)
@@ -147,7 +148,7 @@ def _explain_unreturned(snapshot: Snapshot) -> str:
         return f"{start}: {describe_nodes(snapshot, stuck)}"
     waiting = _find_withdrawn(snapshot, IN_PROGRESS, QUEUED, DUE, OFFLINE, SILENT)
     why = "yet" if any(map(snapshot.is_available, waiting)) else "because they are offline"
-    return f"{start} {why}: {listed(waiting)}" if waiting else ""
+    return f"{start} {why}: {listed(waiting)}" if waiting else None
 
 
 def _find_withdrawn(snapshot: Snapshot, *states: str) -> list[str]:

@@ -39,6 +39,7 @@ class Claims:
                 rollout.metadata.uid: Claim({}, {}, self._control_plane, self._server_rollouts) for rollout in ordered
             }
         existing = {name: nodes[name] for name in changed if name in nodes}
+        # By node and target, the name of the oldest rollout that selects them.
         holders: dict[tuple[str, str], str] = {}
         for rollout in ordered:
             claim = self._by_uid[rollout.metadata.uid]
@@ -46,8 +47,12 @@ class Claims:
             for name in changed:
                 claim.nodes.pop(name, None)
                 claim.lost.pop(name, None)
-            for name in filter(existing.__contains__, selected(rollout.spec.job_spec(), existing)):
-                holder = holders.setdefault((name, _target(rollout, nodes[name])), own) if len(ordered) > 1 else own
+            for name in selected(rollout.spec.job_spec(), existing):
+                if name not in existing:
+                    continue
+                holder = own
+                if len(ordered) > 1:  # A single rollout needs no target, for which the inventory must be decoded.
+                    holder = holders.setdefault((name, _target(rollout, nodes[name])), own)
                 if holder == own:
                     claim.nodes[name] = nodes[name]
                 else:

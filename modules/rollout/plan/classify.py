@@ -202,11 +202,10 @@ class Snapshot:
     def find_unstarted(self, name: str) -> JobEntry | None:
         """Return the node's entry in a job of this attempt that has skipped it or has yet to start it."""
         unstarted = self.nodes[name].unstarted
-        status = self.status
-        is_current = unstarted and (unstarted.owned.revision, unstarted.owned.attempt) == (
-            status.revision,
-            status.attempt,
-        )
+        if unstarted is None:
+            return None
+        job = unstarted.owned
+        is_current = (job.revision, job.attempt) == (self.status.revision, self.status.attempt)
         return unstarted if is_current else None
 
     def find_way_back(self, name: str) -> str:
@@ -308,13 +307,16 @@ class Snapshot:
         is_selected = name in self.selected
         state, stage = self._classify(name, seen)
         is_reverting = is_selected and state in (IN_PROGRESS, QUEUED, DUE) and self.is_reverting(name)
+        # The stage that had upgraded the host before it was installed anew. The release may be why that was done, so
+        # the host gets its place in that stage back, and no other node does.
         vacated = seen.erased.stage if seen.erased and self.is_of_attempt(seen.erased) else None
         pool = None
         if state in (QUEUED, DUE) and not is_reverting:
-            former = seen.record.stage if seen.record and self.is_of_revision(seen.record) else vacated or ""
+            former = vacated or ""
+            if seen.record and self.is_of_revision(seen.record):
+                former = seen.record.stage
             pool = Pool(self.find_stages(name), self.is_available(name), seen.is_ready, seen.is_control_plane, former)
         place = place_of(seen.node, self._group_by)
-        # The release may be why a host was installed anew, so no other node gets its place.
         takes_place = pool is not None and pool.is_available
         return Classified(state, stage, place, pool, is_selected, is_reverting, vacated if takes_place else None)
 
@@ -324,24 +326,25 @@ class Snapshot:
         stage = record.stage if record and self.is_of_revision(record) else None
         if seen.is_in_progress:
             return IN_PROGRESS, stage
-        attempt_result = record.result if record and stage is not None and self.is_of_attempt(record) else ""
-        if self._is_at_version(seen.version):
-            if not record or attempt_result != installation.FAILED or _has_recovered(seen, record):
-                return UPDATED, stage
-            return SILENT if seen.may_still_report else FAILED, stage
-        if record and stage is not None and (state := self._classify_result(seen, record, attempt_result)):
-            has_lost_place = state == RETRYING and record.retries >= retries.RETRIES_IN_PLACE
-            return state, None if has_lost_place else stage
+        if record is not None and stage is not None:
+            state = self._classify_recorded(seen, record)
+            if state is not None:
+                has_lost_place = state == RETRYING and record.retries >= retries.RETRIES_IN_PLACE
+                return state, None if has_lost_place else stage
+        elif self._is_at_version(seen.version):
+            return UPDATED, None
         if name not in self._reinstall and was_changed_by_hand(seen, self.status.version):
             return SUPERSEDED if self._is_newer(seen.version) else CHANGED, stage
         return self._classify_unstarted(name, seen)
 
-    def _classify_result(self, seen: ObservedNode, record: Installation, attempt_result: str) -> str | None:
-        """Return the state of a node that lacks the version, judged by its record from this revision.
-
-        Return None if the record does not decide the state. `attempt_result` is the record's result, or empty if
-        the rollout has been retried since.
-        """
+    def _classify_recorded(self, seen: ObservedNode, record: Installation) -> str | None:
+        """Return the state of a node that has a record from this revision, or None if that does not decide it."""
+        # A retry of the rollout cancels the results of its earlier attempts.
+        attempt_result = record.result if self.is_of_attempt(record) else ""
+        if self._is_at_version(seen.version):
+            if attempt_result != installation.FAILED or _has_recovered(seen, record):
+                return UPDATED
+            return SILENT if seen.may_still_report else FAILED
         if record.rollback:
             is_undoing = self.status.failure is not None and self.status.failure.returns_nodes
             return RETURNED if record.result == installation.SUCCEEDED and (attempt_result or is_undoing) else None
@@ -365,9 +368,7 @@ class Snapshot:
         return AFTER_SERVERS if waits or servers.explain_lead(template, seen.node, control_plane) else None
 
     def _classify_unstarted(self, name: str, seen: ObservedNode) -> tuple[str, str | None]:
-        """Return the state and the stage of a node that lacks the version, and whose record does not decide its
-        state.
-        """
+        """Return the state and the stage of a node that lacks the version, if no record decides them."""
         if name not in self.selected:
             return UNSELECTED, None
         if hold_of(seen.node) is not None:
@@ -425,8 +426,12 @@ def is_in_scope(node: Node, stage: api.Stage) -> bool:
 
 def _has_recovered(seen: ObservedNode, record: Installation) -> bool:
     """Return whether a failed node that runs the version has shown since that it works."""
-    if seen.was_out_of_touch and seen.health and not record.rollback:
+    if record.rollback:
+        return True
+    if seen.was_out_of_touch and seen.health:
         return seen.is_ready and seen.presence is Presence.PRESENT and seen.health.is_working
+    if not is_ready(seen.node):
+        return False
     # If the version already ran when the attempt failed, the Node must have become Ready after that.
-    was_judged = not record.rollback and same(record.runs, record.version)
-    return record.rollback or (is_ready(seen.node) and (not was_judged or ready_changed_at(seen.node) > record.ended))
+    failed_on_version = same(record.runs, record.version)
+    return not failed_on_version or ready_changed_at(seen.node) > record.ended

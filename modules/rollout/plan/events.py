@@ -32,9 +32,13 @@ def events(rollout: NodeRollout, new: RolloutStatus) -> Iterator[RecordEvent]:
         yield from _stage_events(rollout, before.get(row.name) or StageStatus(name=row.name), row)
     if new.phase != old.phase and new.phase in (*_WARNING_PHASES, api.SUSPENDED, api.AWAITING_APPROVAL):
         yield event(rollout, new.phase, new.waiting, warning=new.phase in _WARNING_PHASES)
-    if not new.stage and new.revision and (old.stage or not old.revision):
+    if _has_passed_all_stages(new) and not _has_passed_all_stages(old):
         yield event(rollout, api.COMPLETED, f"all stages passed; {new.done} nodes are at {version}")
     yield from _interference_events(rollout, old, new)
+
+
+def _has_passed_all_stages(status: RolloutStatus) -> bool:
+    return bool(status.revision) and not status.stage
 
 
 def _version_of(rollout: NodeRollout, status: RolloutStatus) -> str:

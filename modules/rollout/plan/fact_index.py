@@ -97,7 +97,10 @@ class FactIndex:
         self.silent.discard(name)
         self._deleted.discard(name)
         self._recheck_at.pop(name, None)
-        if (facts := self.nodes.pop(name, None)) and (names := self._expiring.get(facts.valid_until)):
+        facts = self.nodes.pop(name, None)
+        if facts is None:
+            return
+        if names := self._expiring.get(facts.valid_until):
             names.remove(name)
             if not names:
                 del self._expiring[facts.valid_until]

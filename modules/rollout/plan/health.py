@@ -60,8 +60,8 @@ def wait_for_silent(names: Sequence[str]) -> Step:
     return Step(reason=model.HEALTH_UNKNOWN, waiting=waiting)
 
 
-def wait_for_absent(snapshot: Snapshot, names: Iterable[str]) -> tuple[str, str] | None:
-    """Return the reason and the message of a soak that waits for those of the nodes that are away or stopped."""
+def wait_for_absent(snapshot: Snapshot, names: Iterable[str]) -> Step | None:
+    """Return the step that waits for those of the nodes that are away or stopped, or None if none is."""
     by_cause: dict[str, list[str]] = defaultdict(list)
     for name in sorted(names):
         seen = snapshot.nodes[name]
@@ -75,7 +75,7 @@ def wait_for_absent(snapshot: Snapshot, names: Iterable[str]) -> tuple[str, str]
     if not causes:
         return None
     details = "; ".join(f"{cause}: {listed(by_cause[cause])}" for cause in causes)
-    return _REASON_BY_CAUSE[causes[0]], f"waiting for hosts to return; {details}"
+    return Step(reason=_REASON_BY_CAUSE[causes[0]], waiting=f"waiting for hosts to return; {details}")
 
 
 def find_evidence(snapshot: Snapshot, row: StageStatus, names: Collection[str]) -> dict[str, str]:
@@ -83,7 +83,8 @@ def find_evidence(snapshot: Snapshot, row: StageStatus, names: Collection[str]) 
 
     A service that was merely stopped does not count as broken.
     """
-    running = (name for name in names if not ((health := snapshot.nodes[name].health) and health.is_stopped))
+    healths = ((name, snapshot.nodes[name].health) for name in names)
+    running = (name for name, health in healths if health is None or not health.is_stopped)
     return find_broken(snapshot, running) | find_failures(snapshot, row, names)
 
 
@@ -111,7 +112,10 @@ def find_failures(snapshot: Snapshot, row: StageStatus, names: Iterable[str]) ->
     for name in names:
         health = snapshot.nodes[name].health
         record = snapshot.nodes[name].record
-        if health and health.failure and (health.failed_at >= start or (record and snapshot.is_of_attempt(record))):
+        if health is None or not health.failure:
+            continue
+        was_upgraded = record is not None and snapshot.is_of_attempt(record)
+        if was_upgraded or health.failed_at >= start:
             failures[name] = health.failure
     return failures
 
@@ -142,17 +146,13 @@ def explain(snapshot: Snapshot, reasons: Mapping[str, str]) -> str:
 
 def describe_gaps(snapshot: Snapshot, names: Sequence[str], unknown: Iterable[str] = ()) -> str:
     """Say what a soak of these nodes does not observe."""
-    health = {name: snapshot.nodes[name].health for name in names}
+    healths = {name: snapshot.nodes[name].health for name in names}
+    unreported = [name for name, health in healths.items() if health is None]
+    degraded = [name for name, health in healths.items() if health and health.state == DEGRADED]
     gaps = (
-        (
-            "the target's health, as the agent is too old",
-            [name for name, target_health in health.items() if target_health is None],
-        ),
+        ("the target's health, as the agent is too old", unreported),
         ("the target's health, which is unknown", list(unknown)),
-        (
-            "probes that already failed",
-            [name for name, target_health in health.items() if target_health and target_health.state == DEGRADED],
-        ),
+        ("probes that already failed", degraded),
     )
     return "; ".join(f"{subject}, on {listed(nodes)}" for subject, nodes in gaps if nodes)
 

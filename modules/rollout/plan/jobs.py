@@ -190,7 +190,8 @@ def ratio(failures: int, total: int) -> str:
     if failures >= total:
         return "100%"
     # Round up to six decimals, because rounding down would tolerate one failure less.
-    return f"0.{-(-failures * 10**6 // total):06}".rstrip("0").removesuffix(".")
+    millionths = (failures * 10**6 + total - 1) // total
+    return f"0.{millionths:06}".rstrip("0").removesuffix(".")
 
 
 def next_job_at(open_jobs: Sequence[OwnedJob], concurrency: int, now: float) -> float | None:
@@ -204,12 +205,13 @@ def next_job_at(open_jobs: Sequence[OwnedJob], concurrency: int, now: float) -> 
         return now
     if len(active) >= MAX_OPEN or any(job.spec.suspend or job.status.phase != IN_PROGRESS for job in active):
         return None
-    if sum(job.status.pending for job in active) < concurrency and active[-1].status.total == JOB_SIZE:
+    newest = active[-1]
+    if sum(job.status.pending for job in active) < concurrency and newest.status.total == JOB_SIZE:
         return now
     free = concurrency - sum(owned.job.status.in_progress for owned in open_jobs)
     if free <= 0:
         return None
-    return max(seconds(active[-1].status.start_time), _free_since(open_jobs, free)) + _IDLE_SECONDS
+    return max(seconds(newest.status.start_time), _free_since(open_jobs, free)) + _IDLE_SECONDS
 
 
 def _free_since(open_jobs: Sequence[OwnedJob], free: int) -> float:

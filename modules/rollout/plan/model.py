@@ -165,3 +165,8 @@ class Decision(Struct, frozen=True, kw_only=True):
     """When the decision changes through time alone."""
     lookups: tuple[Lookup, ...] = ()
     """The lookups whose results the rollout needs regularly."""
+
+
+def earliest(*times: float | None) -> float | None:
+    """Return the earliest of the times that are set, or None if none is."""
+    return min(filter(None, times), default=None)

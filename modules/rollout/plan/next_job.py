@@ -37,9 +37,11 @@ def continue_jobs(
     step = Step(
         reason=model.UPGRADING, waiting=describe_jobs(open_jobs), stage=stage, queued=queued, tolerated=tolerated
     )
-    at = next_job_at(open_jobs, snapshot.template.concurrency, now) if build_spec and not snapshot.is_paused else None
-    if build_spec is None or at is None or at > now:
-        return replace(step, wake_at=at)
+    if build_spec is None or snapshot.is_paused:
+        return step
+    due_at = next_job_at(open_jobs, snapshot.template.concurrency, now)
+    if due_at is None or due_at > now:
+        return replace(step, wake_at=due_at)
     spec = build_spec()
     annotations = annotate_job(snapshot, spec.node_names or ())
     job = build_job(snapshot.rollout, snapshot.status, snapshot.jobs, stage, spec, tolerated, annotations, reached)

@@ -24,7 +24,7 @@ from beehive.api.rollout_records import installation_key, installation_of, insta
 from beehive.api.version import is_newer, same
 from modules.rollout.plan import retries
 from modules.rollout.plan.jobs import OwnedJob, seconds
-from modules.rollout.plan.model import Observed
+from modules.rollout.plan.model import Observed, earliest
 from modules.rollout.plan.presence import Presence, find_presence, is_absent
 
 _REPORT_DELAY = 300.0
@@ -87,10 +87,9 @@ def observe_node(
 
     `unrecorded` is the status's `unrecordedVersion` if the rollout selects the node, and otherwise empty.
     """
-    started = unstarted = None
-    for job_entry in sorted(
-        entries, key=lambda job_entry: (job_entry.owned.revision, job_entry.owned.sequence, job_entry.owned.stage)
-    ):
+    started = None
+    unstarted = None
+    for job_entry in sorted(entries, key=_job_order):
         if job_entry.entry.phase != job_api.PENDING and _has_started(job_entry.entry):
             started = job_entry
             unstarted = None
@@ -100,6 +99,12 @@ def observe_node(
     if unstarted and not _was_replaced(node, unstarted.entry):
         seen = replace(seen, unstarted=unstarted)
     return _with_delays(seen, observed)
+
+
+def _job_order(job_entry: JobEntry) -> tuple[int, int, str]:
+    """Return the sort key that puts the entries of older jobs first."""
+    owned = job_entry.owned
+    return owned.revision, owned.sequence, owned.stage
 
 
 def _with_delays(seen: ObservedNode, observed: Observed) -> ObservedNode:
@@ -121,7 +126,7 @@ def _with_delays(seen: ObservedNode, observed: Observed) -> ObservedNode:
         is_skip_recent=ask_at is not None and now < ask_at,
         was_out_of_touch=report_by is not None,
         may_still_report=report_by is not None and now < report_by,
-        recheck_at=min(filter(None, (seen.recheck_at, *ends)), default=None),
+        recheck_at=earliest(seen.recheck_at, *ends),
         valid_until=min([seen.valid_until, *ends]),
     )
 
@@ -211,17 +216,33 @@ def _find_health(
     reported = observed.reported.get(meta.name, "")
     inventory = latest_inventory(node, reported)
     if inventory is None:
-        is_recreated = record is not None and "" < record.ended < (meta.creation_timestamp or "")
-        is_lost = wanted or INVENTORY in (meta.annotations or {}) or (is_recreated and meta.name not in observed.online)
-        return Health(reason="its inventory is missing or damaged") if is_lost else None, False
+        if wanted or _has_lost_inventory(node, record, observed):
+            return Health(reason="its inventory is missing or damaged"), False
+        return None, False
     target = inventory.target(wanted)
     health = health_of(node, wanted, reported)
     if target is None:
-        is_lost = wanted or any(listed.health for listed in inventory.targets)
-        return Health(reason="its agent no longer reports the target") if is_lost else None, False
+        if wanted or any(listed.health for listed in inventory.targets):
+            return Health(reason="its agent no longer reports the target"), False
+        return None, False
     if health and target.version and target.version != version and not same(target.version, version):
         return Health(reason=f"its agent reports {target.version}", host=health.host), bool(reported)
     return health, bool(reported and health)
+
+
+def _has_lost_inventory(node: Node, record: Installation | None, observed: Observed) -> bool:
+    """Return whether a node without a usable inventory may have had one, so that its agent is not merely too old.
+
+    That is so if the annotation is damaged, or if the Node was created again after its last attempt and its agent is
+    not connected.
+    """
+    meta = node.metadata
+    if INVENTORY in (meta.annotations or {}):
+        return True
+    if record is None or not record.ended:
+        return False
+    is_recreated = record.ended < (meta.creation_timestamp or "")
+    return is_recreated and meta.name not in observed.online
 
 
 def _own_record(record: Installation | None, rollout: str) -> Installation | None:
@@ -236,9 +257,12 @@ def _newest_record(
     record = on_node
     if started and (on_node is None or on_node.order <= started.owned.order):
         record = _merge_entry(node, on_node, started, shown)
-    if on_host is None or (record is not None and record.order > on_host.order):
+    if on_host is None:
         return record
-    return record if record is not None and record.order == on_host.order and record.result else on_host
+    if record is None or record.order < on_host.order:
+        return on_host
+    is_same_attempt = record.order == on_host.order
+    return on_host if is_same_attempt and not record.result else record
 
 
 def _merge_entry(node: Node, on_node: Installation | None, started: JobEntry, shown: str) -> Installation | None:
@@ -250,9 +274,14 @@ def _merge_entry(node: Node, on_node: Installation | None, started: JobEntry, sh
     if on_node and is_same_job and on_node.result and on_node.ended == started.entry.since:
         return on_node
     record = installation_of(started.owned.job, started.entry)
-    if record and _was_replaced(node, started.entry) and not (record.result == SUCCEEDED and same(shown, record.runs)):
-        return on_node
-    return replace(record, stage=on_node.stage) if record and on_node and is_same_job else record
+    if record is None:
+        return None
+    if _was_replaced(node, started.entry):
+        # The entry is about this host only if the new Node shows the version that the attempt has installed.
+        shows_result = record.result == SUCCEEDED and same(shown, record.runs)
+        if not shows_result:
+            return on_node
+    return replace(record, stage=on_node.stage) if on_node and is_same_job else record
 
 
 def _was_replaced(node: Node, entry: NodeEntry) -> bool:
@@ -263,11 +292,12 @@ def _was_replaced(node: Node, entry: NodeEntry) -> bool:
 
 def _infer_record(rollout: str, history: Sequence[tuple[str, str]], unrecorded: str) -> Installation | None:
     """Return the record that Beehive 0.2.0 did not write, if the Node's last upgrade was to the rollout's version."""
-    if not (unrecorded and history and same(history[-1][1], unrecorded)):
+    if not unrecorded or not history:
         return None
-    return Installation(
-        rollout=rollout, version=unrecorded, from_version=history[-1][0], result=SUCCEEDED, runs=unrecorded
-    )
+    old, new = history[-1]
+    if not same(new, unrecorded):
+        return None
+    return Installation(rollout=rollout, version=unrecorded, from_version=old, result=SUCCEEDED, runs=unrecorded)
 
 
 def _find_version(
@@ -290,7 +320,10 @@ def _find_version(
     # The Node showed the attempt's version when it ended, so any other version is a later change.
     if record.shown and shown and not same(shown, recorded):
         return shown
-    if from_agent and (freshness.is_reported or (freshness.is_settled and not same(shown, recorded))):
+    if from_agent and freshness.is_reported:
+        return from_agent
+    # The agent has had the time to report, and the Node does not confirm the record either.
+    if from_agent and freshness.is_settled and not same(shown, recorded):
         return from_agent
     if record.result != SUCCEEDED:
         return shown if same(shown, record.version) else recorded
@@ -314,15 +347,20 @@ def _find_erased(
     """Return the last attempt if it succeeded and the host was installed anew since, with or without a new Node."""
     if record is None:
         record = installation_of(started.owned.job, started.entry) if started else None
-    elif not freshness.is_settled and not (record.shown and not same(shown, record.runs)):
-        return None  # The inventory may be from before the attempt.
+    elif not freshness.is_settled:
+        # The inventory may be from before the attempt. It counts only if the Node has shown the version and lost it.
+        has_lost_version = record.shown and not same(shown, record.runs)
+        if not has_lost_version:
+            return None
     return record if record and record.result == SUCCEEDED and _was_reinstalled(target, record) else None
 
 
 def _was_reinstalled(target: TargetInfo | None, record: Installation) -> bool:
     """Return whether the host has lost the version together with its backups and its own record."""
-    is_blank = target is not None and target.backups == () and target.installation is None
-    return is_blank and target is not None and bool(target.version) and not same(target.version, record.runs)
+    if target is None or not target.version:
+        return False
+    is_blank = target.backups == () and target.installation is None
+    return is_blank and not same(target.version, record.runs)
 
 
 def _find_withdrawn(

@@ -49,8 +49,10 @@ def update(rollout: NodeRollout, releases: Releases, observed: Observed) -> tupl
     if releases.source != source:
         releases = replace(releases, source=source, offered=None, next="")
     answer = observed.lookups.get(source_of(rollout))
-    if answer is None or answer.error:
-        return releases, SourceState(answer.error) if answer else None
+    if answer is None:
+        return releases, None
+    if answer.error:
+        return releases, SourceState(answer.error)
     versions = _select_versions(follow, releases, answer.versions)
     if not versions:
         return releases, SourceState(_explain_nothing(rollout, answer.versions))

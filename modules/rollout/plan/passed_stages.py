@@ -4,6 +4,7 @@ A crash there is evidence, but one among many nodes that work. It stops further 
 and fails the rollout only beyond the tolerance of all nodes that have been upgraded.
 """
 
+import math
 from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 
@@ -50,9 +51,9 @@ def review(snapshot: Snapshot, rows: Sequence[StageStatus], shares: Sequence[Sha
     for row, share in zip(rows, shares, strict=True):
         if row.phase != api.PASSED:
             continue
-        if not (share.counts[UPDATED] or share.counts[IN_PROGRESS]) and (
-            failure := stage.fail_by_hand(snapshot, share)
-        ):
+        has_version = share.counts[UPDATED] or share.counts[IN_PROGRESS]
+        failure = None if has_version else stage.fail_by_hand(snapshot, share)
+        if failure:
             return Review(_fail(snapshot, rows, {row.name: row.unhealthy}), failure)
         crashes = health.find_failures(snapshot, row, health.find_troubled(snapshot, row.name))
         passed.append(_Passed(stage.count_nodes(snapshot, row, share), share, crashes))
@@ -96,7 +97,8 @@ def _find_pause(snapshot: Snapshot, rows: Sequence[StageStatus], passed: Sequenc
     requests: list[tuple[str, WatchHealth]] = []
     for earlier in passed:
         recovery = _follow_recovery(snapshot, earlier)
-        by_name[earlier.row.name] = replace(by_name[earlier.row.name], soaks=recovery.row and recovery.row.soaks)
+        soaks = recovery.row.soaks if recovery.row else None
+        by_name[earlier.row.name] = replace(by_name[earlier.row.name], soaks=soaks)
         requests += recovery.health_requests
         pauses += [recovery if recovery.reason else None, stage.wait_for_targets(snapshot, earlier.row)]
     crashed = {name for earlier in passed for name in earlier.crashes}
@@ -129,13 +131,13 @@ def _follow_recovery(snapshot: Snapshot, earlier: _Passed) -> Step:
     if not ends:
         return step
     last = max(ends.values())
-    until = f" until {rfc3339(last)}" if now < last < float("inf") else ""
+    until = f" until {rfc3339(last)}" if now < last < math.inf else ""
     waiting = (
         f"no further node starts before these nodes of stage {row.name} have stayed healthy{until}: "
         f"{listed(list(ends))}; {health.explain(snapshot, {name: earlier.crashes[name] for name in ends})}"
     )
-    is_soaking = last < float("inf")
-    wake_at = min((end for end in ends.values() if now < end < float("inf")), default=None)
+    is_soaking = last < math.inf
+    wake_at = min((end for end in ends.values() if now < end < math.inf), default=None)
     reason = model.NODES_RECOVERING if is_soaking else model.TARGETS_DOWN
     return replace(step, reason=reason, waiting=waiting, wake_at=wake_at)
 

@@ -16,7 +16,7 @@ from modules.rollout.plan import catch_up, health, model, passed_stages, release
 from modules.rollout.plan.allocation import Share, allocate
 from modules.rollout.plan.classify import FAILED, RETURNED, Indexes, Snapshot
 from modules.rollout.plan.jobs import change_of, is_outdated, owned_jobs
-from modules.rollout.plan.model import Claim, Decision, JobChange, Observed, Step
+from modules.rollout.plan.model import Claim, Decision, JobChange, Observed, Step, earliest
 from modules.rollout.plan.next_job import wait_for_jobs
 from modules.rollout.plan.prefetch import plan_prefetch
 from modules.rollout.plan.pruning import find_prunable
@@ -47,7 +47,7 @@ def decide(
         decision,
         status=releases.record(rollout, decision.status, choice, observed.now),
         lookups=choice.lookups,
-        wake_at=min(filter(None, (decision.wake_at, choice.wake_at)), default=None),
+        wake_at=earliest(decision.wake_at, choice.wake_at),
     )
 
 
@@ -72,7 +72,7 @@ def _decide_revision(snapshot: Snapshot) -> Decision:
         queries=step.queries,
         health_requests=step.health_requests,
         soak_end=step.soak_end,
-        wake_at=min(filter(None, (step.wake_at, snapshot.facts.recheck_at())), default=None),
+        wake_at=earliest(step.wake_at, snapshot.facts.recheck_at()),
     )
 
 
@@ -104,7 +104,7 @@ def _advance(snapshot: Snapshot, shares: Sequence[Share]) -> tuple[RolloutStatus
     if step is None and not is_complete:
         step = _advance_stages(snapshot, rows, shares)
     step = step or catch_up.advance(snapshot)
-    failure = step.failure and _complete_failure(snapshot, step.failure, rows)
+    failure = _complete_failure(snapshot, step.failure, rows) if step.failure else None
     return replace(snapshot.status, stages=tuple(rows), failure=failure), step
 
 
@@ -129,22 +129,28 @@ def _advance_stages(snapshot: Snapshot, rows: list[StageStatus], shares: Sequenc
         if step.failure:
             rows[index] = replace(rows[index], phase=api.FAILED, completion_time=rfc3339(snapshot.observed.now))
         if rows[index].phase != api.PASSED:
-            later = rows[index + 1 :]
-            rows[index + 1 :] = (row if row.phase == api.PASSED else StageStatus(name=row.name) for row in later)
+            rows[index + 1 :] = map(_reset_unless_passed, rows[index + 1 :])
             return health.with_requests(step, review.requests, snapshot.observed.now)
     return None
 
 
+def _reset_unless_passed(row: StageStatus) -> StageStatus:
+    return row if row.phase == api.PASSED else StageStatus(name=row.name)
+
+
 def _pause(step: Step, pause: Step, former: StageStatus) -> Step:
     """Return the stage's step under a pause: its soak and its checks go on, but it neither starts a node nor passes."""
+    would_pass = step.row is not None and step.row.phase == api.PASSED
+    # A step that names a stage wakes the rollout in order to open a job, which the pause forbids.
+    own_wake_at = None if step.stage else step.wake_at
     return Step(
         reason=pause.reason,
         waiting=pause.waiting,
-        row=former if step.row and step.row.phase == api.PASSED else step.row,
+        row=former if would_pass else step.row,
         queries=step.queries,
         health_requests=step.health_requests,
         soak_end=step.soak_end,
-        wake_at=min(filter(None, (pause.wake_at, None if step.stage else step.wake_at)), default=None),
+        wake_at=earliest(pause.wake_at, own_wake_at),
     )
 
 
@@ -166,9 +172,12 @@ def _complete_failure(snapshot: Snapshot, failure: Failure, rows: Sequence[Stage
     row = next((row for row in rows if row.name == failure.stage), None)
     on_failure = snapshot.rollout.spec.on_failure
     is_wanted = on_failure in (api.ROLL_BACK, api.ROLL_BACK_KEEPING_DATA) and failure.reason in _ROLLED_BACK_FOR
-    roll_back = is_wanted and row is not None and (failure.reason == api.CHECK_FAILED or _blames_release(snapshot, row))
     failure = replace(failure, message=summary.one_line(failure.message))
-    return failure.with_rollback(keeps_data=on_failure == api.ROLL_BACK_KEEPING_DATA) if roll_back else failure
+    if not is_wanted or row is None:
+        return failure
+    if failure.reason == api.CHECK_FAILED or _blames_release(snapshot, row):
+        return failure.with_rollback(keeps_data=on_failure == api.ROLL_BACK_KEEPING_DATA)
+    return failure
 
 
 def _blames_release(snapshot: Snapshot, row: StageStatus) -> bool:
@@ -190,7 +199,10 @@ def _recount_failure(snapshot: Snapshot, status: RolloutStatus, shares: Sequence
     if failure is None or failure.reason != model.TOO_MANY_FAILURES:
         return status
     for row, share in zip(status.stages or (), shares, strict=True):
-        if row.name == failure.stage and (recounted := stage.check_failures(snapshot, row, share)[0]):
+        if row.name != failure.stage:
+            continue
+        recounted, _ = stage.check_failures(snapshot, row, share)
+        if recounted:
             message = summary.one_line(recounted.message) if recounted.reason == failure.reason else failure.message
             return replace(status, failure=replace(failure, message=message))
     return status

@@ -44,9 +44,9 @@ def plan_prefetch(snapshot: Snapshot, status: RolloutStatus, shares: Sequence[Sh
     delete = tuple(job for job in own if job not in current and not job.metadata.deletion_timestamp)
     count = sum(job.status.prefetched or 0 for job in current)
     stages = tuple(_replace(row, prefetched=count if at == index else None) for at, row in enumerate(rows))
-    create = (
-        None if index is None or len(current) >= MAX_OPEN else _build_next_job(snapshot, shares[index], current, own)
-    )
+    create = None
+    if index is not None and len(current) < MAX_OPEN:
+        create = _build_next_job(snapshot, shares[index], current, own)
     return Prefetching(_replace(status, stages=stages), create, delete)
 
 
@@ -56,7 +56,8 @@ def _next_stage(snapshot: Snapshot, status: RolloutStatus) -> int | None:
     remaining = [index for index, row in enumerate(rows) if row.phase != api.PASSED]
     if snapshot.template.prefetch is None or status.failure is not None or status.held or len(remaining) < 2:
         return None
-    return remaining[1] if rows[remaining[0]].phase in (api.SOAKING, api.AWAITING_APPROVAL) else None
+    current, following = remaining[:2]
+    return following if rows[current].phase in (api.SOAKING, api.AWAITING_APPROVAL) else None
 
 
 def _build_next_job(

@@ -20,7 +20,8 @@ def find_prunable(snapshot: Snapshot) -> tuple[NodeUpgradeJob, ...]:
     finished = [owned for owned in snapshot.owned if not owned.is_open and not owned.job.metadata.deletion_timestamp]
     unresolved = set(snapshot.find(FAILED, DECLINED, SILENT))
     spare = [owned.job for owned in finished if not _is_needed(snapshot, owned, unresolved)]
-    return tuple(spare[: max(0, len(spare) - snapshot.rollout.spec.history_limit)][:_MAX_AT_ONCE])
+    excess = max(0, len(spare) - snapshot.rollout.spec.history_limit)
+    return tuple(spare[: min(excess, _MAX_AT_ONCE)])
 
 
 def _is_needed(snapshot: Snapshot, owned: OwnedJob, unresolved: set[str]) -> bool:

@@ -62,15 +62,15 @@ def _has_answered(seen: ObservedNode, now: float) -> bool:
     """Return whether the agent has answered since the Node's readiness changed, and lately if it is still not Ready."""
     assert seen.health
     changed_at = seconds(ready_changed_at(seen.node))
+    needed_from = changed_at
     if not seen.is_ready:
-        changed_at = max(min(changed_at, now - ANSWER_INTERVAL), now - 2 * ANSWER_INTERVAL)
-    return seen.can_answer and seen.health.asked_at >= changed_at
+        # An answer from the last interval always counts, and one that is older than two intervals never does.
+        needed_from = max(min(changed_at, now - ANSWER_INTERVAL), now - 2 * ANSWER_INTERVAL)
+    return seen.can_answer and seen.health.asked_at >= needed_from
 
 
 def _is_unexplained(seen: ObservedNode, now: float) -> bool:
-    """Return whether the agent's answer rules out a recent boot, change or lost connection as the cause of the
-    lapse.
-    """
+    """Return whether the agent's answer rules out that a recent boot, change or lost link has caused the lapse."""
     assert seen.health
     if not _has_answered(seen, now):
         return False

@@ -88,8 +88,9 @@ def _carry_over(rollout: NodeRollout, claim: Claim) -> Releases | None:
     start = canonical(spec.template.version)
     target = spec.template.target or ""
     stored = status.releases if status.releases and status.releases.target == target else None
-    is_unedited = stored is not None and same(stored.start, start)
-    if not spec.follow and not spec.via and not (stored and is_unedited and is_later(stored.goal, start)):
+    # Removing `follow` downgrades no node: the goal stays until somebody edits the template's version.
+    keeps_goal = stored is not None and same(stored.start, start) and is_later(stored.goal, start)
+    if not (spec.follow or spec.via or keeps_goal):
         return None
     releases = stored or Releases(start=start, target=target, goal=start)
     goal = max((start, *_list_taken(rollout, stored, claim)), key=release_order)
@@ -109,7 +110,9 @@ def _list_taken(rollout: NodeRollout, stored: Releases | None, claim: Claim) -> 
         goals.append(stored.goal)
     elif spec.follow and _is_release(rollout, status.version, status.release):
         goals.append(status.version)
-    if spec.follow and status.uid != rollout.metadata.uid and (installed := _find_last_installed(rollout, claim)):
+    is_status_lost = status.uid != rollout.metadata.uid
+    installed = _find_last_installed(rollout, claim) if spec.follow and is_status_lost else None
+    if installed:
         goals.append(installed)
     return goals
 
@@ -215,7 +218,8 @@ def _find_missing_minor(rollout: NodeRollout, offer: Offer, releases: Releases, 
     minors = sorted(filter(None, map(skew.minor_of, (base, *between, offer.version))))
     for old, new in pairwise(minors):
         if skew.explain_gap(skew.MinorStep(old, new)) and _obeys_skew(rollout, offer, claim):
-            return f"{old[0]}.{old[1] + 1}"
+            major, minor = old
+            return f"{major}.{minor + 1}"
     return None
 
 
@@ -252,6 +256,7 @@ def _next_version(rollout: NodeRollout, releases: Releases, claim: Claim, observ
         for entry in map(canonical, rollout.spec.via or ())
         if is_newer(releases.goal, entry) and (newest_proved is None or is_newer(entry, newest_proved))
     ]
+    # The rollout stays with the version that it has chosen on the way to this goal, until that has passed its stages.
     if stored and stored.goal == releases.goal and stored.target == releases.target:
         is_required = any(same(stored.version, version) for version in (releases.goal, *(rollout.spec.via or ())))
         if is_required and (status.failure or _explain_busy(rollout)):

@@ -62,11 +62,13 @@ def is_part_of(record: Installation, revision: Revision, uid: str) -> bool:
 def was_changed_by_hand(seen: ObservedNode, version: str) -> bool:
     """Return whether the node had this version until something other than a rollout took it off."""
     record = seen.record
-    if not (record or seen.withdrawn) or not seen.version or same(seen.version, version):
+    if record is None and not seen.withdrawn:
         return False
-    return same(seen.withdrawn, version) or (
-        record is not None and record.result == SUCCEEDED and same(record.runs, version)
-    )
+    if not seen.version or same(seen.version, version):
+        return False
+    if same(seen.withdrawn, version):
+        return True
+    return record is not None and record.result == SUCCEEDED and same(record.runs, version)
 
 
 # ---- a status that this release did not write for this object ------------------------------------------------------
@@ -82,13 +84,13 @@ def _take_over(rollout: NodeRollout, owned: Sequence[OwnedJob], nodes: Nodes) ->
     if status.uid == meta.uid:
         return status
     former = _find_former_spec(rollout, owned) if status.revision and not status.uid else None
-    if former is not None:
+    if former is not None:  # Beehive 0.2.0 has written the status.
         release = api.release_id(rollout.spec.template if _is_same_release(former, rollout) else former)
         version = canonical(former.version)
         status = replace(status, release=release, version=version, unrecorded_version=version)
-    elif status.uid:
+    elif status.uid:  # The status was restored with the object.
         status = replace(status, attempt=1, revision_hash="", earlier_hashes=None, last_job=0, held=True)
-    else:
+    else:  # The rollout is new, or its status was lost.
         status = replace(_recover_status(rollout, owned, nodes), held=_is_restored(rollout))
     status = replace(status, uid=meta.uid, adopted=True)
     revision = as_revision(status)
@@ -157,9 +159,10 @@ def _begin_revision(
 ) -> RolloutStatus:
     """Return the first status of a new revision. Its number is above any that the jobs or the nodes have seen."""
     template = rollout.spec.template
+    seen_revisions = (revision for revision, _, _ in _list_attempts(rollout, owned, nodes))
     return RolloutStatus(
         uid=status.uid,
-        revision=max((status.revision, *(attempt[0] for attempt in _list_attempts(rollout, owned, nodes)))) + 1,
+        revision=max((status.revision, *seen_revisions)) + 1,
         attempt=1,
         release=api.release_id(template),
         version=canonical(template.version),
@@ -237,7 +240,8 @@ def _retry(status: RolloutStatus, nodes: Nodes, *, from_start: bool) -> RolloutS
     if not any(same(seen.version, status.version) for seen in nodes.values()):
         status = replace(status, digests=None, builds=None)
         from_start = True
-    kept = tuple(replace(row, reached=0) for row in status.stages or () if row.phase != api.FAILED and not from_start)
+    rows = () if from_start else status.stages or ()
+    kept = tuple(replace(row, reached=0) for row in rows if row.phase != api.FAILED)
     return replace(status, failure=None, stages=kept, reinstall=_list_changed(nodes, status.version))
 
 
@@ -247,7 +251,8 @@ def _list_changed(nodes: Nodes, version: str) -> tuple[str, ...] | None:
     room = _MAX_REINSTALL_BYTES
     for name in sorted(name for name, seen in nodes.items() if was_changed_by_hand(seen, version)):
         # In JSON, each name also takes two quotes and a comma.
-        if (room := room - len(name) - 3) < 0:
+        room -= len(name) + 3
+        if room < 0:
             break
         names.append(name)
     return tuple(names) or None
@@ -270,8 +275,9 @@ def _learn_from_jobs(status: RolloutStatus, owned: Sequence[OwnedJob]) -> Rollou
     # A job for an entry of `via` has another image than the revision.
     results = [job.status for job in of_attempt if job.spec.is_rollback or same(job.spec.version, status.version)]
     builds = {build.architecture: build for build in status.builds or ()}
-    for build in (build for job_status in results for build in job_status.builds or ()):
-        builds.setdefault(build.architecture, build)
+    for job_status in results:
+        for build in job_status.builds or ():
+            builds.setdefault(build.architecture, build)
     return replace(
         status,
         last_job=max((status.last_job, *(owned_job.sequence for owned_job in jobs))),

@@ -26,6 +26,7 @@ from modules.rollout.plan.classify import UPDATED, Snapshot
 from modules.rollout.plan.jobs import JOB_SIZE, job_name
 from modules.rollout.plan.model import Step
 from modules.rollout.plan.next_job import continue_jobs
+from modules.rollout.plan.observe import JobEntry
 
 _OFFLINE = "offline, and will be rolled back when they return"
 
@@ -68,20 +69,27 @@ def find_returning(snapshot: Snapshot, *, is_undo: bool) -> dict[str, str]:
     """Return the version that each node must return to, the last upgraded node first."""
     returning = []
     for name, seen in snapshot.nodes.items():
-        if seen.record and (version := snapshot.find_way_back(name) if is_undo else _find_former(snapshot, name)):
+        if seen.record is None:
+            continue
+        version = snapshot.find_way_back(name) if is_undo else _find_former(snapshot, name)
+        if version:
             returning.append((seen.record.ended, seen.record.order, name, version))
     return {name: version for _, _, name, version in sorted(returning, reverse=True)}
 
 
-def _find_former(snapshot: Snapshot, name: str) -> str:
-    """Return the version that the node ran before this revision, or an empty string if there is nothing to undo."""
+def _find_former(snapshot: Snapshot, name: str) -> str | None:
+    """Return the version that the node ran before this revision, or None if there is nothing to undo."""
     seen = snapshot.nodes[name]
     record = seen.record
     if record is None or not snapshot.is_of_revision(record) or not same(seen.version, record.version):
-        return ""
-    is_repeated = same(record.from_version, record.version)
-    former = record.to_version if record.rollback else "" if is_repeated else record.from_version
-    return snapshot.find_way_back(name) and (former or record.way_back)
+        return None
+    if not snapshot.find_way_back(name):
+        return None
+    if record.rollback:  # An earlier rollback has not succeeded, so it is repeated.
+        return record.to_version or record.way_back
+    if same(record.from_version, record.version):  # The attempt has only installed the version once more.
+        return record.way_back
+    return record.from_version or record.way_back
 
 
 def find_lasting_obstacle(snapshot: Snapshot, name: str, version: str) -> str:
@@ -98,27 +106,35 @@ def find_lasting_obstacle(snapshot: Snapshot, name: str, version: str) -> str:
     return ""
 
 
-def _find_failed_try(snapshot: Snapshot, name: str) -> str:
-    """Return why this attempt's rollback of the node has failed or was skipped, or an empty string."""
-    record = snapshot.nodes[name].record
+def _find_failed_try(snapshot: Snapshot, name: str) -> str | None:
+    """Return why this attempt's rollback of the node has failed or was skipped, or None if it may be tried."""
     unstarted = snapshot.find_unstarted(name)
     if unstarted and unstarted.owned.stage == ROLLBACK_STAGE and unstarted.entry.phase != job_api.PENDING:
-        is_passing = unstarted.entry.reason_code in (ReasonCode.NOT_CONNECTED, ReasonCode.NODE_HELD) or (
-            unstarted.entry.reason_code == ReasonCode.ABORTED and unstarted.owned.stopped
-        )
-        return "" if is_passing else reason_of(unstarted.entry)
+        return None if _is_temporary_skip(unstarted) else reason_of(unstarted.entry)
     seen = snapshot.nodes[name]
-    if record and record.rollback and seen.was_out_of_touch:
-        return "went away during the rollback, which continues when they return" if seen.may_still_report else ""
-    if record and record.rollback and record.result not in ("", installation.SUCCEEDED):
-        return record.reason if snapshot.is_of_attempt(record) else ""
-    return ""
+    record = seen.record
+    if record is None or not record.rollback:
+        return None
+    if seen.was_out_of_touch:
+        return "went away during the rollback, which continues when they return" if seen.may_still_report else None
+    has_failed = record.result not in ("", installation.SUCCEEDED)
+    return record.reason if has_failed and snapshot.is_of_attempt(record) else None
+
+
+def _is_temporary_skip(skipped: JobEntry) -> bool:
+    """Return whether the node was skipped only because it was offline or held, or the rollout closed its job."""
+    code = skipped.entry.reason_code
+    if code == ReasonCode.ABORTED:
+        return bool(skipped.owned.stopped)
+    return code in (ReasonCode.NOT_CONNECTED, ReasonCode.NODE_HELD)
 
 
 def _is_queued(snapshot: Snapshot, name: str) -> bool:
+    """Return whether the node waits for its turn in an open job of the rollback."""
     unstarted = snapshot.find_unstarted(name)
-    is_pending = unstarted is not None and unstarted.entry.phase == job_api.PENDING and unstarted.owned.may_start
-    return is_pending and unstarted is not None and unstarted.owned.stage == ROLLBACK_STAGE
+    if unstarted is None or unstarted.owned.stage != ROLLBACK_STAGE:
+        return False
+    return unstarted.entry.phase == job_api.PENDING and unstarted.owned.may_start
 
 
 def _is_silent(snapshot: Snapshot, name: str) -> bool:
@@ -154,29 +170,40 @@ def _build_spec(snapshot: Snapshot, due: Mapping[str, str], failure: Failure) ->
     template = snapshot.template
     nodes = snapshot.observed.nodes
     names = list(islice(due, JOB_SIZE))
-    ready = is_ready(nodes[names[0]])
-    record = snapshot.nodes[names[0]].record
+    first = names[0]
+    ready = is_ready(nodes[first])
     if template.drain is not None:
         names = list(takewhile(lambda name: is_ready(nodes[name]) == ready, names))
-    version = Counter(due[name] for name in names).most_common(1)[0][0]
-    others = {name: due[name] for name in names if due[name] != version}
-    is_known = record is not None and record.uid == snapshot.rollout.metadata.uid and not record.rollback
-    undone = job_name(snapshot.rollout, record.revision, record.stage, record.sequence) if record and is_known else ""
-    keeps_data = failure.roll_back_keeping_data
-    if keeps_data:
-        # Releases up to 0.5.0 take this job for a downgrade, which has only one version.
-        template = replace(template, allow_downgrade=True, allow_not_ready=True)
-        version = due[names[0]]
-        names = [name for name in names if due[name] == version]
-    return replace(
+    spec = replace(
         template,
-        version=version,
-        node_names=tuple(names),
         image_digest_gatter=None,
         check_items=None,
         prefetch=None,
         on_offline="Skip",
         drain=template.drain if ready else None,
-        rollback=None if keeps_data else Rollback(job=undone, node_versions=others or None),
-        rollback_keeping_data=RollbackKeepingData(job=undone) if keeps_data else None,
+        rollback=None,
+        rollback_keeping_data=None,
     )
+    undone_job = _name_undone_job(snapshot, first)
+    if failure.roll_back_keeping_data:
+        # Releases up to 0.5.0 take this job for a downgrade, which has only one version.
+        return replace(
+            spec,
+            version=due[first],
+            node_names=tuple(name for name in names if due[name] == due[first]),
+            allow_downgrade=True,
+            allow_not_ready=True,
+            rollback_keeping_data=RollbackKeepingData(job=undone_job),
+        )
+    [(usual_version, _)] = Counter(due[name] for name in names).most_common(1)
+    other_versions = {name: due[name] for name in names if due[name] != usual_version}
+    rollback = Rollback(job=undone_job, node_versions=other_versions or None)
+    return replace(spec, version=usual_version, node_names=tuple(names), rollback=rollback)
+
+
+def _name_undone_job(snapshot: Snapshot, name: str) -> str:
+    """Return the name of the job that has upgraded the node, or an empty string if its record does not show that."""
+    record = snapshot.nodes[name].record
+    if record is None or record.rollback or record.uid != snapshot.rollout.metadata.uid:
+        return ""
+    return job_name(snapshot.rollout, record.revision, record.stage, record.sequence)

@@ -76,11 +76,12 @@ def awaits_rollout(template: NodeUpgradeJobSpec, seen: ObservedNode, control_pla
     """Return whether the node waits for the servers' rollout. A downgrade or a repair does not."""
     if control_plane.awaited is None or template.allow_version_skew:
         return False
-    is_broken = (seen.health is not None and seen.health.is_broken) or (
-        not seen.is_ready and template.starts_not_ready()
-    )
+    repairs_target = seen.health is not None and seen.health.is_broken
+    repairs_node = not seen.is_ready and template.starts_not_ready()
     is_downgrade = is_newer(seen.version, template.version)
-    return not is_broken and not is_downgrade and skew.changes_kubernetes(template, seen.node)
+    if repairs_target or repairs_node or is_downgrade:
+        return False
+    return skew.changes_kubernetes(template, seen.node)
 
 
 def explain_lead(template: NodeUpgradeJobSpec, node: Node, control_plane: ControlPlane) -> str | None:

@@ -18,7 +18,7 @@ from beehive.environment import rfc3339
 from modules.rollout.plan import health, model, readiness, soak_clock
 from modules.rollout.plan.classify import SILENT, Snapshot
 from modules.rollout.plan.jobs import list_entries, seconds
-from modules.rollout.plan.model import Step
+from modules.rollout.plan.model import Step, earliest
 from modules.rollout.plan.soak_clock import SoakProgress
 
 _MAX_NAMED = 200
@@ -48,7 +48,8 @@ def advance(snapshot: Snapshot, stage: Stage, row: StageStatus, watched: Sequenc
         not_observed=health.describe_gaps(snapshot, watched),
     )
     failure = check_health(snapshot, row, unhealthy, findings, len(watched), tolerated)
-    if failure := failure or _check_queries(snapshot, stage, seconds(row.soak_start_time)):
+    failure = failure or _check_queries(snapshot, stage, seconds(row.soak_start_time))
+    if failure:
         return Step(reason=failure.reason, row=row, failure=failure)
 
     judged = _find_judged(snapshot, [name for name in watched if name not in known])
@@ -98,7 +99,8 @@ def _find_doubts(
     """Return the hosts that have not shown after their whole soak that the release works, each with the reason."""
     doubts = health.find_unknown(snapshot, names, progress.end)
     for name in names:
-        if doubts.get(name, health.UNANSWERED) != health.UNANSWERED:
+        has_specific_reason = name in doubts and doubts[name] != health.UNANSWERED
+        if has_specific_reason:
             continue
         if name in progress.delayed:
             doubts[name] = "it has yet to make up for the time that it was away"
@@ -122,7 +124,9 @@ def _confirm(
     row = replace(row, asked_time=max(row.asked_time or rfc3339(now), rfc3339(end)))
     answers_due = seconds(row.asked_time) + _ANSWER_DELAY
     is_early = now < answers_due
-    if len(unknown) <= spare and len(unknown) < len(names) and not (is_early and len(doubts) < len(unknown)):
+    is_tolerated = len(unknown) <= spare and len(unknown) < len(names)
+    awaits_answers = is_early and len(doubts) < len(unknown)
+    if is_tolerated and not awaits_answers:
         gaps = health.describe_gaps(snapshot, names, unknown)
         return replace(passing, row=replace(passing.row, not_observed=gaps, asked_time=None))
     waiting = "some hosts have not reported how their upgrade has ended"
@@ -139,11 +143,11 @@ def _name_absent(snapshot: Snapshot, step: Step, names: Sequence[str], progress:
     The step also wakes the rollout when the next delayed host has completed its soak.
     """
     returns = [at for at in progress.delayed.values() if at < math.inf]
-    step = replace(step, wake_at=min(filter(None, (step.wake_at, *returns)), default=None))
+    step = replace(step, wake_at=earliest(step.wake_at, *returns))
     is_paused = step.reason == model.SOAKING and progress.end == math.inf
     is_unconfirmed = step.reason == model.HEALTH_UNKNOWN
     absence = health.wait_for_absent(snapshot, names) if is_paused or is_unconfirmed else None
-    return replace(step, reason=absence[0], waiting=absence[1]) if absence else step
+    return replace(step, reason=absence.reason, waiting=absence.waiting) if absence else step
 
 
 def _wait_or_pass(snapshot: Snapshot, stage: Stage, row: StageStatus, watched: Sequence[str], end: float) -> Step:
@@ -186,7 +190,7 @@ def _find_upgrade_time(snapshot: Snapshot, name: str) -> str:
     return min(record.ended, rfc3339(snapshot.observed.now)) if record else ""
 
 
-def _find_change(snapshot: Snapshot, names: Container[str]) -> str:
+def _find_change(snapshot: Snapshot, names: Container[str]) -> str | None:
     """Name a job that is taking the version off one of these nodes, which its Node may not show yet."""
     recent = rfc3339(snapshot.observed.now - _CHANGE_DELAY)
     for job in snapshot.other_jobs:
@@ -204,7 +208,7 @@ def _find_change(snapshot: Snapshot, names: Container[str]) -> str:
             is_active = is_recent or phase == job_api.IN_PROGRESS or (phase == job_api.PENDING and is_imminent)
             if is_active and history_key(node, job.spec.target) == history_key(node, snapshot.template.target):
                 return f"job {job.metadata.name} is taking {snapshot.status.version} off {name}"
-    return ""
+    return None
 
 
 def check_health(

@@ -48,20 +48,21 @@ def measure(snapshot: Snapshot, row: StageStatus, starts: Mapping[str, str], len
     stored = {clock.name: clock for clock in row.soaks or ()}
     clocks = []
     ends = {}
-    full_ends = []
+    uninterrupted_starts = []
     for name in timed:
         seen = snapshot.nodes[name]
         # A host that has never been interrupted needs no clock in the status.
         if name not in stored and is_soaking(seen):
             ends[name] = common_end
-            full_ends.append(starts[name])
+            uninterrupted_starts.append(starts[name])
             continue
         clock = advance(stored.get(name) or NodeSoak(name=name, since=starts[name]), seen, now)
         clocks.append(clock)
         ends[name] = max(common_end, find_end(clock, length))
-    first_full = min(ends[clock.name] for clock in clocks) if clocks else math.inf
-    if full_ends:
-        first_full = min(first_full, seconds(min(full_ends)) + length)
+    # This is when the first host will have soaked for the full length.
+    first_full = min((ends[clock.name] for clock in clocks), default=math.inf)
+    if uninterrupted_starts:
+        first_full = min(first_full, seconds(min(uninterrupted_starts)) + length)
     # Scale `spare` to the sample. The soak ends when all but that many hosts have completed it.
     excused = min(len(timed) - 1, max(0, spare) * len(timed) // len(starts))
     end = max(first_full, sorted(ends.values())[-1 - excused])
@@ -93,6 +94,8 @@ def find_end(clock: NodeSoak, length: int) -> float:
 
     Return 0.0 if it had done so before an interruption, and infinity while its clock is stopped.
     """
-    if clock.seconds >= length and (length or clock.since):
-        return 0.0
-    return seconds(clock.since) + length - clock.seconds if clock.since else math.inf
+    has_soaked = clock.seconds >= length
+    if clock.since:
+        return 0.0 if has_soaked else seconds(clock.since) + length - clock.seconds
+    # Even a soak of no length needs the host to be there.
+    return 0.0 if has_soaked and length else math.inf

@@ -82,25 +82,32 @@ class Spread:
         for pool in pools:
             for place, nodes in pool.by_place.items():
                 self._push(heaps[place.architecture], place.group, iter(nodes))
-        while choices := [(self._progress(key), self._peek(heap), key) for key, heap in heaps.items() if heap]:
+        while any(heaps.values()):
+            choices = [(self._progress(key), self._peek(heap), key) for key, heap in heaps.items() if heap]
             _, chosen, architecture = min(choices)
             heapq.heappop(heaps[architecture])
             self._of_architecture[architecture] += 1
             self._of_group[chosen.group] += 1
             self._push(heaps[architecture], chosen.group, chosen.rest)
-            yield chosen.node[1]
+            _, name = chosen.node
+            yield name
 
     def _progress(self, architecture: str) -> float:
         return self._of_architecture[architecture] / self._totals[architecture]
 
     def _push(self, heap: list[_Next], group: _Group, nodes: Iterator[_Hashed]) -> None:
+        """Push the first of a place's nodes that is not excluded, if there is one."""
         for node in nodes:
-            if node[1] not in self._excluded:
+            _, name = node
+            if name not in self._excluded:
                 heapq.heappush(heap, _Next(self._of_group[group], node, group, nodes))
                 return
 
     def _peek(self, heap: list[_Next]) -> _Next:
         """Return the heap's smallest item, after updating those whose group has had a turn since they were pushed."""
-        while heap[0].taken_of_group != (taken := self._of_group[heap[0].group]):
-            heapq.heapreplace(heap, heap[0]._replace(taken_of_group=taken))
-        return heap[0]
+        while True:
+            smallest = heap[0]
+            taken = self._of_group[smallest.group]
+            if smallest.taken_of_group == taken:
+                return smallest
+            heapq.heapreplace(heap, smallest._replace(taken_of_group=taken))

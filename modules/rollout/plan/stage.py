@@ -36,7 +36,7 @@ from modules.rollout.plan.classify import (
     is_in_scope,
 )
 from modules.rollout.plan.jobs import JOB_SIZE, OwnedJob
-from modules.rollout.plan.model import Step
+from modules.rollout.plan.model import Step, earliest
 from modules.rollout.plan.next_job import (
     build_upgrade_spec,
     continue_jobs,
@@ -70,6 +70,7 @@ def advance(snapshot: Snapshot, row: StageStatus, share: Share) -> Step:
     A stage that soaks still takes the nodes that join it, but they neither restart its soak nor hold it up.
     """
     open_jobs = snapshot.find_open_jobs(share.stage.name)
+    # `delay` keeps the soak from beginning, and `pause` keeps further nodes from starting.
     delay = None if row.soak_start_time else _wait_for_members(snapshot, share)
     is_upgrading = not row.soak_start_time and bool(open_jobs or share.wanted or delay)
     watched = [] if is_upgrading else _find_watched(snapshot, row, share)
@@ -153,7 +154,7 @@ def _merge_steps(step: Step, jobs: Step, open_jobs: list[OwnedJob], row: StageSt
     if step.row and step.row.phase == api.PASSED:
         waiting = wait_for_jobs(open_jobs)
         return replace(step, reason=waiting.reason, waiting=waiting.waiting, row=row) if open_jobs else step
-    wake_at = min(filter(None, (step.wake_at, jobs.wake_at)), default=None)
+    wake_at = earliest(step.wake_at, jobs.wake_at)
     return replace(
         step, stage=jobs.stage, queued=jobs.queued, tolerated=jobs.tolerated, create=jobs.create, wake_at=wake_at
     )
@@ -223,10 +224,11 @@ def _find_watched(snapshot: Snapshot, row: StageStatus, share: Share) -> list[st
     These are the nodes that the stage has upgraded. If none of its nodes needed the upgrade, they are the nodes in
     its scope that already had the version, such as a canary that was upgraded by hand or by an earlier revision.
     """
-    upgraded = names = share.find(UPDATED)
-    if names and not snapshot.template.starts_not_ready():
-        return names
-    if not names and not any(name in snapshot.selected for name in share.find(*_UNPROVEN)):
+    upgraded = share.find(UPDATED)
+    if upgraded and not snapshot.template.starts_not_ready():
+        return upgraded
+    names = upgraded
+    if not upgraded and not any(name in snapshot.selected for name in share.find(*_UNPROVEN)):
         names = _find_in_scope(snapshot, share.stage, UPDATED)
     nodes = snapshot.observed.nodes
     # A Node that has not been Ready since before the stage says nothing about the version.
@@ -241,17 +243,12 @@ def _find_in_scope(snapshot: Snapshot, stage: Stage, state: str) -> list[str]:
 def _end_without_soak(snapshot: Snapshot, row: StageStatus, share: Share, watched: list[str]) -> Step | None:
     """Return the step of a stage whose jobs have ended without a node to observe, or None if a soak follows."""
     has_members = share.counts.total() > share.counts[SUPERSEDED]
-    if not has_members and all(map(snapshot.is_reverting, snapshot.find(DUE, QUEUED, RETRYING))):
-        has_begun = any(any(by_state.values()) for by_state in snapshot.index.by_stage.values())
-        if newer := find_unreturned(snapshot) or ([] if has_begun else snapshot.find(NEWER)):
-            return Step(reason=model.NO_NODE_UPGRADED, waiting=explain_newer(snapshot, newer))
-        if snapshot.find(UPDATED):  # No node is left for this stage or a later one.
-            passed = replace(row, phase=api.PASSED, completion_time=rfc3339(snapshot.observed.now))
-            return Step(reason=model.UP_TO_DATE, row=passed)
+    if not has_members and (step := _end_empty_stage(snapshot, row)):
+        return step
     if watched:
         return None
     if absence := health.wait_for_absent(snapshot, share.find(SILENT)):
-        return Step(reason=absence[0], waiting=absence[1])
+        return absence
     failure = fail_by_hand(snapshot, share)
     if failed := share.find(FAILED):
         message = f"no node was upgraded, and these failed: {describe_nodes(snapshot, failed)}"
@@ -259,6 +256,27 @@ def _end_without_soak(snapshot: Snapshot, row: StageStatus, share: Share, watche
     if failure:
         return Step(reason=failure.reason, failure=failure)
     return Step(reason=model.NO_NODE_UPGRADED, waiting=_explain_no_upgrade(snapshot, share))
+
+
+def _end_empty_stage(snapshot: Snapshot, row: StageStatus) -> Step | None:
+    """Return the step of a stage without nodes, if no node is left for a later stage either.
+
+    The stage passes if some node runs the version. It waits instead if nodes run a newer version, and either this
+    rollout has given them that version, or no stage has had any node.
+    """
+    waiting = snapshot.find(DUE, QUEUED, RETRYING)
+    if not all(map(snapshot.is_reverting, waiting)):
+        return None
+    has_begun = any(any(by_state.values()) for by_state in snapshot.index.by_stage.values())
+    newer = find_unreturned(snapshot)
+    if not newer and not has_begun:
+        newer = snapshot.find(NEWER)
+    if newer:
+        return Step(reason=model.NO_NODE_UPGRADED, waiting=explain_newer(snapshot, newer))
+    if not snapshot.find(UPDATED):
+        return None
+    passed = replace(row, phase=api.PASSED, completion_time=rfc3339(snapshot.observed.now))
+    return Step(reason=model.UP_TO_DATE, row=passed)
 
 
 def find_unreturned(snapshot: Snapshot) -> list[str]:

@@ -96,7 +96,8 @@ def _find_phase(rollout: NodeRollout, status: RolloutStatus, step: Step) -> tupl
     waiting = f"{status.stage or api.CATCH_UP_STAGE}: {step.waiting}"
     if not status.stage:
         return api.CATCHING_UP, step.reason, waiting
-    return api.AWAITING_APPROVAL if step.reason == model.AWAITING_APPROVAL else api.PROGRESSING, step.reason, waiting
+    phase = api.AWAITING_APPROVAL if step.reason == model.AWAITING_APPROVAL else api.PROGRESSING
+    return phase, step.reason, waiting
 
 
 def _find_stopped_phase(rollout: NodeRollout, failure: Failure, step: Step) -> tuple[str, str, str]:
@@ -104,10 +105,15 @@ def _find_stopped_phase(rollout: NodeRollout, failure: Failure, step: Step) -> t
     cause = failure.message if failure.reason == model.UNDONE else f"{failure.stage} failed: {failure.message}"
     if step.reason == model.ROLLBACK_INCOMPLETE:
         return api.FAILED, step.reason, f"the rollback is incomplete; {step.waiting}; {cause}"
-    phase = api.ROLLED_BACK if step.reason == model.ROLLED_BACK else api.ROLLING_BACK
-    suspended = "suspended" if rollout.spec.suspend and failure.returns_nodes and phase == api.ROLLING_BACK else ""
+    if not failure.returns_nodes:
+        phase = api.FAILED
+    elif step.reason == model.ROLLED_BACK:
+        phase = api.ROLLED_BACK
+    else:
+        phase = api.ROLLING_BACK
+    suspended = "suspended" if rollout.spec.suspend and phase == api.ROLLING_BACK else ""
     waiting = "; ".join(filter(None, (cause, suspended, step.waiting)))
-    return phase if failure.returns_nodes else api.FAILED, failure.reason, waiting
+    return phase, failure.reason, waiting
 
 
 def _set_conditions(
