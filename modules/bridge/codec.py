@@ -147,5 +147,7 @@ def response_in(result: Result, request: type[Request[Any]]) -> object:
 @cache
 def _responses(request: type[Request[Any]]) -> dict[str, type]:
     """Return the response types that a request class declares as `Request[...]`, by their names."""
-    (declared,) = get_args(vars(request)["__orig_bases__"][0])
-    return {kind.__name__: kind for kind in get_args(declared) or (declared,)}
+    generic_base = vars(request)["__orig_bases__"][0]
+    (declared,) = get_args(generic_base)
+    members_of_union = get_args(declared)
+    return {kind.__name__: kind for kind in members_of_union or (declared,)}

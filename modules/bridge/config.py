@@ -25,8 +25,8 @@ class Config(Settings, frozen=True, kw_only=True):
     def problems(self) -> Iterator[tuple[str, str]]:
         """Yield the key and error message of each invalid setting."""
         for nth, server in enumerate(self.servers, 1):
-            match = re.fullmatch(r"(?:[\w.-]+|\[[0-9a-fA-F:.]+\]):([0-9]{1,5})", server)
-            if not match or not 0 < int(match[1]) < 65536:  # A URL may hold a password, so it is not repeated.
+            match = re.fullmatch(r"(?:[\w.-]+|\[[0-9a-fA-F:.]+\]):(?P<port>[0-9]{1,5})", server)
+            if not match or not 0 < int(match["port"]) < 65536:  # A URL may hold a password, so it is not repeated.
                 yield "servers", f"entry {nth} is not host:port; write one like nats.example:4222, without a scheme"
         for key, path in (("caFile", self.ca_file), ("certFile", self.cert_file), ("keyFile", self.key_file)):
             if self.servers and not path:

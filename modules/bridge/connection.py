@@ -90,7 +90,8 @@ class Connection:
                     why = f": {_text(error_of_server)}" if error_of_server else ""
                     self._fail("lost", f"lost the connection to NATS at {server}{why}")
             finally:
-                self._client = self._before_eof = None
+                self._client = None
+                self._before_eof = None
                 await _close(client)
             await asyncio.sleep(next(delays))
 
@@ -129,7 +130,8 @@ class Connection:
                 subject = self.subject
                 subscription = await client.subscribe(subject, cb=self._on_message) if subject else None
             # Silence counts only while messages are expected and there is another server to try.
-            self._silent_polls += bool(subject) and len(self._config.servers) > 1
+            if subject and len(self._config.servers) > 1:
+                self._silent_polls += 1
             await asyncio.sleep(_POLL)
 
     async def _on_message(self, message: Msg) -> None:
@@ -155,7 +157,7 @@ class Connection:
 def _require_payload(client: Client) -> None:
     """Raise NatsError if the server's limit on a message's size is too small for a batch."""
     if client.max_payload < _MIN_PAYLOAD:
-        raise NatsError(f"its max_payload is {client.max_payload:,} bytes; set it to at least {_MIN_PAYLOAD >> 10}KB")
+        raise NatsError(f"its max_payload is {client.max_payload:,} bytes; set it to at least {_MIN_PAYLOAD // 1024}KB")
 
 
 def _context(config: Config) -> ssl.SSLContext:

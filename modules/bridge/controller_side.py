@@ -70,8 +70,12 @@ class ControllerBridge:
         self.counters: Counter[str] = Counter()
         self.metrics = ModuleMetrics(metrics.CONNECTED, metrics.HUBS, metrics.MESSAGES, metrics.RETRANSMISSIONS)
         self.metrics.derived(metrics.CONNECTED, lambda: float(self._connection.is_connected))
-        self.metrics.derived(metrics.HUBS, lambda: term.hubs_by_state if (term := self._term) else {})
+        self.metrics.derived(metrics.HUBS, self._count_hubs)
         metrics.export(self.metrics, self.counters)
+
+    def _count_hubs(self) -> dict[Labels, float]:
+        term = self._term  # A metrics scrape calls this from another thread, so the term is read only once.
+        return term.hubs_by_state if term else {}
 
     @property
     def warning(self) -> str:
@@ -153,11 +157,13 @@ class _Term:
         self._listing: dict[str, list[Session]] = {}
         """By hub whose list of sessions is incomplete, the part that has arrived."""
         self._leaving: set[str] = set()
+        """The hubs that have announced their shutdown."""
         self._hubs: tuple[str, ...] = ()
         self._return: FleetReturn | None = None
         """None while the presence of some nodes is unknown."""
         self._relist: asyncio.TimerHandle | None = None
         self._posts: dict[int, tuple[Link, int]] = {}
+        """By the fleet's ticket for a POSTed report, the link that it came from and the hub's own ticket."""
         self._tickets = bridge._epochs
         self._calls: set[anyio.CancelScope] = set()
         self.problem = "no hub is linked"
@@ -229,12 +235,16 @@ class _Term:
             link.silence += TICK
             if link.is_dead or link.stream.backlog > MAX_BACKLOG:
                 self._drop(link)
-        if self.hubs_by_state["linked",]:
+        # While no hub at all is linked, the fault may be this process's, so the time does not count against any hub.
+        if self.hubs_by_state[("linked",)]:
             for hub in self._roster.wait(TICK):
                 log.warning("hub %s has not returned, and its nodes count as disconnected from now on", hub)
         self._directory.expire()
         self._assess()
-        if self._return and self._return.observe(len(self._directory), self._environment.now()):
+        if self._return is None:
+            return
+        has_changed = self._return.observe(len(self._directory), self._environment.now())
+        if has_changed:
             self._endpoint.publish(PresenceChanged(open_since=self._open_since))
 
     def _assess(self) -> None:
@@ -247,15 +257,17 @@ class _Term:
         linked -= self._listing.keys()
         unreachable = [hub for hub in hubs if hub not in linked]
         self.hubs_by_state = {("linked",): len(linked), ("unreachable",): len(unreachable)}
-        self.problem = (
-            f"waiting for hub {', '.join(unreachable)}" if unreachable else "" if hubs else "no hub is linked"
-        )
+        if unreachable:
+            self.problem = f"waiting for hub {', '.join(unreachable)}"
+        else:
+            self.problem = "" if hubs else "no hub is linked"
         if hubs != self._hubs:
             self._hubs = hubs
             for hub in self._links.keys() - self._listing.keys():  # The others have yet to send their own list.
                 self._send(hub, codec.Hubs(hubs))
-        # `_return` is None exactly while there is a problem, so a mismatch means that the presence has just changed.
-        if bool(self.problem) != (self._return is None):
+        was_known = self._return is not None
+        is_known = not self.problem
+        if is_known != was_known:
             log.info("the presence of nodes is %s", f"unknown: {self.problem}" if self.problem else "known")
             self._return = None if self.problem else FleetReturn(self._environment.now(), len(self._directory))
             self._endpoint.publish(PresenceChanged(open_since=self._open_since, relist=self._relist is not None))
@@ -267,7 +279,8 @@ class _Term:
             self._relist = None
             self._endpoint.publish(PresenceChanged(open_since=self._open_since, relist=True))
 
-        self._relist = self._relist or asyncio.get_running_loop().call_later(_RELIST_DELAY, announce)
+        if self._relist is None:
+            self._relist = asyncio.get_running_loop().call_later(_RELIST_DELAY, announce)
 
     # ---- messages to hubs -------------------------------------------------------------------------------------------
 
@@ -313,7 +326,8 @@ class _Term:
             case SessionAlive():
                 directory.alive(hub, message)
             case codec.Call():
-                self._calls.add(scope := anyio.CancelScope())
+                scope = anyio.CancelScope()
+                self._calls.add(scope)
                 self._group.create_task(self._serve_in(scope, link, message))
             case codec.SomeSessions():
                 self._listing.setdefault(hub, []).extend(message.sessions)
@@ -355,7 +369,8 @@ class _Term:
             ticket = next(self._tickets)
             self._posts[ticket] = link, message.ticket
             if len(self._posts) > _MAX_POSTS:
-                del self._posts[next(iter(self._posts))]
+                oldest = next(iter(self._posts))
+                del self._posts[oldest]
             return deliver(self._endpoint, replace(message, ticket=ticket))
         if epoch := self._directory.epoch_of(link.hub, message.node, message.epoch):
             return deliver(self._endpoint, replace(message, epoch=epoch))

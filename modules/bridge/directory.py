@@ -37,9 +37,13 @@ class _Contest(Struct):
     """A session that has been replaced from another hub, until it is known which of the two is alive."""
 
     rival: _Place
+    """The session that has been replaced."""
     held: list[SendToNode]
+    """The commands that wait for the outcome."""
     probed: _Place
+    """The session that was pinged last, which is either the rival or the current one."""
     probe: int = 0
+    """The number of that ping."""
     deadline: float = 0.0
 
 
@@ -107,11 +111,16 @@ class Directory:
         if current and current.hub != hub:
             if rival:
                 self._send(rival.hub, EvictSession(node=node, epoch=rival.epoch))
-            place, rival = (place, current) if session.since >= current.session.since else (current, place)
+            if session.since >= current.session.since:
+                rival = current
+            else:
+                rival = place
+                place = current
         if place is not current:
             self._install(place, announce=announce)
         if rival:
-            contest = self._contests[node] = _Contest(rival, contest.held if contest else [], rival)
+            held = contest.held if contest else []
+            contest = self._contests[node] = _Contest(rival, held, probed=rival)
             self._probe(contest, rival)
 
     def offline(self, hub: str, node: str, epoch: int, *, announce: bool = True) -> None:
@@ -149,11 +158,10 @@ class Directory:
         """
         node = event.node
         contest = self._contests.get(event.node)
-        if contest is None or (contest.probed.hub, contest.probed.epoch, contest.probe) != (
-            hub,
-            event.epoch,
-            event.probe,
-        ):
+        if contest is None:
+            return
+        is_from_probed = contest.probed.hub == hub and contest.probed.epoch == event.epoch
+        if not is_from_probed or contest.probe != event.probe:
             return
         if contest.probed is contest.rival:
             self._probe(contest, self._places[node])
@@ -206,8 +214,11 @@ class Directory:
     def _refresh(self, node: str) -> None:
         """Announce the node's session again if its duplicate flag has changed."""
         place = self._places.get(node)
-        if place and place.session.duplicate != (place.flagged or node in self._duplicates):
-            place.session = replace(place.session, duplicate=not place.session.duplicate)
+        if place is None:
+            return
+        is_duplicate = place.flagged or node in self._duplicates
+        if place.session.duplicate != is_duplicate:
+            place.session = replace(place.session, duplicate=is_duplicate)
             self._announce(place.session)
 
     def _announce(self, session: Session) -> None:

@@ -119,7 +119,8 @@ class _Run:
         self._endpoint = endpoint
         self._group = group
         self._counters = counters
-        self._id = f"{re.sub('[^A-Za-z0-9]', '-', socket.gethostname())[:64]}-{environment.new_id()[-12:]}"
+        hostname = re.sub("[^A-Za-z0-9]", "-", socket.gethostname())
+        self._id = f"{hostname[:64]}-{environment.new_id()[-12:]}"
         self.connection = Connection(config, f"hub {self._id}", self._receive, environment.random())
         self.connection.subject = codec.hub_subject(self._id)
         self._side = Side(group, counters, self._publish, codec.to_hub, self._handle_remote)
@@ -192,7 +193,8 @@ class _Run:
     def _end_link(self) -> None:
         self._link.close()
         while self._calls:
-            fail(self._calls.popitem()[1], "the link to the leader has ended")
+            _, envelope = self._calls.popitem()
+            fail(envelope, "the link to the leader has ended")
 
     async def _check_periodically(self) -> None:
         """Replace a dead link, and have the hub hand its nodes over once NATS has been unreachable for too long."""
@@ -210,7 +212,8 @@ class _Run:
                 self._tell_hub(HandOverNodes())
 
     def _tell_hub(self, command: Command) -> None:
-        if (pending := deliver(self._endpoint, command)) is not None:
+        pending = deliver(self._endpoint, command)
+        if pending is not None:
             self._group.create_task(_awaited(pending))
 
     # ---- messages ---------------------------------------------------------------------------------------------------
@@ -227,24 +230,31 @@ class _Run:
             self._call(envelope)
         elif isinstance(body, SessionsListed):
             if body.link == link.number:
-                for start in range(0, len(body.sessions), _SESSIONS_PER_MESSAGE):
-                    link.send(codec.SomeSessions(body.sessions[start : start + _SESSIONS_PER_MESSAGE]))
-                link.send(codec.Synced(self._hubs))
-                self._is_synced = True
-        # The leader's view of the sessions may be wrong now. A new link makes the hub list them again.
+                self._send_sessions(body)
         elif isinstance(body, Lagged | ModuleFailed):
+            # The leader's view of the sessions may be wrong now. A new link makes the hub list them again.
             self._start_link()
         elif isinstance(body, NodesRefused):
             self._report_refused(body.nodes)
-        elif not isinstance(body, NodeMessage):
-            if self._is_synced:
-                link.send(body)
-        elif self._is_synced and link.stream.backlog < MAX_BACKLOG:
+        elif isinstance(body, NodeMessage):
+            self._forward_report(body)
+        elif self._is_synced:
             link.send(body)
-        else:  # The node repeats its report.
-            self._counters["dropped"] += 1
-            if body.ticket:
-                self._tell_hub(PostResult(ticket=body.ticket, outcome="not-yet"))
+
+    def _send_sessions(self, listed: SessionsListed) -> None:
+        for start in range(0, len(listed.sessions), _SESSIONS_PER_MESSAGE):
+            self._link.send(codec.SomeSessions(listed.sessions[start : start + _SESSIONS_PER_MESSAGE]))
+        self._link.send(codec.Synced(self._hubs))
+        self._is_synced = True
+
+    def _forward_report(self, message: NodeMessage) -> None:
+        """Send a node's message to the leader, or drop it if the link cannot take it now. The node repeats it."""
+        if self._is_synced and self._link.stream.backlog < MAX_BACKLOG:
+            self._link.send(message)
+            return
+        self._counters["dropped"] += 1
+        if message.ticket:
+            self._tell_hub(PostResult(ticket=message.ticket, outcome="not-yet"))
 
     def _report_refused(self, nodes: tuple[str, ...]) -> None:
         for node in nodes:

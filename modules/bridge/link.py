@@ -80,7 +80,8 @@ class Link:
         self.silence = 0.0
         self.stream.acknowledge(header.ack)
         try:
-            if (lines := self.stream.receive(header.batch, data)) is not None:
+            lines = self.stream.receive(header.batch, data)
+            if lines is not None:
                 self._batches.put_nowait(lines)
         except ValueError as error:
             self._count_invalid(str(error))
@@ -112,7 +113,8 @@ class Link:
         """Decode and handle the received messages in order, and acknowledge each batch once it is handled."""
         side = self._side
         while True:
-            for nth, line in enumerate(await self._batches.get(), 1):
+            lines = await self._batches.get()
+            for nth, line in enumerate(lines, 1):
                 if self._closed:
                     return
                 try:
@@ -121,7 +123,8 @@ class Link:
                     self._count_invalid(f"a message cannot be decoded ({type(error).__name__})")
                     continue
                 side.counters["received"] += 1
-                if (pending := side.handle(self, message)) is not None:
+                pending = side.handle(self, message)
+                if pending is not None:
                     await pending
                 if nth % _YIELD_EVERY == 0:
                     await asyncio.sleep(0)
@@ -130,8 +133,8 @@ class Link:
 
     def _count_invalid(self, why: str) -> None:
         """Count an invalid message. Only the 1st, 2nd, 4th, 8th and so on are logged."""
-        count = self._side.counters["invalid"] = self._side.counters["invalid"] + 1
-        if count.bit_count() == 1:
+        self._side.counters["invalid"] += 1
+        if self._side.counters["invalid"].bit_count() == 1:
             log.warning("dropped a message on the link of hub %s: %s; do both run the same release?", self.hub, why)
 
 

@@ -31,42 +31,50 @@ class Stream:
         self._rest = b""
         # The number of the last batch that was sent.
         self._batch = 0
+        # The data of that batch, until it is acknowledged.
         self._data = b""
         self._resend_at = 0.0
         self._backoff = RESEND
         self._heartbeat_at = float("-inf")
+        # The number of the last batch that was received.
         self._received = 0
         # The start of a received line whose end is in a later batch.
         self._partial = b""
 
     def push(self, line: bytes, *, urgent: bool = False) -> None:
         """Queue a line, which must not contain a line break. An urgent one overtakes those that are waiting."""
-        self._lines.appendleft(line) if urgent else self._lines.append(line)
+        if urgent:
+            self._lines.appendleft(line)
+        else:
+            self._lines.append(line)
         self.backlog += len(line) + 1
 
     def outgoing(self, now: float) -> tuple[int, bytes] | None:
         """Return what to send now as a batch number and its data, or None if nothing is due.
 
-        That is a new batch if the last one has been acknowledged, or the last one again if its backoff has passed. `(0,
-        b"")` means that only a header is due, as a heartbeat or an acknowledgement.
+        That is a new batch if the last one has been acknowledged, or the last one again if its backoff has passed.
+        `(0, b"")` means that only a header is due, as a heartbeat or an acknowledgement.
         """
         self.retransmitted = bool(self._data) and now >= self._resend_at
-        if not self._data and (self._rest or self._lines):
+        if self.retransmitted:
+            self._backoff = min(2 * self._backoff, MAX_RESEND)
+        elif not self._data and (self._rest or self._lines):
             self._data = self._cut()
             self._batch += 1
-        elif not self.retransmitted:
-            if now < self._heartbeat_at:
-                return None
+            self._backoff = RESEND
+        elif now >= self._heartbeat_at:
             self._heartbeat_at = now + HEARTBEAT
             return 0, b""
-        self._backoff = min(2 * self._backoff, MAX_RESEND) if self.retransmitted else RESEND
+        else:
+            return None
         self._resend_at = now + self._backoff
         self._heartbeat_at = now + HEARTBEAT
         return self._batch, self._data
 
     def reset_backoff(self) -> None:
         """Repeat the batch soon, because the other side is back after a silence in which it may have been lost."""
-        self._resend_at = self._resend_at - self._backoff + RESEND
+        sent_at = self._resend_at - self._backoff
+        self._resend_at = sent_at + RESEND
         self._backoff = RESEND
 
     @property
