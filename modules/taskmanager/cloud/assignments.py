@@ -25,7 +25,7 @@ class Assignments:
         self._features = features
         self._steps = [feature for feature in features if isinstance(feature, PreparationStep)]
         self._needed_steps = self._steps
-        """Those that apply to any job with work left. Without such a job, all learn that they have no node."""
+        """The steps that apply to at least one job with work left, or all steps if there is no such job."""
         self._unprepared: set[str] = set()
         self._prepared_at: dict[str, float] = {}
         """The wall-clock time at which this leader finished preparing each node."""
@@ -134,22 +134,28 @@ class Assignments:
         """Send a start to a prepared node, if the plan and the stored status still agree on its assignment."""
         owner = self._cache.owners[node]
         state = self._cache.job_of(node)
-        entry = state.entry(node) if state and not state.stopped else None
-        if state is None or entry is None or (entry.phase, entry.attempt) != (IN_PROGRESS, owner.attempt):
+        if state is None or state.stopped:
             return
-        if self._startable.get(node) == Start(owner.uid, node, owner.attempt):
-            command = None
-            with self._term.guarding(state):
-                command = self._build_start(state.job, entry)
-            if command is not None:
-                await self._term.dispatcher.start(state, entry, command)
+        entry = state.entry(node)
+        if entry is None or entry.phase != IN_PROGRESS or entry.attempt != owner.attempt:
+            return
+        if self._startable.get(node) != Start(owner.uid, node, owner.attempt):
+            return
+        command = None
+        with self._term.guarding(state):
+            command = self._build_start(state.job, entry)
+        if command is not None:
+            await self._term.dispatcher.start(state, entry, command)
 
     def _build_start(self, job: NodeUpgradeJob, entry: NodeEntry) -> StartTask | None:
         """Return the node's start command as the features amend it, or None if one of them postpones it."""
         node = self._cache.nodes.get(entry.node_name)
-        command: StartTask | None = start_task(job, entry, self._term.environment.now(), node)
+        command = start_task(job, entry, self._term.environment.now(), node)
         for feature in self._features:
-            command = command and feature.amend_start(command, job)
+            amended = feature.amend_start(command, job)
+            if amended is None:
+                return None
+            command = amended
         return command
 
     async def _cancel(self, withdrawn: Mapping[Start, str]) -> None:

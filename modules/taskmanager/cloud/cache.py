@@ -78,7 +78,8 @@ class ClusterCache:
     def find_entry(self, uid: str, node: str) -> tuple[NodeUpgradeJob, NodeEntry] | None:
         """Return the job with this UID and its stored entry for the node."""
         state = self.states.get(uid)
-        return (state.job, entry) if state and (entry := state.entry(node)) else None
+        entry = state.entry(node) if state else None
+        return (state.job, entry) if state and entry else None
 
     def is_overdue(self, uid: str, node: str, now: float) -> bool:
         """Return whether the node's deadline in this job has passed. `now` is wall-clock time."""
@@ -166,11 +167,13 @@ class ClusterCache:
             self._features[event.node] = event.features
             self._index(event.node)
         self._lost.pop(event.node, None)
-        if self._without_room.pop(event.node, None) is not None:
+        if event.node in self._without_room:
+            del self._without_room[event.node]
             self._note_congestion(now)
-        # Add the node to the duplicates or remove it, whichever makes the set agree with the event.
-        if event.duplicate != (event.node in self._duplicates):
-            self._duplicates ^= {event.node}
+        if event.duplicate:
+            self._duplicates |= {event.node}
+        elif event.node in self._duplicates:
+            self._duplicates -= {event.node}
 
     def went_offline(self, event: NodeOffline, now: float) -> None:
         """Record the end of a session, unless a newer session has already replaced it."""
@@ -197,7 +200,10 @@ class ClusterCache:
 
     def _note_congestion(self, now: float) -> None:
         """Record that the hubs are congested now, if many refused nodes are still trying to connect."""
-        while next(iter(self._without_room.values()), now) < now - _LONGEST_QUEUE:
+        while self._without_room:
+            oldest_refusal = next(iter(self._without_room.values()))
+            if oldest_refusal >= now - _LONGEST_QUEUE:
+                break
             self._without_room.popitem(last=False)
         if len(self._without_room) > _MANY_REFUSED:
             self._congested_at = now

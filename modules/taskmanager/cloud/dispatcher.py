@@ -71,9 +71,10 @@ class Dispatcher:
         """Record the step durations in the final report of an upgrade."""
         attempt = Start(report.uid, node, report.attempt)
         started, sent_at = self._started_at.get(node, (None, None))
-        if node not in self._measured or self._measured[node][0] != attempt:
-            self._measured[node] = attempt, set()
-        _, measured = self._measured[node]
+        measured_attempt, measured = self._measured.get(node, (None, set()))
+        if measured_attempt != attempt:
+            measured = set()
+            self._measured[node] = attempt, measured
         for step, result, seconds in steps(report.results, sent_at if started == attempt else None):
             if step not in measured:
                 measured.add(step)
@@ -135,11 +136,14 @@ class Dispatcher:
             return  # so would this one
         if not can_understand(state.job.spec, session.features):
             return  # this agent would take the task for an upgrade
-        if await self._once(entry.node_name, command):
-            if key.node not in self._started_at or self._started_at[key.node][0] != key:
-                self._started_at[key.node] = key, self._environment.now()
-            if session.legacy:
-                self._upstream_starts.add(key)
+        was_sent = await self._send_once(entry.node_name, command)
+        if not was_sent:
+            return
+        last_start, _ = self._started_at.get(key.node, (None, None))
+        if last_start != key:
+            self._started_at[key.node] = key, self._environment.now()
+        if session.legacy:
+            self._upstream_starts.add(key)
 
     async def cancel(self, state: JobState, entry: NodeEntry, why: str) -> None:
         """Send a cancel, at most once per session. If the entry lacks its attempt, use the one in the node's cordon."""
@@ -148,7 +152,7 @@ class Dispatcher:
         cordon = None if entry.attempt else self._cache.cordon_for(entry.node_name, state.uid)
         attempt = cordon.attempt if cordon else entry.attempt
         command = cancel_task(state.job.metadata.name, state.uid, attempt, why)
-        await self._once(entry.node_name, command)
+        await self._send_once(entry.node_name, command)
 
     async def prefetch(self, node: str, task: PrefetchTask) -> None:
         """Send a prefetch task, if the node is connected with an agent that understands it."""
@@ -169,11 +173,9 @@ class Dispatcher:
             return
         entry = state.entry(message.node) if state else None
         running = entry is not None and entry.phase == IN_PROGRESS and entry.attempt == report.attempt
-        lease_seconds = (
-            lease(state.job, entry, self._environment.now(), self._cache.nodes.get(message.node))
-            if state and entry and running and not state.job.spec.abort
-            else 0
-        )
+        lease_seconds: float = 0
+        if state and entry and running and not state.job.spec.abort:
+            lease_seconds = lease(state.job, entry, self._environment.now(), self._cache.nodes.get(message.node))
         command = ReportAck(
             job=report.job,
             uid=report.uid,
@@ -188,18 +190,18 @@ class Dispatcher:
         if message.ticket:
             await self.send(PostResult(ticket=message.ticket, outcome="not-yet"))
 
-    async def _once(self, node: str, command: StartTask | CancelTask) -> bool:
-        """Send the command, unless it was the last one sent in the node's current session. Return whether it was
-        sent.
-        """
+    async def _send_once(self, node: str, command: StartTask | CancelTask) -> bool:
+        """Send the command unless it was the last one in the node's current session. Return whether it was sent."""
         session = self._cache.sessions.get(node)
         if session is None:
             return False
         key = _Sent(type(command), command.uid, command.attempt, session.epoch)
-        if self._last_command.get(node) == key or not await self.send(SendToNode(node=node, body=command)):
+        if self._last_command.get(node) == key:
             return False
-        self._last_command[node] = key
-        return True
+        was_sent = await self.send(SendToNode(node=node, body=command))
+        if was_sent:
+            self._last_command[node] = key
+        return was_sent
 
     async def send(self, message: SendToNode | PostResult) -> bool:
         """Pass the message to CloudHub, and return whether that has succeeded.

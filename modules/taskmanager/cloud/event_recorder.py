@@ -44,7 +44,7 @@ class EventRecorder:
         """Record the change from the status `before` to the job's stored status. Writes are recorded in order."""
         self._requests.start(partial(self._record_events, before, job))
         self._unlogged.append(self._lines(before, job))
-        if len(self._unlogged) == 1:
+        if len(self._unlogged) == 1:  # Otherwise `_log_all` is still running, and will get to these lines.
             self._requests.start(self._log_all)
 
     async def _record_events(self, before: JobStatus, job: NodeUpgradeJob) -> None:
@@ -64,10 +64,13 @@ class EventRecorder:
         batch: list[Line] = []
         try:
             while self._unlogged:
-                while batch := list(islice(self._unlogged[0], _LINES_PER_BATCH)):
-                    await anyio.sleep(_BATCH_DELAY if len(batch) > _LINES_PER_BATCH // 4 else 0)
-                    _log(batch)
-                self._unlogged.popleft()
+                batch = list(islice(self._unlogged[0], _LINES_PER_BATCH))
+                if not batch:
+                    self._unlogged.popleft()
+                    continue
+                is_large = len(batch) > _LINES_PER_BATCH // 4
+                await anyio.sleep(_BATCH_DELAY if is_large else 0)
+                _log(batch)
         finally:  # if the term has ended, the remaining lines can still be logged
             _log(chain(batch, *self._unlogged))
 

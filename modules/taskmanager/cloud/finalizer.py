@@ -81,10 +81,13 @@ class FinalizerWriter:
     def delete_expired(self) -> None:
         """Delete the jobs whose `ttlSecondsAfterFinished` has passed, and schedule a reconcile for the next one."""
         for state in self._cache.states.values():
-            if (expires_at := _expires_at(state)) is not None:
-                at = max(self._timer.now + expires_at - self._term.environment.now(), state.write.not_before)
-                if not self._timer.postpone_until(at):
-                    self._writer.delete(state)
+            expires_at = _expires_at(state)
+            if expires_at is None:
+                continue
+            on_loop_clock = self._timer.now + expires_at - self._term.environment.now()
+            is_early = self._timer.postpone_until(max(on_loop_clock, state.write.not_before))
+            if not is_early:
+                self._writer.delete(state)
 
     def _last_cordoned(self, state: JobState) -> str | None:
         """Return the most recently cordoned of the nodes that are still cordoned for the job, or None."""
@@ -94,9 +97,8 @@ class FinalizerWriter:
         """Return whether the job's nodes are all uncordoned or the wait has timed out, so that no deletion hangs."""
         if self._last_cordoned(state) is None:
             return True
-        left = (
-            parse_time(state.job.metadata.deletion_timestamp or "") + _DELETION_TIMEOUT - self._term.environment.now()
-        )
+        deleted_at = parse_time(state.job.metadata.deletion_timestamp or "")
+        left = deleted_at + _DELETION_TIMEOUT - self._term.environment.now()
         waits = self._timer.postpone_until(self._timer.now + left)
         self._deletion_waits |= waits
         return not waits

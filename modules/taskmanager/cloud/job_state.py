@@ -144,9 +144,11 @@ class JobState:
     def may_end(self) -> bool:
         """Return whether the next plan may end the job, because every host has finished and no Node has to soak."""
         entries = self.in_flight()
+        # This runs for each report, so it continues after the entries that earlier calls have found finished.
         while self._reported < len(entries) and self._has_final_report(entries[self._reported]):
             self._reported += 1
-        has_finished = 0 < self._reported == len(entries) and not self.job.status.pending
+        have_all_reported = bool(entries) and self._reported == len(entries)
+        has_finished = have_all_reported and not self.job.status.pending
         return has_finished and not self.job.spec.verification().min_ready_seconds
 
     def _has_final_report(self, entry: NodeEntry) -> bool:
@@ -195,8 +197,10 @@ class JobState:
 
     def take_reports(self, counts: Mapping[str, int] | None = None) -> list[PendingReport]:
         """Remove and return this many of each node's oldest reports, or by default all reports."""
+        if counts is None:
+            counts = self.count_reports()
         taken = []
-        for node, count in (self.count_reports() if counts is None else counts).items():
+        for node, count in counts.items():
             queue = self.pending[node]
             taken += [queue.popleft() for _ in range(count)]
             if not queue:

@@ -104,9 +104,12 @@ class Lookup(Generic[K, V]):
         entry.tries += 1
         if isinstance(result, Pending) and entry.tries >= self.max_tries:
             result = Failed(f"{result.reason}; gave up after {entry.tries} tries")
-        lifetime = self.ok_for if isinstance(result, Ok) else self.failed_for
+        if isinstance(result, Pending):
+            lifetime = next(entry.delays)
+        else:
+            lifetime = self.ok_for if isinstance(result, Ok) else self.failed_for
         entry.result = result
-        entry.due_at = self.term.timer.now + (next(entry.delays) if isinstance(result, Pending) else lifetime)
+        entry.due_at = self.term.timer.now + lifetime
         if self.on_result:
             self.on_result(key, result)
         else:

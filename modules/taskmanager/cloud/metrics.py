@@ -34,9 +34,9 @@ INITIAL_SERIES = (
 def steps(results: Iterable[ActionResult], started_at: float | None) -> Iterator[tuple[str, str, float]]:
     """Yield (step, result, seconds). `started_at` is when the start was sent, or None if that is unknown."""
     results = tuple(results)
-    before = (
-        started_at if results and results[0].action == CHECK else None
-    )  # keadm's own report lacks the earlier steps
+    # keadm's own report lacks the earlier steps, so its first step did not begin with the start command.
+    has_first_step = bool(results) and results[0].action == CHECK
+    before = started_at if has_first_step else None
     for result in results:
         try:
             ended = from_rfc3339(result.time)

@@ -115,10 +115,15 @@ class CloudTaskManager:
             try:
                 if envelope is not None:
                     await self._handle(envelope.body)
-                if self._term.timer.is_due() and leads() and await self._reconciler.sync() and leads():
-                    await self._reconciler.reconcile()
+                if self._term.timer.is_due() and leads():
+                    await self._sync_and_reconcile()
             except LeadershipLostError:
                 continue
+
+    async def _sync_and_reconcile(self) -> None:
+        is_in_sync = await self._reconciler.sync()
+        if is_in_sync and self._leadership.is_held():  # The lease may have ended during a list.
+            await self._reconciler.reconcile()
 
     def _begin_term(self) -> None:
         """End the current term, and start another with an empty cache."""
@@ -155,12 +160,15 @@ class CloudTaskManager:
         """Start a new leader term if the message calls for one, and record the facts that outlast a term."""
         match body:
             case LeadershipChanged(until=until):
-                if self._leadership.update(until) is not Transition.RENEWED:
+                transition = self._leadership.update(until)
+                if transition is not Transition.RENEWED:
                     self._begin_term()
             case StoreRestored() if self._leadership.is_held():
                 self._begin_term()
-            case ApiReachabilityChanged() | Lagged():  # A lost recovery would leave the deadlines paused.
-                self._lasting.is_api_reachable = isinstance(body, Lagged) or body.reachable
+            case ApiReachabilityChanged(reachable=reachable):
+                self._lasting.is_api_reachable = reachable
+            case Lagged():  # The end of an outage may be among the lost events, which would pause deadlines forever.
+                self._lasting.is_api_reachable = True
             case CloudCoreDetected(present=present):
                 self._lasting.has_cloudcore = present
             case QuorumEvaluated():

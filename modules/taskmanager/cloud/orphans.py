@@ -37,14 +37,14 @@ class OrphanRecorder:
         report = pending.report
         if report.final:
             code = report.code if codes.is_final(report.code) else codes.UNEXPLAINED
-            old, new = (
-                codes.clean_version(agent_version(version)) for version in (report.from_version, report.to_version)
-            )
+            old = codes.clean_version(agent_version(report.from_version))
+            new = codes.clean_version(agent_version(report.to_version))
             change = Change(old, new, self._find_target(report))
             reason = "" if report.changes else report.reason  # That of a configuration update can quote values.
             self._record(node, report.job, (report.uid, report.attempt, code), change, reason)
         if report.final and node in self._cordons.late:
-            self._unacknowledged.setdefault(node, {})[bool(pending.message.ticket)] = pending, outcome
+            is_posted = bool(pending.message.ticket)  # keadm reports by HTTP POST, and the agent in its session.
+            self._unacknowledged.setdefault(node, {})[is_posted] = pending, outcome
         else:
             await self._term.dispatcher.acknowledge(pending.message, report, None, outcome)
 
@@ -83,10 +83,16 @@ class OrphanRecorder:
         """Return the target of the report's job. An agent older than 0.3.0 and keadm do not name it."""
         if state := self._cache.states.get(report.uid):
             return state.job.spec.target
+        if report.uid in self._targets:
+            return self._targets[report.uid]
         named = report.target or ""
-        return self._targets.get(report.uid, named if is_text(named, limits.TARGET, limits.MAX_LABEL_LENGTH) else None)
+        return named if is_text(named, limits.TARGET, limits.MAX_LABEL_LENGTH) else None
 
     def _record(self, name: str, job: str, result: tuple[str, int, str], change: Change, reason: str) -> None:
+        """Log a node's outcome, emit its Event, and queue a history line for a success.
+
+        `result` is the job's UID, the attempt and the reason code. The same result is recorded only once.
+        """
         if self._last.get(name) == result:
             return
         self._last[name] = result

@@ -51,7 +51,11 @@ class Reconciler:
         self._term.timer.ended(began)
 
     async def _catch_up(self) -> None:
-        """Find the jobs that have work left, and follow up the writes that only the watch has confirmed."""
+        """Bring the controller's own state up to date before the plan.
+
+        This finds the jobs that have work left, forgets the lookups that are no longer needed, and follows up each
+        status whose write got no response although the watch shows it as stored.
+        """
         self._cache.find_unsettled()
         for clean_up in self._term.cleanups:
             clean_up()
@@ -59,7 +63,9 @@ class Reconciler:
         for state in self._cache.unsettled.values():
             if state.shows_unanswered_write:
                 await self._writer.confirm_unanswered(state)
-                self._assignments.find_owners()  # the planner must know that no overdue assignment was dispatched
+                # The nodes that this status assigns have not been started, and their deadlines may have passed by
+                # now. Once they are known as unprepared, the planner does not time them out.
+                self._assignments.find_owners()
 
     def _admit(self) -> None:
         """Start the writes that must be stored before a job is planned."""

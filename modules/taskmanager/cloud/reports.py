@@ -84,7 +84,8 @@ class ReportHandler:
         body = message.body
         if isinstance(body, PrefetchReport):
             for feature in self._features:
-                if await feature.on_prefetch_report(node, body):
+                is_handled = await feature.on_prefetch_report(node, body)
+                if is_handled:
                     break
             return
         state = await self._route(message, body)
@@ -112,10 +113,8 @@ class ReportHandler:
         """
         state = self._state_of(body)
         disposition = Disposition.LIST_JOBS if state is None else self._classify(state, message.node, body)
-        if isinstance(body, TaskReport) and (body.final or is_free(body)):
-            self.free.add(message.node)
-        elif isinstance(body, TaskReport) and body.code == codes.BUSY:
-            self.free.discard(message.node)
+        if isinstance(body, TaskReport):
+            self._note_if_free(message.node, body)
         if disposition is Disposition.LIST_JOBS and not listed:
             await self._await_list(message, body)
         elif disposition is Disposition.DEFER:
@@ -123,17 +122,28 @@ class ReportHandler:
         elif isinstance(body, LeaseRequest):
             await self._handle_lease_request(message, body, state)
         elif disposition is Disposition.MERGE and state is not None:
-            if state.add_report(PendingReport(body, message)):
+            is_queued = state.add_report(PendingReport(body, message))
+            if is_queued:
                 return state
             await self._term.dispatcher.defer(message)
         else:
-            outcome = "seen" if disposition in (Disposition.ACKNOWLEDGE, Disposition.ORPHAN) else "unknown"
-            if state is None or disposition is Disposition.ORPHAN:
-                await self._orphans.handle(PendingReport(body, message), outcome)
-            else:
-                await self._term.dispatcher.acknowledge(message, body, state, outcome)
-            await self._cancel_if_unassigned(message, body, state)
+            await self._answer_at_once(PendingReport(body, message), state, disposition)
         return None
+
+    def _note_if_free(self, node: str, report: TaskReport) -> None:
+        if report.final or is_free(report):
+            self.free.add(node)
+        elif report.code == codes.BUSY:
+            self.free.discard(node)
+
+    async def _answer_at_once(self, pending: PendingReport, state: JobState | None, disposition: Disposition) -> None:
+        """Acknowledge a report that no status will hold. If its job is deleted, record its outcome on the Node."""
+        outcome = "seen" if disposition in (Disposition.ACKNOWLEDGE, Disposition.ORPHAN) else "unknown"
+        if state is None or disposition is Disposition.ORPHAN:
+            await self._orphans.handle(pending, outcome)
+        else:
+            await self._term.dispatcher.acknowledge(pending.message, pending.report, state, outcome)
+        await self._cancel_if_unassigned(pending.message, pending.report, state)
 
     def _classify(self, state: JobState, node: str, body: TaskReport | LeaseRequest) -> Disposition:
         disposition = Disposition.DEFER

@@ -44,20 +44,23 @@ class AsyncRequests:
 
         Each node needs two writes, and an anyio task for each is a measurable cost in `make bench NAME=wave`.
         """
-        self._writes.add(future := asyncio.ensure_future(self._endpoint.ask(request, self._timeout)))
+        future = asyncio.ensure_future(self._endpoint.ask(request, self._timeout))
+        self._writes.add(future)
         future.add_done_callback(partial(self._deliver, then))
 
     def _deliver(self, then: Callable[[WriteResult], Command], future: asyncio.Future[WriteResult]) -> None:
         """Send the result of a finished write to the controller's inbox, unless the term has ended."""
         error = None if future.cancelled() else future.exception()
-        if future in self._writes:
-            self._writes.remove(future)
-            with contextlib.suppress(UndeliverableError):  # The module is stopping.
-                sent = self._endpoint.send(
-                    then(Unreachable(str(error)) if error else future.result()), _DELIVERY_TIMEOUT
-                )
-                if not sent.done():  # It waits for space in the inbox, and fails only if the module stops.
-                    sent.add_done_callback(lambda _: sent.cancelled() or sent.exception())
+        if future not in self._writes:
+            return
+        self._writes.remove(future)
+        result = Unreachable(str(error)) if error else future.result()
+        with contextlib.suppress(UndeliverableError):  # The module is stopping.
+            sent = self._endpoint.send(then(result), _DELIVERY_TIMEOUT)
+            # It waits for space in the inbox, and fails only if the module stops. Reading the exception keeps
+            # asyncio from logging it.
+            if not sent.done():
+                sent.add_done_callback(lambda _: sent.cancelled() or sent.exception())
 
     def look_up(self, fetch: Callable[[], Awaitable[R]], then: Callable[[R], Awaitable[None]]) -> None:
         """Run `fetch` in the background. `then` gets its result in the message loop, in order with all messages."""
@@ -80,7 +83,8 @@ class AsyncRequests:
 
     def start(self, work: Callable[[], Awaitable[None]]) -> None:
         """Run `work` in the background until it finishes or the term ends."""
-        self._scopes.add(scope := anyio.CancelScope())
+        scope = anyio.CancelScope()
+        self._scopes.add(scope)
         self._group.start_soon(self._run, work, scope)
 
     def end(self) -> None:

@@ -39,7 +39,8 @@ class RequeueTimer:
 
     def postpone_until(self, at: float) -> bool:
         """Request a reconcile at this time if it has not come yet. Return whether the caller must wait for that."""
-        if is_early := at > self.now:
+        is_early = at > self.now
+        if is_early:
             self.soon(at)
         return is_early
 
@@ -63,16 +64,19 @@ class RequeueTimer:
     def ended(self, began: float) -> None:
         """Record the end of a reconcile, and start the pause in which further changes are collected."""
         took = self.now - began
-        self._not_before = self._delay_ends_at = (
-            max(self._delay_ends_at, began) + took + min(_MAX_DELAY, _DELAY_FACTOR * took)
-        )
+        pause = min(_MAX_DELAY, _DELAY_FACTOR * took)
+        # An urgent reconcile may have begun before the last pause was over. The rest of that pause is added.
+        self._delay_ends_at = max(self._delay_ends_at, began) + took + pause
+        self._not_before = self._delay_ends_at
 
     def next(self) -> float | None:
-        """Return the wall-clock time of the next reconcile, slightly late so that rounding cannot wake the loop
-        early.
-        """
+        """Return the wall-clock time of the next reconcile, or None if none is requested."""
         left = self._left()
-        return None if left is None else self._wall() + (left + _CLOCK_MARGIN if left > 0 else 0.0)
+        if left is None:
+            return None
+        if left <= 0:
+            return self._wall()
+        return self._wall() + (left + _CLOCK_MARGIN)  # Without the margin, rounding could wake the loop too early.
 
     def is_due(self) -> bool:
         left = self._left()

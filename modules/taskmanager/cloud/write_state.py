@@ -59,9 +59,12 @@ class WriteState:
 
     def is_unanswered(self, status: JobStatus) -> bool:
         """Return whether this stored status is the result of one of the unanswered writes."""
-        return status in self.unanswered or (
-            status is not self.base and any(is_alike(sent, status) for sent in self.unanswered)
-        )
+        if status in self.unanswered:
+            return True
+        if status is self.base:  # Nothing has been stored since the write began, however alike the two statuses are.
+            return False
+        # An earlier try may have been stored. It differs from the last one, which was kept, in its timestamps.
+        return any(is_alike(sent, status) for sent in self.unanswered)
 
     def begin(self, job: NodeUpgradeJob, status: JobStatus | None = None) -> None:
         """Record the start of a write: of this status, or else of another part of the job."""

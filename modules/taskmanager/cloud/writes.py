@@ -53,6 +53,7 @@ from modules.taskmanager.cloud.write_state import is_alike
 log = logging.getLogger(__name__)
 _HEAD_START = 0.03
 """Seconds for which the first cordons of a large batch get the CPU and connections before the rest is planned."""
+_ROUNDING_MARGIN = 1e-6
 
 
 class JobWriter:
@@ -78,8 +79,10 @@ class JobWriter:
         now = self._timer.now
         if state.write.is_in_flight:
             return False
-        if is_early := (at := state.write.next_at(now)) > now + 1e-6:
-            self._timer.soon(at)
+        writable_at = state.write.next_at(now)
+        is_early = writable_at > now + _ROUNDING_MARGIN
+        if is_early:
+            self._timer.soon(writable_at)
         return not is_early
 
     def may_write_end(self, state: JobState) -> bool:
@@ -117,7 +120,9 @@ class JobWriter:
         began = self._timer.now
         if write.invalid_status and is_alike(write.invalid_status, status):
             return
-        if not write.bucket.take(began, in_advance=state.open and status.phase in (COMPLETED, FAILURE)):
+        ends_job = state.open and status.phase in (COMPLETED, FAILURE)
+        has_token = write.bucket.take(began, in_advance=ends_job)
+        if not has_token:
             return
         with self._term.guarding(state):
             request = PatchJobStatus(operations=status_patch(state.job.status, status), **_identify(state.job))
@@ -169,7 +174,8 @@ class JobWriter:
         self._timer.soon()
         if state is None:
             return
-        write, now = state.write, self._timer.now
+        write = state.write
+        now = self._timer.now
         match response.answer:
             case Patched(object=NodeUpgradeJob() as job, took=took):
                 state.adopt(job)
@@ -213,7 +219,7 @@ class JobWriter:
         await self._reports.acknowledge(state, stored)
         for old, new in zip(entries_of(before), entries_of(state.job.status), strict=False):
             # The controller has taken the node out of InProgress, so its host may still be working.
-            if old.phase == IN_PROGRESS != new.phase and not _is_reported_by_node(old, new):
+            if old.phase == IN_PROGRESS and new.phase != IN_PROGRESS and not _is_reported_by_node(old, new):
                 await self._term.dispatcher.cancel(state, new, "the deadline has passed")
             if new.phase == SUCCESSFUL and old.phase not in (IN_PROGRESS, SUCCESSFUL):
                 self._cordons.succeeded_late(state, new)

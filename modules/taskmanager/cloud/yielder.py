@@ -18,9 +18,7 @@ class LeadershipLostError(Exception):
 
 
 class Yielder:
-    """A helper that yields and then checks the lease. The cache cannot change meanwhile, as only this task writes
-    it.
-    """
+    """Yields and then checks the lease. The cache cannot change meanwhile, because only this task writes it."""
 
     def __init__(self, leads: Callable[[], bool]) -> None:
         self._leads = leads

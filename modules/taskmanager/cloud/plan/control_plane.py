@@ -47,7 +47,8 @@ def control_plane_in_order(job: NodeUpgradeJob, entry: NodeEntry, context: PlanC
     if busy := [server for server in state.names if server in context.taken and context.taken[server].disrupts]:
         return Wait(f"control-plane node {busy[0]} is in progress")
     if state.unfinished and name not in state.unfinished:
-        return _after_unfinished(job, *next(iter(state.unfinished.items())), context)
+        unfinished_node, version = next(iter(state.unfinished.items()))
+        return _after_unfinished(job, unfinished_node, version, context)
     if not (is_server and changes_minor(job.spec, node)) or job.spec.allow_version_skew:
         return ALLOW
     old = context.once((_too_old, job.spec.version), lambda: _too_old(job.spec.version, context))
@@ -92,6 +93,12 @@ def _too_old(version: str, context: PlanContext) -> list[str]:
 
     This includes EdgeCore's nodes, whose `kubeletVersion` begins with the version of the embedded kubelet.
     """
-    wanted = numbers(version) or (0, 0, 0)
-    kubelets = {name: numbers(node.status.node_info.kubelet_version) for name, node in context.nodes.items()}
-    return [name for name, kubelet in kubelets.items() if kubelet and wanted[1] - kubelet[1] > _MAX_KUBELET_LAG]
+    wanted_minor = _minor_number(version) or 0
+    minors = {name: _minor_number(node.status.node_info.kubelet_version) for name, node in context.nodes.items()}
+    return [name for name, minor in minors.items() if minor is not None and wanted_minor - minor > _MAX_KUBELET_LAG]
+
+
+def _minor_number(version: str) -> int | None:
+    """Return the 30 of v1.30.7, or None if the text is not a version."""
+    parts = numbers(version)
+    return parts[1] if parts else None

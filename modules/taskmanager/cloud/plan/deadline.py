@@ -44,10 +44,12 @@ def _find_end(job: NodeUpgradeJob, entry: NodeEntry, context: PlanContext) -> En
 
     Either an agent that is too old has connected since the assignment, or a preparation step has ended the node.
     """
-    if not entry.revision and isinstance(decision := supports_rollback(job, entry, context), End):
-        return decision
-    if not entry.revision and (skip := outdated_agent(job, entry.node_name, context)):
-        return skip
+    if not entry.revision:  # The node has not reported yet.
+        decision = supports_rollback(job, entry, context)
+        if isinstance(decision, End):
+            return decision
+        if skip := outdated_agent(job, entry.node_name, context):
+            return skip
     assignment = Start(job.metadata.uid, entry.node_name, entry.attempt)
     return None if entry.action_flow else context.updates.preparation.ended.get(assignment)
 
@@ -64,9 +66,8 @@ def _expire_entry(job: NodeUpgradeJob, entry: NodeEntry, context: PlanContext) -
     unprepared = name in context.updates.preparation.unfinished
     is_closed = not window_of(job, context.nodes.get(name), context.now).is_open
     is_needed = endangers_quorum(job, name, context.facts(EtcdFacts).quorum)
-    is_cut_short = not entry.action_flow and (
-        is_closed or is_needed or (unprepared and is_drain_aborted(job, context.nodes.get(name)))
-    )
+    has_lost_drain = unprepared and is_drain_aborted(job, context.nodes.get(name))
+    is_cut_short = not entry.action_flow and (is_closed or is_needed or has_lost_drain)
     if not (is_cut_short and unprepared):
         due_at = max(due_at, deadline(entry, job.spec))
         if due_at <= context.now:

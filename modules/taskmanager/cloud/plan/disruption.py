@@ -74,12 +74,7 @@ def within_disruption_budget(job: NodeUpgradeJob, entry: NodeEntry, context: Pla
     node = context.nodes[entry.node_name]
     if budget is None or not is_ready(node):
         return ALLOW
-    is_listed = entry.node_name in context.index.unavailable
-    if (
-        is_listed
-        and (health := _list_health(job, node, context))
-        and all(target.is_broken for target in health.values())
-    ):
+    if entry.node_name in context.index.unavailable and _is_broken(job, node, context):
         return ALLOW
     keys = budget.group_by or ()
     uid = job.metadata.uid
@@ -88,8 +83,15 @@ def within_disruption_budget(job: NodeUpgradeJob, entry: NodeEntry, context: Pla
     own = unavailable.get(entry.node_name)
     may_serve = own is not None and own.kind != _OUT
     # Share the decision between the nodes of the group, until another node becomes unavailable.
-    key = Wait, uid, group, may_serve, len(context.taken) if may_serve else len(unavailable)
+    count = len(context.taken) if may_serve else len(unavailable)
+    key = Wait, uid, group, may_serve, count
     return context.once(key, lambda: _decide(budget, group, unavailable, may_serve=may_serve))
+
+
+def _is_broken(job: NodeUpgradeJob, node: Node, context: PlanContext) -> bool:
+    """Return whether the node reports every target that the job stops as down or unhealthy."""
+    health_by_target = _list_health(job, node, context)
+    return bool(health_by_target) and all(health.is_broken for health in health_by_target.values())
 
 
 def _list_health(job: NodeUpgradeJob, node: Node, context: PlanContext) -> dict[str, Health]:
@@ -116,11 +118,17 @@ def _find_cause(job: NodeUpgradeJob, node: Node, context: PlanContext) -> _Cause
 
 def _find_unreported(job: NodeUpgradeJob, context: PlanContext) -> Iterator[tuple[str, _Cause]]:
     """Yield the nodes that the job or its rollout has left broken, and whose agents cannot say how they are now."""
-    jobs = context.by_rollout.get(rollout_of(job), (job,)) if not job.spec.is_rollback else ()
-    for entry in (entry for sibling in jobs if sibling.status.failed for entry in entries_of(sibling.status)):
-        node = context.nodes.get(entry.node_name) if entry.reason_code in _LEFT_BROKEN else None
-        if node and not context.fleet.reported(entry.node_name) and _list_health(job, node, context):
-            yield entry.node_name, _Cause(_OUT, f"{entry.reason_code}, and its agent has not reported since")
+    if job.spec.is_rollback:
+        return
+    for sibling in context.by_rollout.get(rollout_of(job), (job,)):
+        if not sibling.status.failed:
+            continue
+        for entry in entries_of(sibling.status):
+            if entry.reason_code not in _LEFT_BROKEN:
+                continue
+            node = context.nodes.get(entry.node_name)
+            if node and not context.fleet.reported(entry.node_name) and _list_health(job, node, context):
+                yield entry.node_name, _Cause(_OUT, f"{entry.reason_code}, and its agent has not reported since")
 
 
 def _decide(budget: DisruptionBudget, group: Group, unavailable: dict[str, _Cause], *, may_serve: bool) -> Decision:

@@ -91,7 +91,8 @@ def _has_new_result(former: NodeEntry, entry: NodeEntry) -> bool:
 def _was_validated(before: JobStatus, after: JobStatus) -> bool:
     """Return whether this write initialised or rejected the job, either a new job or an Invalid one that is retried."""
     retried = before.reason == codes.INVALID and after.observed_retry > before.observed_retry
-    return retried or before.phase == NEW != after.phase
+    has_begun = before.phase == NEW and after.phase != NEW
+    return retried or has_begun
 
 
 def _was_auto_suspended(before: JobStatus, after: JobStatus) -> bool:
@@ -139,12 +140,12 @@ def _progress(
     failures = [entry for former, entry in changed if former and entry.phase in (FAILURE, UNKNOWN)]
     failed = status.failed + status.unknown
     failed_before = before.failed + before.unknown
-    if failures and failed <= _MAX_SINGLE_FAILURE_EVENTS:
+    if not failures:
+        return
+    if failed <= _MAX_SINGLE_FAILURE_EVENTS:
         for entry in failures:
             yield job_event(job, "NodeFailed", f"{entry.node_name}: {_message(entry, job)}", warning=True)
-    elif failures and (
-        failed_before < _MAX_SINGLE_FAILURE_EVENTS or _passed_tenth(failed_before, failed, status.total)
-    ):
+    elif failed_before < _MAX_SINGLE_FAILURE_EVENTS or _passed_tenth(failed_before, failed, status.total):
         text = f"{some([entry.node_name for entry in failures])}; {failed} failed so far"
         yield job_event(job, "NodesFailed", text, warning=True)
 
@@ -192,7 +193,11 @@ def _of_entry(job: NodeUpgradeJob, entry: NodeEntry) -> Line:
 
 def _passed_tenth(was: int, now: int, total: int) -> bool:
     """Return whether a count that rose from `was` to `now` has reached another tenth of `total`."""
-    return now > was and (now == total or 10 * now // max(1, total) > 10 * was // max(1, total))
+    if now <= was:
+        return False
+    tenths_before = 10 * was // max(1, total)
+    tenths_now = 10 * now // max(1, total)
+    return now == total or tenths_now > tenths_before
 
 
 def _of_nodes(

@@ -86,7 +86,9 @@ def not_held(_job: NodeUpgradeJob, entry: NodeEntry, context: PlanContext) -> De
 def reachable(job: NodeUpgradeJob, entry: NodeEntry, context: PlanContext) -> Decision:
     """Apply `onOffline` to a node that is not connected or not Ready, and wait while it is too early to tell."""
     absence = _find_absence(entry.node_name, job.spec, context)
-    return on_offline(job.spec, absence.code, absence.reason) if isinstance(absence, Offline) else absence or ALLOW
+    if isinstance(absence, Offline):
+        return on_offline(job.spec, absence.code, absence.reason)
+    return absence or ALLOW
 
 
 def supports_rollback(job: NodeUpgradeJob, entry: NodeEntry, context: PlanContext) -> Decision:
@@ -148,7 +150,13 @@ def evaluate(gates: Iterable[Gate], job: NodeUpgradeJob, entry: NodeEntry, conte
 
 def for_kind(kind: JobKind) -> list[Gate]:
     """Return the gates that apply to jobs of this kind."""
-    omitted = (may_reboot,) if kind.work is None else _FOR_UPGRADES + (() if kind.disrupts else _FOR_DISRUPTIONS)
+    omitted: tuple[Gate, ...]
+    if kind.work is None:  # The kind is an upgrade.
+        omitted = (may_reboot,)
+    elif kind.disrupts:
+        omitted = _FOR_UPGRADES
+    else:
+        omitted = _FOR_UPGRADES + _FOR_DISRUPTIONS
     return [gate for gate in GATES if gate not in omitted]
 
 
@@ -190,9 +198,11 @@ def disconnection(name: str, gone: float, context: PlanContext) -> Offline | Wai
     """Judge a node that has had no session since `gone`. It counts as offline only after `offline_after`."""
     if not context.fleet.open_since:
         return Wait("the hub is not accepting connections yet")
-    if context.now < (until := gone + context.fleet.offline_after):
+    until = gone + context.fleet.offline_after
+    if context.now < until:
         return Wait(f"no session since {rfc3339(gone)}", until)
-    if context.now < (until := context.fleet.excused_until(name)):
+    until = context.fleet.excused_until(name)
+    if context.now < until:
         return Wait("cannot connect, because the hub is full; add hubs, or raise their limit", until)
     return Offline(codes.NOT_CONNECTED, f"not connected since {rfc3339(gone)}")
 

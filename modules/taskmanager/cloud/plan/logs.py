@@ -25,7 +25,8 @@ def with_logs(job: NodeUpgradeJob, status: JobStatus, reports: Mapping[str, Sequ
     logs = {log.node_name: log for log in status.logs or () if failed.get(log.node_name) == log.attempt}
     for node in sorted(failed.keys() & reports.keys()):
         for report in reports[node]:
-            if report.log and report.attempt == failed[node] and (node in logs or len(logs) < MAX_LOGS):
+            has_room = node in logs or len(logs) < MAX_LOGS
+            if report.log and report.attempt == failed[node] and has_room:
                 lines = tuple(codes.one_line(line, MAX_LOG_LINE_LENGTH) for line in report.log[-MAX_LOG_LINES:])
                 logs[node] = NodeLog(node_name=node, attempt=report.attempt, lines=lines)
     kept = list(logs.values())

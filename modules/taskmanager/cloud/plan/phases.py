@@ -148,8 +148,10 @@ def _plan_auto_suspended(job: NodeUpgradeJob, context: PlanContext) -> JobStatus
 def _delayed(entries: Sequence[NodeEntry], context: PlanContext) -> list[Note]:
     """Return a note for each assigned node that is waiting for a preparation step."""
     why = context.updates.preparation.delays
+    if not why:
+        return []
     unstarted = (entry.node_name for entry in entries if entry.phase == IN_PROGRESS and not entry.action_flow)
-    return [Note(node, why[node]) for node in unstarted if node in why] if why else []
+    return [Note(node, why[node]) for node in unstarted if node in why]
 
 
 def _adopt(job: NodeUpgradeJob, entries: list[NodeEntry], now: float) -> None:

@@ -140,8 +140,11 @@ class Planner:
             adopted = entry.attempt > 0  # otherwise another controller assigned it, and it must be adopted first
             unfinished = entry.phase == IN_PROGRESS and entry.reason_code not in AFTER_SUCCESS
             if unfinished and adopted and (entry.node_name, entry.attempt) not in closed:
-                is_open = not job.spec.windows or self._is_in_window(job, entry.node_name)
-                (self._start if is_open else self._outside_window).append(Start(uid, entry.node_name, entry.attempt))
+                start = Start(uid, entry.node_name, entry.attempt)
+                if not job.spec.windows or self._is_in_window(job, entry.node_name):
+                    self._start.append(start)
+                else:
+                    self._outside_window.append(start)
 
 
 def _claim(holders: dict[str, Holder], names: Iterable[str], job: NodeUpgradeJob) -> None:

@@ -191,8 +191,9 @@ def _apply_final_report(
         warnings = (warning for warning in find_warnings(flow[-1].reason) if warning not in reason)
         reason = "; ".join(filter(None, (reason, *warnings)))
     # A new success counts only after the Node's verification. Until then the entry keeps its phase.
-    if phase == SUCCESSFUL != entry.phase and verifies(job.spec):
-        phase, code = entry.phase, codes.VERIFYING
+    if phase == SUCCESSFUL and entry.phase != SUCCESSFUL and verifies(job.spec):
+        phase = entry.phase
+        code = codes.VERIFYING
     return replace(
         with_details(entry, report, job),
         phase=phase,
@@ -237,6 +238,7 @@ def _in_flight(entry: NodeEntry, report: TaskReport, kind: JobKind) -> NodeEntry
     """Return the entry after a progress report. A node that reports that it is busy or free becomes Pending again."""
     busy = report.code == codes.BUSY
     waiting = report.code == codes.WAITING
+    # A busy node that says how long to wait has deferred the task.
     code = codes.DEFERRED if busy and report.wait_seconds else report.code
     return replace(
         entry,

@@ -79,7 +79,8 @@ def _waiting(entry: NodeEntry, decision: Wait, context: PlanContext) -> NodeEntr
     """Return the Pending entry with the reason code of a gate's `Wait`, if any, and schedule its next evaluation."""
     if decision.until is not None:
         context.requeue_times.append(decision.until)
-    if decision.code == entry.reason_code == codes.QUORUM_AT_RISK and decision.reason != entry.reason:
+    is_still_at_risk = decision.code == codes.QUORUM_AT_RISK and entry.reason_code == codes.QUORUM_AT_RISK
+    if is_still_at_risk and decision.reason != entry.reason:  # Only the message changes, and `since` stays.
         return msgspec.structs.replace(entry, reason=decision.reason)
     if decision.code in ("", entry.reason_code):
         return entry

@@ -64,8 +64,12 @@ def fitted(entry: NodeEntry, job: NodeUpgradeJob, total: int, share: int) -> Nod
 
 def size(entry: NodeEntry) -> int:
     """Return an entry's stored size in bytes, including a comma and the zeros that the schema fills in."""
-    zeros = (not entry.revision) * len(',"revision":0') + (not entry.attempt) * len(',"attempt":0')
-    return json_size(entry) + zeros + 1
+    stored = json_size(entry) + len(",")
+    if not entry.revision:
+        stored += len(',"revision":0')
+    if not entry.attempt:
+        stored += len(',"attempt":0')
+    return stored
 
 
 def _failed_images(entry: NodeEntry) -> tuple[ImageResult, ...]:

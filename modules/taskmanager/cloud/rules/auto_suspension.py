@@ -56,8 +56,9 @@ def is_auto_suspended(job: NodeUpgradeJob) -> bool:
     """Return whether Beehive has suspended the job and nobody has resumed it."""
     if not job.spec.suspend or HELD_AT not in (job.metadata.annotations or {}):
         return False
-    unreported = not _has_own_status(job) if is_copy(job.metadata) else not job.status.observed_generation
-    return unreported or shows_auto_suspension(job.status)
+    # Until Beehive has written a status, the suspension can only be its own. Afterwards the status says so.
+    has_status = _has_own_status(job) if is_copy(job.metadata) else bool(job.status.observed_generation)
+    return not has_status or shows_auto_suspension(job.status)
 
 
 def _has_own_status(job: NodeUpgradeJob) -> bool:
@@ -90,8 +91,10 @@ def suspension_patch(job: NodeUpgradeJob, now: float) -> tuple[PatchOperation, .
     annotations = {**(job.metadata.annotations or {}), HELD_AT: rfc3339(now)}
     if is_copy(job.metadata):
         annotations[HELD_UID] = job.metadata.uid
-    return (
-        *(() if job.status.phase == NEW or is_copy(job.metadata) else (unobserved,)),
+    operations = (
         PatchOperation(op="add", path="/metadata/annotations", value=annotations),
         PatchOperation(op="add", path="/spec/suspend", value=True),
     )
+    if job.status.phase == NEW or is_copy(job.metadata):
+        return operations
+    return (unobserved, *operations)

@@ -60,7 +60,10 @@ def _find_stored(job: NodeUpgradeJob, context: PlanContext) -> dict[str, Build]:
     by_architecture: dict[str, Build] = {}
     for sibling in siblings:
         statuses = (sibling.status, *context.updates.unanswered.get(sibling.metadata.uid, ()))
-        for build in (*release_of(sibling).builds, *(build for status in statuses for build in status.builds or ())):
+        builds = list(release_of(sibling).builds)
+        for status in statuses:
+            builds += status.builds or ()
+        for build in builds:
             by_architecture.setdefault(build.architecture, build)
     return by_architecture
 
@@ -74,11 +77,9 @@ def _list_reported(job: NodeUpgradeJob, context: PlanContext) -> Iterator[Build]
         for report in node_reports
         if report.build
     ]
-    running = (
-        {(entry.node_name, entry.attempt) for entry in entries_of(job.status) if entry.phase == IN_PROGRESS}
-        if reported
-        else ()
-    )
+    if not reported:
+        return
+    running = {(entry.node_name, entry.attempt) for entry in entries_of(job.status) if entry.phase == IN_PROGRESS}
     for node, attempt, build in reported:
         digests = (build.program, *filter(None, (build.manifest, build.index)))
         is_valid = _ARCHITECTURE.fullmatch(build.architecture) and all(map(_DIGEST.fullmatch, digests))

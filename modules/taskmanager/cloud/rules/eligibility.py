@@ -27,11 +27,9 @@ def still_selected(job: NodeUpgradeJob, entry: NodeEntry, context: PlanContext) 
     """Skip a node that the job's selector no longer selects, so that a node can opt out by changing a label."""
     selector = job.spec.label_selector
     node = context.nodes.get(entry.node_name)
-    if (
-        selector is None
-        or node is None
-        or (is_candidate(job.spec, node) and matches(selector, node.metadata.labels or {}))
-    ):
+    if selector is None or node is None:
+        return ALLOW
+    if is_candidate(job.spec, node) and matches(selector, node.metadata.labels or {}):
         return ALLOW
     return End(SKIPPED, codes.NO_LONGER_SELECTED, codes.explain(SKIPPED, codes.NO_LONGER_SELECTED, ""))
 
@@ -53,7 +51,8 @@ def eligible(job: NodeUpgradeJob, entry: NodeEntry, context: PlanContext) -> Dec
     if work_of(job.spec):
         return ALLOW
     target = target_of(node, job.spec.target)
-    is_current = is_ready(node) if target is None or target.shown_by_node else is_connected(node)
+    is_shown_by_node = target is None or target.shown_by_node
+    is_current = is_ready(node) if is_shown_by_node else is_connected(node)
     if job.spec.is_rollback or not is_current or (target and target.unfinished):
         return ALLOW
     if target and target.health and target.health.state == DOWN:

@@ -13,6 +13,7 @@ _MAX_PERIOD = 10.0
 """The longest period in seconds, unless a write itself takes longer. Only another write can show that the API server
 has recovered.
 """
+_ROUNDING_MARGIN = 1e-6
 
 
 class Bucket:
@@ -28,15 +29,17 @@ class Bucket:
     def take(self, now: float, *, in_advance: bool = False) -> bool:
         """Take a token, and return whether one was available. With `in_advance`, the next token counts as well."""
         self._refill(now)
-        if self._tokens + in_advance < 1.0 - 1e-6:
+        credit = 1.0 if in_advance else 0.0
+        if self._tokens + credit < 1.0 - _ROUNDING_MARGIN:
             return False
-        self._tokens = max(-float(in_advance), self._tokens - 1.0)
+        self._tokens = max(-credit, self._tokens - 1.0)
         return True
 
     def next_at(self, now: float, *, in_advance: bool = False) -> float:
         """Return the time at which a token is next available."""
         self._refill(now)
-        return now + max(0.0, 1.0 - in_advance - self._tokens) * self._period
+        needed = 0.0 if in_advance else 1.0
+        return now + max(0.0, needed - self._tokens) * self._period
 
     def wrote(self, took: float) -> None:
         """Adapt the period to the latency of the last write, so that a slow API server gets fewer writes."""

@@ -98,9 +98,9 @@ def step_of(entry: NodeEntry, kind: JobKind = UPGRADES) -> str:
         return WAITING_CONFIRMATION
     if entry.reason_code in codes.AFTER_SUCCESS:
         return VERIFY if entry.reason_code == codes.VERIFYING else ROLL_BACK
-    last = (entry.action_flow or (None,))[-1]
-    if last is None:
+    if not entry.action_flow:
         return "reported" if entry.revision else "started"
+    last = entry.action_flow[-1]
     if last.status != "True":
         return ROLL_BACK
     return BACK_UP if kind.reversible and last.action in (CHECK, WAITING_CONFIRMATION) else kind.change
@@ -151,17 +151,23 @@ def _condition(job: NodeUpgradeJob, type_: str, value: bool, reason: str, messag
 
 
 def _condition_values(job: NodeUpgradeJob, status: JobStatus) -> Iterable[tuple[str, bool, str, str]]:
+    """Yield the type, value, reason and message of each condition except `Accepted`."""
     ended = status.phase in (COMPLETED, FAILURE)
     done = f"{status.done} done"
     yield PROGRESSING, not ended and not _is_paused(job, status), *_progress(job, status)
     yield COMPLETE, status.phase == COMPLETED, status.reason or status.phase or INIT, done
     failed = status.failed + status.unknown
     yield FAILED, status.phase == FAILURE, *_failure(job, status, failed)
-    reason, text = ("Suspended", "no further node is started") if job.spec.suspend else ("Running", "not suspended")
+    yield SUSPENDED, job.spec.suspend, *_suspension(job, has_ended=ended)
+
+
+def _suspension(job: NodeUpgradeJob, *, has_ended: bool) -> tuple[str, str]:
+    """Return the reason and the message of the condition `Suspended`."""
     if is_auto_suspended(job):
-        reason = HELD
-        text = "the job ended while it was held" if ended else suspension_message(job)
-    yield SUSPENDED, job.spec.suspend, reason, text
+        return HELD, "the job ended while it was held" if has_ended else suspension_message(job)
+    if job.spec.suspend:
+        return "Suspended", "no further node is started"
+    return "Running", "not suspended"
 
 
 def _is_paused(job: NodeUpgradeJob, status: JobStatus) -> bool:

@@ -4,7 +4,7 @@ import logging
 from collections import OrderedDict
 from collections.abc import Container, Iterator, Mapping
 from functools import partial
-from itertools import takewhile
+from itertools import islice, takewhile
 
 import anyio
 import msgspec
@@ -34,6 +34,7 @@ _HANG_SECONDS = 1.0
 """Seconds after which an unanswered patch no longer occupies the window. It still counts against the limit."""
 _REPORT_AFTER_TRIES = 2
 """The number of failed tries after which the job's status reports a cordon failure."""
+_MAX_DOUBLINGS = 16
 
 
 class PatchFailure(msgspec.Struct, frozen=True):
@@ -88,8 +89,8 @@ class CordonPatcher(PreparationStep):
         newest: dict[str, tuple[JobState, NodeEntry]] = {}
         for state in self._cache.states.values():
             async for entry in self._term.yielder.between(state.job.status.node_status or ()):
-                known = newest.get(entry.node_name)
-                if entry.phase == SUCCESSFUL and (known is None or known[1].since < entry.since):
+                _, known = newest.get(entry.node_name, (None, None))
+                if entry.phase == SUCCESSFUL and (known is None or known.since < entry.since):
                     newest[entry.node_name] = state, entry
         for state, entry in newest.values():
             if not self._is_in_history(entry, state):
@@ -168,7 +169,8 @@ class CordonPatcher(PreparationStep):
         """
         hanging = len(list(takewhile(lambda patch: patch.hangs_at <= now, self._pending.values())))
         window = min(self._window, self._term.config.max_concurrent_cordons - hanging)
-        return hanging + window if len(self._pending) - hanging <= window // 2 else 0
+        in_window = len(self._pending) - hanging
+        return hanging + window if in_window <= window // 2 else 0
 
     def _try(self, name: str) -> None:
         """Patch one node. Treat an exception as a rejection for that node alone, so that other nodes continue."""
@@ -181,17 +183,11 @@ class CordonPatcher(PreparationStep):
     def _patch(self, name: str) -> None:
         """Start the patch that the node needs, if any: a cordon, an uncordon, or a history line for a late success."""
         node = self._cache.nodes.get(name)
-        late = self.late.get(name)
-        operations: Patch = ()
-        if node is not None:
-            owner = self._owners.get(name)
-            operations = patch_of(node, owner, self._success(node), self._pods.ready_pods(name, owner))
-            if operations:
-                operations += record_patch(node, owner, self._cache.find_entry)
-            if not operations and late is not None:
-                operations = late_history(node, late)
-            else:
-                late = None
+        operations = self._cordon_patch(name, node) if node else ()
+        # A late success gets a patch of its own, once the node needs no other.
+        late = None if operations else self.late.get(name)
+        if node is not None and late is not None:
+            operations = late_history(node, late)
         if node is None or not operations:
             self._clear_failure(name)
             self.late.pop(name, None)
@@ -200,6 +196,14 @@ class CordonPatcher(PreparationStep):
         self._pending[name] = PendingPatch(meta.uid, meta.resource_version, late, self._timer.now + _HANG_SECONDS)
         request = PatchNode(name=name, uid=meta.uid, resource_version=meta.resource_version, operations=operations)
         self._term.requests.write(request, lambda answer: NodeWritten(term=self._term.number, node=name, answer=answer))
+
+    def _cordon_patch(self, name: str, node: Node) -> Patch:
+        """Return the patch that cordons or uncordons the node, with a rollout's record. It may be empty."""
+        owner = self._owners.get(name)
+        operations = patch_of(node, owner, self._success(node), self._pods.ready_pods(name, owner))
+        if not operations:
+            return ()
+        return operations + record_patch(node, owner, self._cache.find_entry)
 
     def succeeded_late(self, state: JobState, entry: NodeEntry) -> None:
         """Queue a history line for a late success. It gets its own patch unless a pending uncordon includes it."""
@@ -267,7 +271,7 @@ class CordonPatcher(PreparationStep):
         former = self._failures.get(name)
         tries = former.tries + 1 if former else 1
         delays = doubling(self._term.config.initial_backoff, self._term.config.max_backoff)
-        delay = next(delay for index, delay in enumerate(delays, 1) if index == min(tries, 16))
+        *_, delay = islice(delays, min(tries, _MAX_DOUBLINGS))
         # The reported error changes only if the number of tries is a power of two.
         reported = former.reported if former and tries.bit_count() > 1 else why
         owner = self._owners.get(name)

@@ -139,9 +139,14 @@ def record_patch(node: Node, owner: Owner | None, find_entry: FindEntry) -> Patc
         return ()
     operations: Patch = ()
     for attempt in (cordon_of(node), owner):
-        job_and_entry = attempt and find_entry(attempt.uid, node.metadata.name)
-        if attempt and job_and_entry and job_and_entry[1].attempt == attempt.attempt:
-            operations += _record(node, *job_and_entry)
+        if attempt is None:
+            continue
+        job_and_entry = find_entry(attempt.uid, node.metadata.name)
+        if job_and_entry is None:
+            continue
+        job, entry = job_and_entry
+        if entry.attempt == attempt.attempt:
+            operations += _record(node, job, entry)
     return operations
 
 
@@ -152,7 +157,8 @@ def _record(node: Node, job: NodeUpgradeJob, entry: NodeEntry) -> Patch:
         return ()
     key = installation_key(node, job.spec.target)
     # The record of a rollback keeps the stage in which the node was upgraded.
-    if record.rollback and (undone := installation_on(node, key)) and undone.rollout == record.rollout:
+    undone = installation_on(node, key) if record.rollback else None
+    if undone and undone.rollout == record.rollout:
         record = replace(record, stage=undone.stage)
     return (annotate(key, msgspec.json.encode(_with_shown(record, node, job)).decode()),)
 

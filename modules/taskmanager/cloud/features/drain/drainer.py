@@ -102,12 +102,13 @@ class Drainer(PreparationStep):
         assignment = self._find_assignment(drain.node, drain.owner)
         if assignment is None:
             return OK
-        if not isinstance(listed, NodePods):
-            obstacle = f"its Pods cannot be listed: {listed.reason}"
-        elif remaining := await self._evict(drain, listed.items, *assignment):
+        if isinstance(listed, NodePods):
+            remaining = await self._evict(drain, listed.items, *assignment)
+            if not remaining:
+                return OK
             obstacle = describe(remaining)
         else:
-            return OK
+            obstacle = f"its Pods cannot be listed: {listed.reason}"
         now = self._term.environment.now()
         if isinstance(listed, Unreachable):
             drain.resumed_at = now
@@ -141,8 +142,13 @@ class Drainer(PreparationStep):
     def _find_assignment(self, node: str, owner: Owner) -> _Assignment | None:
         """Return the job's drain settings and the node's entry, or None if this node is not drained."""
         state = self._cache.states.get(owner.uid)
-        settings = drain_of(state.job.spec, self._cache.nodes.get(node)) if state and owner.disruptive else None
-        return _Assignment(settings, entry) if state and settings and (entry := state.entry(node)) else None
+        if state is None or not owner.disruptive:
+            return None
+        settings = drain_of(state.job.spec, self._cache.nodes.get(node))
+        if settings is None:
+            return None
+        entry = state.entry(node)
+        return _Assignment(settings, entry) if entry else None
 
     def _may_evict(self, node: str, owner: Owner) -> bool:
         """Return whether the job is neither aborted nor deleted, and the node's window is open."""

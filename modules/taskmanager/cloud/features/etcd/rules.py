@@ -68,7 +68,8 @@ def objection(name: str, spec: NodeUpgradeJobSpec, verdict: QuorumEvaluated, now
         return None
     reason = codes.explain(PENDING, codes.QUORUM_AT_RISK, spec.version)
     if verdict.reason:
-        reason = codes.one_line(f"{reason}: {verdict.reason.split(': ', 1)[-1].removesuffix('.')}")
+        without_heading = verdict.reason.split(": ", 1)[-1]
+        reason = codes.one_line(f"{reason}: {without_heading.removesuffix('.')}")
     if verdict.voters and verdict.voters < _SMALLEST_WITH_A_SPARE:
         size = "one voter" if verdict.voters == 1 else "two voters"
         reason = f"etcd has only {size}, so it loses its quorum while this node restarts; use {_OVERRIDE}"

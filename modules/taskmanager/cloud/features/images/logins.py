@@ -32,21 +32,26 @@ class PullLogins(Feature):
     def observe(self) -> LoginFacts:
         results = {}
         for uid, state in self._cache.unsettled.items():
-            if (request := _request(state.job)) and self._is_needed(key := _key(state.job)):
+            request = _request(state.job)
+            key = _key(state.job)
+            if request and self._is_needed(key):
                 results[uid] = self._logins.get(key, partial(self._read, request))
         return LoginFacts({uid: result for uid, result in results.items() if not isinstance(result, Ok)})
 
     def amend_start(self, command: StartTask, job: NodeUpgradeJob) -> StartTask | None:
         """Return the command with the job's logins, or None while it is not known whether there are any."""
-        result = self._logins.peek(_key(job)) if _request(job) else None
+        if _request(job) is None:
+            return command
+        result = self._logins.peek(_key(job))
         if isinstance(result, Ok):
             return replace(command, logins=result.value.items)
         if isinstance(result, Failed):
             return replace(command, logins=())
-        return command if result is None else None
+        return None
 
     def _is_needed(self, key: tuple[str, int]) -> bool:
-        state = self._cache.unsettled.get(key[0])
+        uid, _ = key
+        state = self._cache.unsettled.get(uid)
         return state is not None and state.active and not state.stopped and _key(state.job) == key
 
     async def _read(self, request: ReadLogins) -> Result[Logins]:

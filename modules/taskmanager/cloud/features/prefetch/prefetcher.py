@@ -10,6 +10,7 @@ result. Its check verifies the staged files again and downloads what is missing,
 from collections import Counter
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
+from itertools import islice
 from typing import NamedTuple
 
 from msgspec.structs import replace
@@ -85,12 +86,8 @@ class Prefetcher(Feature):
             if not report.result:
                 await self._term.dispatcher.prefetch(node, PrefetchTask(job=report.job, uid=report.uid, spec=None))
         elif report.result:
-            self._finish(
-                node,
-                OK
-                if report.result == PREFETCH_DONE
-                else Failed(codes.one_line(report.reason or "no reason was reported")),
-            )
+            failure = Failed(codes.one_line(report.reason or "no reason was reported"))
+            self._finish(node, OK if report.result == PREFETCH_DONE else failure)
             self._timer.batch()
         else:
             download.resend_at = self._timer.now + RESEND_SECONDS
@@ -152,7 +149,8 @@ class Prefetcher(Feature):
             due = (entry for entry in self._due(state) if entry.node_name not in busy)
             candidates = (entry.node_name for entry in due if self._may_prefetch(state, entry, context))
             limit = state.job.spec.prefetch.concurrency if state.job.spec.prefetch else 0
-            while used[groups[uid]] < limit and (node := next(candidates, None)):
+            free_slots = max(0, limit - used[groups[uid]])
+            for node in islice(candidates, free_slots):
                 self._downloads[node] = _Download(uid, state.job.metadata.name, self._cache.sessions[node].epoch)
                 used[groups[uid]] += 1
 

@@ -39,7 +39,9 @@ def prefetched(job: NodeUpgradeJob, entry: NodeEntry, context: PlanContext) -> D
 def record_prefetches(job: NodeUpgradeJob, entries: list[NodeEntry], context: PlanContext) -> None:
     """Write the nodes' results into their entries. Another message of an entry takes precedence."""
     results = context.facts(PrefetchFacts).prefetches.get(job.metadata.uid, {})
-    for index, entry in enumerate(entries if results else ()):
+    if not results:
+        return
+    for index, entry in enumerate(entries):
         result = results.get(entry.node_name)
         if result is None or entry.phase != PENDING:
             continue
@@ -63,5 +65,7 @@ def count_prefetched(job: NodeUpgradeJob, entries: Sequence[NodeEntry]) -> int |
 
 def failed_prefetches(job: NodeUpgradeJob, entries: Sequence[NodeEntry]) -> list[NodeEntry]:
     """Return the Pending entries that show why their prefetch failed."""
-    pending = (entry for entry in entries if entry.phase == PENDING) if prefetches(job) else ()
+    if not prefetches(job):
+        return []
+    pending = (entry for entry in entries if entry.phase == PENDING)
     return [entry for entry in pending if entry.prefetch == PREFETCH_FAILED and entry.reason and not entry.reason_code]

@@ -127,5 +127,7 @@ def _going_first(job: NodeUpgradeJob, goes_down: bool, context: PlanContext) -> 
     nodes = [
         context.nodes[entry.node_name] for entry in entries if entry.phase in OPEN and entry.node_name in context.nodes
     ]
-    steps = ((node, step_of(job.spec, node)) for node in nodes if is_control_plane(node) != goes_down)
+    servers_go_first = not goes_down
+    steps = ((node, step_of(job.spec, node)) for node in nodes if is_control_plane(node) == servers_go_first)
+    # Only the nodes that move in the same direction count.
     return [node.metadata.name for node, step in steps if step and (step.new < step.old) == goes_down]

@@ -63,8 +63,9 @@ def explain_absence(job: NodeUpgradeJob, entry: NodeEntry, context: PlanContext)
     if name not in context.fleet.online:
         return NOT_CONNECTED
     session = context.fleet.sessions.get(name)
-    # The session began after the verification did, and less than `_RETURN_DELAY` seconds ago.
-    has_just_returned = session is not None and since(entry) < session.since > context.now - _RETURN_DELAY
+    # A session counts as new if it began after the verification did, and less than `_RETURN_DELAY` seconds ago.
+    new_after = max(since(entry), context.now - _RETURN_DELAY)
+    has_just_returned = session is not None and session.since > new_after
     if health.host == HOST_UP and not has_just_returned:
         return None
     context.requeue_times.append(context.now + ANSWER_INTERVAL)

@@ -155,13 +155,14 @@ class Verifier(Feature):
     def _track_outages(self, reachable: bool) -> None:
         """Begin or end the current outage if the API server's reachability has changed."""
         now = self._term.environment.now()
-        (began, ended) = self._outages[-1]
+        began, ended = self._outages[-1]
         if reachable and ended == math.inf:
             self._outages[-1] = began, now
         elif not reachable and ended != math.inf:
             self._outages.append((now, math.inf))
         if len(self._outages) > _MAX_OUTAGES:
-            self._outages[:2] = [(0.0, self._outages[1][1])]
+            _, second_ended = self._outages[1]
+            self._outages[:2] = [(0.0, second_ended)]
 
     def _observe_node(self, state: JobState, entry: NodeEntry) -> None:
         """Note any change of the Node, and queue the lookup that its verification needs next."""
@@ -170,18 +171,31 @@ class Verifier(Feature):
         subject = self._subjects.get((state.uid, name))
         if subject is None or subject.attempt != entry.attempt:
             subject = self._subjects[state.uid, name] = _Subject(state.uid, name, entry.attempt, self._timer.now)
-        if (node_state := _state_of(node)) != subject.node_state:
+        node_state = _state_of(node)
+        if node_state != subject.node_state:
             self._lookups.expire(subject)
             subject.node_state = node_state
             old = subject.observation
             subject.observation = Observation(self._term.environment.now(), old.has_lease, is_renewed=old.is_renewed)
         problem = node_problem(state.job, entry, node, subject.observation.has_lease, subject.observation.is_renewed)
-        needs_lookup = problem.polled or not problem.certain if problem else bool(checked_pods(state.job, node))
+        if problem is None:
+            if checked_pods(state.job, node):
+                self._look_up(subject, ListPods(node=name))
+        elif problem.polled or not problem.certain:
+            self._look_up_lease(state, subject)
+
+    def _look_up_lease(self, state: JobState, subject: _Subject) -> None:
+        """Look up whether the Node has a Lease or, for a job that changes no version, whether it is being renewed."""
+        if work_of(state.job.spec):
+            self._look_up(subject, GetLeaseRenewal(node=subject.node))
+            return
         # If other Nodes of the job have shown their new version, this one probably will too, so its lookup can wait.
-        is_delayed = problem is not None and state.uid in self._shows_versions and not work_of(state.job.spec)
-        if needs_lookup and not (is_delayed and self._timer.postpone_until(subject.since + POLL_SECONDS)):
-            lease = GetLeaseRenewal(node=name) if work_of(state.job.spec) else GetNodeLease(node=name)
-            self._lookups.get(subject, partial(self._term.requests.result, lease if problem else ListPods(node=name)))
+        if state.uid in self._shows_versions and self._timer.postpone_until(subject.since + POLL_SECONDS):
+            return
+        self._look_up(subject, GetNodeLease(node=subject.node))
+
+    def _look_up(self, subject: _Subject, request: ListPods | GetNodeLease | GetLeaseRenewal) -> None:
+        self._lookups.get(subject, partial(self._term.requests.result, request))
 
     def _record(self, subject: _Subject, result: Result[bool | str | Pods]) -> None:
         """Store the result of a lookup in the node's observation, and request a reconcile."""

@@ -68,8 +68,10 @@ class WorkloadChecker(Feature):
             if refers_to_node(condition):
                 earlier = by_node or {}
                 by_node = {node.name: earlier.get(node.name) or why for node, why in zip(nodes, obstacles, strict=True)}
-            elif obstacles[0]:
-                return Ok(WorkloadAnswer(asked_at, self._term.environment.now(), obstacles[0]))
+                continue
+            (obstacle,) = obstacles
+            if obstacle:
+                return Ok(WorkloadAnswer(asked_at, self._term.environment.now(), obstacle))
         return Ok(WorkloadAnswer(asked_at, self._term.environment.now(), None, by_node))
 
     def _next_nodes(self, uid: str, spec: NodeUpgradeJobSpec, waiting: list[str]) -> list[NodeVariable]:

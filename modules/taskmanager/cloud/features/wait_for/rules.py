@@ -53,13 +53,20 @@ def workloads_ready(job: NodeUpgradeJob, entry: NodeEntry, context: PlanContext)
     if not spec.wait_for:
         return ALLOW
     answer = context.facts(WorkloadFacts).workload_answers.get(job.metadata.uid)
-    if answer and (answer.asked_at < earliest or abs(context.now - answer.answered_at) > MAX_AGE_SECONDS):
+    if answer and not _is_current(answer, earliest, context.now):
         answer = None
     decision = _decide(answer, entry.node_name)
     if isinstance(decision, Wait):
-        question = context.workload_questions.setdefault(job.metadata.uid, WorkloadQuestion(answer is None, []))
+        question = context.workload_questions.setdefault(
+            job.metadata.uid, WorkloadQuestion(is_urgent=answer is None, nodes=[])
+        )
         question.nodes.append(entry.node_name)
     return decision
+
+
+def _is_current(answer: WorkloadAnswer, earliest: float, now: float) -> bool:
+    """Return whether the check began at `earliest` or later, and is recent even if the clock has been set back."""
+    return answer.asked_at >= earliest and abs(now - answer.answered_at) <= MAX_AGE_SECONDS
 
 
 def _decide(answer: WorkloadAnswer | None, node: str) -> Decision:
