@@ -21,6 +21,7 @@ from beehive.messages.fleet import (
     SendToNode,
     Session,
 )
+from beehive.messages.images import Digests, LookUpDigests
 from beehive.messages.kubernetes import (
     Conflict,
     JobChanged,
@@ -100,10 +101,10 @@ class Harness:
 
 
 @asynccontextmanager
-async def running(query=None, **spec):
+async def running(query=None, read_channel=None, **spec):
     sim, environment = Simulation(2), virtual_environment()
     sim.apply(**spec)
-    module = RolloutModule(Config(prometheus=Prometheus(interval=Duration(30))), environment, query)
+    module = RolloutModule(Config(prometheus=Prometheus(interval=Duration(30))), environment, query, read_channel)
     async with alone(module, environment=environment) as peers:
         yield Harness(sim, peers, module)
 
@@ -346,3 +347,35 @@ async def test_first_pass_over_a_large_fleet_waits_briefly_for_the_hubs(monkeypa
             harness.peers.publish(PresenceChanged(open_since=1.0))
         await asyncio.sleep(1 if hubs_link else 8)
         assert harness.sim.jobs
+
+
+async def test_idle_rollout_that_follows_a_channel_over_10_000_nodes_writes_nothing():
+    read_channel = AsyncMock(return_value=NEW)
+    period = Config().follow_interval
+    async with running(read_channel=read_channel, follow={"channel": "k3s/stable"}, stages=[REST]) as harness:
+        sim = harness.sim
+        peers = harness.peers
+        for name in list(sim.nodes):
+            sim.add_node(name, NEW)
+        for number in range(10_000 - len(sim.nodes)):
+            sim.add_node(f"done-{number}", NEW)
+        await harness.lead()
+        await asyncio.sleep(60)
+        assert (sim.status.phase, sim.status.updated) == ("Completed", 10_000)
+
+        peers.sent.clear()
+        read_channel.reset_mock()
+        for number in range(96):  # For a day, kubelets write their Nodes, and agents lose their connections.
+            name = f"done-{number}"
+            peers.publish(NodeChanged(node=replace(sim.nodes[name])))
+            peers.publish(NodeOffline(node=name, epoch=1))
+            await asyncio.sleep(period / 2)
+            peers.publish(NodeOnline(node=name, epoch=2))
+            await asyncio.sleep(period / 2)
+        assert read_channel.await_count == 96
+        assert {type(message) for message in peers.sent} == {ListRollouts, ListJobs}
+
+        peers.answer(LookUpDigests, lambda _: Digests({"amd64": "sha256:" + "0" * 64}))
+        read_channel.return_value = "v1.24.0"
+        await asyncio.sleep(period + 60)
+        assert sim.status.version == "v1.24.0"
