@@ -6,6 +6,7 @@ ms and a conversion about 30 ms.
 
 import contextlib
 import logging
+import math
 import socket
 import ssl
 from collections.abc import Awaitable, Callable, Iterator
@@ -42,23 +43,40 @@ _MAX_CONCURRENT_REVIEWS = 8
 _BODY_TIMEOUT = 20.0
 """The timeout in seconds for reading a request body. The API server itself gives up after 30 seconds."""
 _BACKLOG = 256
-_CONNECTION_LIFETIME = 60.0
+IDLE_TIMEOUT = 120.0
+"""The seconds that a connection may take to send its next complete request.
+
+It is longer than the 90 seconds after which the API server closes an idle connection. If the webhook closed one first,
+the API server could be sending a review on it at that moment. It does not repeat that review, so the user's request
+would fail with "EOF".
+"""
 
 
 class _Protocol(H11Protocol):
-    """A connection that closes after a minute, so that slow clients cannot keep it open.
+    """A connection that closes if it completes no request within `IDLE_TIMEOUT`.
 
-    If a review is being processed at that time, the connection closes once it has been answered.
+    uvicorn's own timeout ends with the first byte of a request, so it would let a slow client stay for ever.
     """
 
     def connection_made(self, transport: Any) -> None:
         super().connection_made(transport)
-        self.loop.call_later(_CONNECTION_LIFETIME, self._end)
+        self._deadline = self.loop.call_later(IDLE_TIMEOUT, self._close_unless_reviewing)
 
-    def _end(self) -> None:
+    def on_response_complete(self) -> None:
+        self._deadline.cancel()
+        if not self.transport.is_closing():
+            self._deadline = self.loop.call_later(IDLE_TIMEOUT, self._close_unless_reviewing)
+        super().on_response_complete()  # type: ignore[no-untyped-call]
+
+    def connection_lost(self, exc: Exception | None) -> None:
+        self._deadline.cancel()
+        super().connection_lost(exc)
+
+    def _close_unless_reviewing(self) -> None:
         cycle: Any = self.cycle  # None before the first request, despite uvicorn's annotation
-        if cycle is not None and not cycle.response_complete and not cycle.more_body:
-            self.loop.call_later(1.0, self._end)
+        is_reviewing = cycle is not None and not cycle.response_complete and not cycle.more_body
+        if is_reviewing:
+            self._deadline = self.loop.call_later(1.0, self._close_unless_reviewing)
         else:
             self.transport.close()
 
@@ -109,6 +127,7 @@ class Webhook:
             date_header=False,
             proxy_headers=False,
             limit_concurrency=_MAX_CONNECTIONS,
+            timeout_keep_alive=math.ceil(IDLE_TIMEOUT),
             timeout_graceful_shutdown=2,
             backlog=_BACKLOG,
             ssl_context_factory=lambda _config, _default: outer,

@@ -9,6 +9,7 @@ from typing import Any
 import pytest
 
 from beehive.api.crd import schema, schema_v1alpha1
+from modules.admission.server import IDLE_TIMEOUT
 from tests.support.admission.serving import Secrets
 from tests.support.admission.webhook import JOBS, JOBS1, MERGE, call, emptied, installed, job, kubectl, removed, webhook
 from tests.support.schemas import every
@@ -33,6 +34,18 @@ def token(apiserver: ApiServer, account: str) -> Iterator[str]:
     """Yield the ServiceAccount token, and delete the test's jobs afterwards."""
     yield account
     emptied(apiserver)
+
+
+@pytest.mark.exhaustive
+@pytest.mark.timeout(300)
+async def test_api_server_closes_an_idle_connection_before_the_webhook_does(apiserver, token):
+    async with webhook(apiserver, token) as module:
+        assert (await call(apiserver, "POST", f"{JOBS1}?dryRun=All", job("idle", "v1alpha1"))).status == 201
+        connections = module.webhook._server.server_state.connections
+        await asyncio.sleep(65)
+        assert connections, "the webhook has closed a connection that the API server may use again"
+        await asyncio.sleep(IDLE_TIMEOUT - 65 - 10)
+        assert not connections, "the API server keeps a connection for longer than the webhook expects"
 
 
 @pytest.mark.main_path

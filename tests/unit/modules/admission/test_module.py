@@ -237,6 +237,48 @@ async def test_stalled_and_plaintext_clients_do_not_block_others() -> None:
             await asyncio.sleep(0)  # the socket closes in the next loop iteration
 
 
+async def connect(module):
+    trust = ssl.create_default_context(cadata=module.ca.decode())
+    return await asyncio.open_connection("127.0.0.1", module.port, ssl=trust)
+
+
+async def assert_is_answered(reader, writer):
+    writer.write(b"GET /unknown HTTP/1.1\r\nHost: x\r\n\r\n")
+    assert (await reader.readuntil(b"\r\n\r\nNot Found")).startswith(b"HTTP/1.1 404")
+
+
+@pytest.mark.system
+async def test_idle_connection_outlasts_the_default_timeout_of_uvicorn():
+    module = Admission(config(), ENVIRONMENT)
+    async with serving(module, Secrets()):
+        reader, writer = await connect(module)
+        await assert_is_answered(reader, writer)
+        await asyncio.sleep(5.5)
+        await assert_is_answered(reader, writer)
+        abort(writer.transport)
+        await asyncio.sleep(0)
+
+
+@pytest.mark.system
+async def test_only_connections_without_a_complete_request_are_closed(monkeypatch):
+    monkeypatch.setattr("modules.admission.server.IDLE_TIMEOUT", 3.0)
+    module = Admission(config(), ENVIRONMENT)
+    async with serving(module, Secrets()), asyncio.timeout(30):
+        busy_reader, busy_writer = await connect(module)
+        silent_reader, silent_writer = await connect(module)
+        _, slow_writer = await connect(module)
+        slow_writer.write(b"POST /validate HTTP/1.1\r\nHost: ")
+        while not (silent_reader.at_eof() and slow_writer.is_closing()):
+            await assert_is_answered(busy_reader, busy_writer)
+            if not slow_writer.is_closing():
+                slow_writer.write(b"x")
+            await asyncio.sleep(0.1)
+        await assert_is_answered(busy_reader, busy_writer)
+        for writer in (busy_writer, silent_writer, slow_writer):
+            abort(writer.transport)
+            await asyncio.sleep(0)
+
+
 async def test_pod_verification_is_denied_without_the_permission() -> None:
     module = Admission(config(), ENVIRONMENT)
     async with alone(module, name="admission", environment=ENVIRONMENT) as peers:
