@@ -78,7 +78,11 @@ class OwnPaths:
 
     def _settings_in_application(self) -> Iterator[Finding]:
         """Yield the settings within the application's directory, which a release's defaults must not replace."""
-        for path in sorted(self._directory.iterdir()) if self._directory else ():
+        if self._directory is None:
+            return
+        if self._directory.parent.name == "node_modules":  # npm replaces a whole package, so it holds no settings.
+            return
+        for path in sorted(self._directory.iterdir()):
             if not _has_name_of_settings(path):
                 continue
             files = itertools.islice(path.rglob("*"), _MAX_CONFIG_FILES) if path.is_dir() else (path,)

@@ -220,6 +220,15 @@ def test_program_is_the_one_script_that_a_launcher_executes(top, last_line, prog
     assert (entry.directory, entry.executable) == (f"{top}/flows", f"{top}/flows/{program}")
 
 
+@pytest.mark.parametrize(("parent", "doubts"), [("node_modules", 0), ("apps", 1)])
+def test_file_named_like_settings_is_code_in_a_package_of_npm(top, parent, doubts):
+    for name in ("package.json", "red.js", "settings.js"):
+        put(top / parent / "node-red" / name)
+    entry, _, report = propose(service(top, f"node {parent}/node-red/red.js"))
+    assert entry.directory == f"{top}/{parent}/node-red"
+    assert len(report.doubts) == doubts
+
+
 def test_data_is_in_the_users_home_under_the_name_of_the_application(top, monkeypatch):
     for name in ("node-red/package.json", "node-red/red.js", "pi/.node-red/flows.json", "pi/.ssh/config"):
         put(top / name)
