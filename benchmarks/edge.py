@@ -27,6 +27,7 @@ from beehive.errors import UnavailableError
 from benchmarks.measure import spread, table, write
 from modules.control.client import call
 from modules.control.requests import Hello, Status
+from tests.support.archives import extract
 from tests.support.fakes.edge_host import NEW, EdgeHost, program
 from tests.support.fakes.peers import alone
 from tests.support.hub.loopback import hub
@@ -164,7 +165,7 @@ async def upgrade_cost(directory: Path) -> tuple[float, float]:
 def unpacked(archive: tarfile.TarFile, directory: Path) -> Command:
     """Unpack a package, and return the command of the program that it installs."""
     with archive:
-        archive.extractall(directory, filter="tar")
+        extract(archive, directory)
     (program,) = directory.glob("*/beehive/beehive")
     return (str(program),)
 

@@ -12,6 +12,7 @@ import pytest
 
 from tests import VERSION
 from tests.compat.released import FIRST, LATER
+from tests.support.archives import extract
 from tests.support.cluster.quickstart import EDGES, IMAGE, pods_of, set_values, versions
 from tests.support.servers.processes import wait_until
 from tests.support.servers.shipped import released_tarball
@@ -200,7 +201,7 @@ def meet_release(cluster, workstation, release):
     assert status_of(edge)["link"]["connected"], "the agent outlives its Pod"
     edge.type("beehive edge uninstall --purge; rm -rf released /var/lib/beehive")
     with tarfile.open(released_tarball(release)) as tar:
-        tar.extractall(edge.machine.path("/root/released"), filter="tar")
+        extract(tar, edge.machine.path("/root/released"))
     workstation.type("beehive token create > join.token")
     edge.receive(workstation.clone / "join.token")
     edge.type(

@@ -8,6 +8,7 @@ import pytest
 from beehive_cli.demo.children import COMMAND
 from tests import TOP
 from tests.e2e.hosts.conftest import forge
+from tests.support.archives import extract
 from tests.support.cluster.fixtures import cluster
 from tests.support.cluster.network import GATEWAY
 from tests.support.cluster.virtual_node import VirtualNode
@@ -49,7 +50,7 @@ def start_cloud(cluster):
 def next_agent(directory):
     """Return the layer of the same agent, which reports another version."""
     with package_in(edge_file()) as package:
-        package.extractall(directory, filter="tar")
+        extract(package, directory)
     (metadata,) = directory.rglob("beehive*.dist-info/METADATA")
     metadata.write_text(re.sub("(?m)^Version: .*", f"Version: {NEXT}", metadata.read_text()))
     tree = metadata.parents[2]

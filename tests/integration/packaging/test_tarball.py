@@ -17,6 +17,7 @@ from beehive_cli.demo.cluster import Cluster, running
 from shipping.contents import EXCLUDED, FULL
 from shipping.inventory import may_be_shipped
 from shipping.packing import TOOL
+from tests.support.archives import extract
 from tests.support.fakes.webhook import webhook
 from tests.support.servers.shipped import TOP, Root, bare_root, copy_source, edge_file, tarball, toolchain_directory
 
@@ -43,7 +44,7 @@ def unpacked(packed: Path, tmp_path_factory: pytest.TempPathFactory) -> Iterator
     layer = tmp_path_factory.mktemp("unpacked")
     layer.chmod(0o755)
     with tarfile.open(packed) as tar:
-        tar.extractall(layer / "root", filter="tar")
+        extract(tar, layer / "root")
     (tree,) = (layer / "root").iterdir()
     tree.rename(layer / "root" / "beehive")
     yield layer

@@ -12,6 +12,7 @@ from beehive.messages.tasks import TaskReport, TaskSpec
 from modules.taskmanager.edge.module import RECORD
 from modules.taskmanager.edge.state import Attempt
 from modules.taskmanager.edge.state import Record as Kept
+from tests.support.archives import extract
 from tests.support.hosts.machine import wait_until
 from tests.support.hosts.shipped import AGENT, TREE, Bare
 from tests.support.servers.images import OciLayout
@@ -84,7 +85,7 @@ class SelfUpgradingHost(Bare):
 def files_of(packed: Path, directory: Path) -> dict[str, Path]:
     """Unpack a tarball and return its program as the files of an image layer."""
     with tarfile.open(packed) as tar:
-        tar.extractall(directory, filter="tar")
+        extract(tar, directory)
     (tree,) = directory.iterdir()
     program = tree / "beehive"
     layer = {f"{PACKED}/{path.relative_to(program)}": path for path in program.rglob("*") if path.is_file()}

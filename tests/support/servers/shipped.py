@@ -23,6 +23,7 @@ from shipping.single_file import archive_in
 from shipping.toolchain import this_machine
 from tests import TOP
 from tests.compat.released import FIRST, Release
+from tests.support.archives import extract
 
 PARTS = (
     *("beehive", "modules", "cmd", "shipping", "configs"),
@@ -140,7 +141,7 @@ def unpacked() -> Path:
 
     def make(out: Path) -> None:
         with tarfile.open(tarball()) as tar:
-            tar.extractall(out / "made", filter="tar")
+            extract(tar, out / "made")
         (tree,) = (out / "made").iterdir()
         for place in ("usr/local/lib", "usr/local/bin", "var/lib/beehive"):
             (out / place).mkdir(parents=True)
