@@ -177,7 +177,9 @@ def test_reinstalled_host_gets_its_identity_back(cluster):
     edge.type("beehive edge uninstall --purge; rm -r /var/lib/beehive")
     wait_until(key.exists, 300, "it joins", pause=1)
     status = ("beehive", "edge", "status", "-o", "json")
-    wait_until(lambda: re.search(r'"connected": ?true', edge.machine.say(*status).stdout), 300, "it connects", pause=1)
+    wait_until(
+        lambda: re.search(r'"connected": ?true', edge.machine.try_run(*status).stdout), 300, "it connects", pause=1
+    )
     assert (status_of(edge)["link"]["node"], key.read_text() != before) == (edge.name, True)
 
 

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.hosts.edge import NEW, OLD, UNIT, Edge, final_word
+from tests.support.hosts.edge import NEW, OLD, UNIT, Edge, final_report
 from tests.support.hosts.machine import wait_until
 from tests.support.servers.standins import Variant, standin
 
@@ -34,7 +34,7 @@ def access(place: Path) -> tuple[int, int, int]:
 
 def test_agent_upgrades_under_its_hardened_unit(edge: Make) -> None:
     host = edge(standin(NEW), agent=True)
-    report = final_word(host)
+    report = final_report(host)
     assert [(one.action, one.status) for one in report.results] == [
         ("Check", "True"),
         ("BackUp", "True"),
@@ -54,7 +54,7 @@ def test_agent_upgrades_under_its_hardened_unit(edge: Make) -> None:
 def test_rollback_is_reported_and_keeps_file_owners(edge: Make) -> None:
     """Restored files keep their owner, although the agent that saved them lacks CAP_CHOWN."""
     host = edge(standin(NEW, Variant.CRASHING), agent=True, prepare=give_away)
-    report = final_word(host)
+    report = final_report(host)
     assert [access(place) for place in owned(host)] == [(1234, 1235, 0o640), (1234, 1235, 0o755)]
     assert [one.action for one in report.results] == ["Check", "BackUp", "Upgrade", "RollBack"]
     assert "nil pointer" in report.results[2].reason + report.results[3].reason
@@ -71,7 +71,7 @@ def test_watchdog_restarts_a_hung_agent(edge: Make) -> None:
         place.write_text("[Service]\nWatchdogSec=5\nRestartSec=0.2\n")
 
     host = edge(standin(NEW), agent=True, prepare=short)
-    final_word(host)
+    final_report(host)
     before = host.machine.show(AGENT, "MainPID", "NRestarts")
     assert before["NRestarts"] == "0"
     host.machine.run("systemctl", "kill", "--kill-whom=main", "--signal=SIGSTOP", AGENT)
@@ -88,13 +88,13 @@ def test_watchdog_restarts_a_hung_agent(edge: Make) -> None:
 def test_agent_cannot_write_to_system_directories(edge: Make) -> None:
     """Only keadm may replace binaries. The agent's unit mounts /usr and most of /etc read-only."""
     host = edge(standin(NEW), agent=True)
-    final_word(host)
+    final_report(host)
     pid = host.machine.show(AGENT, "MainPID")["MainPID"]
     touch = ("nsenter", "-t", pid, "-m", "/usr/bin/touch")
-    done = host.machine.say(*touch, "/usr/local/bin/mine", "/etc/systemd/system/mine.service", "/etc/passwd")
+    done = host.machine.try_run(*touch, "/usr/local/bin/mine", "/etc/systemd/system/mine.service", "/etc/passwd")
     assert done.returncode == 1
     assert done.stderr.count("Read-only file system") == 3, done.stderr
-    assert host.machine.say(*touch, "/etc/kubeedge/mine").returncode == 0
+    assert host.machine.try_run(*touch, "/etc/kubeedge/mine").returncode == 0
     capabilities = (host.machine.run("grep", "CapBnd", f"/proc/{pid}/status")).split()[1]
     assert int(capabilities, 16) < 1 << 21, "neither CAP_SYS_ADMIN nor what comes after it"
 
@@ -106,7 +106,7 @@ def test_upgrade_completes_if_agent_or_keadm_is_killed(edge: Make, killed: tuple
     wait_until(lambda: host.starts() == [OLD, NEW], "the new version's start", 60, host.explain)
     for unit in killed:
         host.machine.kill_main(unit)
-    report = final_word(host)
+    report = final_report(host)
     assert [(one.action, one.status) for one in report.results] == [
         ("Check", "True"),
         ("BackUp", "True"),

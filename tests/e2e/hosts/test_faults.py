@@ -109,13 +109,13 @@ def test_full_disk_at_any_write_leaves_a_working_host(edge: Make) -> None:
         before, version = host.running(), rounds.ask()
         host.machine.run("rm", "-rf", "/etc/kubeedge/backup")
         filler = fill(host, leave)
-        host.machine.say("systemctl", "start", host.unit)
+        host.machine.try_run("systemctl", "start", host.unit)
         wait_until(lambda: is_idle(host), f"the tool ends with {leave} blocks", 90, host.explain)
         runs = host.running()
         filler.unlink()
         if not (record := host.record()) or record.result is None:  # Not even the record or result could be written.
             assert runs == before, f"with {leave} blocks {runs or 'nothing'} runs"
-            host.machine.say("/usr/local/bin/keadm", "recover", "edge")
+            host.machine.try_run("/usr/local/bin/keadm", "recover", "edge")
         wait_until(lambda: is_idle(host), f"the attempt with {leave} blocks is settled", 60, host.explain)
         assert host_problems(host) == "", f"with {leave} blocks: {host.explain()}"
         ends[leave] = host.running()
@@ -148,7 +148,7 @@ def test_read_only_disk_leaves_an_intact_binary(edge: Make, moment: str) -> None
     there = NEW if moment == "after _perform swap" else OLD
     assert host.installed() == digest_of(standin(there)), "what lies there is whole"
     assert_explained(host, "Read-only file system")
-    by_hand = host.machine.say("/usr/local/bin/keadm", "recover", "edge")
+    by_hand = host.machine.try_run("/usr/local/bin/keadm", "recover", "edge")
     assert by_hand.returncode == 1
     assert "Read-only file system" in by_hand.stderr
     assert "Traceback" not in by_hand.stderr
@@ -170,7 +170,7 @@ def break_disk(host: Edge) -> None:
         ["findmnt", "-n", "-o", "SOURCE", str(host.machine.root)], capture_output=True, text=True, check=True
     )
     Path(f"/sys/fs/ext4/{Path(devices.stdout.strip()).name}/trigger_fs_error").write_text("1")
-    wait_until(lambda: host.machine.say("touch", "/etc/kubeedge/here").returncode, "the disk is read-only", 10)
+    wait_until(lambda: host.machine.try_run("touch", "/etc/kubeedge/here").returncode, "the disk is read-only", 10)
 
 
 @pytest.mark.exhaustive
@@ -185,7 +185,7 @@ def test_upgrade_works_with_a_noexec_tmp(edge: Make) -> None:
 
     host = edge(standin(NEW), agent=True, prepare=mounted)
     assert "noexec" in host.machine.run("findmnt", "-n", "-o", "OPTIONS", "/tmp")
-    wait_until(lambda: host.agent().attempt is None, "the agent has its final word", 90, host.explain)
+    wait_until(lambda: host.agent().attempt is None, "the agent has its final report", 90, host.explain)
     assert host.running() == NEW
 
 
@@ -305,7 +305,7 @@ def test_wrong_or_jumping_clock_does_not_affect_an_upgrade(edge: Make, jump: str
     stepping.no_more()
     stepping.clock(then)
     stepping.go()
-    wait_until(lambda: host.agent().attempt is None, "the agent has its final word", 90, host.explain)
+    wait_until(lambda: host.agent().attempt is None, "the agent has its final report", 90, host.explain)
     assert host.running() == NEW
     record = host.record()
     assert record

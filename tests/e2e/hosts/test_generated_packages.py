@@ -35,7 +35,7 @@ def assert_agreement(done):
 )
 def test_booted_host_ends_as_with_the_plain_package_manager(machine, manager, count):
     machine.boot()
-    assert_agreement(machine.say(*COMPARE, manager, *map(str, seeds(count)), timeout=7000))
+    assert_agreement(machine.try_run(*COMPARE, manager, *map(str, seeds(count)), timeout=7000))
 
 
 @pytest.mark.parametrize(

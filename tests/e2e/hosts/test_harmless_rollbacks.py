@@ -270,7 +270,7 @@ def test_recovery_removes_a_drop_in_that_an_edit_has_turned_into_a_cycle(host):
 @exhaustive
 def test_uninstall_waits_for_the_recovery_of_an_upgrade(host):
     def uninstall():
-        done = host.machine.say("beehive", "edge", "uninstall")
+        done = host.machine.try_run("beehive", "edge", "uninstall")
         return done.returncode, done.stderr
 
     def assert_refused(text):

@@ -118,7 +118,7 @@ def test_read_only_directory_is_refused_before_the_stop(host):
     try:
         start(host)
         report = outcome(host)
-        dry_run = host.machine.say("beehive", "keadm", "upgrade", "edge", "--toVersion", NEW, "--dry-run")
+        dry_run = host.machine.try_run("beehive", "keadm", "upgrade", "edge", "--toVersion", NEW, "--dry-run")
     finally:
         host.machine.run("umount", "--lazy", "/usr/local/bin")
     assert (report.code, host.main_pid()) == ("CheckFailed", pid)
@@ -129,7 +129,9 @@ def test_read_only_directory_is_refused_before_the_stop(host):
 def refusal(host, **target):
     """Return why a dry run refuses to upgrade a target with these settings."""
     host.machine.path("/other.yaml").write_text(json.dumps({"upgrader": {"target": target, "startTimeout": "1s"}}))
-    done = host.machine.say("keadm", "upgrade", "edge", "--toVersion", NEW, "--dry-run", "--settings", "/other.yaml")
+    done = host.machine.try_run(
+        "keadm", "upgrade", "edge", "--toVersion", NEW, "--dry-run", "--settings", "/other.yaml"
+    )
     assert done.returncode == 1, done.stdout
     return done.stderr
 
@@ -197,7 +199,7 @@ def test_disk_that_fills_during_the_soak_does_not_prevent_the_rollback(host):
     start(host)
     until_verifying(host)
     freeze(host)
-    host.machine.say("sh", "-c", "fallocate -l 100G /filler; cat /dev/zero >> /filler")
+    host.machine.try_run("sh", "-c", "fallocate -l 100G /filler; cat /dev/zero >> /filler")
     try:
         wait_until(lambda: host.record().result, "the result", 120, host.explain)
     finally:

@@ -10,7 +10,7 @@ import pytest
 from beehive.api.kinds import REBOOTS
 from tests.support.guides import titled, type_guide
 from tests.support.hosts.cloud import cloud_at
-from tests.support.hosts.edge import NEW, OLD, final_word
+from tests.support.hosts.edge import NEW, OLD, final_report
 from tests.support.hosts.machine import wait_until
 from tests.support.hosts.packages import IMAGES, PROGRAM, REPOSITORY, DebHost
 from tests.support.hosts.shipped import AGENT, Bare
@@ -57,7 +57,7 @@ def test_failed_version_is_rolled_back_with_one_more_reboot(forge):
         reboot_once(host)
         reboot_once(host)
         wait_until(host.machine.has_booted, "the third boot", 120, host.explain)
-        report = final_word(host)
+        report = final_report(host)
         assert (report.code, host.running()) == ("RolledBack", OLD), host.explain()
         assert report.reason.endswith("the host was rebooted twice")
         assert ran(host) == [("beforeStop", 0), ("afterInstall", 0), ("afterRollback", 1)]
@@ -70,7 +70,7 @@ def test_hook_defers_a_manual_upgrade_and_then_allows_it(edge):
     upgrade = ("keadm", "upgrade", "edge", "--toVersion", NEW, "--force")
     planned = host.machine.run(*upgrade, "--dry-run")
     assert [line.split()[2] for line in planned.splitlines() if " hook" in line] == list(hooks())
-    done = host.machine.say(*upgrade)
+    done = host.machine.try_run(*upgrade)
     assert (done.returncode, done.stderr.endswith(": the shift ends at six\n")) == (1, True), done
     assert host.starts() == [OLD]
     host.machine.path("/root/idle").touch()
@@ -105,7 +105,7 @@ def joined(forge, cluster):
         cluster.add_node(name, OLD)
         host.machine.path("/root/token").write_text(beehive("token", "create", "--config", str(cluster.cloud.config)))
         install = f"./beehive-edge-* edge install --cloud https://{ADDRESS}:10002 --token-file token --node {name}"
-        code, output = host.say_to_shell(f"chmod +x beehive-edge-* && {install}")
+        code, output = host.try_script(f"chmod +x beehive-edge-* && {install}")
         assert code == 0, output
         host.owner_allows(settings)
         host.machine.run("systemctl", "restart", AGENT)

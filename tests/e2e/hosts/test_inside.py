@@ -28,7 +28,7 @@ def test_systemd_passes_the_service_manager_contract(forge: HostFactory) -> None
             "-o",
             "addopts=",
         )
-        done = host.machine.say(
+        done = host.machine.try_run(
             *(
                 "env",
                 "--chdir=/opt/beehive",
@@ -54,9 +54,9 @@ def test_packaged_units_pass_systemd_analyze(forge: HostFactory) -> None:
     try:
         names = ("beehive-edge", "beehive-recover", "beehive-recover-again")
         units = [f"/etc/systemd/system/{name}.service" for name in names]
-        done = host.machine.say("systemd-analyze", "verify", "--man=no", *units, "beehive-tool@6b1f2c34-0.service")
+        done = host.machine.try_run("systemd-analyze", "verify", "--man=no", *units, "beehive-tool@6b1f2c34-0.service")
         assert (done.returncode, done.stderr) == (0, "")
-        security = host.machine.say("systemd-analyze", "security", "--threshold=25", "beehive-edge.service")
+        security = host.machine.try_run("systemd-analyze", "security", "--threshold=25", "beehive-edge.service")
         assert security.returncode == 0, "the agent is exposed more than 2.5: " + security.stdout[-500:]
     finally:
         host.machine.remove()
@@ -128,7 +128,7 @@ def test_version_probe_is_killed_with_only_the_agents_capabilities(text: str, an
 
 def test_packages_of_the_tests_are_listed_and_their_services_stay_off(edge):
     machine = edge(standin("v1.23.0")).machine
-    done = machine.say(PYTHON, "-c", "from tests.support.system import install; install(['cron'])", timeout=300)
+    done = machine.try_run(PYTHON, "-c", "from tests.support.system import install; install(['cron'])", timeout=300)
     assert done.returncode == 0, done.stderr
     assert re.search("installing cron\nwith their dependencies: .*cron-daemon-common", done.stderr)
     off = {"ActiveState": "inactive", "UnitFileState": "disabled"}

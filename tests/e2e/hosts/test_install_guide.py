@@ -58,7 +58,7 @@ def host(forge: HostFactory) -> Iterator[Bare]:
 
 def typed(host: Bare, block: str) -> str:
     """Run a block in one shell, asserting that every command succeeds, and return its output."""
-    code, output = host.say_to_shell(f"set -e; export HOME=/root; {block}")
+    code, output = host.try_script(f"set -e; export HOME=/root; {block}")
     assert code == 0, f"{block}\n{output}\n{host.explain()}"
     return output
 

@@ -83,7 +83,7 @@ def tried(host: Edge, number: int, kill: Kill) -> TaskReport:
     for one in kill.who:
         host.machine.kill_main({AGENT: "beehive-edge.service", TOOL: host.unit}[one])
     (cut / "go").write_text("1000")
-    wait_until(lambda: host.agent().attempt is None, f"a final word after {kill}", 90, host.explain)
+    wait_until(lambda: host.agent().attempt is None, f"a final report after {kill}", 90, host.explain)
     return next(kept.report for kept in host.agent().finished if kept.report.uid == host.uid)
 
 

@@ -9,7 +9,7 @@ from beehive.journal import Journal
 from beehive.messages.tasks import TaskSpec
 from modules.taskmanager.edge.module import RECORD
 from modules.taskmanager.edge.state import Attempt, Record
-from tests.support.hosts.edge import UID, final_word
+from tests.support.hosts.edge import UID, final_report
 from tests.support.hosts.packages import IMAGES
 from tests.support.servers.apiserver import ApiServer
 from tests.support.servers.build import build, kubernetes
@@ -77,7 +77,7 @@ def upgrade(host, attempt, **more):
     task = Attempt(job="k8s", uid=UID, attempt=attempt, spec=TaskSpec(version=NEW, image=IMAGE, target="kubernetes"))
     Journal(machine.path("/var/lib/beehive/journal/taskmanager")).save(RECORD, Record(attempt=task))
     machine.run("systemctl", "start", "beehive-edge")
-    return final_word(host)
+    return final_report(host)
 
 
 def test_host_that_kubeadm_rejects_fails_our_check_until_its_settings_waive_that(worker):

@@ -21,12 +21,12 @@ UPGRADE = (KEADM, "upgrade", "edge", "--toVersion", NEW, "--force")
 def test_manual_upgrade_runs_in_a_unit_and_returns_its_result(edge: Make) -> None:
     host = edge(standin(NEW), agent=True)
     host.machine.run("systemctl", "stop", "beehive-edge")
-    done = host.machine.say(*UPGRADE, timeout=90)
+    done = host.machine.try_run(*UPGRADE, timeout=90)
     assert done.returncode == 0, done.stderr + host.explain()
     assert "Continuing in beehive-tool@" in done.stdout
     assert f"edgecore is upgraded: {OLD} → {NEW}." in done.stdout
     assert host.running() == NEW
-    back = host.machine.say(KEADM, "rollback", "edge", timeout=90)
+    back = host.machine.try_run(KEADM, "rollback", "edge", timeout=90)
     assert back.returncode == 0, back.stderr + host.explain()
     assert host.running() == OLD
     assert not host.layout.lock.exists()
@@ -36,7 +36,7 @@ def test_manual_upgrade_runs_in_a_unit_and_returns_its_result(edge: Make) -> Non
 def test_rolled_back_upgrade_exits_with_1_and_the_reason(edge: Make) -> None:
     host = edge(standin(NEW, Variant.CRASHING), agent=True)
     host.machine.run("systemctl", "stop", "beehive-edge")
-    done = host.machine.say(*UPGRADE, timeout=90)
+    done = host.machine.try_run(*UPGRADE, timeout=90)
     assert done.returncode == 1
     assert "nil pointer" in done.stderr
     assert host.running() == OLD
@@ -51,7 +51,7 @@ def test_completed_commands_survive_an_immediate_power_loss(edge: Make) -> None:
 
     host = edge(standin(NEW), prepare=waits)
     for command in (("backup", "edge"), ("ctl", "confirm")):
-        done = host.machine.say(KEADM, *command)
+        done = host.machine.try_run(KEADM, *command)
         assert done.returncode == 0, done.stderr
     host.machine.pull_the_plug()
     host.machine.boot()
@@ -63,7 +63,7 @@ def test_completed_commands_survive_an_immediate_power_loss(edge: Make) -> None:
 
     host.upgrade()
     assert host.until_result().plan.to_version == NEW
-    done = host.machine.say(KEADM, "rollback", "edge", timeout=90)
+    done = host.machine.try_run(KEADM, "rollback", "edge", timeout=90)
     assert done.returncode == 0, done.stderr
     host.machine.pull_the_plug()
     host.machine.boot()

@@ -35,10 +35,10 @@ def host(forge: HostFactory) -> Iterator[Bare]:
 def test_single_file_keadm_upgrades_and_rolls_back(host: Bare) -> None:
     for directory in ("/tmp", "/var/tmp"):
         host.machine.run("mount", "-t", "tmpfs", "-o", "noexec,nosuid,nodev", "tmpfs", directory)
-    done = host.machine.say("/usr/local/bin/keadm", "upgrade", "edge", "--force", "--toVersion", NEW, timeout=120)
+    done = host.machine.try_run("/usr/local/bin/keadm", "upgrade", "edge", "--force", "--toVersion", NEW, timeout=120)
     assert done.returncode == 0, done.stderr + host.explain()
     assert host.running() == NEW
-    done = host.machine.say("/usr/local/bin/keadm", "rollback", "edge", timeout=120)
+    done = host.machine.try_run("/usr/local/bin/keadm", "rollback", "edge", timeout=120)
     assert done.returncode == 0, done.stderr + host.explain()
     assert host.running() == OLD
     wait_until(lambda: not list(host.machine.path("/var/lib").glob(".beehive-*")), "its unpacked files are removed", 60)

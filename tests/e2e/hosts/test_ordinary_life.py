@@ -69,7 +69,9 @@ def test_cloud_learns_of_a_shutdown_and_of_repeated_power_cuts(forge, tmp_path):
             machine.run("systemctl", "stop", "beehive-edge")
             assert health().host == "Up", "a stop of the agent is no shutdown"
             machine.run("systemctl", "start", "beehive-edge")
-            wait_until(lambda: machine.say("beehive", "edge", "status").returncode == 0, "a session", 60, host.explain)
+            wait_until(
+                lambda: machine.try_run("beehive", "edge", "status").returncode == 0, "a session", 60, host.explain
+            )
 
             machine.shut_down()
             wait_for("ShuttingDown")

@@ -78,7 +78,7 @@ class ServiceHost(DebHost):
 
     def assert_refused(self, *texts):
         """The doctor, the dry run and the job must all say this."""
-        doctor = self.machine.say("beehive", "edge", "doctor", "-o", "json", timeout=300).stdout
+        doctor = self.machine.try_run("beehive", "edge", "doctor", "-o", "json", timeout=300).stdout
         for printed in (doctor, self.upgrade(NEW, "--dry-run")[1], self.job(NEW, {"broker": standin(NEW)})):
             assert all(text in printed for text in texts), printed
 
@@ -205,7 +205,9 @@ def test_nothing_starts_the_service_during_a_change(host):
 @pytest.mark.exhaustive
 def test_adding_saves_only_what_was_confirmed(host):
     def add(words, answers=""):
-        done = host.machine.say("sh", "-c", f"printf '{answers}' | beehive keadm targets --add {words}", timeout=300)
+        done = host.machine.try_run(
+            "sh", "-c", f"printf '{answers}' | beehive keadm targets --add {words}", timeout=300
+        )
         return done.returncode, done.stderr
 
     unit = "[Service]\nType=notify\nStateDirectory=metrics\nExecStart=/opt/node_exporter --state=/var/lib/metrics\n"

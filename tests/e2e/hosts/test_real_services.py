@@ -83,10 +83,10 @@ def test_service_is_added_upgraded_and_rolled_back(service, host, cluster, tmp_p
 
     def eventually(script, text=""):
         def is_printed():
-            code, printed = host.say_to_shell(f"set -e; {script}")
+            code, printed = host.try_script(f"set -e; {script}")
             return code == 0 and text in printed
 
-        wait_until(is_printed, script, 120, lambda: host.say_to_shell(script)[1] + host.machine.journal("-u", name))
+        wait_until(is_printed, script, 120, lambda: host.try_script(script)[1] + host.machine.journal("-u", name))
 
     def job(title, words, result, version):
         command = (*COMMAND, "job", *words.split(), "--yes", "--kubeconfig", cluster.directory / "kubeconfig")

@@ -10,7 +10,7 @@ from beehive.journal import Journal
 from beehive.messages.tasks import TaskSpec
 from modules.taskmanager.edge.module import RECORD
 from modules.taskmanager.edge.state import Attempt, Record
-from tests.support.hosts.edge import NEW, OLD, final_word
+from tests.support.hosts.edge import NEW, OLD, final_report
 from tests.support.hosts.machine import wait_until
 from tests.support.hosts.packages import PAUSE, PAUSED, REPOSITORY, DebHost, RpmHost
 from tests.support.servers.standins import standin
@@ -58,7 +58,7 @@ def inhibit(host, unit, *arguments):
 def comes_back(host):
     host.machine.until_it_reboots()
     host.machine.boot()
-    assert final_word(host).code == ""
+    assert final_report(host).code == ""
 
 
 def test_block_inhibitor_defers_the_reboot_and_a_delay_inhibitor_is_told(edge):
@@ -106,7 +106,7 @@ def test_reboot_in_mid_attempt_waits_for_the_inhibitor(edge):
 
     wait_until(is_waiting, "keadm waits", 120, host.explain)
     assert not host.record().reboot_from
-    host.machine.say("systemctl", "stop", "flash")
+    host.machine.try_run("systemctl", "stop", "flash")
     comes_back(host)
     assert host.running() == NEW
 
@@ -117,7 +117,7 @@ def test_check_names_a_target_that_would_not_return_and_accepts_one_that_another
     for change in (("disable",), ("enable", "--runtime")):
         host.machine.run("systemctl", *change, "edgecore")
         ask_for_reboot(host)
-        report = final_word(host)
+        report = final_report(host)
         assert (report.code, report.reason.rpartition("run: ")[2]) == ("CheckFailed", "systemctl enable edgecore")
     host.machine.run("systemctl", "disable", "--runtime", "edgecore")
     with host.machine.path("/etc/systemd/system/bystander.service").open("a") as unit:
@@ -165,7 +165,7 @@ def test_reboot_waits_for_a_package_manager(packaged):
 def test_sandboxed_agent_asks_the_real_dnf_and_a_failure_is_not_a_no(packaged):
     def answer():
         ask_for_reboot(packaged.edge, if_required=True)
-        return final_word(packaged.edge)
+        return final_report(packaged.edge)
 
     for name in ("manual", "linux-firmware"):
         packaged.build(name, "1.0.0", {f"/usr/share/{name}/file": "text"})

@@ -4,7 +4,7 @@ import json
 
 import pytest
 
-from tests.support.hosts.edge import NEW, OLD, final_word
+from tests.support.hosts.edge import NEW, OLD, final_report
 from tests.support.hosts.machine import wait_until
 from tests.support.hosts.packages import DebHost, RpmHost
 from tests.support.hosts.root_shell import OBSERVE, assert_like_root_shell, prepare_observer
@@ -28,7 +28,7 @@ def shell(script, **more):
 
 def is_alive(host, pid_file):
     pid = host.machine.run("cat", pid_file).strip()
-    return host.machine.say("test", "-e", f"/proc/{pid}/exe").returncode == 0
+    return host.machine.try_run("test", "-e", f"/proc/{pid}/exe").returncode == 0
 
 
 def test_hook_and_provider_do_what_they_do_in_a_root_shell(edge):
@@ -42,7 +42,7 @@ def test_hook_and_provider_do_what_they_do_in_a_root_shell(edge):
         host.give_to_agent(standin(NEW), upgrade_tool="own")
 
     host = edge(standin(NEW), agent=True, prepare=prepare)
-    assert final_word(host).code == "", host.explain()
+    assert final_report(host).code == "", host.explain()
     host.until_result()
     assert_like_root_shell(host.machine, "hook", "provider")
     assert host.machine.path("/srv/argument").read_text() == text
@@ -65,14 +65,14 @@ def test_failed_hook_is_explained_and_only_its_own_processes_are_killed(edge, sh
     ):
         host.offer(standin(NEW))
         configure(host, beforeStop=[shell("sleep 600 & echo $! > /run/earlier"), hook])
-        done = host.machine.say(*UPGRADE, timeout=200)
+        done = host.machine.try_run(*UPGRADE, timeout=200)
         assert expected in done.stdout + done.stderr
         assert (is_alive(host, "/run/earlier"), is_alive(host, "/run/escaped")) == (True, False)
     assert host.machine.run("systemctl", "--failed", "--no-legend", "list-units", "beehive-hook-*") == ""
     assert "hunter2" not in host.machine.run("journalctl", "--output=export")
     host.offer(standin(NEW))
     configure(host, beforeStop=[shell("sleep 600 & echo $! > /run/parking; exit 75")])
-    assert "deferred" in host.machine.say(*UPGRADE).stderr
+    assert "deferred" in host.machine.try_run(*UPGRADE).stderr
     assert is_alive(host, "/run/parking")
 
 
@@ -89,7 +89,7 @@ def test_interrupted_hook_is_ended_and_repeated_outside_the_sandbox(edge, mishap
     if mishap == "kill":
         machine.kill_main("beehive-tool@*")
     elif mishap == "reboot":
-        machine.say("systemctl", "reboot")
+        machine.try_run("systemctl", "reboot")
         machine.until_it_reboots()
     else:
         machine.pull_the_plug()
@@ -127,7 +127,7 @@ def test_package_script_does_what_it_does_when_root_installs_the_package(forge, 
 def test_what_a_finished_hook_wrote_survives_a_power_cut(edge):
     hooks = {"afterRollback": [shell("echo resumed > /srv/state")]}
     host = edge(standin(NEW, Variant.CRASHING), prepare=lambda host: configure(host, **hooks))
-    host.machine.say(*UPGRADE, timeout=200)
+    host.machine.try_run(*UPGRADE, timeout=200)
     assert host.running() == OLD
     host.machine.pull_the_plug()
     assert (host.machine.mount() / "srv/state").read_text() == "resumed\n"

@@ -77,7 +77,7 @@ def test_jobs_give_back_what_the_agent_can_neither_see_nor_write(host, tmp_path)
     assert (changes(), stops.read_text(), host.running()) == ("", "stop\n", OLD), reason
     assert host.machine.show("broker.service", "TasksMax") == {"TasksMax": "99"}
     assert "not found, so not backed up: /srv/typo (files); replaced files are in /var/lib/beehive/" in reason
-    assert "/srv/typo (files)" in host.machine.say("beehive", "edge", "doctor", timeout=300).stdout
+    assert "/srv/typo (files)" in host.machine.try_run("beehive", "edge", "doctor", timeout=300).stdout
 
     reason = job(host, NEW, standin(NEW))
     assert host.running() == NEW, reason

@@ -51,7 +51,7 @@ def test_self_upgrade_and_manual_rollback(itself: Make, tmp_path: Path) -> None:
     assert before
     bystander = host.machine.show("edgecore.service", "MainPID", "NRestarts", "InvocationID")
     host.request(NEXT, files_of(tarball_of(NEXT), tmp_path / "next"), UID)
-    report = host.final_word()
+    report = host.final_report()
     assert (report.code, report.from_version, report.to_version) == ("", f"v{before}", f"v{NEXT}"), host.explain()
     assert [(one.action, one.status) for one in report.results] == [
         ("Check", "True"), ("BackUp", "True"), ("Upgrade", "True"),
@@ -62,7 +62,7 @@ def test_self_upgrade_and_manual_rollback(itself: Make, tmp_path: Path) -> None:
     for link in ("current", "tool"):
         assert NEXT in host.machine.run("readlink", f"{LIB}/{link}")
 
-    code, output = host.say_to_shell("beehive keadm rollback edge")
+    code, output = host.try_script("beehive keadm rollback edge")
     assert code == 0, output
     assert host.speaks() == before
     assert_reads_its_journal(host, UID)
@@ -80,7 +80,7 @@ def test_crashing_self_upgrade_is_rolled_back_and_reported(itself: Make, tmp_pat
     broken = files_of(tarball(), tmp_path / "broken")
     broken[f"{PACKED}/beehive"] = standin(f"v{NEXT}", Variant.CRASHING)
     host.request(NEXT, broken, UID)
-    report = host.final_word()
+    report = host.final_report()
     assert (report.code, report.to_version) == ("RolledBack", f"v{before}"), host.explain()
     assert [(one.action, one.status) for one in report.results][-2:] == [("Upgrade", "False"), ("RollBack", "True")]
     assert host.speaks() == before

@@ -79,7 +79,7 @@ def wrong(host: SelfUpgradingHost, record: Record) -> str:
         "" if host.speaks() == ended.removeprefix("v") else f"{host.speaks()} answers, not {ended}",
         "" if digest_of_tree(link) == digest else f"the tree of {ended} is not whole",
         "" if tool == link else "tools do not start from what has proved itself",
-        "" if len(words) == bool(plan.job) else f"{len(words)} final words",
+        "" if len(words) == bool(plan.job) else f"{len(words)} final reports",
         "a lock is left" if host.layout.lock.exists() else "",
         *(f"{left} is left" for left in link.parent.glob(".*")),
         host.machine.run("systemctl", "--failed", "--plain", "--no-legend").strip(),
@@ -119,7 +119,7 @@ class Cuts:
         record = settled(self.host, number)
         assert record.result
         if record.plan.job:
-            self.host.final_word()
+            self.host.final_report()
         self.tried.append(f"{record.plan.event} cut in {phase.value}: ended at {record.result.to_version}")
         if problem := wrong(self.host, record):
             self.wrong.append(f"{self.tried[-1]}: {problem}")
@@ -151,7 +151,7 @@ def test_power_loss_during_self_upgrade_leaves_a_working_build(
             elif back and host.speaks() != first:
                 cuts.roll_back(back.pop(0))
             elif host.speaks() != first:  # No rollback phase is left to test.
-                assert host.say_to_shell("beehive keadm rollback edge")[0] == 0, host.explain()
+                assert host.try_script("beehive keadm rollback edge")[0] == 0, host.explain()
             else:
                 break
         record_property("cuts", "\n".join(["Beehive itself", *cuts.tried, f"wrong {len(cuts.wrong)}"]))

@@ -41,7 +41,7 @@ def bare(forge: HostFactory) -> Iterator[Make]:
             host.machine.path("/etc/beehive").mkdir()
             shutil.copy(TOP / "configs/edge.yaml", host.machine.path("/etc/beehive"))
         host.machine.boot()
-        assert host.machine.say("/usr/bin/python3", "--version").returncode != 0
+        assert host.machine.try_run("/usr/bin/python3", "--version").returncode != 0
         return host
 
     yield make
@@ -80,7 +80,7 @@ def test_install_joins_is_idempotent_and_survives_a_reboot(bare: Make, cluster: 
     host, token = bare(), cluster.cloud.join_token()
     line = joining(host, cluster, token)
     with ProcessObserver().looking() as seen:
-        code, output = host.say_to_shell(f"{UNPACK} && {line}")
+        code, output = host.try_script(f"{UNPACK} && {line}")
     assert code == 0, output
     assert "edge-7 has joined" in output
     assert "the agent is running" in output
@@ -91,14 +91,14 @@ def test_install_joins_is_idempotent_and_survives_a_reboot(bare: Make, cluster: 
     wait_until(host.is_connected, "the agent has its session", 60, host.explain)
 
     before, process = host.listing(), host.machine.show(AGENT, "MainPID", "InvocationID", "NRestarts")
-    code, output = host.say_to_shell(line)
+    code, output = host.try_script(line)
     assert code == 0, output
     assert "is already installed" in output
     assert "has already joined" in output
     assert host.listing() == before
     assert host.machine.show(AGENT, "MainPID", "InvocationID", "NRestarts") == process
 
-    assert token not in host.machine.say("journalctl", "--no-pager", "-q").stdout
+    assert token not in host.machine.try_run("journalctl", "--no-pager", "-q").stdout
     files = [path for place in ("etc", "var/lib/beehive") for path in (host.machine.root / place).rglob("*")]
     assert not [path for path in files if path.is_file() and token.encode() in path.read_bytes()]
 
@@ -115,7 +115,7 @@ def test_upgrade_works_on_a_host_without_kubeedge(bare: Make, cluster: Cluster, 
     host.put_in_place(standin(OLD))
     host.machine.path("/etc/systemd/system/other.service").write_text(f"[Service]\nExecStart={EDGECORE}\n")
     assert not host.layout.etc.exists()
-    code, output = host.say_to_shell(f"{UNPACK} && {joining(host, cluster, cluster.cloud.join_token())}")
+    code, output = host.try_script(f"{UNPACK} && {joining(host, cluster, cluster.cloud.join_token())}")
     assert code == 0, output + host.explain()
     target = {"service": "other", "config": "", "database": ""}
     images = {"allow": [image], "insecureHosts": [registry.address]}
@@ -137,7 +137,7 @@ def test_default_admin_port_leaves_10350_to_edgecore(bare: Make, cluster: Cluste
     host.layout.config.write_text("kind: EdgeCore\n")
     host.machine.path("/etc/beehive").mkdir()
     host.machine.path("/etc/beehive/edge.yaml").write_text('edgehub:\n  servers: ["cloud.example:10000"]\n')
-    code, output = host.say_to_shell(f"{UNPACK} && {joining(host, cluster, cluster.cloud.join_token())}")
+    code, output = host.try_script(f"{UNPACK} && {joining(host, cluster, cluster.cloud.join_token())}")
     assert code == 0, output
     wait_until(host.is_connected, "the agent has its session", 60, host.explain)
     host.machine.run("systemctl", "start", "edgecore")
@@ -153,14 +153,14 @@ def test_install_starts_a_staged_version_and_keeps_the_previous_one(bare: Make) 
     def install(version: str, *words: str) -> str:
         """Install the tarball as this version, and return the path of the running agent's executable."""
         other = f"cd {TREE}; echo {version} > VERSION; sed -i '/  VERSION$/d' SHA256SUMS"
-        code, output = host.say_to_shell(f"{other}; ./install.sh {' '.join(words)}")
+        code, output = host.try_script(f"{other}; ./install.sh {' '.join(words)}")
         assert code == 0, output
         return host.machine.run("/bin/sh", "-c", agents).strip()
 
     def trees() -> set[str]:
         return {path.name for path in host.machine.path(lib).iterdir() if path.is_dir() and not path.is_symlink()}
 
-    assert host.say_to_shell(UNPACK)[0] == 0
+    assert host.try_script(UNPACK)[0] == 0
     assert install("9.9.1") == f"{lib}/9.9.1/beehive"
     for version in ("9.9.2", "9.9.3"):
         assert install(version, "--no-start") == f"{lib}/9.9.1/beehive"
@@ -187,7 +187,7 @@ def test_secret_in_a_journal_or_log_fails_the_test(forge: HostFactory) -> None:
 @pytest.mark.exhaustive
 def test_installation_survives_an_immediate_power_loss(bare: Make) -> None:
     host = bare()
-    code, output = host.say_to_shell(f"{UNPACK} && {TREE}/install.sh")
+    code, output = host.try_script(f"{UNPACK} && {TREE}/install.sh")
     assert code == 0, output
     assert "the agent is running" in output
     host.machine.pull_the_plug()
@@ -201,12 +201,12 @@ def test_installation_survives_an_immediate_power_loss(bare: Make) -> None:
 def test_install_can_be_retried_after_a_wrong_token(bare: Make, cluster: Cluster) -> None:
     host, token = bare(), cluster.cloud.join_token()
     line = joining(host, cluster, f"{token[:-4]}AAAA")
-    code, output = host.say_to_shell(f"{UNPACK} && {line}")
+    code, output = host.try_script(f"{UNPACK} && {line}")
     assert code == 1, output
     assert "the program is installed, but this host has not joined. Run this again." in output
     assert "Traceback" not in output
     assert host.state(AGENT) == "inactive"
-    code, output = host.say_to_shell(joining(host, cluster, token))
+    code, output = host.try_script(joining(host, cluster, token))
     assert code == 0, output
     wait_until(host.is_connected, "the agent has its session", 60, host.explain)
 
@@ -234,7 +234,7 @@ def test_released_host_moves_to_the_file_with_identity_and_backups(
     host.machine.run("systemctl", "stop", "edgecore")  # The released agent would start a second one to ask its version.
     host.put_in_place(standin(OLD))
     host.machine.run("systemctl", "start", "edgecore")
-    code, output = host.say_to_shell(f"{UNPACK} && {joining(host, cluster, cluster.cloud.join_token())}")
+    code, output = host.try_script(f"{UNPACK} && {joining(host, cluster, cluster.cloud.join_token())}")
     assert code == 0, output
     host.owner_allows({"soak": "1s"})
     host.machine.run("beehive", "keadm", "backup", "edge")
@@ -245,14 +245,14 @@ def test_released_host_moves_to_the_file_with_identity_and_backups(
 
     before = kept()
     assert {"node.pem", "edgecore"} <= {path.name for path in before}
-    assert host.say_to_shell(f"rm -r {TREE} beehive-*.tar.gz")[0] == 0
+    assert host.try_script(f"rm -r {TREE} beehive-*.tar.gz")[0] == 0
     shutil.copy(edge_file(), host.machine.path("/root"))
-    code, output = host.say_to_shell(f"{FILE} install")
+    code, output = host.try_script(f"{FILE} install")
     assert (code, "has not joined" in output) == (0, False), output
     assert kept() == before
-    assert "Beehive for edge hosts" in host.machine.say("beehive", "--mode", "cloud").stderr
+    assert "Beehive for edge hosts" in host.machine.try_run("beehive", "--mode", "cloud").stderr
     upgrade_edgecore(host, cluster, registry)
-    code, output = host.say_to_shell("beehive keadm rollback edge")
+    code, output = host.try_script("beehive keadm rollback edge")
     assert (code, host.running()) == (0, OLD), output
 
 
@@ -262,7 +262,7 @@ def test_file_installs_a_host_that_a_job_upgrades_and_uninstall_keeps_backups(
     host = bare(packed=edge_file)
     host.machine.run("mount", "-t", "tmpfs", "-o", "noexec,nosuid,nodev", "tmpfs", "/tmp")
     line = joining(host, cluster, cluster.cloud.join_token(), f"{FILE} install")
-    code, output = host.say_to_shell(line)
+    code, output = host.try_script(line)
     assert code == 0, output
     agent = host.machine.show(AGENT, "MainPID")["MainPID"]
     assert host.machine.run("readlink", f"/proc/{agent}/exe").startswith("/usr/local/lib/beehive/")
@@ -271,15 +271,15 @@ def test_file_installs_a_host_that_a_job_upgrades_and_uninstall_keeps_backups(
 
     kept = sorted(path.name for path in host.layout.backups.iterdir())
     assert OLD in kept
-    code, output = host.say_to_shell("beehive edge uninstall")
+    code, output = host.try_script("beehive edge uninstall")
     assert code == 0, output
     assert sorted(path.name for path in host.layout.backups.iterdir()) == kept
     assert host.machine.path("/etc/beehive/pki/node.pem").exists()
     assert not host.machine.path("/usr/local/lib/beehive").exists()
-    assert host.machine.say("systemctl", "cat", AGENT).returncode != 0
+    assert host.machine.try_run("systemctl", "cat", AGENT).returncode != 0
     assert host.running() == NEW, "the agent of Kubernetes goes on"
 
-    code, output = host.say_to_shell(line)
+    code, output = host.try_script(line)
     assert code == 0, output
     assert "has already joined" in output
     wait_until(host.is_connected, "it has its session again", 60, host.explain)
@@ -296,7 +296,7 @@ def ended(cluster: Cluster) -> list[tuple[str, str]]:
 @pytest.mark.exhaustive
 def test_install_and_uninstall_are_blocked_during_an_upgrade(bare: Make) -> None:
     host = bare()
-    code, output = host.say_to_shell(f"{UNPACK} && {TREE}/install.sh")
+    code, output = host.try_script(f"{UNPACK} && {TREE}/install.sh")
     assert code == 0, output
     assert "this host has not joined a cloud yet" in output
     tool = "[Service]\nExecStart=\nExecStart=/bin/sleep infinity\n"
@@ -307,7 +307,7 @@ def test_install_and_uninstall_are_blocked_during_an_upgrade(bare: Make) -> None
     host.machine.run("systemctl", "start", "beehive-tool@6b1f2c34-0.service")
     before = host.listing()
     for script in (f"echo 9.9.9 > {TREE}/VERSION; {TREE}/install.sh", f"{TREE}/uninstall.sh"):
-        code, output = host.say_to_shell(script)
+        code, output = host.try_script(script)
         assert (code, "beehive-tool@6b1f2c34-0.service is upgrading this host" in output) == (3, True), output
     assert host.listing() == before
 
@@ -361,7 +361,7 @@ class RealEdgeCore:
         wait_until(lambda: not self._host.layout.lock.exists(), "keadm ends", 120, self.log)
 
     def log(self) -> str:
-        return self._host.machine.say("cat", "/tmp/keadm.log").stdout + self._host.explain()
+        return self._host.machine.try_run("cat", "/tmp/keadm.log").stdout + self._host.explain()
 
 
 @pytest.mark.exhaustive
@@ -387,11 +387,11 @@ def test_edgecore_can_use_the_packaged_single_file_keadm(bare: Make, buildah: Bu
     assert "nil pointer" in report["errorMessage"]
     wait_until(lambda: host.running() == NEW, "the new version runs", 30, host.explain)
 
-    back = host.machine.say("/usr/local/bin/keadm", "rollback", "edge", "--historical-version", OLD, timeout=120)
+    back = host.machine.try_run("/usr/local/bin/keadm", "rollback", "edge", "--historical-version", OLD, timeout=120)
     assert back.returncode == 0, back.stderr + peer.log()
     assert host.running() == OLD
     assert not host.layout.lock.exists()
-    wait_until(lambda: not host.say_to_shell("ls -A /tmp | grep beehive-")[1], "its unpacked files are removed", 60)
+    wait_until(lambda: not host.try_script("ls -A /tmp | grep beehive-")[1], "its unpacked files are removed", 60)
 
 
 PACKAGED = "/usr/local/lib/beehive/package/beehive"
@@ -435,7 +435,7 @@ def test_beehive_upgrades_itself_from_an_image_and_goes_back(
     (tmp_path / "image").mkdir()
     buildah.push(as_version(buildah, source, "9.9.9", tmp_path / "image"), f"{image}:v9.9.9")
     host, installer = bare(packed=packed), f"{FILE} install" if packed is edge_file else f"{UNPACK} && {INSTALL}"
-    code, output = host.say_to_shell(joining(host, cluster, cluster.cloud.join_token(), installer))
+    code, output = host.try_script(joining(host, cluster, cluster.cloud.join_token(), installer))
     assert code == 0, output + host.explain()
     images = {"allow": [image], "insecureHosts": [registry.address]}
     host.owner_allows({"soak": "1s", "images": images, "target": ITSELF, "limits": {"reserveBytes": 2**20}})
@@ -453,12 +453,12 @@ def test_beehive_upgrades_itself_from_an_image_and_goes_back(
     assert (lib / "current").readlink() == (lib / "tool").readlink()
     wait_until(host.is_connected, "the new agent has its session", 60, host.explain)
 
-    code, output = host.say_to_shell("beehive keadm rollback edge")
+    code, output = host.try_script("beehive keadm rollback edge")
     assert code == 0, output + host.explain()
     assert host.machine.run("beehive", "--version") == f"{old}\n"
     wait_until(host.is_connected, "the old agent has its session again", 60, host.explain)
     host.machine.run("rm", "-r", "/etc/kubeedge/upgrade")
-    code, output = host.say_to_shell(installer)
+    code, output = host.try_script(installer)
     assert code == 0, output
     assert host.machine.run("beehive", "--version") == f"{old}\n"
     assert (lib / "tool").resolve() == (lib / "current").resolve()

@@ -37,7 +37,7 @@ def host(forge):
 
 
 def shell(host, script):
-    code, output = host.say_to_shell(script)
+    code, output = host.try_script(script)
     assert code == 0, output
     return output
 

@@ -96,7 +96,7 @@ def test_binary_is_found_from_the_unit_and_sees_each_report(edge: Make) -> None:
     script = f"cat {report} >> {seen} 2>/dev/null; echo >> {seen}; rm -f {report}"
     drop_in(host, "50-reports.conf", f"[Service]\nExecStartPre=/bin/sh -c '{script}'\n")
     host.machine.run("systemctl", "start", "edgecore")
-    done = host.machine.say("/usr/local/bin/keadm", "upgrade", "edge", "--force", "--toVersion", NEW, timeout=90)
+    done = host.machine.try_run("/usr/local/bin/keadm", "upgrade", "edge", "--force", "--toVersion", NEW, timeout=90)
     assert done.returncode == 1, done.stderr + host.explain()
     assert "nil pointer" in done.stderr
     assert digest_of(host.machine.path("/usr/bin/edgecore")) == digest_of(standin(OLD))

@@ -148,4 +148,4 @@ def test_fleet_survives_every_kind_of_leader_change(replicas: Replicas) -> None:
     assert status["phase"] == "Completed"
     assert Counter(one["phase"] for one in status["nodeStatus"]) == {"Successful": COUNT}, "none skipped or forgotten"
     assert saw.ran() == dict.fromkeys(NODES, 1), "no upgrade was begun twice"
-    assert saw.unseen == 0, "every last word was acknowledged"
+    assert saw.unseen == 0, "every final report was acknowledged"

@@ -29,7 +29,7 @@ def lone_node(forge, directory, program):
 
         def call(*arguments):
             module = ("-m", "tests.support.hosts.inside.settings", program.name)
-            done = machine.say(*_PYTHON, *module, *map(str, arguments), timeout=6000)
+            done = machine.try_run(*_PYTHON, *module, *map(str, arguments), timeout=6000)
             assert done.returncode == 0, f"{done.stdout[-6000:]}\n{done.stderr[-6000:]}"
             return done.stdout
 

@@ -137,7 +137,7 @@ class Node:
 
     def type(self, script: str) -> str:
         """Run commands as root in root's home directory, and return all that they printed. Each must succeed."""
-        done = self.machine.say("bash", "-euo", "pipefail", "-c", f"exec 2>&1; cd /root\n{script}", timeout=400)
+        done = self.machine.try_run("bash", "-euo", "pipefail", "-c", f"exec 2>&1; cd /root\n{script}", timeout=400)
         assert done.returncode == 0, f"on {self.name}:\n{script}\n{done.stdout}\n{self.machine.journal('-n', '40')}"
         return done.stdout
 

@@ -269,7 +269,7 @@ class Edge:
         """
         deadline = time.monotonic() + _FIRST_WORD
         while pid := self.main_pid():
-            running_version = self._word_of(pid)
+            running_version = self._version_recorded_by(pid)
             if running_version is not None:
                 return running_version
             if time.monotonic() > deadline:
@@ -277,7 +277,7 @@ class Edge:
             time.sleep(0.02)
         return ""
 
-    def _word_of(self, pid: int) -> str | None:
+    def _version_recorded_by(self, pid: int) -> str | None:
         state = self.machine.path("/var/lib/kubeedge/running")
         try:
             state_fields = json.loads(state.read_text())
@@ -306,9 +306,9 @@ def _put(path: Path, text: str, mode: int) -> None:
     path.chmod(mode)
 
 
-def final_word(host: Edge) -> TaskReport:
+def final_report(host: Edge) -> TaskReport:
     """Wait for the attempt to end and return the agent's single final report."""
-    wait_until(lambda: host.agent().attempt is None, "the agent has its final word", 90, host.explain)
+    wait_until(lambda: host.agent().attempt is None, "the agent has its final report", 90, host.explain)
     (kept,) = host.agent().finished
     assert kept.report.final
     return kept.report

@@ -113,7 +113,7 @@ class Machine:
             self._write_down()
         if not self._leader:
             return False
-        return self.say("systemctl", "is-system-running", "--wait").stdout.strip() in ("running", "degraded")
+        return self.try_run("systemctl", "is-system-running", "--wait").stdout.strip() in ("running", "degraded")
 
     def until_it_reboots(self, seconds: float = 120.0) -> None:
         """Wait until the host has gone down for a reboot. It stays down until `boot` is called."""
@@ -216,7 +216,7 @@ class Machine:
 
     # ---- Commands inside the host -----------------------------------------------------------------------------------
 
-    def say(self, *command: str, timeout: float = 60.0) -> "subprocess.CompletedProcess[str]":
+    def try_run(self, *command: str, timeout: float = 60.0) -> "subprocess.CompletedProcess[str]":
         """Run a command in the host as root, and return the completed process."""
         enter = ("nsenter", "-t", str(self._leader), "-m", "-u", "-i", "-p", "-n", "-r", "-w")
         return subprocess.run(
@@ -247,7 +247,7 @@ class Machine:
 
     def run(self, *command: str, timeout: float = 60.0) -> str:
         """Run a command in the host and return its output. Raises HostsError if it fails."""
-        done = self.say(*command, timeout=timeout)
+        done = self.try_run(*command, timeout=timeout)
         if done.returncode:
             raise HostsError(f"{' '.join(command)} ended with {done.returncode}: {done.stdout}{done.stderr}")
         return done.stdout
@@ -267,7 +267,7 @@ class Machine:
 
     def journal(self, *arguments: str) -> str:
         """Return the last 6000 characters of the matching journal output."""
-        return self.say("journalctl", "--no-pager", "-q", "-o", "short-precise", *arguments).stdout[-6000:]
+        return self.try_run("journalctl", "--no-pager", "-q", "-o", "short-precise", *arguments).stdout[-6000:]
 
     def _in_network(self) -> list[str]:
         return ["nsenter", f"--net={self.network.path}"] if self.network else []

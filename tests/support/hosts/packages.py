@@ -95,7 +95,7 @@ class PackageHost(abc.ABC):
 
     def keadm(self, *arguments: str) -> tuple[int, str]:
         """Run keadm in the host, and return its exit code and output."""
-        done = self.machine.say("beehive", "keadm", *arguments, timeout=300)
+        done = self.machine.try_run("beehive", "keadm", *arguments, timeout=300)
         return done.returncode, done.stdout + done.stderr
 
     def upgrade(self, version: str, *more: str) -> tuple[int, str]:
@@ -150,7 +150,9 @@ class PackageHost(abc.ABC):
 
     def wait_until_paused(self) -> None:
         """Wait until a package's script waits."""
-        wait_until(lambda: not self.machine.say("test", "-e", PAUSED).returncode, "a script waits", 200, self.explain)
+        wait_until(
+            lambda: not self.machine.try_run("test", "-e", PAUSED).returncode, "a script waits", 200, self.explain
+        )
 
     def serve_with_key(self) -> None:
         """Serve the repository on the host's own loopback address, and require signatures by a new key."""
@@ -160,7 +162,7 @@ class PackageHost(abc.ABC):
             f"systemd-run {PYTHON} -m http.server -b 127.0.0.1 -d {REPOSITORY} 8080"
         )
         probe = f"import urllib.request; urllib.request.urlopen('{_URL}')"
-        wait_until(lambda: not self.machine.say(PYTHON, "-c", probe).returncode, "the repository answers", 120)
+        wait_until(lambda: not self.machine.try_run(PYTHON, "-c", probe).returncode, "the repository answers", 120)
         self._require_signatures()
 
     @abc.abstractmethod
@@ -261,7 +263,9 @@ class DebHost(PackageHost):
         return self.shell("dpkg-query -W -f '${Version} ' broker libbroker").split()
 
     def damaged(self) -> list[str]:
-        found = self.machine.say("sh", "-c", "dpkg --audit; dpkg --verify broker libbroker; ls /var/lib/dpkg/updates")
+        found = self.machine.try_run(
+            "sh", "-c", "dpkg --audit; dpkg --verify broker libbroker; ls /var/lib/dpkg/updates"
+        )
         return [line for line in (found.stdout + found.stderr).splitlines() if CONFIG not in line]
 
 
@@ -325,7 +329,7 @@ class RpmHost(PackageHost):
         return self.shell("rpm -q --qf '%{EVR} ' broker libbroker").split()
 
     def damaged(self) -> list[str]:
-        found = self.machine.say("rpm", "--verify", "broker", "libbroker")
+        found = self.machine.try_run("rpm", "--verify", "broker", "libbroker")
         return [line for line in (found.stdout + found.stderr).splitlines() if CONFIG not in line]
 
 

@@ -36,11 +36,11 @@ def prepare_observer(machine: Machine) -> None:
 def assert_like_root_shell(machine: Machine, *names: str, typed: str = f"{OBSERVE} login") -> None:
     """Require that these runs have found what a login finds, and that their mounts and processes have stayed."""
     as_getty = ("systemd-run", "--uid=root", "--property=Type=oneshot", "--property=IgnoreSIGPIPE=no")
-    done = machine.say(*as_getty, "--unit=root-login", "su", "root", "-c", typed, timeout=300)
+    done = machine.try_run(*as_getty, "--unit=root-login", "su", "root", "-c", typed, timeout=300)
     assert done.returncode == 0, done.stderr + machine.journal("-u", "root-login")
     for name in names:
         assert machine.path(f"/srv/{name}/notes").read_text() == machine.path("/srv/login/notes").read_text(), (
-            machine.say("diff", "/srv/login/notes", f"/srv/{name}/notes").stdout
+            machine.try_run("diff", "/srv/login/notes", f"/srv/{name}/notes").stdout
         )
         machine.run("test", "-e", f"/srv/{name}/mount/file")
         machine.path(f"/srv/{name}/stop").touch()

@@ -38,7 +38,7 @@ class SelfUpgradingHost(Bare):
     def set_up(self) -> None:
         """Install the agent, configure it as its own target and start it, without joining a cloud."""
         unpack = f"mkdir {TREE} && tar xf beehive-*.tar.gz -C {TREE} --strip-components=1"
-        code, output = self.say_to_shell(f"{unpack} && {TREE}/install.sh && rm -rf {TREE} beehive-*.tar.gz")
+        code, output = self.try_script(f"{unpack} && {TREE}/install.sh && rm -rf {TREE} beehive-*.tar.gz")
         assert code == 0, output
         current = self.machine.run("readlink", f"{LIB}/current").strip()
         self.machine.run("ln", "-s", current, f"{LIB}/tool")
@@ -53,7 +53,7 @@ class SelfUpgradingHost(Bare):
 
     def status(self) -> dict[str, object]:
         """Return the output of `beehive edge status -o json`, or {} if it fails."""
-        done = self.machine.say("/usr/local/bin/beehive", "edge", "status", "-o", "json")
+        done = self.machine.try_run("/usr/local/bin/beehive", "edge", "status", "-o", "json")
         found: dict[str, object] = json.loads(done.stdout) if done.returncode == 0 else {}
         return found
 
@@ -72,9 +72,9 @@ class SelfUpgradingHost(Bare):
         journal.save(RECORD, replace(kept, attempt=Attempt(job="north", uid=uid, attempt=0, spec=asked)))
         self.machine.run("systemctl", "start", "--no-block", AGENT)
 
-    def final_word(self) -> TaskReport:
+    def final_report(self) -> TaskReport:
         """Wait for the attempt to end and return its final report, from whichever agent version then runs."""
-        wait_until(self._has_ended, "the agent has its final word", 240, self.explain)
+        wait_until(self._has_ended, "the agent has its final report", 240, self.explain)
         return self.agent().finished[-1].report
 
     def _has_ended(self) -> bool:

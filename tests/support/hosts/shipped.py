@@ -58,14 +58,14 @@ class Bare(Edge):
         self.put_in_place(program)
         make_database(database)
 
-    def say_to_shell(self, script: str, seconds: float = 240) -> tuple[int, str]:
+    def try_script(self, script: str, seconds: float = 240) -> tuple[int, str]:
         """Run a shell script as root in /root, and return its exit code and combined output."""
-        done = self.machine.say("/bin/sh", "-c", f"cd /root; {script}", timeout=seconds)
+        done = self.machine.try_run("/bin/sh", "-c", f"cd /root; {script}", timeout=seconds)
         return done.returncode, done.stdout + done.stderr
 
     def type(self, script: str) -> str:
         """Run a script whose commands must all succeed, and return its output."""
-        code, output = self.say_to_shell(f"set -e; {script}")
+        code, output = self.try_script(f"set -e; {script}")
         assert code == 0, f"{script}\n{output}"
         return output
 

@@ -106,7 +106,7 @@ class WriterHost(DebHost):
     def worker_of(self, version):
         """Return the ID of the last worker that this release has started, or None if it has ended."""
         pid = self.shell(f"cat /run/worker-{version}")
-        return pid if self.machine.say("test", "-e", f"/proc/{pid}").returncode == 0 else None
+        return pid if self.machine.try_run("test", "-e", f"/proc/{pid}").returncode == 0 else None
 
     def boot_again(self):
         self.machine.shut_down()

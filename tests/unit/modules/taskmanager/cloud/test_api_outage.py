@@ -61,13 +61,13 @@ async def test_writes_resume_soon_after_an_outage(environment: Environment, kind
 
 
 def fail_from_the_first_cordon(cluster: Cluster, answer: object) -> None:
-    def tamper(request: Write) -> object:
+    def intercept(request: Write) -> object:
         if not isinstance(request, PatchNode):
             return None
         cluster.intercept = lambda _: answer
         return answer
 
-    cluster.intercept = tamper
+    cluster.intercept = intercept
 
 
 async def must_have_their_whole_time(cluster: Cluster) -> None:

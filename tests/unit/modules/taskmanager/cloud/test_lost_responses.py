@@ -67,7 +67,7 @@ async def must_go_well(environment: Environment, first: int, watched: bool) -> i
 async def test_two_lost_responses_at_any_point(environment: Environment, watched: bool) -> None:
     for first in itertools.count(1):
         if not await must_go_well(environment, first, watched):
-            assert first > 3, "Init, the first mark, its word with the second mark, the last word"
+            assert first > 3, "Init, the first mark, its report with the second mark, the final report"
             return
 
 

@@ -93,7 +93,7 @@ class Play:
         self.hosts = {node: Host(self.cluster, node, self.dice) for node in NODES}
         self._read = 0
 
-    def tamper(self, request: Write) -> object:
+    def intercept(self, request: Write) -> object:
         """Let half of the writes succeed, drop a quarter, and apply a quarter without a response."""
         fate = self.dice.choice(["answered", "answered", "refused", "unanswered"])
         if fate == "unanswered":
@@ -126,7 +126,7 @@ async def test_every_assigned_node_starts_and_both_jobs_end(environment: Environ
     play = Play(environment, seed)
     cluster = play.cluster
     async with cluster.run_controller():
-        cluster.intercept = play.tamper
+        cluster.intercept = play.intercept
         for name, version in VERSIONS.items():
             cluster.apply(*NODES, name=name, version=version, concurrency=2, timeout_seconds=3600, on_offline="Wait")
         for _ in range(60):

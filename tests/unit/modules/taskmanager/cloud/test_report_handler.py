@@ -306,7 +306,7 @@ async def test_progress_without_assignment_is_cancelled(environment: Environment
         await cluster.deliver("a", a_report(3, action="BackUp", **MINE))
         await cluster.until(lambda: len(cluster.cancelled()) == count + 1, "it is told to stop")
         await cluster.deliver("a", success(5, **MINE))
-        await cluster.until(lambda: cluster.entry("a").phase == "Successful", "its last word counts all the same")
+        await cluster.until(lambda: cluster.entry("a").phase == "Successful", "its final report counts all the same")
         assert cluster.status().phase == "Failure"
         await cluster.until(lambda: cluster.history("a") == f"{OLD}->{NEW}", "and its history is told")
 
@@ -356,7 +356,7 @@ async def test_requeued_node_that_still_works_is_cancelled(environment: Environm
         await cluster.until(lambda: phases(cluster.status()) == {"a": "Pending/Cancelling"}, "it holds no slot")
         await cluster.until(lambda: cluster.cancelled() == ["a#1"], "it is told to stop")
         await cluster.deliver("a", a_report(4, final=True, code="Aborted", **MINE))
-        await cluster.until(lambda: cluster.status().phase == "Completed", "its last word closes it")
+        await cluster.until(lambda: cluster.status().phase == "Completed", "its final report closes it")
 
 
 # ---- upstream EdgeCore ----------------------------------------------------------------------------------------------

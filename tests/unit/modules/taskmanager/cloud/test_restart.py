@@ -89,7 +89,7 @@ async def played(environment: Environment, kill_at: int, when: str) -> tuple[Clu
     hosts = Hosts(cluster, fails="b")
     count = 0
 
-    def tamper(request: Write) -> object:
+    def intercept(request: Write) -> object:
         nonlocal count
         count += 1
         if count != kill_at:
@@ -98,7 +98,7 @@ async def played(environment: Environment, kill_at: int, when: str) -> tuple[Clu
             cluster.commit(request)
         return cluster.kill()
 
-    cluster.intercept = tamper
+    cluster.intercept = intercept
     async with cluster.run_controller():
         cluster.apply(*NODES, concurrency=2, failure_tolerate="0.25")
         await until_dead_or(cluster, hosts, lambda: is_over(cluster))

@@ -81,7 +81,7 @@ async def test_edit_before_each_status_write(
     for moment in itertools.count(1):
         person = await played(environment, moment, event_delay, **changes)
         if not person.answer:
-            assert moment > 4, "Init, the marks, the words, the last words"
+            assert moment > 4, "Init, the marks, the reports, the final reports"
             return
         assert isinstance(person.answer, Conflict)
 

@@ -23,7 +23,7 @@ def settled(host: Host) -> None:
         finish_interrupted(host)
 
 
-def untold(root: Path) -> MemoryHost:
+def host_with_unreported_result(root: Path) -> MemoryHost:
     """Return a host whose directory upgrade has a result, but whose keadm was killed before reporting it."""
     host = MemoryHost(root, target=TREE)
     host.files.directory(host.layout.etc)
@@ -41,7 +41,7 @@ def test_result_is_reported_with_the_original_settings(
     tmp_path: Path, end: Callable[[Host], object], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("os.fsync", lambda _: None)
-    host = untold(tmp_path)
+    host = host_with_unreported_result(tmp_path)
     today = msgspec.structs.replace(host.config, target=FILE)
     end(Host(today, files=host.files, services=host.memory))
     record = load_record(host.layout, KEY)

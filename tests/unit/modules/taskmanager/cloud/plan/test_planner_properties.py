@@ -381,13 +381,13 @@ class Laws(RuleBasedStateMachine):
         for uid in self.jobs.keys() - gone:
             job = self.jobs[uid]
             after = found.statuses.get(uid, job.status)
-            self._last_words_stand(uid, after)
+            self._assert_final_reports_are_kept(uid, after)
             if job.status.phase not in ("", *ENDED):
                 self._time_is_kept(job.status, after, online.open_since + online.offline_after)
                 self._no_slot_is_idle(job, after)
         return found
 
-    def _last_words_stand(self, uid: str, after: JobStatus) -> None:
+    def _assert_final_reports_are_kept(self, uid: str, after: JobStatus) -> None:
         for former, entry in zip(self.jobs[uid].status.node_status or (), after.node_status or (), strict=False):
             reports = self.words.get(uid, {}).get(entry.node_name, ())
             if any(one.final and one.attempt == former.attempt == entry.attempt for one in reports):
