@@ -66,7 +66,7 @@ class _Protocol(H11Protocol):
         self._deadline.cancel()
         if not self.transport.is_closing():
             self._deadline = self.loop.call_later(IDLE_TIMEOUT, self._close_unless_reviewing)
-        super().on_response_complete()  # type: ignore[no-untyped-call]
+        super().on_response_complete()
 
     def connection_lost(self, exc: Exception | None) -> None:
         self._deadline.cancel()
