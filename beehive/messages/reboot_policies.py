@@ -17,6 +17,8 @@ class RebootPolicies(Struct, frozen=True, gc=False):
     items: tuple[NodeRebootPolicy, ...]
     problem: str | None = None
     """Why the policies cannot be watched. A CRD that is not installed is no problem."""
+    is_loading: bool = False
+    """Whether the first list has yet to arrive, so that `items` may lack policies that exist."""
 
 
 class ListRebootPolicies(

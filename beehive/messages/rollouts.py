@@ -18,6 +18,8 @@ class Rollouts(Struct, frozen=True, gc=False):
     items: tuple[NodeRollout, ...]
     problem: str = ""
     """Why the rollouts cannot be watched. A CRD that is not installed is no problem."""
+    is_loading: bool = False
+    """Whether the first list has yet to arrive, so that `items` may lack rollouts that exist."""
 
 
 class ListRollouts(Request[Rollouts], frozen=True, kw_only=True, gc=False, tag="rollouts.list-rollouts"):

@@ -66,6 +66,10 @@ class OwnerStore(Generic[T]):
             await self._reflector.fresh()
         return self._reflector.cache.objects()
 
+    def is_loading(self) -> bool:
+        """Return whether the first list has yet to arrive. It is False for a kind that is known not to be served."""
+        return not self._optional.is_known
+
     def problem(self) -> str | None:
         """Say why the objects cannot be watched. A CRD that is not installed is no problem."""
         watch_error = self._reflector.last_error if self._reflector.cache else None

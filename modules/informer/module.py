@@ -369,10 +369,12 @@ class _Run:
         return Jobs(self._all_jobs.objects())
 
     async def _list_rollouts(self, request: ListRollouts) -> Rollouts:
-        return Rollouts(await self._rollouts.objects(fresh=request.fresh), self._rollouts.problem() or "")
+        rollouts = await self._rollouts.objects(fresh=request.fresh)
+        return Rollouts(rollouts, self._rollouts.problem() or "", self._rollouts.is_loading())
 
     async def _list_policies(self, request: ListRebootPolicies) -> RebootPolicies:
-        return RebootPolicies(await self._policies.objects(fresh=request.fresh), self._policies.problem())
+        policies = await self._policies.objects(fresh=request.fresh)
+        return RebootPolicies(policies, self._policies.problem(), self._policies.is_loading())
 
     async def _list_nodes(self) -> Nodes:
         await self._wait_until_synced()

@@ -41,8 +41,6 @@ CONFIG_MAP = "beehive-notifier"
 _PERIOD = 60.0
 _QUEUE_SIZE = 100
 _RETRY_DELAYS = (5.0, 30.0, 120.0, 600.0)
-_WARM_UP = 15.0
-"""Seconds that the informer gets to list the rollouts and the policies, before an empty list is believed."""
 _log = logging.getLogger("beehive.notifier")
 
 
@@ -81,7 +79,8 @@ class Notifier:
         self._first_seen: dict[tuple[str, str], float] = {}
         self._queued: set[tuple[str, str]] = set()
         self._queues: dict[str, asyncio.Queue[_Delivery]] = {}
-        self._leads_since = 0.0
+        self._is_loading = True
+        """Whether the informer had yet to list the rollouts or the policies in the last pass."""
         self.warning = ""
         """Why no message can be sent, or an empty string."""
         self.metrics = ModuleMetrics(NOTIFICATIONS)
@@ -129,6 +128,7 @@ class Notifier:
         rollouts = await ask(ListRollouts())
         policies = await ask(ListRebootPolicies())
         jobs = (await ask(ListJobs(all_kinds=True))).items
+        self._is_loading = rollouts.is_loading or policies.is_loading
         current = notices.about_everything(rollouts.items, policies.items, jobs, self._quorum)
         if self._stored is None:  # What has happened before the first notifier ran is old.
             self._sent |= {notice.subject: notice.occurrence for notice in current}
@@ -139,17 +139,13 @@ class Notifier:
         for key, notice in due.items():
             if key not in self._queued and now - self._first_seen[key] >= notice.delay:
                 await self._enqueue(notice)
-        if self._is_warm() and not rollouts.problem and not policies.problem:
+        if not (self._is_loading or rollouts.problem or policies.problem):
             self._forget_deleted(
                 {item.metadata.uid for items in (rollouts.items, policies.items, jobs) for item in items}
             )
 
     def _was_sent(self, notice: Notice) -> bool:
         return self._sent.get(notice.subject) == notice.occurrence
-
-    def _is_warm(self) -> bool:
-        """Return whether the informer has had time to list the rollouts and policies since the record was loaded."""
-        return self._environment.now() - self._leads_since >= _WARM_UP
 
     def _forget_deleted(self, uids: Collection[str]) -> None:
         """Remove the record's entries for objects that no longer exist. `uids` are those that do."""
@@ -173,12 +169,11 @@ class Notifier:
         except msgspec.MsgspecError:
             self._stored = None
         self._sent = (self._stored or {}) | unstored
-        self._leads_since = self._environment.now()
 
     async def _store(self) -> None:
         """Write the record of sent messages to the ConfigMap if it has changed."""
         # Until the first record exists, everything that is listed counts as old. So it waits for complete lists.
-        if self._stored is None and not self._is_warm():
+        if self._stored is None and self._is_loading:
             self._loop.wake()
             return
         if self._sent == self._stored:

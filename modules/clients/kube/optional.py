@@ -65,9 +65,9 @@ class OptionalKind(Generic[T]):
         """Return whether the kind can be listed, and record a missing CRD (404) or permission (403)."""
         kind = self.reflector.kind
         reply = await self._client.list(kind.path, 1)
-        advice = f"{kind.title} are ignored: {error_message(reply)}; apply configs/rbac.yaml"
-        self.forbidden = advice if reply.status == 403 else ""
         if not succeeded(reply) and reply.status not in (403, 404):
             raise UnavailableError(f"{self._client.where} failed to list {kind.title}: {error_message(reply)}")
+        advice = f"{kind.title} are ignored: {error_message(reply)}; apply configs/rbac.yaml"
+        self.forbidden = advice if reply.status == 403 else ""
         self._is_absent = not succeeded(reply)
         return succeeded(reply)

@@ -33,12 +33,15 @@ async def test_rollouts_are_optional_and_writes_are_guarded_and_cached(own_apise
                     await asyncio.sleep(0.05)
             return found.items
 
+        assert (await peers.ask(ListRollouts(), 60)).is_loading, "the first request only starts the watch"
         await listed(lambda found: "apply configs/rbac.yaml" in found.problem)
         await asyncio.to_thread(server.kubectl, "apply", "-f", str(RBAC))
         await listed(lambda found: not found.problem)  # a CRD that is not installed is no problem
+        assert not (await peers.ask(ListRollouts(), 60)).is_loading
         await asyncio.to_thread(install, server)
         assert server.request("POST", ROLLOUTS, manifest()).status == 201
         (rollout,) = await listed(lambda found: found.items)
+        assert not (await peers.ask(ListRollouts(), 60)).is_loading
 
         meta, status = rollout.metadata, RolloutStatus(observed_generation=1, phase="Progressing")
         put = PutRolloutStatus(name=meta.name, uid=meta.uid, resource_version=meta.resource_version, status=status)

@@ -34,7 +34,11 @@ class Cluster:
         self.file = directory / "urls"
         self.file.write_text("\n".join(("# Ours", *urls)))
         self.config_map, self.titles, self.attempts = {}, [], 0
+        self.is_loading = False
         self.set_status(revision=1, stage="")
+
+    def list_rollouts(self, _request):
+        return Rollouts(() if self.is_loading else (self.rollout,), is_loading=self.is_loading)
 
     def set_status(self, revision, stage="all", **fields):
         stages = (StageStatus(name="all"),)
@@ -56,7 +60,7 @@ class Cluster:
     async def leader(self, until=math.inf):
         self.notifier = Notifier(Config(urls_file=str(self.file)), virtual_environment(), send=self.send)
         async with alone(self.notifier) as peers:
-            peers.answer(ListRollouts, lambda _: Rollouts((self.rollout,)))
+            peers.answer(ListRollouts, self.list_rollouts)
             peers.answer(ListRebootPolicies, lambda _: RebootPolicies(()))
             peers.answer(ListJobs, lambda _: Jobs(()))
             peers.answer(GetConfigMap, lambda _: dict(self.config_map))
@@ -85,6 +89,27 @@ def test_new_leader_sends_what_is_due_and_nothing_old(tmp_path):
         for _ in range(2):
             async with cluster.leader():
                 assert cluster.titles == ["v2 has begun", "v2 has failed"]
+
+    in_virtual_time(scenario)
+
+
+@pytest.mark.parametrize("has_record", [False, True])
+def test_slow_first_list_repeats_no_old_message(tmp_path, has_record):
+    cluster = Cluster(tmp_path)
+
+    async def scenario():
+        if has_record:
+            async with cluster.leader():
+                assert cluster.config_map
+        cluster.is_loading = True
+        async with cluster.leader():
+            await asyncio.sleep(5 * MINUTE)
+            cluster.is_loading = False
+            await asyncio.sleep(2 * MINUTE)
+            assert cluster.titles == []
+            cluster.set_status(2)
+            await asyncio.sleep(2 * MINUTE)
+            assert cluster.titles == ["v2 has begun"]
 
     in_virtual_time(scenario)
 
