@@ -26,6 +26,13 @@ def shortened(text: str, limit: int, size: Callable[[str], int] = len) -> str:
     return keeping(count) if count else ""
 
 
+def one_line(text: str, limit: int = 1024) -> str:
+    """Reduce a message, which may quote a host or another program, to one printable line of limited length."""
+    if not text.isprintable():
+        text = "".join(character if character.isprintable() else " " for character in text)
+    return shortened(text, limit)
+
+
 def utf8_size(text: str) -> int:
     """Return the length in bytes. A lone surrogate counts as the `?` that replaces it."""
     return len(text.encode(errors="replace"))

@@ -13,7 +13,7 @@ from beehive.api.nodeupgradejob import COMPLETED, FAILURE, UNKNOWN, NodeUpgradeJ
 from beehive.api.rollout_records import reason_of
 from beehive.api.warnings import listed
 from beehive.messages.etcd import QuorumEvaluated
-from beehive.text import shortened
+from beehive.text import one_line
 
 ETCD = "etcd"
 _PATIENCE = 600.0
@@ -47,8 +47,7 @@ def as_text(text: str) -> str:
 
     Each service has its own escapes, so the characters of mentions and markup become their full-width forms.
     """
-    printable = "".join(character if character.isprintable() else " " for character in text)
-    return shortened(printable, _MAX_CAUSE_LENGTH).translate(_AS_TEXT)
+    return one_line(text, _MAX_CAUSE_LENGTH).translate(_AS_TEXT)
 
 
 def about_everything(

@@ -23,7 +23,7 @@ from beehive.api.nodeupgradejob import NodeEntry, NodeUpgradeJob, NodeUpgradeJob
 from beehive.api.tolerance import tolerance
 from beehive.api.warnings import listed
 from beehive.environment import rfc3339
-from beehive.text import shortened
+from beehive.text import one_line
 from modules.rebootpolicy import hosts
 
 _JOB_SIZE = 500
@@ -31,7 +31,6 @@ _MAX_REMEMBERED = 1000
 """The most hosts that a status remembers from earlier jobs. With more, the policy stops."""
 _REPLACE_AFTER = 300.0
 """Seconds for which a job stays although further hosts are due."""
-_MAX_MESSAGE_LENGTH = 1024
 
 
 class Observed(Struct, frozen=True, kw_only=True):
@@ -191,8 +190,7 @@ def _with_phase(
     policy: NodeRebootPolicy, status: RebootPolicyStatus, phase: str, message: str, now: float
 ) -> RebootPolicyStatus:
     """Return the status with its conditions. A policy is Ready while it waits, which may take days for a window."""
-    printable = "".join(character if character.isprintable() else " " for character in message)
-    waiting = shortened(printable, _MAX_MESSAGE_LENGTH)
+    waiting = one_line(message)
     is_stalled = phase in (api.STOPPED, api.INVALID)
     generation = policy.metadata.generation
     conditions = status.conditions or ()

@@ -12,6 +12,7 @@ from beehive.api.nodeupgradejob import NodeUpgradeJob
 from beehive.api.tolerance import tolerance
 from beehive.api.warnings import listed
 from beehive.environment import rfc3339
+from beehive.text import one_line
 from modules.rollout.plan import catch_up, health, model, passed_stages, releases, retries, rollback, stage, summary
 from modules.rollout.plan.allocation import Share, allocate
 from modules.rollout.plan.classify import FAILED, RETURNED, Indexes, Snapshot
@@ -172,7 +173,7 @@ def _complete_failure(snapshot: Snapshot, failure: Failure, rows: Sequence[Stage
     row = next((row for row in rows if row.name == failure.stage), None)
     on_failure = snapshot.rollout.spec.on_failure
     is_wanted = on_failure in (api.ROLL_BACK, api.ROLL_BACK_KEEPING_DATA) and failure.reason in _ROLLED_BACK_FOR
-    failure = replace(failure, message=summary.one_line(failure.message))
+    failure = replace(failure, message=one_line(failure.message))
     if not is_wanted or row is None:
         return failure
     if failure.reason == api.CHECK_FAILED or _blames_release(snapshot, row):
@@ -203,7 +204,7 @@ def _recount_failure(snapshot: Snapshot, status: RolloutStatus, shares: Sequence
             continue
         recounted, _ = stage.check_failures(snapshot, row, share)
         if recounted:
-            message = summary.one_line(recounted.message) if recounted.reason == failure.reason else failure.message
+            message = one_line(recounted.message) if recounted.reason == failure.reason else failure.message
             return replace(status, failure=replace(failure, message=message))
     return status
 

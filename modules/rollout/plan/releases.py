@@ -20,10 +20,10 @@ from beehive.api.rollout_records import installation_key, installation_on
 from beehive.api.version import canonical, is_newer, same
 from beehive.api.version_range import is_later, release_order
 from beehive.environment import rfc3339
+from beehive.text import one_line
 from modules.rollout.plan import model, offers, servers
 from modules.rollout.plan.jobs import seconds
 from modules.rollout.plan.model import Claim, Lookup, Observed
-from modules.rollout.plan.summary import one_line
 
 _MAX_PROVED = 50
 _IDLE_PHASES = (api.COMPLETED, api.CATCHING_UP, api.FAILED, api.ROLLED_BACK)

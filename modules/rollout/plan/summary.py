@@ -8,13 +8,12 @@ from beehive.api import noderollout as api
 from beehive.api.meta import Condition, set_condition
 from beehive.api.noderollout import Failure, NodeRollout, RolloutStatus
 from beehive.environment import rfc3339
-from beehive.text import shortened
+from beehive.text import one_line
 from modules.rollout.plan import classify, model
 from modules.rollout.plan.claims import explain_conflict
 from modules.rollout.plan.classify import Snapshot
 from modules.rollout.plan.model import Claim, Step
 
-_MAX_MESSAGE_LENGTH = 1024
 _STALLED = (api.FAILED, api.ROLLING_BACK, api.ROLLED_BACK, api.INVALID)
 _BEHIND = (
     classify.FAILED,
@@ -66,14 +65,6 @@ def summarise_invalid(rollout: NodeRollout, problems: Sequence[str], claim: Clai
     """Return the status of an invalid rollout. It keeps its progress, so that it continues once it is corrected."""
     status = _replace(rollout.status, phase=api.INVALID, reason=api.INVALID, waiting=one_line("; ".join(problems)))
     return _set_conditions(rollout, status, claim, now, is_ready=False)
-
-
-def one_line(text: str) -> str:
-    """Reduce a message, which may quote a node or Prometheus, to one printable line of limited length."""
-    printable = (
-        text if text.isprintable() else "".join(character if character.isprintable() else " " for character in text)
-    )
-    return shortened(printable, _MAX_MESSAGE_LENGTH)
 
 
 def _find_phase(rollout: NodeRollout, status: RolloutStatus, step: Step) -> tuple[str, str, str]:

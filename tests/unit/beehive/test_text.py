@@ -5,7 +5,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from beehive.api.nodeupgradejob import NodeEntry
-from beehive.text import shortened, utf8_size
+from beehive.text import one_line, shortened, utf8_size
 from modules.clients.kube import responses
 from modules.etcdmanager.errors import describe_error
 from modules.informer import events
@@ -25,6 +25,7 @@ PLACES = {
         lambda text: redaction.with_last_log_line(f"pull failed {'x ' * 200}", [text]),
         256,
     ),
+    "status": (one_line, 1024),
     "cloud": (codes.one_line, 256),
     "large job": (
         lambda text: fitted(NodeEntry(node_name="a", phase="Failure", reason=text), a_job("a"), 10, 200).reason,
@@ -58,3 +59,7 @@ def test_limit_holds_and_short_text_is_unchanged(text, limit, size):
     short = shortened(text, limit, size)
     assert size(short) <= max(0, limit)
     assert short == text or size(text) > limit
+
+
+def test_line_breaks_and_control_characters_become_spaces():
+    assert one_line("a\nb\x1b[0m\u2028ü") == "a b [0m ü"
