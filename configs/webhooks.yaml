@@ -79,6 +79,16 @@ webhooks:
     resources:
     - noderebootjobs
     scope: Cluster
+  - apiGroups:
+    - beehive.kubeedge.io
+    apiVersions:
+    - v1alpha1
+    operations:
+    - CREATE
+    - UPDATE
+    resources:
+    - noderebootpolicies
+    scope: Cluster
   matchConditions:
   - name: needs-review
     expression: '!(request.operation == ''UPDATE'' && has(object.spec) && has(oldObject.spec)

@@ -12,7 +12,9 @@ from beehive.api import limits, validate
 from beehive.api.kinds import REBOOTS, decode_spec
 from beehive.api.meta import Condition, ObjectMeta
 from beehive.api.noderollout import API_VERSION, GROUP, NOT_IN_TEMPLATE
+from beehive.api.noderollout_validate import MAX_HISTORY
 from beehive.api.nodeupgradejob import LabelSelector, NodeUpgradeJobSpec
+from beehive.api.warnings import spec_warnings
 
 KIND = "NodeRebootPolicy"
 PLURAL = "noderebootpolicies"
@@ -136,3 +138,22 @@ def policy_problems(spec: RebootPolicySpec) -> list[str]:
         return [f"spec.template: {error}"]
     located = (problem.replace("spec.", "spec.template.", 1) for problem in problems)
     return [problem.replace("spec.template.labelSelector", "spec.selector", 1) for problem in located]
+
+
+def manifest_problems(name: str, spec: RebootPolicySpec) -> list[str]:
+    """Return the errors of `policy_problems`, and those that the CRD's schema keeps from being stored."""
+    problems = policy_problems(spec)
+    for field in MANAGED_FIELDS:
+        if field in spec.template:
+            problems.append(f"spec.template.{field}: the policy manages this field of its jobs; remove it")
+    if not validate.is_text(name, limits.SUBDOMAIN, MAX_NAME_LENGTH):
+        advice = f"write up to {MAX_NAME_LENGTH} of a-z, 0-9, - and ., such as monthly"
+        problems.append(f'metadata.name: "{validate.printable(name)}" is not a valid name; {advice}')
+    if not 0 <= spec.history_limit <= MAX_HISTORY:
+        problems.append(validate.range_problem("historyLimit", spec.history_limit, 0, MAX_HISTORY))
+    return problems
+
+
+def policy_warnings(spec: RebootPolicySpec) -> list[str]:
+    """Return the warnings about a valid policy that may not do what its author expects."""
+    return [warning.replace("spec.", "spec.template.") for warning in spec_warnings(job_spec(spec))]

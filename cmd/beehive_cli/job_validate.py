@@ -13,7 +13,7 @@ from beehive_cli.console.manifests import Problem, Validation, validate_text
 @click.command()
 @click.argument("files", nargs=-1, required=True, metavar="FILE…")
 def validate(files: tuple[str, ...]) -> None:
-    """Validate jobs and rollouts without a cluster, by the rules of the API server and the webhook.
+    """Validate jobs, rollouts and reboot policies without a cluster, by the rules of the API server and the webhook.
 
     A file is YAML or JSON and may hold several documents; - reads stdin. Exits with 1 if any is invalid.
     """
@@ -27,11 +27,23 @@ def validate(files: tuple[str, ...]) -> None:
         for warning in validation.warnings:
             click.echo(f"{file}:{warning.line}: {warning.message}", err=True)
         if not validation.problems:
-            counts = ((validation.jobs, "job"), (validation.rollouts, "rollout"))
-            contents = " and ".join(f"{count} {noun}{'s' * (count > 1)}" for count, noun in counts if count)
-            click.echo(f"{file}: {contents} {'is' if validation.jobs + validation.rollouts == 1 else 'are'} valid")
+            click.echo(f"{file}: {_describe_valid(validation)}")
     if not all_valid:
         sys.exit(EXIT_FAILED)
+
+
+def _describe_valid(validation: Validation) -> str:
+    """Return a sentence such as "2 jobs and 1 rollout are valid"."""
+    kinds = (
+        (validation.jobs, "job", "jobs"),
+        (validation.rollouts, "rollout", "rollouts"),
+        (validation.policies, "reboot policy", "reboot policies"),
+    )
+    contents = " and ".join(
+        f"{count} {singular if count == 1 else plural}" for count, singular, plural in kinds if count
+    )
+    total = validation.jobs + validation.rollouts + validation.policies
+    return f"{contents} {'is' if total == 1 else 'are'} valid"
 
 
 def _read(file: str) -> Validation:

@@ -895,5 +895,15 @@ webhooks:
     resources:
     - noderebootjobs
     scope: Cluster
+  - apiGroups:
+    - beehive.kubeedge.io
+    apiVersions:
+    - v1alpha1
+    operations:
+    - CREATE
+    - UPDATE
+    resources:
+    - noderebootpolicies
+    scope: Cluster
   sideEffects: None
   timeoutSeconds: 5

@@ -11,7 +11,7 @@ from typing import Any
 
 import msgspec
 
-from beehive.api import noderollout
+from beehive.api import noderebootpolicy, noderollout
 from beehive.api.crd import CONVERT_PATH, SERVICE
 from beehive.api.crd import NAME as CRD
 from beehive.api.kinds import OPTIONAL_KINDS, PULLS
@@ -39,7 +39,11 @@ _ONLY_STOPS = (
 API server would wait for them again after each write of the status, so a busy rollout could not be stopped.
 """
 _RESOURCES = ((GROUP, VERSION, PLURAL), (noderollout.GROUP, noderollout.VERSION, noderollout.PLURAL))
-_VALIDATED = (*_RESOURCES, *((kind.group, kind.api_version.partition("/")[2], kind.plural) for kind in OPTIONAL_KINDS))
+_VALIDATED = (
+    *_RESOURCES,
+    *((kind.group, kind.api_version.partition("/")[2], kind.plural) for kind in OPTIONAL_KINDS),
+    (noderollout.GROUP, noderollout.VERSION, noderebootpolicy.PLURAL),
+)
 OPTIONAL_CRD = f"{_DEFINITIONS}/{PULLS.crd_name}"
 """The CRD of pulls, which may be missing. KubeEdge's has no conversion webhook, and so rejects the patch."""
 NAME = "beehive"

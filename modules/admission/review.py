@@ -40,7 +40,7 @@ _SPEC = msgspec.json.Decoder(NodeUpgradeJobSpec)
 
 def evaluate(request: AdmissionRequest, view: ClusterView = EMPTY_VIEW) -> Response:
     """Allow or deny the request. `view` is the cluster view from which warnings about a new job are derived."""
-    if rollout_review.is_rollout(request):
+    if rollout_review.is_rollout(request) or rollout_review.is_policy(request):
         return rollout_review.evaluate(request)
     if _kind_of(request) is None:
         warning = f"this webhook validates only Beehive's kinds; remove {request.resource.resource} from its rules"
@@ -66,8 +66,8 @@ def _kind_of(request: AdmissionRequest) -> JobKind | None:
 
 
 def find_permissions(request: AdmissionRequest) -> dict[str, Permission]:
-    """Return, by field, the optional permissions that a new job or a rollout's new template needs."""
-    if rollout_review.is_rollout(request):
+    """Return, by field, the optional permissions that a new job, or the new template of a rollout or policy, needs."""
+    if rollout_review.is_rollout(request) or rollout_review.is_policy(request):
         old, new = rollout_review.read_templates(request)
         known = _list_permissions(old, "spec.template")
         return {

@@ -1,10 +1,15 @@
-"""Validate the AdmissionReview of a NodeRollout, and record who approves or promotes a stage. No I/O is performed."""
+"""Validate the AdmissionReview of a NodeRollout or a NodeRebootPolicy, and record who approves or promotes a stage.
+
+No I/O is performed.
+"""
 
 from collections.abc import Iterator
 from typing import Any
 
 import msgspec
 
+from beehive.api import noderebootpolicy
+from beehive.api.noderebootpolicy import NodeRebootPolicy, RebootPolicySpec
 from beehive.api.noderollout import APPROVAL_PREFIX, APPROVER_PREFIX, GROUP, PLURAL, PROMOTE, PROMOTED_BY, NodeRollout
 from beehive.api.noderollout_validate import rollout_warnings, stored_problems, unlimited_stages
 from beehive.api.nodeupgradejob import LabelSelector, NodeUpgradeJobSpec
@@ -20,8 +25,13 @@ def is_rollout(request: AdmissionRequest) -> bool:
     return (request.resource.group, request.resource.resource) == (GROUP, PLURAL)
 
 
+def is_policy(request: AdmissionRequest) -> bool:
+    """Return whether the request is about a NodeRebootPolicy."""
+    return (request.resource.group, request.resource.resource) == (GROUP, noderebootpolicy.PLURAL)
+
+
 def evaluate(request: AdmissionRequest) -> Response:
-    """Allow or deny the request. Only a changed spec is validated, so that any rollout can be annotated or deleted."""
+    """Allow or deny the request. Only a changed spec is validated, so that any object can be annotated or deleted."""
     if request.sub_resource or request.operation not in ("CREATE", "UPDATE"):
         return Response(request.uid, True)
     try:
@@ -29,15 +39,32 @@ def evaluate(request: AdmissionRequest) -> Response:
         old = msgspec.json.decode(request.old_object)
         if old is not None and _at(new, "spec") == _at(old, "spec"):
             return Response(request.uid, True)
-        rollout = msgspec.convert({"metadata": _at(new, "metadata") or {}, "spec": _at(new, "spec")}, NodeRollout)
+        without_status = {"metadata": _at(new, "metadata") or {}, "spec": _at(new, "spec")}
+        if is_policy(request):
+            return _evaluate_policy(request, msgspec.convert(without_status, NodeRebootPolicy))
+        rollout = msgspec.convert(without_status, NodeRollout)
     except msgspec.MsgspecError as error:
         text, _, path = str(error).partition(" - at `$.")
         return _denied(request, [f"{path.rstrip('`') or 'spec'}: {text}"])
     except RecursionError:
         return _denied(request, ["the object is nested too deeply"])
+    has_new_stages = _at(new, "spec", "stages") != _at(old, "spec", "stages")
+    return _evaluate_rollout(request, rollout, has_new_stages=has_new_stages)
+
+
+def _evaluate_policy(request: AdmissionRequest, policy: NodeRebootPolicy) -> Response:
+    spec = policy.spec
+    problems = [*noderebootpolicy.policy_problems(spec), *_dropped_labels(policy)]
+    problems = problems or list(expression_problems(noderebootpolicy.job_spec(spec), "spec.template"))
+    if problems:
+        return _denied(request, problems)
+    return Response(request.uid, True, warnings=tuple(noderebootpolicy.policy_warnings(spec)))
+
+
+def _evaluate_rollout(request: AdmissionRequest, rollout: NodeRollout, *, has_new_stages: bool) -> Response:
     problems = [*stored_problems(rollout.metadata.name, rollout.spec), *_dropped_labels(rollout)]
     stage_problems = _dropped_stage_labels(rollout) or unlimited_stages(rollout.spec)
-    if _at(new, "spec", "stages") != _at(old, "spec", "stages"):  # Those that an earlier release accepted may stay.
+    if has_new_stages:  # Those that an earlier release accepted may stay.
         problems += stage_problems
     problems = problems or list(expression_problems(rollout.spec.template, "spec.template"))
     if problems:
@@ -50,7 +77,10 @@ def read_templates(request: AdmissionRequest) -> tuple[NodeUpgradeJobSpec | None
 
     def read(raw: msgspec.Raw) -> NodeUpgradeJobSpec | None:
         try:
-            return msgspec.convert(_at(msgspec.json.decode(raw), "spec", "template"), NodeUpgradeJobSpec)
+            spec = _at(msgspec.json.decode(raw), "spec")
+            if is_policy(request):
+                return noderebootpolicy.job_spec(msgspec.convert(spec, RebootPolicySpec))
+            return msgspec.convert(_at(spec, "template"), NodeUpgradeJobSpec)
         except (msgspec.MsgspecError, RecursionError):
             return None
 
@@ -89,12 +119,12 @@ def record_approvers(request: AdmissionRequest) -> Iterator[dict[str, Any]]:
             yield {"op": "remove", "path": path}
 
 
-def _dropped_labels(rollout: NodeRollout) -> list[str]:
-    """Return a problem for each label of the rollout's selector that `kubectl apply` removed for having no value.
+def _dropped_labels(owner: NodeRollout | NodeRebootPolicy) -> list[str]:
+    """Return a problem for each label of `spec.selector` that `kubectl apply` removed for having no value.
 
-    Without that label, the rollout would select more nodes than its author meant.
+    Without that label, the rollout or the policy would select more nodes than its author meant.
     """
-    return _dropped("spec", _as_written(rollout), rollout.spec.selector)
+    return _dropped("spec", _as_written(owner), owner.spec.selector)
 
 
 def _dropped_stage_labels(rollout: NodeRollout) -> list[str]:
@@ -110,10 +140,10 @@ def _dropped_stage_labels(rollout: NodeRollout) -> list[str]:
     return problems
 
 
-def _as_written(rollout: NodeRollout) -> Any:
+def _as_written(owner: NodeRollout | NodeRebootPolicy) -> Any:
     """Return the spec as its author wrote it, from the annotation of `kubectl apply`, or None."""
     try:
-        return _at(msgspec.json.decode((rollout.metadata.annotations or {}).get(_LAST_APPLIED, "{}")), "spec")
+        return _at(msgspec.json.decode((owner.metadata.annotations or {}).get(_LAST_APPLIED, "{}")), "spec")
     except (msgspec.MsgspecError, RecursionError):
         return None
 

@@ -12,10 +12,11 @@ from msgspec import Struct
 from msgspec import inspect as shapes
 
 from beehive import documents
-from beehive.api import limits, noderollout, v1alpha1, window_spelling
+from beehive.api import limits, noderebootpolicy, noderollout, v1alpha1, window_spelling
 from beehive.api.convert import V1ALPHA1, V1ALPHA2, converted
 from beehive.api.immutability import creation_problems
-from beehive.api.kinds import KINDS, PULLS, JobKind, decode_spec, spec_struct
+from beehive.api.kinds import KINDS, PULLS, REBOOTS, JobKind, decode_spec, spec_struct
+from beehive.api.noderebootpolicy import RebootPolicySpec
 from beehive.api.noderollout import NodeRolloutSpec
 from beehive.api.noderollout_validate import rollout_problems, rollout_warnings
 from beehive.api.nodeupgradejob import KIND, NodeUpgradeJobSpec
@@ -30,7 +31,9 @@ _SPECS: Mapping[str, Mapping[str, type[Struct]]] = {
     PULLS.name: dict.fromkeys((V1ALPHA2, V1ALPHA1), spec_struct(PULLS)),
 }
 """The Struct of the spec, by kind and API version."""
-_KIND_NAMES = (*KINDS, noderollout.KIND)
+_OWNER_SPECS = {noderollout.KIND: NodeRolloutSpec, noderebootpolicy.KIND: RebootPolicySpec}
+"""The Struct of the spec of each kind that creates jobs."""
+_KIND_NAMES = (*KINDS, *_OWNER_SPECS)
 _SELECTORS = frozenset({"nodeNames", "labelSelector"})
 _TOP_FIELDS = ("apiVersion", "kind", "metadata", "spec", "status")
 _MAX_DIGITS = 18
@@ -79,28 +82,31 @@ class Validation(NamedTuple):
     warnings: tuple[Problem, ...] = ()
     """What is valid but may not do what its author expects."""
     rollouts: int = 0
+    policies: int = 0
 
 
 def validate_text(text: str) -> Validation:
-    """Validate a YAML or JSON text, which may contain jobs and rollouts in several documents and Lists."""
+    """Validate a YAML or JSON text, which may contain jobs, rollouts and policies in several documents and Lists."""
     of_jobs = read(text)[0]
     try:
         items = [item for document in documents.parse(text) for item in _items(document)]
     except documents.DocumentError:
         return of_jobs
-    rollouts = [item for item in items if _other_kind(item) == noderollout.KIND]
-    if not rollouts:
-        return (
-            of_jobs if of_jobs.jobs else of_jobs._replace(problems=(Problem(0, "", "it contains no job or rollout"),))
-        )
-    results = [_validate_rollout(item) for item in rollouts]
-    problems = [problem for of_rollout, _ in results for problem in of_rollout]
+    owners = [item for item in items if _other_kind(item) in _OWNER_SPECS]
+    if not owners and not of_jobs.jobs:
+        return of_jobs._replace(problems=(Problem(0, "", "it contains no job or rollout"),))
+    if not owners:
+        return of_jobs
+    results = [_validate_owner(item) for item in owners]
+    problems = [problem for of_owner, _ in results for problem in of_owner]
+    kinds = [_other_kind(item) for item in owners]
     return Validation(
         of_jobs.jobs,
         (*(of_jobs.problems if of_jobs.jobs else ()), *_with_paste_advice(problems, text)),
-        _list_skipped([item for item in items if item not in rollouts]),
+        _list_skipped([item for item in items if item not in owners]),
         (*of_jobs.warnings, *(warning for _, warnings in results for warning in warnings)),
-        len(rollouts),
+        rollouts=kinds.count(noderollout.KIND),
+        policies=kinds.count(noderebootpolicy.KIND),
     )
 
 
@@ -152,28 +158,44 @@ def _list_skipped(items: list[Node]) -> tuple[Problem, ...]:
     )
 
 
-def _validate_rollout(node: Node) -> tuple[list[Problem], list[Problem]]:
-    """Return a rollout's problems and its warnings."""
+def _validate_owner(node: Node) -> tuple[list[Problem], list[Problem]]:
+    """Return the problems and the warnings of a rollout or a reboot policy."""
     children = dict(_children(node))
-    problems = [*_unknown(node, _TOP_FIELDS, ""), *_duplicates(node, "")]
-    if _text(children.get("apiVersion")) != noderollout.API_VERSION:
-        problems.append(
-            Problem(_line(children.get("apiVersion", node)), "apiVersion", f"write {noderollout.API_VERSION}")
-        )
-    for field, kind in (("metadata", _Metadata), ("spec", NodeRolloutSpec)):
-        missing = [Problem(_line(node), field, "it is missing")]
-        problems += _shape(children[field], shapes.type_info(kind), field) if field in children else missing
     name = _text(dict(_children(children.get("metadata"))).get("name"))
-    if not name and "metadata" in children:
-        problems.append(Problem(_line(children["metadata"]), "metadata.name", "it is missing"))
-    if problems:
-        return sorted(problems), []
-    spec = msgspec.convert(_without_nulls(_plain(children["spec"])), NodeRolloutSpec)
-    parts = (message.partition(": ") for message in rollout_problems(name, spec))
+    if problems := sorted(_owner_shape(node, name)):
+        return problems, []
+    fields = _without_nulls(_plain(children["spec"]))
+    if _other_kind(node) == noderollout.KIND:
+        rollout = msgspec.convert(fields, NodeRolloutSpec)
+        errors = rollout_problems(name, rollout)
+        warnings = [] if errors else rollout_warnings(rollout)
+    else:
+        policy = msgspec.convert(fields, RebootPolicySpec)
+        errors = noderebootpolicy.manifest_problems(name, policy)
+        warnings = [] if errors else noderebootpolicy.policy_warnings(policy)
+    parts = (message.partition(": ") for message in errors)
     problems = sorted(Problem(_line_of(node, path), path, detail) for path, _, detail in parts)
-    return problems, [] if problems else [
-        Problem(_line(node), "", f"warning: {text}") for text in rollout_warnings(spec)
-    ]
+    return problems, [Problem(_line(node), "", f"warning: {text}") for text in warnings]
+
+
+def _owner_shape(node: Node, name: str) -> Iterator[Problem]:
+    """Yield the problems in the structure of a rollout or a reboot policy."""
+    children = dict(_children(node))
+    kind = _other_kind(node)
+    yield from _unknown(node, _TOP_FIELDS, "")
+    yield from _duplicates(node, "")
+    if _text(children.get("apiVersion")) != noderollout.API_VERSION:
+        yield Problem(_line(children.get("apiVersion", node)), "apiVersion", f"write {noderollout.API_VERSION}")
+    for field, struct in (("metadata", _Metadata), ("spec", _OWNER_SPECS[kind])):
+        if field in children:
+            yield from _shape(children[field], shapes.type_info(struct), field)
+        else:
+            yield Problem(_line(node), field, "it is missing")
+    if not name and "metadata" in children:
+        yield Problem(_line(children["metadata"]), "metadata.name", "it is missing")
+    template = dict(_children(children.get("spec"))).get("template")
+    if kind == noderebootpolicy.KIND and isinstance(template, yaml.MappingNode):  # Its Struct allows any fields.
+        yield from _shape(template, shapes.type_info(spec_struct(REBOOTS)), "spec.template")
 
 
 def _without_nulls(value: Any) -> Any:
@@ -188,7 +210,7 @@ def _other_kind(node: Node) -> str:
     children = dict(_children(node))
     kind = _text(children.get("kind"))
     is_foreign = "apiVersion" in children and not _nearest_kind(kind, 0.8)
-    return kind if is_foreign or kind == noderollout.KIND else ""
+    return kind if is_foreign or kind in _OWNER_SPECS else ""
 
 
 def _nearest_kind(kind: str, cutoff: float) -> str | None:
@@ -209,7 +231,7 @@ def _validate_item(node: Node) -> Iterator[Problem]:
     children = dict(_children(node))
     name = _text(children.get("kind"))
     if name not in KINDS:
-        wanted = _nearest_kind(name, 0.7) or f"{', '.join(KINDS)} or {noderollout.KIND}"
+        wanted = _nearest_kind(name, 0.7) or f"{', '.join(_KIND_NAMES[:-1])} or {_KIND_NAMES[-1]}"
         yield Problem(
             _line(children.get("kind", node)), "kind", f"expected {wanted}, found {printable(name) or 'none'}"
         )

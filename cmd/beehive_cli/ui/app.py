@@ -32,7 +32,7 @@ _KINDS = {
     "fleet": ("Nodes", "NodeUpgradeJobs"),
     "jobs": ("NodeUpgradeJobs",),
     "job": ("NodeUpgradeJobs", "Nodes"),
-    "rollouts": ("NodeRollouts",),
+    "rollouts": ("NodeRollouts", "NodeRebootPolicies"),
     "rollout": ("NodeRollouts", "NodeUpgradeJobs"),
     "node": ("Nodes", "NodeUpgradeJobs"),
     "new-rollout": ("Nodes", "NodeRollouts"),

@@ -9,6 +9,7 @@ from msgspec import Struct
 
 from beehive.api.kinds import OPTIONAL_KINDS, reference
 from beehive.api.node import Node
+from beehive.api.noderebootpolicy import NodeRebootPolicy
 from beehive.api.noderollout import NodeRollout
 from beehive.api.nodeupgradejob import NodeUpgradeJob
 from beehive.environment import Environment, rfc3339
@@ -17,13 +18,15 @@ from beehive_cli.console import etcd
 from beehive_cli.console.rollout.plan import Cluster
 from modules.clients.kube.client import Client
 from modules.clients.kube.config import Config
-from modules.clients.kube.kinds import JOBS, NODES, ROLLOUTS, Kind, jobs_of
+from modules.clients.kube.kinds import JOBS, NODES, REBOOT_POLICIES, ROLLOUTS, Kind, jobs_of
 from modules.clients.kube.optional import OptionalKind
 from modules.clients.kube.reflector import Reflector
 from modules.etcdmanager.report import Report
 
-T = TypeVar("T", Node, NodeUpgradeJob, NodeRollout)
+T = TypeVar("T", Node, NodeUpgradeJob, NodeRollout, NodeRebootPolicy)
 _OTHER_JOBS = tuple(map(jobs_of, OPTIONAL_KINDS))
+_OPTIONAL: tuple[Kind[Any], ...] = (*_OTHER_JOBS, REBOOT_POLICIES)
+"""The kinds that the page leaves out while their CRD or the permission to list them is missing."""
 _PROBE_SECONDS = 2.0
 _PROBE_TIMEOUT = 10.0
 _INSTALLATION_ADVICE = "; apply configs/rbac.yaml"
@@ -38,6 +41,7 @@ class Snapshot(Struct, frozen=True, kw_only=True):
     other_jobs: Mapping[str, NodeUpgradeJob] = {}
     """The jobs of the other kinds, by `reference`."""
     rollouts: Mapping[str, NodeRollout] = {}
+    policies: Mapping[str, NodeRebootPolicy] = {}
     etcd: Report | str = "The report has not been read yet."
     """The etcd report, or why there is none."""
     etcd_is_off: bool = False
@@ -88,13 +92,11 @@ class ClusterView:
                 await anyio.sleep(_PROBE_SECONDS)
                 continue
             async with anyio.create_task_group() as watches:
-                kinds: tuple[Kind[Any], ...] = (NODES, JOBS, ROLLOUTS, *_OTHER_JOBS)
+                kinds: tuple[Kind[Any], ...] = (NODES, JOBS, ROLLOUTS, *_OPTIONAL)
                 for kind in kinds:
                     reflector = Reflector(kind, self._client, self._config, self._environment, lambda _: self._notify())
                     self._reflectors[kind.title] = reflector
-                    run = (
-                        OptionalKind(reflector, self._client, warns=False).run if kind in _OTHER_JOBS else reflector.run
-                    )
+                    run = OptionalKind(reflector, self._client, warns=False).run if kind in _OPTIONAL else reflector.run
                     watches.start_soon(run, self._notify)
                 while await self._probe():
                     await self._read_etcd_report()
@@ -118,7 +120,7 @@ class ClusterView:
             relisting = any(
                 reflector is not self._reflectors[title] and title not in errors
                 for title, reflector in self._listed.items()
-                if reflector.kind not in _OTHER_JOBS
+                if reflector.kind not in _OPTIONAL
             )
             outage = self._outage or ("the objects are being listed again" if relisting else "")
             self._snapshot = Snapshot(
@@ -126,6 +128,7 @@ class ClusterView:
                 jobs=self._objects(JOBS),
                 other_jobs={reference(job): job for kind in _OTHER_JOBS for job in self._objects(kind).values()},
                 rollouts=self._objects(ROLLOUTS),
+                policies=self._objects(REBOOT_POLICIES),
                 etcd=self._etcd,
                 etcd_is_off=self._etcd_is_off,
                 unreadable={title: error.removesuffix(_INSTALLATION_ADVICE) for title, error in errors.items()},

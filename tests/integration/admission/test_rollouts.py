@@ -1,9 +1,11 @@
-"""A real kube-apiserver refuses invalid NodeRollouts, by their schema and through the webhook."""
+"""A real kube-apiserver refuses invalid rollouts and reboot policies, by their schema and through the webhook."""
 
 import json
 
 import pytest
 
+from beehive.api import noderebootpolicy
+from beehive.api.noderebootpolicy_crd import policy_crd
 from beehive.api.noderollout import APPROVAL_PREFIX, APPROVER_PREFIX, PROMOTE, PROMOTED_BY
 from beehive.api.noderollout_crd import rollout_crd
 from tests.support.admission.webhook import MERGE, call, installed, kubectl, webhook
@@ -123,3 +125,39 @@ async def test_webhook_records_who_approves_and_refuses_a_drain_that_is_not_allo
         assert await annotated({approver: "abc somebody-else"}) == f"abc {user}"
         assert await annotated({approval: None}) is None
         assert await annotated({PROMOTE: "abc/1/*", PROMOTED_BY: "abc/1/* other"}, PROMOTED_BY) == f"abc/1/* {user}"
+
+
+async def test_webhook_refuses_an_invalid_reboot_policy_but_lets_a_stored_one_be_stopped(own_apiserver):
+    server = own_apiserver
+    token = installed(server)
+    server.apply(policy_crd())
+    policies = noderebootpolicy.PATH
+
+    def policy(name, labels=None, **template):
+        header = {"apiVersion": noderebootpolicy.API_VERSION, "kind": noderebootpolicy.KIND, "metadata": {"name": name}}
+        return {**header, "spec": {"selector": {"matchLabels": labels or {}}, "template": template}}
+
+    async def apply(item):
+        return await kubectl(server, "apply", "-f", "-", stdin=json.dumps(item))
+
+    on_mars = [{"start": "22:00", "end": "04:00", "timeZone": "Mars/Olympus"}]
+    broken_gate = [{"name": "pods", "objects": {"apiVersion": "v1", "kind": "Pod"}, "expr": "object.status =="}]
+    stored = policy("stored", windows=on_mars)
+    wait_until(lambda: server.request("POST", policies, stored).status == 201, 60, "the policy's CRD")
+
+    async with webhook(server, token):
+        for item, expected in (
+            (policy("new", windows=on_mars), "spec.template.windows[0].timeZone"),
+            (policy("new", waitFor=broken_gate), "spec.template.waitFor[0].expr: not valid CEL"),
+            (policy("new", drain={}), "spec.template.drain: set the chart value allowDrain"),
+            (policy("new", {"region": None}), "region has no value"),
+        ):
+            refused = await apply(item)
+            assert refused.returncode == 1
+            assert expected in refused.stderr
+        applied = await apply(policy("new", pauseSeconds=300))
+        assert (applied.returncode, applied.stderr) == (0, "")
+        assert "Warning: spec.template.failureTolerate" in (await apply(policy("new", failureTolerate="1"))).stderr
+
+        for patch in ({"spec": {"suspend": True}}, {"metadata": {"annotations": {noderebootpolicy.RESUME: "1"}}}):
+            assert (await call(server, "PATCH", f"{policies}/stored", patch, kind=MERGE)).status == 200

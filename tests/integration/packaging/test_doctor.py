@@ -62,19 +62,20 @@ def test_cluster_before_an_installation(own_apiserver, doctor):
     assert "allowEdgeNodes=true" in starting(found, "warning cloud")
     assert not starting(found, ("error", "unknown"))
 
-    def crd(group, kind):
+    def crd(group, kind, plural=None, version_name="v1alpha2"):
         version = {
-            "name": "v1alpha2",
+            "name": version_name,
             "served": True,
             "storage": True,
             "schema": {"openAPIV3Schema": {"type": "object"}},
         }
-        names = {"kind": kind, "plural": f"{kind.lower()}s"}
+        names = {"kind": kind, "plural": plural or f"{kind.lower()}s"}
         spec = {"group": group, "scope": "Cluster", "names": names, "versions": [version]}
         head = {"apiVersion": "apiextensions.k8s.io/v1", "kind": "CustomResourceDefinition"}
         return {**head, "metadata": {"name": f"{names['plural']}.{group}"}, "spec": spec}
 
     server.apply(crd("operations.kubeedge.io", "NodeUpgradeJob"), crd("reliablesyncs.kubeedge.io", "ObjectSync"))
+    server.apply(crd("beehive.kubeedge.io", "NodeRebootPolicy", "noderebootpolicies", "v1alpha1"))
     server.kubectl("wait", "--for=condition=Established", "crd", "--all")
     server.kubectl("create", "namespace", "kubeedge")
     server.kubectl("label", "namespace", "kubeedge", "pod-security.kubernetes.io/enforce=baseline")
@@ -87,6 +88,7 @@ def test_cluster_before_an_installation(own_apiserver, doctor):
     fixable = [
         starting(found, one) for one in ("error crds", "error kubeedge: KubeEdge's controller", "warning installer")
     ]
+    fixable.append(starting(found, "warning crds: NodeRebootPolicies"))
     programs = {"beehive": COMMAND, "kubectl": (str(KUBECTL.path()), f"--kubeconfig={server.kubeconfig}")}
     shell = "; ".join(f'{name}() {{ {shlex.join(words)} "$@"; }}' for name, words in programs.items())
     for finding in fixable:

@@ -11,6 +11,8 @@ import httpx
 import pytest
 from playwright.sync_api import expect
 
+from beehive.api import noderebootpolicy
+from beehive.api.noderebootpolicy_crd import policy_crd
 from shipping.manifests import render
 from tests.support.browser import PHONE, Ui, chromium, opened
 from tests.support.fleet import NEW, OLD, REPOSITORY, Fleet, beehive
@@ -132,6 +134,25 @@ def test_rollout_is_approved_by_keyboard_and_shows_the_present_state_after_a_rol
         events = page.locator("section", has=page.get_by_role("heading", name="Events"))
         expect(events.locator("tr", has_text=f"rolled back to {OLD}").locator(".badge")).to_contain_text("Succeeded")
     fleet.server.kubectl("delete", "noderollout", "north")
+
+
+def test_invalid_reboot_policy_needs_attention_once_its_crd_is_installed(browser, ui, fleet):
+    template = {"windows": [{"start": "22:00", "end": "04:00", "timeZone": "Mars/Olympus"}]}
+    kind = {"apiVersion": noderebootpolicy.API_VERSION, "kind": noderebootpolicy.KIND}
+    policy = {**kind, "metadata": {"name": "monthly"}, "spec": {"selector": {}, "template": template}}
+    with opened(browser, ui.address("/rollouts")) as page:
+        expect(page.locator("#connection")).to_contain_text("Live")
+        expect(page.locator(".notice")).to_have_count(0)
+        fleet.server.apply(policy_crd())
+        wait_until(lambda: fleet.server.request("POST", noderebootpolicy.PATH, policy).status == 201, 60, "the CRD")
+        page.get_by_role("link", name="Fleet").click()
+        expect(page.locator(".attention")).to_contain_text("Reboot policy monthly")
+        page.get_by_role("link", name="monthly").click()
+        row = page.locator("tr", has_text="monthly")
+        expect(row).to_contain_text("Invalid")
+        expect(row).to_contain_text("Mars/Olympus")
+        fleet.server.kubectl("delete", "noderebootpolicy", "monthly")
+        expect(page.get_by_role("heading", name="Reboot policies")).to_have_count(0)
 
 
 def test_node_is_held_from_its_page_and_each_count_is_a_filter(browser, ui, fleet):

@@ -7,10 +7,11 @@ from typing import Any
 import anyio
 import msgspec
 
-from beehive.api import crd, noderollout_crd
+from beehive.api import crd, noderebootpolicy, noderollout_crd
 from beehive.api.kind_crd import kind_crd
-from beehive.api.kinds import OPTIONAL_KINDS, JobKind
+from beehive.api.kinds import OPTIONAL_KINDS
 from beehive.api.node import Node
+from beehive.api.noderebootpolicy_crd import policy_crd
 from beehive.api.nodeupgradejob import GROUP, KIND, PLURAL
 from beehive.api.version import numbers
 from beehive.errors import RejectedError, UnavailableError
@@ -65,7 +66,9 @@ async def crds(cluster: Cluster, check: Check) -> list[Finding]:
         else:
             served = " and ".join(version["name"] for version in installed["spec"]["versions"] if version["served"])
             findings += [check.ok(f"{name} serves {served}")]
-    return [*findings, *[finding for kind in OPTIONAL_KINDS for finding in await _optional_crd(cluster, check, kind)]]
+    for optional in (*map(kind_crd, OPTIONAL_KINDS), policy_crd()):
+        findings += await _optional_crd(cluster, check, optional)
+    return findings
 
 
 async def _is_built_in(cluster: Cluster, definition: Object) -> bool:
@@ -78,13 +81,16 @@ async def _is_built_in(cluster: Cluster, definition: Object) -> bool:
     return any(resource["name"] == spec["names"]["plural"] for resource in served)
 
 
-async def _optional_crd(cluster: Cluster, check: Check, kind: JobKind) -> list[Finding]:
-    """Warn if the jobs of this kind can be created, but will not run."""
-    installed = await cluster.get(f"{DEFINITIONS}/{kind.crd_name}")
-    if installed is None or _fields(kind_crd(kind)) <= _fields(installed):
+async def _optional_crd(cluster: Cluster, check: Check, wanted: Object) -> list[Finding]:
+    """Warn if the objects of this kind can be created, but will not run."""
+    installed = await cluster.get(f"{DEFINITIONS}/{wanted['metadata']['name']}")
+    if installed is None or _fields(wanted) <= _fields(installed):
         return []
-    fix = f"{kind.crd_command} | kubectl apply --server-side --force-conflicts -f -"
-    return [check.warning(f"{kind.name}s do not run, because their CRD is KubeEdge's or an older one", fix)]
+    names = wanted["spec"]["names"]
+    fix = f"beehive crd {names['plural']} | kubectl apply --server-side --force-conflicts -f -"
+    if names["kind"] == noderebootpolicy.KIND:
+        return [check.warning("NodeRebootPolicies may not run, because their CRD is an older one", fix)]
+    return [check.warning(f"{names['kind']}s do not run, because their CRD is KubeEdge's or an older one", fix)]
 
 
 def _fields(definition: Object) -> set[str]:

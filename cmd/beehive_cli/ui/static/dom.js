@@ -37,8 +37,8 @@ const identity = (one) => [one.tagName, one.closest("tr")?.cells[0].textContent,
 const STATES = {
   good: ["✓", "Successful", "Completed", "Passed", "Ready", "Connected", "Healthy", "Approved"],
   bad: ["✕", "Failure", "Failed", "Invalid", "NotReady", "Disconnected", "Unhealthy", "Down", "NotAMember"],
-  busy: ["▶", "InProgress", "Progressing", "Upgrading", "CatchingUp", "Soaking", "Running", "Init"],
-  warn: ["!", "Unknown", "AwaitingApproval", "Suspended", "RollingBack", "RolledBack", "NotRolledBack", "Unavailable", "Stale", "Held", "Degraded"],
+  busy: ["▶", "InProgress", "Progressing", "Upgrading", "CatchingUp", "Soaking", "Running", "Init", "Rebooting"],
+  warn: ["!", "Unknown", "AwaitingApproval", "Suspended", "RollingBack", "RolledBack", "NotRolledBack", "Unavailable", "Stale", "Held", "Degraded", "Stuck"],
   skip: ["–", "Skipped", "Stopped"],
 };
 

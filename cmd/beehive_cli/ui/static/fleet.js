@@ -1,12 +1,13 @@
 // The fleet: what needs attention, versions by target, and a list of nodes that can be searched, filtered and sorted.
 
 import { badge, card, empty, entryLink, h, link, number, prose, region, searchField, sum, table, time } from "./dom.js";
+import { policyBadge } from "./rollouts.js";
 
 const STATES = {
   failed: ["failed", "bad"], offline: ["offline", "bad"], notReady: ["not Ready", "bad"], unhealthy: ["unhealthy", "bad"],
   expiring: ["certificates end within 30 days", "warn"], held: ["held", "skip"],
 };
-const NOUNS = { jobs: "Job ", rollouts: "Rollout ", nodes: "Node " };
+const NOUNS = { jobs: "Job ", rollouts: "Rollout ", policies: "Reboot policy ", nodes: "Node " };
 
 export function fleet({ setParameters }) {
   let state = "", sort = "";
@@ -33,8 +34,14 @@ export function fleet({ setParameters }) {
 }
 
 function drawAttention(items) {
-  return items.length > 0 && card("Needs attention", h("ul", { class: "attention" }, items.map(({ view, name, state, text }) =>
-    h("li", {}, h("span", {}, badge(state)), h("b", {}, NOUNS[view], link(view, name)), h("span", {}, prose(text))))));
+  const drawItem = ({ view, name, state, text }) => {
+    const isPolicy = view === "policies"; // Policies have no view of their own. They are listed below the rollouts.
+    return h("li", {},
+      h("span", {}, isPolicy ? policyBadge(state) : badge(state)),
+      h("b", {}, NOUNS[view], isPolicy ? h("a", { href: "/rollouts" }, name) : link(view, name)),
+      h("span", {}, prose(text)));
+  };
+  return items.length > 0 && card("Needs attention", h("ul", { class: "attention" }, items.map(drawItem)));
 }
 
 function drawCounts(setParameters, counts, chosen) {

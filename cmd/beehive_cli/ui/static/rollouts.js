@@ -1,7 +1,7 @@
-// The list of rollouts, and one rollout as a pipeline of stages.
+// The list of rollouts and reboot policies, and one rollout as a pipeline of stages.
 
 import { actionBar } from "./actions.js";
-import { badge, card, duration, empty, eventList, h, link, localTime, look, number, progress, prose, region, sortedTable, time, withPrefix } from "./dom.js";
+import { badge, card, duration, empty, eventList, h, link, localTime, look, number, progress, prose, region, sortedTable, table, time, withPrefix } from "./dom.js";
 import { jobTable } from "./jobs.js";
 
 const OUTCOMES = { Successful: "at the version", Failure: "failed" };
@@ -18,16 +18,30 @@ export function rollouts({ setParameters }) {
   let rows, sort;
   const list = region((all, by) => all.length ? card("", sortedTable(COLUMNS, all, { by, change: (next) => setParameters({ sort: next }) }))
     : empty("No rollouts yet", "Start one with New rollout, or with `beehive rollout create north --version v1.23.0 --selector region=north`."));
-  const update = (parts) => list.show(rows = withPrefix(parts, "rollout:"), sort);
+  const policies = region(drawPolicies);
+  const update = (parts) => {
+    rows = withPrefix(parts, "rollout:");
+    list.show(rows, sort);
+    policies.show(parts.get("policies"));
+  };
   return {
     title: "Rollouts",
-    elements: [h("div", { class: "heading" }, h("h1", {}, "Rollouts"), h("a", { class: "button", href: "/new-rollout" }, "New rollout")), list],
+    elements: [h("div", { class: "heading" }, h("h1", {}, "Rollouts"), h("a", { class: "button", href: "/new-rollout" }, "New rollout")), list, policies],
     streams(search) {
       sort = search.get("sort") ?? "Rollout";
       if (rows) list.show(rows, sort);
       return { rollouts: { parameters: {}, update } };
     },
   };
+}
+
+// A policy stops only after a failure, so it does not get the neutral look of a stopped stage.
+export const policyBadge = (state) => (state === "Stopped" ? badge("Failed", state) : badge(state));
+
+function drawPolicies(policies) {
+  const row = ({ name, phase, pending, failed, stuck, waiting }) =>
+    [h("b", {}, name), policyBadge(phase), number(pending), number(failed), number(stuck), prose(waiting || "–")];
+  return policies.length > 0 && card("Reboot policies", table(["Policy", "Phase", "Pending", "Failed", "Stuck", "Status"], policies.map(row)));
 }
 
 export function rollout(context) {

@@ -1,15 +1,16 @@
-"""What needs an operator: the rollouts and jobs that wait for one, failed nodes, and etcd Nodes that do not vote."""
+"""What needs an operator: the rollouts, policies and jobs that wait for one, failed nodes, and etcd's non-voters."""
 
 from collections.abc import Iterator
 from typing import NamedTuple
 
+from beehive.api import noderebootpolicy
 from beehive.api import noderollout as api
 from beehive.api.kinds import reference
 from beehive.api.nodeupgradejob import FAILURE, SUCCESSFUL, UNKNOWN, NodeUpgradeJob
 from beehive_cli.console import etcd
 from beehive_cli.console.job.explain import ended
 from beehive_cli.ui.cluster import Snapshot
-from beehive_cli.ui.views.rollouts import waiting_sentence
+from beehive_cli.ui.views.rollouts import policy_sentence, waiting_sentence
 from modules.etcdmanager import conditions
 from modules.rollout.plan.model import HEALTH_UNKNOWN, TARGETS_DOWN
 from modules.taskmanager import codes
@@ -82,19 +83,32 @@ def _is_alike(job: NodeUpgradeJob, other: NodeUpgradeJob) -> bool:
 
 
 def waiting_objects(snapshot: Snapshot, failures: dict[str, str], now: float) -> Iterator[dict[str, str]]:
-    """Yield the rollouts and jobs that need an operator. A failed job counts while one of its nodes is unrepaired."""
+    """Yield the rollouts, reboot policies and jobs that need an operator."""
     for name, rollout in sorted(snapshot.rollouts.items()):
         if rollout.status.held or rollout.status.phase in _ROLLOUT_PHASES or rollout.status.reason in _ROLLOUT_REASONS:
             state = "Held" if rollout.status.held else rollout.status.phase
             yield {"view": "rollouts", "name": name, "state": state, "text": waiting_sentence(rollout, now)}
-    unrepaired = set(failures.values())
+    for name, policy in sorted(snapshot.policies.items()):
+        has_stopped = policy.status.phase in (noderebootpolicy.STOPPED, noderebootpolicy.INVALID)
+        if has_stopped or policy.status.stuck:
+            state = policy.status.phase if has_stopped else "Stuck"
+            yield {"view": "policies", "name": name, "state": state, "text": policy_sentence(policy, now)}
+    yield from _waiting_jobs(snapshot, unrepaired=set(failures.values()))
+
+
+def _waiting_jobs(snapshot: Snapshot, unrepaired: set[str]) -> Iterator[dict[str, str]]:
+    """Yield the jobs that need an operator. A failed job counts only if it is in `unrepaired`.
+
+    A job that a rollout or a policy has created is listed only while it is held. Its owner reports all else.
+    """
     for name, job in sorted(snapshot.all_jobs().items()):
         about = {"view": "jobs", "name": reference(job)}
+        is_owned = bool(api.owner_of(job.metadata)) or noderebootpolicy.UID_LABEL in (job.metadata.labels or {})
         if is_auto_suspended(job) and not ended(job):
             yield {**about, "state": "Held", "text": "It is old or was restored, and starts no node until resumed."}
-        elif job.status.reason == codes.INVALID and not api.owner_of(job.metadata):
+        elif job.status.reason == codes.INVALID and not is_owned:
             yield {**about, "state": "Invalid", "text": "It cannot run as it is written."}
-        elif job.status.phase == FAILURE and name in unrepaired and not api.owner_of(job.metadata):
+        elif job.status.phase == FAILURE and name in unrepaired and not is_owned:
             failed = codes.nodes(job.status.failed + job.status.unknown)
             yield {**about, "state": "Failed", "text": f"It stopped after {failed} failed."}
 

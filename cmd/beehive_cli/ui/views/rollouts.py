@@ -1,4 +1,4 @@
-"""The list of rollouts, and one rollout as a pipeline of stages."""
+"""The list of rollouts and reboot policies, and one rollout as a pipeline of stages."""
 
 from collections.abc import Mapping
 
@@ -7,12 +7,14 @@ import msgspec
 from beehive.api import noderollout as api
 from beehive.api.inventory import inventory_of
 from beehive.api.meta import condition
+from beehive.api.noderebootpolicy import NodeRebootPolicy
 from beehive.api.noderollout import Check, NodeRollout, Stage, StageStatus
 from beehive.api.nodeupgradejob import NodeUpgradeJob
 from beehive.api.selection import selected
 from beehive.environment import rfc3339
+from beehive.text import one_line
 from beehive_cli.console.job.plan_rules import WindowPreview, window_preview
-from beehive_cli.console.output import serialized
+from beehive_cli.console.output import relative, serialized
 from beehive_cli.console.rollout import render
 from beehive_cli.console.rollout.actions import advice
 from beehive_cli.console.rollout.releases import describe_releases
@@ -60,9 +62,30 @@ def waiting_sentence(rollout: NodeRollout, now: float) -> str:
     return text[:1].upper() + text[1:]
 
 
+def policy_sentence(policy: NodeRebootPolicy, now: float) -> str:
+    """Return what the reboot policy waits for as a sentence."""
+    text = relative(one_line(policy.status.waiting), now)
+    return text[:1].upper() + text[1:]
+
+
+def _policy_row(policy: NodeRebootPolicy, now: float) -> dict[str, object]:
+    status = policy.status
+    return {
+        "name": policy.metadata.name,
+        "phase": status.phase or "New",
+        "pending": status.pending,
+        "failed": status.failed,
+        "stuck": status.stuck,
+        "waiting": policy_sentence(policy, now),
+    }
+
+
 def rollout_list(snapshot: Snapshot, _parameters: Mapping[str, str], now: float) -> Parts:
-    """Return a row for each rollout."""
-    return {f"rollout:{name}": _row(rollout, now) for name, rollout in snapshot.rollouts.items()}
+    """Return a row for each rollout, and one for each reboot policy."""
+    return {
+        **{f"rollout:{name}": _row(rollout, now) for name, rollout in snapshot.rollouts.items()},
+        "policies": [_policy_row(policy, now) for _, policy in sorted(snapshot.policies.items())],
+    }
 
 
 def rollout_view(snapshot: Snapshot, parameters: Mapping[str, str], now: float) -> Parts:

@@ -8,8 +8,10 @@ from msgspec.structs import replace
 
 from beehive.api.installation import Installation
 from beehive.api.inventory import INVENTORY, Inventory, TargetInfo, encoded
+from beehive.api.meta import ObjectMeta
 from beehive.api.node import NodeCondition
-from beehive.api.nodeupgradejob import JobStatus
+from beehive.api.noderebootpolicy import UID_LABEL, NodeRebootPolicy, RebootPolicySpec, RebootPolicyStatus
+from beehive.api.nodeupgradejob import JobStatus, LabelSelector
 from beehive.environment import Environment, rfc3339
 from beehive.errors import RejectedError
 from beehive_cli.ui import actions
@@ -156,3 +158,17 @@ def test_without_observers_the_condition_of_k3s_decides(reason, count):
     conditions = (NodeCondition(type="EtcdIsVoter", status="False", reason=reason),)
     node = replace(node, status=replace(node.status, conditions=conditions))
     assert len(Fleet()(Snapshot(nodes={"server-9": node}), {}, NOW)["attention"]) == count
+
+
+@pytest.mark.parametrize(
+    ("phase", "stuck", "states"), [("Stopped", 0, ["Stopped"]), ("Idle", 1, ["Stuck"]), ("Rebooting", 0, [])]
+)
+def test_policy_needs_attention_in_place_of_its_failed_job(phase, stuck, states):
+    status = RebootPolicyStatus(phase=phase, stuck=stuck)
+    spec = RebootPolicySpec(selector=LabelSelector())
+    policy = NodeRebootPolicy(metadata=ObjectMeta(name="monthly"), spec=spec, status=status)
+    snapshot = snapshot_of({"a": a_node("a")}, an_entry("a", "Failure"), phase="Failure")
+    job = snapshot.jobs["north"]
+    owned = replace(job, metadata=replace(job.metadata, labels={UID_LABEL: "uid"}))
+    snapshot = replace(snapshot, jobs={"north": owned}, policies={"monthly": policy})
+    assert [item["state"] for item in Fleet()(snapshot, {}, START)["attention"]] == states
