@@ -11,10 +11,11 @@ from typing import Any
 import httpx
 import msgspec
 
-from beehive.api import noderollout
+from beehive.api import noderebootpolicy, noderollout
 from beehive.api.crd import crd
 from beehive.api.kind_crd import kind_crd
 from beehive.api.kinds import CONFIG_UPDATES, REBOOTS, UPGRADES, JobKind, decode_job
+from beehive.api.noderebootpolicy import NodeRebootPolicy
 from beehive.api.noderebootpolicy_crd import policy_crd
 from beehive.api.noderollout import NodeRollout
 from beehive.api.noderollout_crd import rollout_crd
@@ -53,7 +54,8 @@ class Cluster:
         try:
             self.url = wait_until(self._address, 20, "The start of the API server", self.api)
             self._write("kubeconfig", json.dumps(self._kubeconfig()))
-            self.cloud = Cloud(directory / "cloud", self._informer(), **sections)
+            informer = self._informer() | sections.pop("informer", {})
+            self.cloud = Cloud(directory / "cloud", informer, **sections)
         except BaseException:  # The caller gets no object whose `end` it could call.
             self.api.end()
             self._client.close()
@@ -87,9 +89,17 @@ class Cluster:
     def publish_settings(self) -> None:
         """Create the chart's ConfigMaps: the settings, from which `beehive doctor` reads, and the report on etcd."""
         settings = {"cloud.yaml": self.cloud.config.read_text(encoding="utf-8")}
-        for name, data in (("beehive-config", settings), (ETCD_REPORT, {})):
-            header = {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": name}}
-            self._call("POST", _CONFIG_MAPS, {**header, "data": data})
+        self.create_config_map("beehive-config", settings)
+        self.create_config_map(ETCD_REPORT, {})
+
+    def create_config_map(self, name: str, data: dict[str, str]) -> None:
+        """Create a ConfigMap in Beehive's namespace."""
+        header = {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": name}}
+        self._call("POST", _CONFIG_MAPS, {**header, "data": data})
+
+    def change_config_map(self, name: str, data: dict[str, str]) -> None:
+        """Set these keys of a ConfigMap in Beehive's namespace."""
+        self._call("PATCH", f"{_CONFIG_MAPS}/{name}", {"data": data}, "application/merge-patch+json")
 
     def etcd_report(self) -> bytes:
         """Read the ConfigMap with the report on etcd."""
@@ -145,6 +155,15 @@ class Cluster:
     def rollout(self, name: str) -> NodeRollout:
         """Read the rollout from the API server."""
         return msgspec.json.decode(self._call("GET", f"{_ROLLOUTS}/{name}"), type=NodeRollout)
+
+    def create_policy(self, name: str, spec: dict[str, Any]) -> None:
+        """Create the reboot policy, as `kubectl apply` would."""
+        kind = {"apiVersion": noderollout.API_VERSION, "kind": noderebootpolicy.KIND}
+        self._call("POST", noderebootpolicy.PATH, {**kind, "metadata": {"name": name}, "spec": spec})
+
+    def policy(self, name: str) -> NodeRebootPolicy:
+        """Read the reboot policy from the API server."""
+        return msgspec.json.decode(self._call("GET", f"{noderebootpolicy.PATH}/{name}"), type=NodeRebootPolicy)
 
     def node(self, name: str) -> dict[str, Any]:
         """Read the Node from the API server."""

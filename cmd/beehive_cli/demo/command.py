@@ -28,17 +28,18 @@ def demo(scenario: str, scene: str | None, as_json: bool, keep: bool, ui: bool) 
     directory. Each host runs its own agent and program as real processes. A scenario takes up to about a minute.
 
     \b
-    rollout    a success, a rollback, an offline host and a power cut
-    stages     a NodeRollout with a canary, an approval and a late host
-    etcd       real etcd members join and fail, and an upgrade waits for them
-    upgrade    every host succeeds
-    rollback   one host cannot run the new version and rolls back
-    powercut   one host loses power while its binary is replaced
-    offline    one host is offline, and the job waits until it reconnects
-    budget     a bad rollout stops itself
-    notready   a release leaves its Node NotReady, and is rolled back
-    abort      the job is aborted
-    config     a bad setting is rolled back on the first host
+    rollout     a success, a rollback, an offline host and a power cut
+    stages      a NodeRollout with a canary, an approval and a late host
+    etcd        real etcd members join and fail, and an upgrade waits for them
+    unattended  a channel, a gate, a reboot and messages, without an operator
+    upgrade     every host succeeds
+    rollback    one host cannot run the new version and rolls back
+    powercut    one host loses power while its binary is replaced
+    offline     one host is offline, and the job waits until it reconnects
+    budget      a bad rollout stops itself
+    notready    a release leaves its Node NotReady, and is rolled back
+    abort       the job is aborted
+    config      a bad setting is rolled back on the first host
     """
     is_chosen = click.get_current_context().get_parameter_source("scenario") is not ParameterSource.DEFAULT
     if ui and (as_json or ((is_chosen or scene) and not SCENARIOS[scene or scenario].etcd)):

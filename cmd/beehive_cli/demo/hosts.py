@@ -6,6 +6,7 @@ import os
 import signal
 import subprocess
 import time
+import uuid
 from pathlib import Path
 from typing import Any
 
@@ -16,10 +17,12 @@ from beehive_cli.demo.cloud import Cloud
 from modules.upgrader.config import Config
 from modules.upgrader.host.host import Host as UpgraderHost
 from modules.upgrader.host.process_supervisor import start_ticks
+from modules.upgrader.host.services.simulated import BOOT_ID, REBOOT_REQUEST
 
 EXECUTABLE = "usr/local/bin/edgecore"
 STATE = "var/lib/kubeedge"
 CONFIG = "etc/kubeedge/config/edgecore.yaml"
+_REBOOT_REQUIRED = "run/reboot-required"
 SETTINGS = "modules:\n  edgeHub:\n    heartbeat: 15  # seconds\n"
 _PROGRAM = """#!/bin/sh
 # A stand-in for EdgeCore: it prints its version, logs each start and runs until SIGTERM.
@@ -146,6 +149,16 @@ class Host:
             self.start_program()
         self.start_agent()
 
+    def begin_boot(self) -> None:
+        """Give the host a new boot ID, and clear what a boot clears. Only a host with such an ID can be rebooted."""
+        for name in (_REBOOT_REQUIRED, REBOOT_REQUEST):
+            (self.directory / name).unlink(missing_ok=True)
+        self._write(BOOT_ID, str(uuid.uuid4()))
+
+    def require_reboot(self) -> None:
+        """Ask for a reboot, as Debian's kernel packages do."""
+        self._write(_REBOOT_REQUIRED, "")
+
     def cut_power(self) -> None:
         """Simulate a power loss by killing the agent, keadm, the program and their supervisors."""
         if self.agent:
@@ -215,6 +228,10 @@ class Host:
                 if json.loads(path.read_bytes()).get("verdict") is None:
                     return True
         return False
+
+    def is_rebooting(self) -> bool:
+        """Return whether keadm has asked for the host to be shut down and booted again."""
+        return (self.directory / REBOOT_REQUEST).exists()
 
     def runs(self) -> bool:
         """Return whether the service manager reports the program as active."""

@@ -2,26 +2,30 @@
 
 import contextlib
 import json
+import os
 import shutil
 import signal
 import sys
 import tempfile
 from collections.abc import Iterator
 from fractions import Fraction
+from functools import partial
 from pathlib import Path
+from typing import Any
 
 from beehive_cli.console.drawing import EscapingConsole
 from beehive_cli.console.output import columns, wrapped
 from beehive_cli.console.rollout import watch as rollout_watch
 from beehive_cli.console.view import summary
-from beehive_cli.demo import hints, page
-from beehive_cli.demo.cluster import running
+from beehive_cli.demo import hints, loopback, page
+from beehive_cli.demo.cluster import Cluster, running
 from beehive_cli.demo.display import Display, Lines, LiveTable, ended, rows, wants_terminal
 from beehive_cli.demo.etcd import EtcdRunner
 from beehive_cli.demo.etcd_members import Members
 from beehive_cli.demo.runner import JOB, Outcome, ScenarioRunner
 from beehive_cli.demo.scenarios import NEW, OLD, SCENARIOS, Scenario
-from beehive_cli.demo.stages import run_stages
+from beehive_cli.demo.stages import StagedOutcome, run_stages
+from beehive_cli.demo.unattended import UnattendedRunner, cloud_settings
 
 _PAGE_PAUSE = 8.0
 _UNCUT = 1000
@@ -31,34 +35,48 @@ _UNCUT = 1000
 def run(scenario_name: str, *, as_json: bool, keep: bool, ui: bool = False) -> int:
     """Run a scenario and print the result. Return 0 if it ended as expected, otherwise 1."""
     scenario = page.SCENARIO if ui and not SCENARIOS[scenario_name].etcd else SCENARIOS[scenario_name]
-    members = Members([host.name for host in scenario.hosts]) if scenario.etcd else None
-    sections = {"etcdmanager": members.settings()} if members else {}
     for number in (signal.SIGTERM, signal.SIGHUP):
         signal.signal(number, _stop)
     # A process that a script starts in the background inherits SIGINT as ignored.
     signal.signal(signal.SIGINT, signal.default_int_handler)
-    with _directory() as directory, running(directory, **sections) as cluster:
-        cluster.publish_settings()
-        runner = (
-            EtcdRunner(scenario, directory, cluster, members)
-            if members
-            else ScenarioRunner(scenario, directory, cluster)
-        )
-        try:
-            _print(_heading(scenario), quiet=as_json)
-            runner.set_up()
-            if isinstance(runner, EtcdRunner):
-                return _run_etcd(scenario_name, runner, as_json=as_json, keep=keep, ui=ui)
-            if ui:
-                with contextlib.suppress(KeyboardInterrupt, SystemExit):
-                    page.run_page(runner, lambda text: _print(text, quiet=False))
-                return 0
-            as_expected = (_run_rollout if scenario.staged else _run_job)(scenario_name, runner, as_json)
-            if keep:
-                _keep_running(runner, directory)
-        finally:
-            runner.end()
+    with _directory() as directory, contextlib.ExitStack() as cleanup:
+        runner = _start_runner(scenario, directory, cleanup)
+        cleanup.callback(runner.end)
+        _print(_heading(scenario), quiet=as_json)
+        runner.set_up()
+        if isinstance(runner, EtcdRunner):
+            return _run_etcd(scenario_name, runner, as_json=as_json, keep=keep, ui=ui)
+        if ui:
+            with contextlib.suppress(KeyboardInterrupt, SystemExit):
+                page.run_page(runner, lambda text: _print(text, quiet=False))
+            return 0
+        if isinstance(runner, UnattendedRunner):
+            as_expected = _run_unattended(scenario_name, runner, as_json)
+        elif scenario.staged:
+            as_expected = _run_rollout(scenario_name, runner, as_json)
+        else:
+            as_expected = _run_job(scenario_name, runner, as_json)
+        if keep:
+            _keep_running(runner, directory)
     return 0 if as_expected else 1
+
+
+def _start_runner(scenario: Scenario, directory: Path, cleanup: contextlib.ExitStack) -> ScenarioRunner:
+    """Start the cluster and the servers that the scenario needs, and return its runner. `cleanup` stops them."""
+
+    def start_cluster(**sections: Any) -> Cluster:
+        cluster = cleanup.enter_context(running(directory, **sections))
+        cluster.publish_settings()
+        return cluster
+
+    if scenario.etcd:
+        members = Members([host.name for host in scenario.hosts])
+        return EtcdRunner(scenario, directory, start_cluster(etcdmanager=members.settings()), members)
+    if scenario.unattended:
+        os.environ["no_proxy"] = "*"  # Apprise would send even a message for loopback to a proxy.
+        server = cleanup.enter_context(loopback.serving())
+        return UnattendedRunner(scenario, directory, start_cluster(**cloud_settings(directory, server)), server)
+    return ScenarioRunner(scenario, directory, start_cluster())
 
 
 def _run_job(name: str, runner: ScenarioRunner, as_json: bool) -> bool:
@@ -75,21 +93,35 @@ def _run_rollout(name: str, runner: ScenarioRunner, as_json: bool) -> bool:
     if as_json:
         print(json.dumps({"scene": name, **outcome.as_json()}), flush=True)
     else:
-        running_now = ", ".join(f"{host.name} runs {host.reported_version()}" for host in outcome.hosts)
-        _print_conclusion(name, f" Done in {outcome.seconds:.1f} s: {running_now}.", outcome.deviations())
+        _print_conclusion(name, _describe_versions(outcome), outcome.deviations())
     return not outcome.deviations()
 
 
-def _run_etcd(name: str, runner: EtcdRunner, *, as_json: bool, keep: bool, ui: bool) -> int:
-    def print_line(text: str) -> None:
-        _print("\n".join(wrapped([text], columns(), 4)), quiet=as_json)
+def _run_unattended(name: str, runner: UnattendedRunner, as_json: bool) -> bool:
+    outcome = runner.play(partial(_print_step, quiet=as_json))
+    if as_json:
+        print(json.dumps({"scene": name, **outcome.as_json()}), flush=True)
+    else:
+        _print_conclusion(name, _describe_versions(outcome.upgrade), outcome.deviations())
+    return not outcome.deviations()
 
+
+def _describe_versions(outcome: StagedOutcome) -> str:
+    running_now = ", ".join(f"{host.name} runs {host.reported_version()}" for host in outcome.hosts)
+    return f" Done in {outcome.seconds:.1f} s: {running_now}."
+
+
+def _print_step(text: str, *, quiet: bool) -> None:
+    _print("\n".join(wrapped([text], columns(), 4)), quiet=quiet)
+
+
+def _run_etcd(name: str, runner: EtcdRunner, *, as_json: bool, keep: bool, ui: bool) -> int:
     with page.serving(runner.cluster, "etcd") if ui else contextlib.nullcontext() as url:
         if url:
             _print(
                 f" Open {url}\n Each state lasts at least {_PAGE_PAUSE:g} s, so that you can follow it.\n", quiet=False
             )
-        outcome = runner.play(print_line, _PAGE_PAUSE if ui else 0.0)
+        outcome = runner.play(partial(_print_step, quiet=as_json), _PAGE_PAUSE if ui else 0.0)
         if as_json:
             seen = {"etcdIsVoter": runner.states, "waited": runner.waited}
             print(json.dumps({"scene": name, **outcome.as_json(), **seen}), flush=True)
@@ -164,6 +196,8 @@ def _keep_running(runner: ScenarioRunner, directory: Path) -> None:
         print("\n The demo is still running.")
         if runner.scenario.staged:
             print(hints.inspection(directory, "nro,nuj", f"rollout describe {JOB}"))
+        elif runner.scenario.unattended:
+            print(hints.inspection(directory, "nro,nrp", f"rollout describe {JOB}", "reboot-policy list"))
         elif runner.scenario.etcd:
             print(hints.inspection(directory, f"nuj {JOB}", "etcd status", f"job describe {JOB}"))
         else:

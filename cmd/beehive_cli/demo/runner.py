@@ -74,17 +74,19 @@ class Outcome(Struct, frozen=True):
 
 
 class ScenarioRunner:
-    """The runner of one scenario in a directory."""
+    """The runner of one scenario in a directory. `upgrader` has further settings for that section of each host."""
 
-    def __init__(self, scenario: Scenario, directory: Path, cluster: Cluster) -> None:
+    def __init__(
+        self, scenario: Scenario, directory: Path, cluster: Cluster, upgrader: dict[str, Any] | None = None
+    ) -> None:
         self.scenario = scenario
         self.cluster = cluster
         self.kind = CONFIG_UPDATES if scenario.settings else UPGRADES
         self._directory = directory
         self._token = directory / "join.token"
-        source = {"images": {"layout": str(directory / "images"), "registry": False}}
+        settings = {"images": {"layout": str(directory / "images"), "registry": False}, **(upgrader or {})}
         self.hosts = {
-            plan.name: Host(plan.name, directory / "hosts" / plan.name, cluster.cloud, source)
+            plan.name: Host(plan.name, directory / "hosts" / plan.name, cluster.cloud, settings)
             for plan in scenario.hosts
         }
         self.notes: dict[str, str] = {}

@@ -42,6 +42,8 @@ class Scenario(Struct, frozen=True):
     """Whether a NodeRollout creates the jobs. `stages.py` then runs the scenario."""
     etcd: bool = False
     """Whether the hosts run real etcd members. `etcd.py` then runs the scenario."""
+    unattended: bool = False
+    """Whether a rollout follows a channel beside a reboot policy. `unattended.py` then runs the scenario."""
     settings: dict[str, str] = {}
     """The `updateFields`, if the job is a ConfigUpdateJob."""
     phase: str = api.COMPLETED
@@ -77,6 +79,12 @@ SCENARIOS = {
         tolerate="0",
         on_offline="Wait",
         etcd=True,
+    ),
+    "unattended": Scenario(
+        "nobody types anything: a release arrives and waits for a backup, a host catches up and is rebooted",
+        (_host(1), _host(2), _host(3)),
+        tolerate="0",
+        unattended=True,
     ),
     "upgrade": Scenario("a successful upgrade, two hosts at a time", tuple(_host(number) for number in range(1, 5))),
     "rollback": Scenario("one host cannot run the new version and rolls back", (_host(1), _bad(2), _host(3))),

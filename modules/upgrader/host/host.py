@@ -39,6 +39,7 @@ from modules.upgrader.host.services import activation, script, systemd
 from modules.upgrader.host.services.command_line import account_of, directory_of
 from modules.upgrader.host.services.process import ProcessServices, boot_id, uptime
 from modules.upgrader.host.services.service import Service, ServiceManager, Status
+from modules.upgrader.host.services.simulated import SimulatedServices, has_simulator
 from modules.upgrader.host.services.systemd import SystemdServices
 
 _TOOL_RESTARTS = 3
@@ -84,6 +85,8 @@ class Host:
 
         A host that is a system container has an ID of its own, which a sandboxed unit's /proc does not show.
         """
+        if isinstance(self.services, SimulatedServices):
+            return self.services.boot_id()
         with contextlib.suppress(OSError):
             return Path("/proc/1/root/proc/sys/kernel/random/boot_id").read_text(encoding="ascii").strip()
         return boot_id()
@@ -321,6 +324,8 @@ class Host:
 def _services(config: Config, layout: Layout) -> ServiceManager:
     if config.service_manager == "systemd":
         return SystemdServices(start_timeout=config.start_timeout, stop_timeout=config.stop_timeout)
+    if has_simulator(config):
+        return SimulatedServices(layout, stop_timeout=config.stop_timeout)
     return ProcessServices(layout.running, layout.logs, stop_timeout=config.stop_timeout)
 
 

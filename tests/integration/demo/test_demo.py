@@ -10,16 +10,17 @@ import pytest
 from click.testing import CliRunner
 
 from beehive_cli.root import beehive
+from tests.support.fakes.webhook import webhook
 from tests.support.servers.build import KUBECTL
 
 PROGRAM = Path(sys.executable).with_name("beehive")
 
 
-def demo(*arguments: str, directory: Path) -> subprocess.CompletedProcess[str]:
+def demo(*arguments: str, directory: Path, **variables: str) -> subprocess.CompletedProcess[str]:
     """Run the demo with its own temporary directory."""
     environment = {"PATH": "/usr/bin:/bin", "HOME": str(directory), "TMPDIR": str(directory), "LANG": "C.UTF-8"}
     command = ("timeout", "--kill-after=30", "250", PROGRAM, "demo", *arguments)  # SIGTERM lets it stop its processes.
-    return subprocess.run(command, capture_output=True, text=True, check=False, env=environment)
+    return subprocess.run(command, capture_output=True, text=True, check=False, env=environment | variables)
 
 
 def left_behind(directory: Path) -> list[str]:
@@ -64,6 +65,25 @@ def test_staged_rollout_upgrades_the_canary_the_rest_and_the_late_host(tmp_path:
     assert (summary["phase"], summary["stages"]) == ("Completed", {"canary": 1, "rest": 2})
     assert [node["running"] for node in summary["nodes"].values()] == ["v1.23.0"] * 4
     assert "beehive rollout approve demo canary" in done.stderr
+    assert left_behind(tmp_path) == []
+
+
+@pytest.mark.exhaustive
+def test_release_gate_reboot_and_messages_need_no_operator(tmp_path):
+    with webhook() as (url, proxied_messages):
+        proxy = url.replace("json://", "http://")
+        done = demo("--json", "--scenario", "unattended", directory=tmp_path, http_proxy=proxy)
+    assert done.returncode == 0, done.stderr
+    summary = json.loads(done.stdout)
+    assert [node["running"] for node in summary["nodes"].values()] == ["v1.23.0"] * 3
+    assert "waitFor backup: ConfigMap kubeedge/backup does not pass" in summary["waited"]
+    assert summary["rebooted"] == ["edge-3"]
+    assert summary["messages"] == [
+        f"Rollout demo to {version} has {event}"
+        for version in ("v1.22.0", "v1.23.0")
+        for event in ("begun", "completed")
+    ]
+    assert proxied_messages == []
     assert left_behind(tmp_path) == []
 
 

@@ -376,3 +376,12 @@ def test_frozen_demo_runs_without_python(host: Root) -> None:
         "edge-1": ("Successful", "v1.23.0"), "edge-2": ("Failure", "v1.22.0"), "edge-3": ("Successful", "v1.23.0"),
         "edge-4": ("Skipped", "v1.22.0"), "edge-5": ("Successful", "v1.23.0"),
     }  # fmt: skip
+
+
+@pytest.mark.exhaustive
+def test_frozen_demo_follows_a_channel_reboots_and_notifies_without_root(host: Root) -> None:
+    installed(host)
+    done = host.run("beehive", "demo", "--json", "--scenario", "unattended", user="65534:65534", timeout=200)
+    assert done.returncode == 0, done.stderr
+    summary = json.loads(done.stdout)
+    assert (summary["rebooted"], summary["messages"][-1]) == (["edge-3"], "Rollout demo to v1.23.0 has completed")

@@ -13,6 +13,7 @@ from modules.upgrader.host.host import Host
 from modules.upgrader.host.layout import Layout
 from modules.upgrader.host.names import keadm_log
 from modules.upgrader.host.services.service import COMMAND_ENVIRONMENT
+from modules.upgrader.host.services.simulated import has_simulator
 from modules.upgrader.host.system.package_locks import busy_manager, excluding_managers
 from modules.upgrader.redaction import sanitised, with_last_log_line
 
@@ -73,7 +74,7 @@ def is_wanted(host: Host) -> bool:
 
 def check_possible(config: Config) -> None:
     """Raise RejectedError if nothing would finish the attempt after a reboot."""
-    if config.service_manager != "systemd":
+    if config.service_manager != "systemd" and not has_simulator(config):
         raise RejectedError("a reboot needs systemd, but upgrader.serviceManager is process; turn reboots off here")
 
 
