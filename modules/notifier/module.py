@@ -6,7 +6,7 @@ been sent, so a crash may repeat one.
 
 import asyncio
 import logging
-from collections.abc import Callable, Collection
+from collections.abc import Callable, Collection, Sequence
 from dataclasses import dataclass
 
 import anyio
@@ -35,7 +35,7 @@ from beehive.router import Kinds
 from modules.notifier import notices, receivers
 from modules.notifier.config import Config
 from modules.notifier.metrics import NOTIFICATIONS
-from modules.notifier.notices import Notice
+from modules.notifier.notices import Notice, NoticeKey
 
 CONFIG_MAP = "beehive-notifier"
 _PERIOD = 60.0
@@ -76,9 +76,11 @@ class Notifier:
         """By subject, the last occurrence that was sent or given up."""
         self._stored: dict[str, str] | None = None
         """What the ConfigMap holds, or None if no notifier has written it yet."""
-        self._first_seen: dict[tuple[str, str], float] = {}
-        self._queued: set[tuple[str, str]] = set()
+        self._due_since: dict[NoticeKey, float] = {}
+        """When each message that has not been sent was first called for. Its delay counts from then."""
+        self._queued: set[NoticeKey] = set()
         self._queues: dict[str, asyncio.Queue[_Delivery]] = {}
+        """By URL, the queue of each receiver that has messages to send."""
         self._is_loading = True
         """Whether the informer had yet to list the rollouts or the policies in the last pass."""
         self.warning = ""
@@ -96,11 +98,12 @@ class Notifier:
             group.cancel_scope.cancel()
 
     def _needs_pass(self, event: Message) -> bool:
-        if isinstance(event, QuorumEvaluated):
-            before = self._quorum
-            self._quorum = event
-            return before is None or before.critical_nodes != event.critical_nodes
-        return True
+        """Remember etcd's state, and return whether the event can change which messages are due."""
+        if not isinstance(event, QuorumEvaluated):
+            return True
+        before = self._quorum
+        self._quorum = event
+        return before is None or before.critical_nodes != event.critical_nodes
 
     async def _reconcile(self, is_stale: bool) -> bool:
         """Queue the messages that are due and store the record. Return False if the pass must be repeated."""
@@ -130,19 +133,31 @@ class Notifier:
         jobs = (await ask(ListJobs(all_kinds=True))).items
         self._is_loading = rollouts.is_loading or policies.is_loading
         current = notices.about_everything(rollouts.items, policies.items, jobs, self._quorum)
-        if self._stored is None:  # What has happened before the first notifier ran is old.
+        self._mark_old(current)
+        await self._enqueue_due(current, now)
+        are_lists_complete = not (self._is_loading or rollouts.problem or policies.problem)
+        if are_lists_complete:
+            lists = (rollouts.items, policies.items, jobs)
+            self._forget_deleted({item.metadata.uid for items in lists for item in items})
+
+    def _mark_old(self, current: Sequence[Notice]) -> None:
+        """Record as sent the messages that are no news.
+
+        These are all messages while no notifier has written a record yet, and the first state of etcd that is known.
+        """
+        if self._stored is None:
             self._sent |= {notice.subject: notice.occurrence for notice in current}
-        for notice in notices.about_etcd(self._quorum):  # Only a change of etcd is worth a message.
+        for notice in notices.about_etcd(self._quorum):
             self._sent.setdefault(notice.subject, notice.occurrence)
-        due = {(notice.subject, notice.occurrence): notice for notice in current if not self._was_sent(notice)}
-        self._first_seen = {key: self._first_seen.get(key, now) for key in due}
-        for key, notice in due.items():
-            if key not in self._queued and now - self._first_seen[key] >= notice.delay:
+
+    async def _enqueue_due(self, current: Sequence[Notice], now: float) -> None:
+        """Queue the messages that are neither sent nor queued, and whose state has lasted for their delay."""
+        unsent = {notice.key: notice for notice in current if not self._was_sent(notice)}
+        self._due_since = {key: self._due_since.get(key, now) for key in unsent}
+        for key, notice in unsent.items():
+            has_lasted = now - self._due_since[key] >= notice.delay
+            if has_lasted and key not in self._queued:
                 await self._enqueue(notice)
-        if not (self._is_loading or rollouts.problem or policies.problem):
-            self._forget_deleted(
-                {item.metadata.uid for items in (rollouts.items, policies.items, jobs) for item in items}
-            )
 
     def _was_sent(self, notice: Notice) -> bool:
         return self._sent.get(notice.subject) == notice.occurrence
@@ -161,8 +176,9 @@ class Notifier:
         data = await self._endpoint.ask(GetConfigMap(namespace=self._namespace, name=CONFIG_MAP))
         if isinstance(data, Unreachable):
             raise UnavailableError(data.reason)
+        last_stored = self._stored or {}
         unstored = {
-            subject: value for subject, value in self._sent.items() if (self._stored or {}).get(subject) != value
+            subject: occurrence for subject, occurrence in self._sent.items() if last_stored.get(subject) != occurrence
         }
         try:
             self._stored = msgspec.json.decode(data.get("sent", ""), type=dict[str, str])
@@ -181,7 +197,8 @@ class Notifier:
         sent = dict(self._sent)
         path = f"/api/v1/namespaces/{self._namespace}/configmaps/{CONFIG_MAP}"
         patch = {"data": {"sent": msgspec.json.encode(sent, order="sorted").decode()}}
-        if not isinstance(await self._endpoint.ask(PatchObject(path=path, patch=patch)), Patched):
+        result = await self._endpoint.ask(PatchObject(path=path, patch=patch))
+        if not isinstance(result, Patched):
             raise UnavailableError(
                 f"ConfigMap {self._namespace}/{CONFIG_MAP} cannot be written; apply configs/rbac.yaml"
             )
@@ -195,7 +212,7 @@ class Notifier:
         if not urls:
             raise UnavailableError(f"{self._config.urls_file} (notifier.urlsFile) has no URL; write one on each line")
         delivery = _Delivery(notice, len(urls))
-        self._queued.add((notice.subject, notice.occurrence))
+        self._queued.add(notice.key)
         for url in urls:
             if url not in self._queues:
                 self._queues[url] = asyncio.Queue(_QUEUE_SIZE)
@@ -206,10 +223,12 @@ class Notifier:
                 self._queues[url].put_nowait(delivery)
 
     async def _serve_receiver(self, url: str) -> None:
+        """Send the messages in one receiver's queue in order, and remove the queue once it is empty."""
         queue = self._queues[url]
         while not queue.empty():
             delivery = queue.get_nowait()
-            self._finish(delivery, was_sent=await self._deliver(url, delivery.notice))
+            was_sent = await self._deliver(url, delivery.notice)
+            self._finish(delivery, was_sent=was_sent)
         del self._queues[url]
 
     async def _deliver(self, url: str, notice: Notice) -> bool:
@@ -225,13 +244,13 @@ class Notifier:
     def _finish(self, delivery: _Delivery, *, was_sent: bool) -> None:
         """Handle one receiver's result. A message is recorded as sent once one receiver has it or all have failed."""
         notice = delivery.notice
-        key = (notice.subject, notice.occurrence)
         delivery.receivers_left -= 1
         self.metrics.add(NOTIFICATIONS, "sent" if was_sent else "dropped")
         if not was_sent:
             _log.warning('a receiver did not get "%s"; check the URLs: beehive notify test', notice.title)
-        if key in self._queued and (was_sent or not delivery.receivers_left):
-            self._queued.remove(key)
+        is_settled = was_sent or delivery.receivers_left == 0
+        if is_settled and notice.key in self._queued:
+            self._queued.remove(notice.key)
             if was_sent or self._loop.leadership.is_held():  # Otherwise the next leader sends it.
                 self._sent[notice.subject] = notice.occurrence
             self._loop.wake()

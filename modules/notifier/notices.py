@@ -18,10 +18,15 @@ from beehive.text import one_line
 ETCD = "etcd"
 _PATIENCE = 600.0
 """Seconds for which a rollout must be held up before that is worth a message."""
+_SOURCE_PATIENCE = 3600.0
+"""Seconds for which a rollout's channel or registry must be unavailable before that is worth a message."""
 _MAX_CAUSE_LENGTH = 500
 _MARKUP = "@<>&*_~`|[]#\\"
 _FULLWIDTH_OFFSET = 0xFEE0
 _AS_TEXT = {ord(character): ord(character) + _FULLWIDTH_OFFSET for character in _MARKUP}
+
+NoticeKey = tuple[str, str]
+"""The subject and the occurrence of a message."""
 
 
 class Notice(NamedTuple):
@@ -36,6 +41,11 @@ class Notice(NamedTuple):
     command: str
     delay: float = 0.0
     """Seconds for which the state must last before the message is sent."""
+
+    @property
+    def key(self) -> NoticeKey:
+        """What tells this message from all others."""
+        return self.subject, self.occurrence
 
     def body(self) -> str:
         """Return the cause and the next command as text."""
@@ -88,7 +98,7 @@ def about_rollout(rollout: NodeRollout) -> Iterator[Notice]:
         approve = f"beehive rollout approve {name} {status.stage} --revision {revision}"
         cause = f"Stage {status.stage} has soaked."
         yield Notice(f"{uid}/approval", f"{attempt}/{status.stage}", f"{title} awaits approval", cause, approve)
-    elif status.stages and not status.stage:
+    elif status.stages and not status.stage:  # The status names no current stage once all have passed.
         cause = f"All stages have passed, and {status.done} nodes are at the version."
         yield Notice(f"{uid}/completed", revision, f"{title} has completed", cause, describe)
     if status.reason in noderollout.HELD_UP_REASONS or status.reason == "RollbackIncomplete":
@@ -97,7 +107,8 @@ def about_rollout(rollout: NodeRollout) -> Iterator[Notice]:
     source = condition(status.conditions or (), noderollout.SOURCE_AVAILABLE)
     if source and source.status == "False":
         title = f"Rollout {name} cannot follow its releases"
-        yield Notice(f"{uid}/source", source.last_transition_time or "", title, source.message, describe, 6 * _PATIENCE)
+        outage_began = source.last_transition_time or ""
+        yield Notice(f"{uid}/source", outage_began, title, source.message, describe, _SOURCE_PATIENCE)
 
 
 def about_job(job: NodeUpgradeJob) -> Iterator[Notice]:
@@ -109,7 +120,8 @@ def about_job(job: NodeUpgradeJob) -> Iterator[Notice]:
         return
     cause = f"{status.successful:,} {kind_of(job).done}, {status.failed + status.unknown:,} failed"
     cause += f", {status.skipped:,} skipped."
-    if failed := [entry for entry in status.node_status or () if entry.phase in (FAILURE, UNKNOWN)]:
+    failed = [entry for entry in status.node_status or () if entry.phase in (FAILURE, UNKNOWN)]
+    if failed:
         cause += f" {failed[0].node_name}: {reason_of(failed[0])}"
     title = f"Job {reference(job)} has {'completed' if status.phase == COMPLETED else 'failed'}"
     describe = f"beehive job describe {reference(job)}"

@@ -75,7 +75,8 @@ def record_of(entry: NodeEntry, job_number: int) -> HostRecord | None:
         return replace(record, state=api.IN_PROGRESS, since="")
     if entry.phase == job_api.SUCCESSFUL:
         return replace(record, state=api.REBOOTED)
-    if entry.phase == job_api.PENDING or (entry.phase == job_api.SKIPPED and entry.reason_code in _NOT_STARTED):
+    had_no_turn = entry.phase == job_api.SKIPPED and entry.reason_code in _NOT_STARTED
+    if entry.phase == job_api.PENDING or had_no_turn:
         return None
     if entry.phase == job_api.SKIPPED or entry.reason_code in _HARMLESS_FAILURES:
         return record
@@ -104,7 +105,8 @@ def refresh(record: HostRecord, nodes: Mapping[str, Node], now: float) -> HostRe
         # Deleting the Node does not end a failure, or each broken host that is cleaned up would cost another.
         if node is None or inventory is None or not _is_healthy(node, inventory):
             return replace(record, was_down=True)
-        if not record.was_down or record.since > rfc3339(now - _SETTLING_SECONDS):
+        is_recent = record.since > rfc3339(now - _SETTLING_SECONDS)
+        if is_recent or not record.was_down:
             return record
         record = replace(record, state=api.REBOOTED, message="", was_down=False)
     if record.state == api.REBOOTED:

@@ -100,6 +100,7 @@ class RebootPolicyModule:
         return self._policies if self._loop.leadership.is_held() else ()
 
     async def _reconcile(self, is_stale: bool) -> bool:
+        """Run one pass, and return whether it had no error. The first error is logged unless it is the last one's."""
         try:
             errors = await self._reconcile_all(is_stale)
         except _PEER_ERRORS as error:
@@ -117,8 +118,10 @@ class RebootPolicyModule:
         self._needs_fresh_jobs = self._needs_fresh_jobs or is_stale
         listed = await ask(ListRebootPolicies(fresh=is_stale), _TIMEOUT)
         self._policies = [policy for policy in listed.items if not policy.metadata.deletion_timestamp]
-        if not self._policies or listed.problem:
-            return [listed.problem] if self._policies and listed.problem else []
+        if not self._policies:
+            return []
+        if listed.problem:
+            return [listed.problem]
         jobs = (await ask(ListJobs(fresh=self._needs_fresh_jobs, all_kinds=True), _TIMEOUT)).items
         self._needs_fresh_jobs = False
         rollouts = (await ask(ListRollouts(), _TIMEOUT)).items
@@ -146,8 +149,9 @@ class RebootPolicyModule:
             uid = job.metadata.uid
             request = PatchJob(name=name, uid=uid, resource_version="", operations=_CLOSE, kind=job.kind)
             results.append(await ask(request, _TIMEOUT))
-        results.append(await self._store(policy, decision))
-        if not isinstance(results[-1], Patched):
+        status_result = await self._store(policy, decision)
+        results.append(status_result)
+        if not isinstance(status_result, Patched):
             return results
         if decision.create:
             creation = CreateJob(job=decision.create, owner=meta.name, owner_uid=meta.uid, owner_kind=api.KIND)
@@ -189,7 +193,9 @@ def _share_nodes(
     """Yield each policy with its nodes. A node that several policies select belongs to the oldest."""
     taken: set[str] = set()
     for policy in sorted(policies, key=lambda policy: (policy.metadata.creation_timestamp or "", policy.metadata.name)):
-        is_valid = not api.policy_problems(policy.spec)
-        names = [name for name in selected(api.job_spec(policy.spec), nodes) if name not in taken] if is_valid else []
+        if api.policy_problems(policy.spec):
+            yield policy, []
+            continue
+        names = [name for name in selected(api.job_spec(policy.spec), nodes) if name not in taken]
         taken.update(names)
         yield policy, names

@@ -66,19 +66,20 @@ def decide(policy: NodeRebootPolicy, observed: Observed) -> Decision:
     due = by_obstacle.pop(None, [])
     failed = [record for record in status.hosts or () if record.state == api.FAILED]
     spare_failures = tolerance(template.failure_tolerate).max_failures(len(observed.selected)) - len(failed)
-    status = replace(
-        status,
-        pending=len(due) + sum(map(len, by_obstacle.values())),
-        failed=len(failed),
-        stuck=len(by_obstacle.get(hosts.NOT_ALLOWED, ())) + len(by_obstacle.get(hosts.STILL_PENDING, ())),
-    )
+    left_alone = sum(len(names) for names in by_obstacle.values())
+    stuck = len(by_obstacle.get(hosts.NOT_ALLOWED, ())) + len(by_obstacle.get(hosts.STILL_PENDING, ()))
+    status = replace(status, pending=len(due) + left_alone, failed=len(failed), stuck=stuck)
+
     phase, message = _find_phase(policy, status, jobs.get(status.last_job), due, is_tolerated=spare_failures >= 0)
     notes = [f"these {obstacle}: {listed(names)}" for obstacle, names in sorted(by_obstacle.items(), key=str)]
     status = _with_phase(policy, status, phase, "; ".join(filter(None, (message, *notes))), observed.now)
-    decision = Decision(status=status, delete=() if phase == api.STOPPED else _find_prunable(policy, jobs))
+
+    # A stopped policy keeps its jobs, because they show why it has stopped.
+    prunable = () if phase == api.STOPPED else _find_prunable(policy, jobs)
+    decision = Decision(status=status, delete=prunable)
     if open_job:
-        is_outdated = phase != api.REBOOTING or _is_outdated(policy, open_job, due, observed.now)
-        return _close(decision, open_job) if is_outdated else decision
+        must_close = phase != api.REBOOTING or _is_outdated(policy, open_job, due, observed.now)
+        return _close(decision, open_job) if must_close else decision
     if phase != api.REBOOTING or _is_pausing(status, template, observed.now):
         return decision
     return replace(decision, create=_build_job(policy, status.last_job + 1, template, due, spare_failures))
@@ -92,19 +93,20 @@ def _update_records(
 ) -> RebootPolicyStatus:
     """Return the status with the results of the newest job, the hosts' present state, and any request to resume."""
     last_job = max((policy.status.last_job, *jobs))
-    entries = jobs[last_job].status.node_status or () if last_job in jobs else ()
+    newest_job = jobs.get(last_job)
+    entries = (newest_job.status.node_status or ()) if newest_job else ()
     records = _learn_from_job(policy.status.hosts or (), entries, last_job, observed.now)
     resume_request = (policy.metadata.annotations or {}).get(api.RESUME, policy.status.resumed)
+    is_resumed = resume_request != policy.status.resumed  # Each new value of the annotation is a request.
     kept = []
     for name, record in sorted(records.items()):
         current = hosts.refresh(record, observed.nodes, observed.now)
-        # A new value of the annotation is a request to resume. It settles every host that is not in progress.
-        if resume_request != policy.status.resumed and current.state != api.IN_PROGRESS:
+        if is_resumed and current.state != api.IN_PROGRESS:
             current = HostRecord(name=name, job=current.job, state=api.SETTLED, since=current.since)
         # A settled record is kept while its job is the newest, because the next pass would read it from that job again.
         if current.state != api.SETTLED or current.job == last_job:
             kept.append(current)
-    resumed_job = policy.status.resumed_job if resume_request == policy.status.resumed else last_job
+    resumed_job = last_job if is_resumed else policy.status.resumed_job
     return replace(
         policy.status, last_job=last_job, resumed=resume_request, resumed_job=resumed_job, hosts=tuple(kept) or None
     )
@@ -122,7 +124,10 @@ def _learn_from_job(
     for entry in entries:
         known = records.get(entry.node_name)
         has_result = known is not None and known.job == job_number and known.state != api.IN_PROGRESS
-        if not has_result and (learned := hosts.record_of(entry, job_number)):
+        if has_result:
+            continue
+        learned = hosts.record_of(entry, job_number)
+        if learned:
             records[entry.node_name] = learned
     running = {entry.node_name for entry in entries if entry.phase == job_api.IN_PROGRESS}
     waiting = {entry.node_name for entry in entries if entry.phase == job_api.PENDING}
@@ -172,11 +177,11 @@ def _find_phase(
         failed = [record for record in records if record.state == api.FAILED]
         names = listed([record.name for record in failed])
         return api.STOPPED, f"the reboot of {names} has failed ({failed[0].message}); repair the host, or {resume}"
-    if sum(record.state == api.REBOOTED and record.job != status.last_job for record in records) > _MAX_REMEMBERED:
-        return (
-            api.STOPPED,
-            f"a reboot has not helped on more than {_MAX_REMEMBERED:,} hosts; find out why, and {resume}",
-        )
+    # A host stays `Rebooted` after its job only while it still asks for a reboot.
+    not_helped = sum(record.state == api.REBOOTED and record.job != status.last_job for record in records)
+    if not_helped > _MAX_REMEMBERED:
+        message = f"a reboot has not helped on more than {_MAX_REMEMBERED:,} hosts; find out why, and {resume}"
+        return api.STOPPED, message
     if newest_job and newest_job.spec.abort and status.resumed_job != status.last_job:
         return api.STOPPED, f"job nrj/{newest_job.metadata.name} was aborted; to continue, {resume}"
     if policy.spec.suspend:
@@ -219,10 +224,12 @@ def _owned_jobs(policy: NodeRebootPolicy, jobs: Sequence[NodeUpgradeJob]) -> dic
     """Return the policy's jobs by number, oldest first. A copy under another name is not one of them."""
     owned = {}
     for job in jobs:
-        if job.kind == REBOOTS.name and (job.metadata.labels or {}).get(api.UID_LABEL) == policy.metadata.uid:
-            number = job.metadata.name.removeprefix(f"{policy.metadata.name}-").partition("-")[0]
-            if number.isdecimal() and job.metadata.name == _job_name(policy, int(number)):
-                owned[int(number)] = job
+        owner_uid = (job.metadata.labels or {}).get(api.UID_LABEL)
+        if job.kind != REBOOTS.name or owner_uid != policy.metadata.uid:
+            continue
+        number, _, _ = job.metadata.name.removeprefix(f"{policy.metadata.name}-").partition("-")
+        if number.isdecimal() and job.metadata.name == _job_name(policy, int(number)):
+            owned[int(number)] = job
     return dict(sorted(owned.items()))
 
 
@@ -284,12 +291,17 @@ def _close(decision: Decision, job: NodeUpgradeJob | None) -> Decision:
 
     A job that a person has suspended or aborted stays, because its successor would go on with the reboots.
     """
-    if job is None or job.metadata.deletion_timestamp or job.spec.abort or (job.spec.suspend and not _is_closed(job)):
+    if job is None or job.metadata.deletion_timestamp:
+        return decision
+    is_suspended_by_person = job.spec.suspend and not _is_closed(job)
+    if job.spec.abort or is_suspended_by_person:
         return decision
     if not job.spec.suspend:
         return replace(decision, suspend=job)
-    is_idle = job.status.observed_generation >= job.metadata.generation and not job.status.in_progress
-    return replace(decision, delete=(*decision.delete, job)) if is_idle else decision
+    is_suspension_observed = job.status.observed_generation >= job.metadata.generation
+    if is_suspension_observed and not job.status.in_progress:
+        return replace(decision, delete=(*decision.delete, job))
+    return decision
 
 
 def _find_prunable(policy: NodeRebootPolicy, jobs: Mapping[int, NodeUpgradeJob]) -> tuple[NodeUpgradeJob, ...]:
