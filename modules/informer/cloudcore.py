@@ -29,11 +29,16 @@ class CloudCoreDetector:
         """Poll until cancelled. A request that fails leaves the last answer in force, and is soon repeated."""
         while True:
             is_present = await self._ask()
-            if is_present is not None and (is_present or self._present):
-                self._present = is_present
-                self._publish(is_present)
+            if is_present is not None:
+                self._record(is_present)
             self.checked.set()
-            await anyio.sleep(_INTERVAL if is_present is not None else _INTERVAL / 10)
+            await anyio.sleep(_INTERVAL / 10 if is_present is None else _INTERVAL)
+
+    def _record(self, is_present: bool) -> None:
+        was_present = self._present
+        self._present = is_present
+        if is_present or was_present:
+            self._publish(is_present)
 
     async def _ask(self) -> bool | None:
         """Return whether CloudCore's API group is served, or None if the API server gave no clear answer."""
@@ -41,4 +46,6 @@ class CloudCoreDetector:
             reply = await self._client.get(GROUP)
         except UnavailableError:
             return None
-        return succeeded(reply) if succeeded(reply) or reply.status in (403, 404) else None
+        if succeeded(reply):
+            return True
+        return False if reply.status in (403, 404) else None

@@ -66,16 +66,17 @@ class EventAggregator:
         key = (*group, "" if combined else note)
         old = self._entries.pop(key, None)
         if old is None or now - old.last > _WINDOW:
-            old = AggregatedEvent(event, note, now, now, 0, next(self._numbers))
-        entry = AggregatedEvent(event, COMBINED + note if combined else note, old.first, now, old.count + 1, old.number)
-        self._entries[key] = entry
+            old = AggregatedEvent(event, note, first=now, last=now, count=0, number=next(self._numbers))
+        shown_note = COMBINED + note if combined else note
+        entry = AggregatedEvent(event, shown_note, first=old.first, last=now, count=old.count + 1, number=old.number)
+        self._entries[key] = entry  # It was removed above, so the dict is in the order of the last occurrences.
         if len(self._entries) > _MAX_TRACKED:
             del self._entries[next(iter(self._entries))]
         return key, entry
 
     def single(self, event: RecordEvent, note: str, now: float) -> AggregatedEvent:
         """Return an Event that is merged with no other."""
-        return AggregatedEvent(event, fitted_note(note), now, now, 1, next(self._numbers))
+        return AggregatedEvent(event, fitted_note(note), first=now, last=now, count=1, number=next(self._numbers))
 
     def _should_combine(self, group: _Group, note: str, now: float) -> bool:
         """Record a note, and return whether it must share the group's combined Event.

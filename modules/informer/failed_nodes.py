@@ -2,6 +2,7 @@
 
 from collections import Counter
 from collections.abc import Iterable, Mapping
+from typing import NamedTuple
 
 from beehive.api.health import health_of
 from beehive.api.inventory import HEALTHY, history_key, running_version
@@ -11,7 +12,12 @@ from beehive.api.reasons import ReasonCode, bounded
 from beehive.api.version import is_newer, same
 from beehive.module_metrics import Labels
 
-_Result = tuple[NodeUpgradeJob, NodeEntry]
+
+class _Result(NamedTuple):
+    """How one node has ended in one job."""
+
+    job: NodeUpgradeJob
+    entry: NodeEntry
 
 
 def count_failed_nodes(jobs: Iterable[NodeUpgradeJob], nodes: Mapping[str, Node]) -> dict[Labels, float]:
@@ -39,22 +45,28 @@ def _find_last_results(jobs: list[NodeUpgradeJob], nodes: Mapping[str, Node]) ->
     if not failed:
         return ()
     results = [
-        (job, entry)
+        _Result(job, entry)
         for job in jobs
         for entry in job.status.node_status or ()
         if entry.node_name in failed and entry.phase in (SUCCESSFUL, FAILURE, UNKNOWN)
     ]
     last: dict[tuple[str, str], _Result] = {}
-    for job, entry in sorted(results, key=lambda result: result[1].since):
+    for job, entry in sorted(results, key=lambda result: result.entry.since):
         node = nodes.get(entry.node_name)
         if node is None:
             continue
         key = entry.node_name, history_key(node, job.spec.target)
+        earlier = last.get(key)
         # A later attempt that fails too has not repaired a host which a rollback left broken.
-        is_broken = key in last and last[key][1].reason_code == ReasonCode.ROLLBACK_FAILED
-        if entry.phase == SUCCESSFUL or not is_broken or _is_repaired(*last[key], node):
-            last[key] = job, entry
+        if entry.phase != SUCCESSFUL and earlier and _is_still_broken(earlier, node):
+            continue
+        last[key] = _Result(job, entry)
     return last.values()
+
+
+def _is_still_broken(result: _Result, node: Node) -> bool:
+    """Return whether the result is a failed rollback from which the Node has not recovered."""
+    return result.entry.reason_code == ReasonCode.ROLLBACK_FAILED and not _is_repaired(result.job, result.entry, node)
 
 
 def _is_repaired(job: NodeUpgradeJob, entry: NodeEntry, node: Node) -> bool:

@@ -72,6 +72,7 @@ class OwnerStore(Generic[T]):
 
     def problem(self) -> str | None:
         """Say why the objects cannot be watched. A CRD that is not installed is no problem."""
+        # A failing watch is a problem only if it leaves cached objects out of date.
         watch_error = self._reflector.last_error if self._reflector.cache else None
         return self._optional.forbidden or watch_error or None
 

@@ -56,9 +56,15 @@ class LeaderElector:
         """Take part in the election until cancelled. Call `on_status` whenever `last_error` changes."""
         while True:
             before = self.last_error
-            await (self._try_acquire_or_renew() if self._elect else self._lead_without_election())
+            if self._elect:
+                await self._try_acquire_or_renew()
+            else:
+                await self._lead_without_election()
             if self.last_error != before:
-                _log.warning("%s", self.last_error) if self.last_error else _log.info("the Lease is accessible again")
+                if self.last_error:
+                    _log.warning("%s", self.last_error)
+                else:
+                    _log.info("the Lease is accessible again")
                 on_status()
             await anyio.sleep(self._delay())
 
@@ -76,9 +82,13 @@ class LeaderElector:
 
     async def _clear_holder(self) -> None:
         """Clear the Lease's holder if it is this process. Retry a conflict, which an interrupted renewal can cause."""
-        while (lease := self._state.lease) and lease.spec.holder_identity == self._settings.identity:
+        while True:
+            lease = self._state.lease
+            if lease is None or lease.spec.holder_identity != self._settings.identity:
+                return
             body = msgspec.json.encode(election.released(lease, self._environment.now()))
-            if (await self._client.replace(f"{self._path}/{self._settings.name}", body)).status != 409:
+            reply = await self._client.replace(f"{self._path}/{self._settings.name}", body)
+            if reply.status != 409:
                 return
             await self._get_lease()
 
@@ -88,6 +98,7 @@ class LeaderElector:
 
     async def _try_acquire_or_renew(self) -> None:
         try:
+            # The leader knows the Lease from its last write, so it renews without reading first.
             if not (self._state.leader_until and self._state.lease):
                 await self._get_lease()
             await self._act(election.decide(self._state, self._settings, _clock(), self._environment.now()))
@@ -174,13 +185,20 @@ class LeaderElector:
         """Return a Lease call's timeout, which leaves time for a retry and never extends past the leadership expiry."""
         settings = self._settings
         timeout = max(1.0, settings.deadline * 0.4)
-        return max(0.01, min(timeout, self._state.leader_until - _clock())) if self._state.leader_until else timeout
+        if not self._state.leader_until:
+            return timeout
+        time_left = self._state.leader_until - _clock()
+        return max(0.01, min(timeout, time_left))
 
     def _delay(self) -> float:
         """Return the seconds until the next attempt: the retry period with jitter, but not past the expiry."""
         leader_until = self._state.leader_until
         delay = self._settings.retry * (0.8 + 0.4 * self._environment.random())
-        return min(delay, max(0.0, leader_until - _clock())) if 0 < leader_until < math.inf else delay
+        can_expire = 0 < leader_until < math.inf
+        if not can_expire:
+            return delay
+        time_left = max(0.0, leader_until - _clock())
+        return min(delay, time_left)
 
     def _describe_rejection(self, reply: Reply) -> UnavailableError:
         if reply.status == 404:

@@ -84,7 +84,8 @@ def observed(state: ElectionState, lease: Lease | None, now: float) -> ElectionS
 
 def acquired(state: ElectionState, lease: Lease, sent: float, now: float, settings: ElectionSettings) -> ElectionState:
     """Record that the write sent at `sent` succeeded and returned `lease`."""
-    return ElectionState(lease, now, sent + settings.deadline, sent + settings.deadline)
+    expiry = sent + settings.deadline
+    return ElectionState(lease, since=now, leader_until=expiry, announced_until=expiry)
 
 
 def lost(state: ElectionState) -> ElectionState:
@@ -111,6 +112,7 @@ def decide(state: ElectionState, settings: ElectionSettings, now: float, wall: f
 def _claim(state: ElectionState, holder: str, settings: ElectionSettings, now: float, wall: float) -> Acquire | Wait:
     """Decide whether to acquire the Lease now, or to wait until another holder's term has surely ended."""
     lease = state.lease
+    # The holder of a deleted Lease may still lead, until its last renewal has run out.
     if state.vanished and not state.leader_until and now < state.since + settings.duration:
         return Wait("", state.since + settings.duration)
     if lease is None:
@@ -118,7 +120,9 @@ def _claim(state: ElectionState, holder: str, settings: ElectionSettings, now: f
     ends = state.since + max(settings.duration, float(lease.spec.lease_duration_seconds or 0))
     if holder and holder != settings.identity and now < ends:
         return Wait(holder, ends)
-    transitions = (lease.spec.lease_transitions or 0) + (holder != settings.identity)
+    transitions = lease.spec.lease_transitions or 0
+    if holder != settings.identity:
+        transitions += 1
     return Acquire(_written(lease.metadata, settings, wall, transitions))
 
 

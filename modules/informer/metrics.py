@@ -2,6 +2,7 @@
 
 from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
+from typing import NamedTuple
 
 from beehive.api.kinds import OPTIONAL_KINDS
 from beehive.api.nodeupgradejob import (
@@ -14,6 +15,7 @@ from beehive.api.nodeupgradejob import (
     SKIPPED,
     SUCCESSFUL,
     UNKNOWN,
+    NodeEntry,
     NodeUpgradeJob,
 )
 from beehive.api.reasons import NONE, bounded
@@ -186,20 +188,27 @@ def outside_window(jobs: Iterable[NodeUpgradeJob], now: float) -> float:
     return sum(not window_state(job.spec.windows, None, now).is_open for job in running)
 
 
+class _CountedEntries(NamedTuple):
+    """A job's node entries, and their number by phase and reason."""
+
+    entries: Sequence[NodeEntry]
+    counts: Counter[Labels]
+
+
 class NodeCount:
     """A counter of nodes by phase and reason. It reuses a job's counts while its entries are the same object."""
 
     def __init__(self) -> None:
-        self._known: Mapping[str, tuple[object, Counter[Labels]]] = {}
+        self._known: Mapping[str, _CountedEntries] = {}
 
     def __call__(self, jobs: Iterable[NodeUpgradeJob]) -> dict[Labels, float]:
-        known: dict[str, tuple[object, Counter[Labels]]] = {}
+        known: dict[str, _CountedEntries] = {}
         total: Counter[Labels] = Counter({(phase, NONE): 0 for phase in _NODE_PHASES})
         for job in jobs:
             entries = job.status.node_status or ()
             before = self._known.get(job.metadata.uid)
-            counted = before[1] if before and before[0] is entries else _counted(job)
-            known[job.metadata.uid] = entries, counted
+            counted = before.counts if before and before.entries is entries else _counted(job)
+            known[job.metadata.uid] = _CountedEntries(entries, counted)
             total.update(counted)
         self._known = known
         return {labels: float(number) for labels, number in total.items()}
@@ -245,7 +254,10 @@ def _oldest_open(jobs: Iterable[NodeUpgradeJob]) -> Sequence[NodeUpgradeJob]:
 
 
 def unanswered(jobs: Iterable[NodeUpgradeJob], now: float) -> float:
-    """Return the age in seconds of the oldest InProgress entry that has no report. `now` is wall-clock time."""
+    """Return the age in seconds of the oldest InProgress entry that has no report. `now` is wall-clock time.
+
+    A node gets its task only after its drain, so the job's drain timeout is subtracted.
+    """
     assigned = {
         (entry.since, job.spec.drain.timeout_seconds if job.spec.drain else 0)
         for job in jobs

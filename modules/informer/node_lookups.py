@@ -52,8 +52,10 @@ async def get_lease_renewal(client: Client, node: str) -> str | Rejected | Unrea
         reply = await client.get(f"{_LEASES}/{quote(node, safe='')}")
     except UnavailableError as error:
         return Unreachable(error.reason)
-    if succeeded(reply) or is_missing(reply):
-        return f"version {header(reply.body).resource_version}" if succeeded(reply) else ""
+    if succeeded(reply):
+        return f"version {header(reply.body).resource_version}"
+    if is_missing(reply):
+        return ""
     return Rejected(_NO_LEASE_ACCESS, may_pass=True) if reply.status == 403 else Unreachable(error_message(reply))
 
 
@@ -72,9 +74,11 @@ async def list_pods(client: Client, request: ListPods) -> Pods | Rejected | Unre
         return Unreachable(error.reason)
     except msgspec.MsgspecError as error:
         return Unreachable(f"the list of Pods cannot be decoded: {error}")
-    ready = {
+    is_ready = {
         f"{pod.metadata.namespace}/{pod.metadata.name}": _READY in (pod.status.conditions or ())
         for pod in pods or ()
         if not pod.metadata.deletion_timestamp and pod.status.phase != "Succeeded"
     }
-    return Pods(tuple(name for name in ready if ready[name]), tuple(name for name in ready if not ready[name]))
+    ready = tuple(name for name in is_ready if is_ready[name])
+    not_ready = tuple(name for name in is_ready if not is_ready[name])
+    return Pods(ready, not_ready)

@@ -11,6 +11,7 @@ from beehive.module_metrics import Labels
 from modules.clients.kube.cache import Change, Gone
 
 MAX_SERIES = 100
+_MAX_LABEL_LENGTH = 63
 
 
 class VersionCount:
@@ -29,7 +30,8 @@ class VersionCount:
                 continue
             name = change.object.metadata.name
             new = tuple(self._labels_of(change.object))
-            if new != (old := self._by_node.get(name, ())):
+            old = self._by_node.get(name, ())
+            if new != old:
                 self._by_node[name] = _shared(new)
                 self._move(old, new)
 
@@ -60,8 +62,11 @@ def _versions(node: Node) -> list[Labels]:
     """Return the Node's targets with their versions. An edge node without an inventory has the target `unknown`."""
     inventory = inventory_of(node)
     if inventory is None:
-        return [("unknown", version_of(node)[:63] or "unknown")] if is_edge(node) else []
-    return [(target.name[:63], running_version(node, target.name)[:63] or "unknown") for target in inventory.targets]
+        return [("unknown", version_of(node)[:_MAX_LABEL_LENGTH] or "unknown")] if is_edge(node) else []
+    return [
+        (target.name[:_MAX_LABEL_LENGTH], running_version(node, target.name)[:_MAX_LABEL_LENGTH] or "unknown")
+        for target in inventory.targets
+    ]
 
 
 def health_states(node: Node) -> list[Labels]:
@@ -72,5 +77,5 @@ def health_states(node: Node) -> list[Labels]:
     states: list[Labels] = []
     for target in inventory.targets:
         health = health_of(node, target.name) if target.health else None
-        states.append((target.name[:63], health.state if health else "NotReported"))
+        states.append((target.name[:_MAX_LABEL_LENGTH], health.state if health else "NotReported"))
     return states

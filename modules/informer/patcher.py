@@ -166,9 +166,11 @@ class Patcher(Generic[T]):
                 return rejection or self._patched(reply)
             result = await self._read_current(name, uid)
             newer_version = self._cache.guard(name, uid, decided_version)
-            if not isinstance(result, Conflict) or reply.status != 409 or newer_version == version:
+            is_version_conflict = isinstance(result, Conflict) and reply.status == 409
+            # `guard` moves to a newer version only over changes that leave the decision valid, such as a heartbeat.
+            if not is_version_conflict or newer_version == version:
                 return result
-            version = newer_version  # only a heartbeat changed the object, so the decision is still valid
+            version = newer_version
         return result
 
     async def _is_job_gone(self, request: PatchJobStatus | PatchJob) -> bool:

@@ -119,13 +119,17 @@ class Recorder:
         With `gives_way`, a batch of routine Events first waits briefly while many writes to Nodes are in flight.
         """
         delays = doubling(_FIRST_BACKOFF, _MAX_BACKOFF)
-        while (self._urgent or self._routine or self._sums) and self._leader_until() > anyio.current_time():
+        while self._has_queued() and self._leader_until() > anyio.current_time():
             if gives_way:
                 await self._yield_to_other_writes()
-            if await self._write_batch():
+            is_written = await self._write_batch()
+            if is_written:
                 delays = doubling(_FIRST_BACKOFF, _MAX_BACKOFF)
             else:
                 await anyio.sleep(next(delays))
+
+    def _has_queued(self) -> bool:
+        return bool(self._urgent or self._routine or self._sums)
 
     async def _yield_to_other_writes(self) -> None:
         for _ in range(_MAX_YIELDS):

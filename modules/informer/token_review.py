@@ -67,7 +67,9 @@ async def review_pod_token(client: Client, request: ReviewPodToken) -> BoundPod 
 
 async def _pod_of(client: Client, request: ReviewPodToken, user: _User) -> BoundPod | Rejected:
     """Return the Pod to which a reviewed token is bound, if it still exists and runs under the expected account."""
-    name, uid = ("".join(user.extra.get(key, ())) for key in (_POD_NAME, _POD_UID))
+    # Each of the user's extra fields is a list, which has one item here.
+    name = "".join(user.extra.get(_POD_NAME, ()))
+    uid = "".join(user.extra.get(_POD_UID, ()))
     if not name:
         return Rejected("the token is not bound to a Pod")
     reply = await client.get(f"/api/v1/namespaces/{quote(request.namespace, safe='')}/pods/{quote(name, safe='')}")
