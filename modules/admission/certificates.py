@@ -73,7 +73,8 @@ def is_valid(ca: Pair, server: Pair, names: Sequence[str], now: float) -> bool:
     """Return whether `server` was issued by `ca`, covers `names` and has over a third of its lifetime left."""
     try:
         certificate, key = _load(server)
-        certificate.verify_directly_issued_by(_load(ca)[0])
+        issuer, _ = _load(ca)
+        certificate.verify_directly_issued_by(issuer)
         covered = certificate.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
     except (ValueError, TypeError, UnsupportedAlgorithm, InvalidSignature, x509.ExtensionNotFound):
         return False

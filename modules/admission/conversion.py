@@ -59,7 +59,9 @@ _REVIEW = msgspec.json.Decoder(Review)
 def decode_review(content_type: str, body: bytes) -> ConversionRequest | Reply:
     """Return the request of a ConversionReview, or the HTTP error reply if the body is invalid."""
     review = read(content_type, body, _REVIEW, KIND, API_VERSION, MAX_BYTES)
-    return review if isinstance(review, Reply) else review.request or ConversionRequest()
+    if isinstance(review, Reply):
+        return review
+    return review.request or ConversionRequest()
 
 
 def convert_object(item: Raw, wanted: str) -> Raw:

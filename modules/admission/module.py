@@ -196,9 +196,9 @@ class Admission:
 
     def _log_registration_result(self, path: str, result: object) -> None:
         """Log a warning if a registration is missing or its patch was rejected. Do not repeat the same warning."""
-        warning = ""
         if path == OPTIONAL_CRD:
             return
+        warning = ""
         if isinstance(result, NotFound):
             warning = (
                 f"{path} does not exist, so the API server does not call this webhook; apply configs/webhooks.yaml"

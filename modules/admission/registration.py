@@ -91,8 +91,7 @@ def webhooks(kind: str, client: Client) -> list[dict[str, Any]]:
     """Return the `webhooks` list of a configuration, which has one entry.
 
     The failure policy is `Ignore`, so jobs are still accepted during an outage and are validated by the schema and the
-    controller. The match policy `Equivalent` also sends v1alpha1 requests, converted. A job gets its defaults only
-    on creation, and a rollout its approvers only on an update.
+    controller. The match policy `Equivalent` also sends v1alpha1 requests, converted.
     """
     validating = kind == VALIDATING
     mutating_fields = {} if validating else {"reinvocationPolicy": "Never"}
@@ -104,7 +103,7 @@ def webhooks(kind: str, client: Client) -> list[dict[str, Any]]:
                 {
                     "apiGroups": [group],
                     "apiVersions": [version],
-                    "operations": ["CREATE", "UPDATE"] if validating else ["CREATE" if plural == PLURAL else "UPDATE"],
+                    "operations": _operations(plural, validating=validating),
                     "resources": [plural],
                     "scope": "Cluster",
                 }
@@ -119,6 +118,16 @@ def webhooks(kind: str, client: Client) -> list[dict[str, Any]]:
             **mutating_fields,
         }
     ]
+
+
+def _operations(plural: str, *, validating: bool) -> list[str]:
+    """Return the operations that a webhook receives for a resource.
+
+    A job gets its defaults only on creation, and a rollout its approvers only on an update.
+    """
+    if validating:
+        return ["CREATE", "UPDATE"]
+    return ["CREATE"] if plural == PLURAL else ["UPDATE"]
 
 
 def configuration(kind: str, name: str, client: Client) -> dict[str, Any]:

@@ -75,7 +75,8 @@ def find_permissions(request: AdmissionRequest) -> dict[str, Permission]:
             for field, permission in _list_permissions(new, "spec.template").items()
             if field not in known
         }
-    if request.operation != "CREATE" or request.sub_resource or _kind_of(request) is None:
+    is_new_job = request.operation == "CREATE" and not request.sub_resource and _kind_of(request) is not None
+    if not is_new_job:
         return {}
     try:
         spec = _spec(request, _OBJECT.decode(_in_v1alpha2(request, request.object)) or _Object())
@@ -136,7 +137,9 @@ def _dropped_labels(new: _Object, spec: NodeUpgradeJobSpec) -> list[str]:
         return []
     kind = kind_of(spec)
     fields = _part(written, "spec")
-    labels = _part(_part(_part(fields, kind.template) if kind.template else fields, "labelSelector"), "matchLabels")
+    if kind.template:  # This kind has its selector in a nested object.
+        fields = _part(fields, kind.template)
+    labels = _part(_part(fields, "labelSelector"), "matchLabels")
     selector = spec.label_selector
     kept = (selector.match_labels if selector else None) or {}
     return [
@@ -170,12 +173,13 @@ def _updated(request: AdmissionRequest) -> Response:
     else:
         problems = change_problems(old_spec, new_spec)
         old_retry = old_spec.retry
-        if new_spec.retry != old_retry and old and old.metadata and (refusal := refuse_retry(old.metadata)):
+        is_retried = new_spec.retry != old_retry
+        refusal = refuse_retry(old.metadata) if is_retried and old and old.metadata else None
+        if refusal:
             problems.append(f"spec.retry: this job cannot be retried: {refusal}")
     if problems:
         return _denied(request, problems)
-    warnings = tuple(retry_warnings(old_retry, new_spec.retry))
-    return Response(request.uid, True, warnings=warnings) if warnings else Response(request.uid, True)
+    return Response(request.uid, True, warnings=tuple(retry_warnings(old_retry, new_spec.retry)))
 
 
 def _whole_spec(item: dict[str, Any]) -> tuple[object, object]:
@@ -211,7 +215,9 @@ def _spec(request: AdmissionRequest, of: _Object) -> NodeUpgradeJobSpec:
     """Decode the spec, treating a missing one as empty. Raise msgspec.MsgspecError if it is invalid."""
     kind = _kind_of(request)
     raw = b"{}" if bytes(of.spec) == b"null" else of.spec
-    return decode_spec(kind, msgspec.json.decode(raw, type=dict[str, Any])) if kind and kind.work else _SPEC.decode(raw)
+    if kind and kind.work:
+        return decode_spec(kind, msgspec.json.decode(raw, type=dict[str, Any]))
+    return _SPEC.decode(raw)
 
 
 def _denied(request: AdmissionRequest, problems: list[str]) -> Response:

@@ -107,7 +107,9 @@ _REVIEW = msgspec.json.Decoder(Review)
 def decode_review(content_type: str, body: bytes) -> AdmissionRequest | Reply:
     """Return the request of an AdmissionReview, or the HTTP error reply if the body is invalid."""
     review = read(content_type, body, _REVIEW, KIND, API_VERSION, MAX_BYTES)
-    return review if isinstance(review, Reply) else review.request or AdmissionRequest()
+    if isinstance(review, Reply):
+        return review
+    return review.request or AdmissionRequest()
 
 
 def read(
@@ -126,8 +128,10 @@ def read(
         return error_reply(
             400, f"send {kind} of {api_version} instead of {review.kind[:80]} of {review.api_version[:80]}"
         )
-    if review.request is None or not review.request.uid:
-        return error_reply(400, f"the review has no {'uid' if review.request else 'request'}")
+    if review.request is None:
+        return error_reply(400, "the review has no request")
+    if not review.request.uid:
+        return error_reply(400, "the review has no uid")
     return review
 
 

@@ -94,29 +94,35 @@ def record_approvers(request: AdmissionRequest) -> Iterator[dict[str, Any]]:
     companion is set when the request changes. Any other edit of it is undone, so that nobody can forge a name.
     """
     try:
-        old, new = (
-            _at(msgspec.json.decode(raw), "metadata", "annotations") for raw in (request.old_object, request.object)
-        )
+        old = _annotations_of(request.old_object)
+        new = _annotations_of(request.object)
     except RecursionError:
         return
-    old, new = (annotations if isinstance(annotations, dict) else {} for annotations in (old, new))
-    stages = {
-        annotation_key.partition("/")[2]
-        for annotation_key in new
-        if annotation_key.startswith((APPROVAL_PREFIX, APPROVER_PREFIX))
-    }
-    companion_keys = {APPROVAL_PREFIX + stage: APPROVER_PREFIX + stage for stage in sorted(stages)} | {
-        PROMOTE: PROMOTED_BY
-    }
-    for request_key, companion_key in companion_keys.items():
+    for request_key, companion_key in _find_companion_keys(new).items():
         value = new.get(request_key)
-        is_new = value != old.get(request_key)
-        wanted = value and (f"{value} {request.user_info.username}" if is_new else old.get(companion_key))
+        if not value:
+            wanted = None
+        elif value != old.get(request_key):
+            wanted = f"{value} {request.user_info.username}"
+        else:
+            wanted = old.get(companion_key)
         path = "/metadata/annotations/" + companion_key.replace("~", "~0").replace("/", "~1")
         if wanted and wanted != new.get(companion_key):
             yield {"op": "add", "path": path, "value": wanted}
         elif not wanted and companion_key in new:
             yield {"op": "remove", "path": path}
+
+
+def _annotations_of(raw: msgspec.Raw) -> dict[str, Any]:
+    annotations = _at(msgspec.json.decode(raw), "metadata", "annotations")
+    return annotations if isinstance(annotations, dict) else {}
+
+
+def _find_companion_keys(annotations: dict[str, Any]) -> dict[str, str]:
+    """Return the key of the companion by the key of the request, for a promotion and for each annotated stage."""
+    stages = {key.partition("/")[2] for key in annotations if key.startswith((APPROVAL_PREFIX, APPROVER_PREFIX))}
+    of_approvals = {APPROVAL_PREFIX + stage: APPROVER_PREFIX + stage for stage in sorted(stages)}
+    return of_approvals | {PROMOTE: PROMOTED_BY}
 
 
 def _dropped_labels(owner: NodeRollout | NodeRebootPolicy) -> list[str]:

@@ -19,12 +19,13 @@ _OLD_VERSION = f"{GROUP}/v1alpha1 is for older clients and has fewer fields; use
 
 def warnings_for(spec: NodeUpgradeJobSpec, view: ClusterView, client_version: str = "") -> tuple[str, ...]:
     """Return the warnings for a job. `client_version` is the API version that the client used."""
-    warnings = [
-        *([_OLD_VERSION] if client_version == v1alpha1.VERSION and not work_of(spec) else []),
-        *spec_warnings(spec),
-        *selector_warnings(spec, view.nodes),
-        *(_nodes(spec, view.nodes, view.held) if view.nodes is not None else ()),
-    ]
+    warnings = []
+    if client_version == v1alpha1.VERSION and not work_of(spec):
+        warnings.append(_OLD_VERSION)
+    warnings += spec_warnings(spec)
+    warnings += selector_warnings(spec, view.nodes)
+    if view.nodes is not None:
+        warnings += _nodes(spec, view.nodes, view.held)
     return tuple(text if len(text) <= MAX_WARNING_LENGTH else f"{text[: MAX_WARNING_LENGTH - 1]}…" for text in warnings)
 
 
@@ -37,7 +38,7 @@ def _nodes(spec: NodeUpgradeJobSpec, nodes: Mapping[str, Node], held: Mapping[st
     if unknown := [name for name in names if name not in nodes]:
         yield f"spec.nodeNames: there is no Node {listed(unknown)}; the job will count them as failed"
     if work_of(spec):
-        return
+        return  # Only upgrades have the other warnings.
     yield from host_warnings(spec, nodes)
     if shared := [name for name in names if name in held]:
         job = held[shared[0]]
