@@ -1,5 +1,7 @@
 """Ask the API server what the operator may do, so that the page can disable an action and say why."""
 
+from typing import NamedTuple
+
 import anyio
 import msgspec
 from msgspec import Struct
@@ -30,21 +32,26 @@ class _Review(Struct, frozen=True):
     status: _Verdict
 
 
+class _CachedReview(NamedTuple):
+    expires: float
+    denial: str
+
+
 class Access:
     """A cache of access reviews."""
 
     def __init__(self, client: Client) -> None:
         self._client = client
-        self._known: dict[Permission, tuple[float, str]] = {}
+        self._known: dict[Permission, _CachedReview] = {}
 
     async def denial(self, permission: Permission) -> str:
         """Return why RBAC forbids the request. If that is not known, return "", since the API server decides anyway."""
         now = anyio.current_time()
-        self._known = {key: known for key, known in self._known.items() if known[0] > now}
+        self._known = {key: known for key, known in self._known.items() if known.expires > now}
         if permission not in self._known:
             denial = await self._review(permission)
-            self._known[permission] = now + _VALID_SECONDS, denial
-        return self._known[permission][1]
+            self._known[permission] = _CachedReview(now + _VALID_SECONDS, denial)
+        return self._known[permission].denial
 
     async def _review(self, permission: Permission) -> str:
         body = msgspec.json.encode({"spec": {"resourceAttributes": permission}})
@@ -54,6 +61,7 @@ class Access:
                 return ""
         except (UnavailableError, msgspec.MsgspecError):
             return ""
+        # No role of the chart allows changing Nodes.
         role = {"nodes": "", CONFIG_UPDATES.plural: "beehive-configurer"}.get(permission.resource, "beehive-operator")
         advice = f" The role {role} allows it." if role else ""
         return f"Your account may not {permission.verb} {permission.resource}.{advice}"

@@ -78,7 +78,10 @@ def offered(kind: str, name: str, snapshot: Snapshot, now: float, request: Actio
         return list(_of_rollout(snapshot.rollouts[name], snapshot, now))
     if kind == "node" and name in snapshot.nodes:
         return [_of_node(snapshot.nodes[name], request.reason if request else "")]
-    return [_create(request.form if request else new_rollout.Form(), snapshot, now)] if kind == "new-rollout" else []
+    if kind == "new-rollout":
+        form = request.form if request else new_rollout.Form()
+        return [_create(form, snapshot, now)]
+    return []
 
 
 def _of_node(node: Node, reason: str) -> Action:
@@ -140,7 +143,7 @@ def _of_job(job: NodeUpgradeJob, snapshot: Snapshot) -> Iterator[Action]:
         ("retry", job_actions.retry, lambda: job_actions.would_retry(job)),
         ("abort", job_actions.abort, lambda: job_actions.would_abort(job)),
     ):
-        if _changes(partial(change, job)):
+        if _has_effect(partial(change, job)):
             yield Action(
                 action,
                 action.capitalize(),
@@ -148,9 +151,9 @@ def _of_job(job: NodeUpgradeJob, snapshot: Snapshot) -> Iterator[Action]:
                 job.metadata.uid,
                 describe,
                 _patch_job(job, change),
-                action == "abort",
+                is_dangerous=action == "abort",
             )
-    if _changes(lambda: rollback.select(job, snapshot.nodes)):
+    if _has_effect(lambda: rollback.select(job, snapshot.nodes)):
         yield _rollback(job, rollback.select(job, snapshot.nodes))
 
 
@@ -215,7 +218,7 @@ def _of_rollout(rollout: NodeRollout, snapshot: Snapshot, now: float) -> Iterato
         ("rollback", "Roll back", rollout_actions.undo, would_undo),
     )
     for action, label, change, describe in choices:
-        if _changes(partial(change, rollout)):
+        if _has_effect(partial(change, rollout)):
             yield Action(
                 action,
                 label,
@@ -223,7 +226,7 @@ def _of_rollout(rollout: NodeRollout, snapshot: Snapshot, now: float) -> Iterato
                 _state_of(rollout),
                 describe,
                 _patch_rollout(rollout, change),
-                action == "rollback",
+                is_dangerous=action == "rollback",
             )
 
 
@@ -247,7 +250,7 @@ def _patch_rollout(seen: NodeRollout, change: Callable[[NodeRollout], Patch]) ->
     return perform
 
 
-def _changes(change: Callable[[], object]) -> bool:
+def _has_effect(change: Callable[[], object]) -> bool:
     """Return whether a change is possible and would have an effect."""
     try:
         return bool(change())

@@ -143,17 +143,13 @@ class Page:
     async def _buttons(self, view: str, name: str, snapshot: Snapshot) -> list[dict[str, object]]:
         if self._read_only:
             return []
-        return [
-            {
-                "action": action.name,
-                "label": action.label,
-                "isDangerous": action.is_dangerous,
-                "denial": "The cluster is unreachable."
-                if snapshot.outage
-                else await self._access.denial(action.permission),
-            }
-            for action in actions.offered(view, name, snapshot, self._environment.now())
-        ]
+        buttons: list[dict[str, object]] = []
+        for action in actions.offered(view, name, snapshot, self._environment.now()):
+            denial = "The cluster is unreachable." if snapshot.outage else await self._access.denial(action.permission)
+            buttons.append(
+                {"action": action.name, "label": action.label, "isDangerous": action.is_dangerous, "denial": denial}
+            )
+        return buttons
 
     async def _plan(self, request: Request) -> Response:
         """Preview the rollout that a form describes."""

@@ -5,6 +5,7 @@ from collections.abc import Mapping
 from typing import Any, TypeVar
 
 import anyio
+from anyio.abc import TaskGroup
 from msgspec import Struct
 
 from beehive.api.kinds import OPTIONAL_KINDS, reference
@@ -25,6 +26,7 @@ from modules.etcdmanager.report import Report
 
 T = TypeVar("T", Node, NodeUpgradeJob, NodeRollout, NodeRebootPolicy)
 _OTHER_JOBS = tuple(map(jobs_of, OPTIONAL_KINDS))
+_REQUIRED: tuple[Kind[Any], ...] = (NODES, JOBS, ROLLOUTS)
 _OPTIONAL: tuple[Kind[Any], ...] = (*_OTHER_JOBS, REBOOT_POLICIES)
 """The kinds that the page leaves out while their CRD or the permission to list them is missing."""
 _PROBE_SECONDS = 2.0
@@ -92,16 +94,20 @@ class ClusterView:
                 await anyio.sleep(_PROBE_SECONDS)
                 continue
             async with anyio.create_task_group() as watches:
-                kinds: tuple[Kind[Any], ...] = (NODES, JOBS, ROLLOUTS, *_OPTIONAL)
-                for kind in kinds:
-                    reflector = Reflector(kind, self._client, self._config, self._environment, lambda _: self._notify())
-                    self._reflectors[kind.title] = reflector
-                    run = OptionalKind(reflector, self._client, warns=False).run if kind in _OPTIONAL else reflector.run
-                    watches.start_soon(run, self._notify)
+                for kind in (*_REQUIRED, *_OPTIONAL):
+                    self._start_watch(kind, watches)
                 while await self._probe():
                     await self._read_etcd_report()
                     await anyio.sleep(_PROBE_SECONDS)
                 watches.cancel_scope.cancel()
+
+    def _start_watch(self, kind: Kind[Any], watches: TaskGroup) -> None:
+        reflector = Reflector(kind, self._client, self._config, self._environment, lambda _: self._notify())
+        self._reflectors[kind.title] = reflector
+        if kind in _OPTIONAL:
+            watches.start_soon(OptionalKind(reflector, self._client, warns=False).run, self._notify)
+        else:
+            watches.start_soon(reflector.run, self._notify)
 
     def next_change(self) -> asyncio.Event:
         """Return the event that is set when the current snapshot becomes outdated."""
@@ -113,30 +119,29 @@ class ClusterView:
             self._listed |= {
                 title: reflector for title, reflector in self._reflectors.items() if reflector.synced.is_set()
             }
-            errors = {
-                title: reflector.last_error for title, reflector in self._reflectors.items() if reflector.last_error
-            }
-            # After an outage, a kind's old objects are still shown until its new reflector has listed them.
-            relisting = any(
-                reflector is not self._reflectors[title] and title not in errors
-                for title, reflector in self._listed.items()
-                if reflector.kind not in _OPTIONAL
-            )
-            outage = self._outage or ("the objects are being listed again" if relisting else "")
-            self._snapshot = Snapshot(
-                nodes=self._objects(NODES),
-                jobs=self._objects(JOBS),
-                other_jobs={reference(job): job for kind in _OTHER_JOBS for job in self._objects(kind).values()},
-                rollouts=self._objects(ROLLOUTS),
-                policies=self._objects(REBOOT_POLICIES),
-                etcd=self._etcd,
-                etcd_is_off=self._etcd_is_off,
-                unreadable={title: error.removesuffix(_INSTALLATION_ADVICE) for title, error in errors.items()},
-                loading=frozenset({NODES.title, JOBS.title, ROLLOUTS.title} - self._listed.keys() - errors.keys()),
-                outage=outage,
-                stale_since=self._responded_at if self._outage else "",
-            )
+            self._snapshot = self._build_snapshot()
         return self._snapshot
+
+    def _build_snapshot(self) -> Snapshot:
+        errors = {title: reflector.last_error for title, reflector in self._reflectors.items() if reflector.last_error}
+        readable = {kind.title for kind in _REQUIRED} - errors.keys()
+        # After an outage, a kind's old objects are still shown until its new reflector has listed them.
+        is_relisting = any(
+            self._listed[title] is not self._reflectors[title] for title in readable & self._listed.keys()
+        )
+        return Snapshot(
+            nodes=self._objects(NODES),
+            jobs=self._objects(JOBS),
+            other_jobs={reference(job): job for kind in _OTHER_JOBS for job in self._objects(kind).values()},
+            rollouts=self._objects(ROLLOUTS),
+            policies=self._objects(REBOOT_POLICIES),
+            etcd=self._etcd,
+            etcd_is_off=self._etcd_is_off,
+            unreadable={title: error.removesuffix(_INSTALLATION_ADVICE) for title, error in errors.items()},
+            loading=frozenset(readable - self._listed.keys()),
+            outage=self._outage or ("the objects are being listed again" if is_relisting else ""),
+            stale_since=self._responded_at if self._outage else "",
+        )
 
     def _objects(self, kind: Kind[T]) -> dict[str, T]:
         reflector = self._listed.get(kind.title)
@@ -150,18 +155,25 @@ class ClusterView:
 
     async def _probe(self) -> bool:
         """Return whether the API server responds and accepts the credentials. A quiet watch proves neither."""
-        try:
-            status = (await self._client.get("/version", _PROBE_TIMEOUT)).status
-            outage = f"{self._client.where} responds with status {status}" if status >= 500 else ""
-            outage = f"{self._client.where} rejects these credentials; log in again" if status == 401 else outage
-        except UnavailableError as error:
-            outage = error.reason
+        outage = await self._find_outage() or ""
         if not outage:
             self._responded_at = rfc3339(self._environment.now())
         if outage != self._outage:
             self._outage = outage
             self._notify()
         return not outage
+
+    async def _find_outage(self) -> str | None:
+        """Return why the API server counts as unreachable, or None if it does not."""
+        try:
+            reply = await self._client.get("/version", _PROBE_TIMEOUT)
+        except UnavailableError as error:
+            return error.reason
+        if reply.status == 401:
+            return f"{self._client.where} rejects these credentials; log in again"
+        if reply.status >= 500:
+            return f"{self._client.where} responds with status {reply.status}"
+        return None
 
     async def _read_etcd_report(self) -> None:
         """Read the etcd report. If the API server is unavailable, keep the last report."""
@@ -171,9 +183,8 @@ class ClusterView:
             report = await etcd.stored_report(self._client, self._report_location)
         except BeehiveError as error:
             is_off = isinstance(error, etcd.NoObserverError)
-            report = (
-                self._etcd if isinstance(error, UnavailableError) and isinstance(self._etcd, Report) else str(error)
-            )
+            keeps_last_report = isinstance(error, UnavailableError) and isinstance(self._etcd, Report)
+            report = self._etcd if keeps_last_report else str(error)
         if report != self._etcd:
             self._etcd = report
             self._etcd_is_off = is_off

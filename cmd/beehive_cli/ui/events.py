@@ -1,5 +1,6 @@
 """Read the Events of the one object that a view shows. They are not watched, because a fleet has too many."""
 
+from typing import NamedTuple
 from urllib.parse import urlencode
 
 import anyio
@@ -19,20 +20,27 @@ class _List(Struct, frozen=True):
     items: tuple[Event, ...] | None = None
 
 
+class _CachedEvents(NamedTuple):
+    expires: float
+    events_or_error: list[Event] | str
+
+
 class Events:
     """A cache of recent lists."""
 
     def __init__(self, client: Client) -> None:
         self._client = client
-        self._known: dict[tuple[str, str], tuple[float, list[Event] | str]] = {}
+        self._known: dict[tuple[str, str], _CachedEvents] = {}
 
     async def of(self, kind: str, name: str) -> list[Event] | str:
         """Return the object's newest Events, newest first, or why they cannot be read."""
         now = anyio.current_time()
-        self._known = {key: known for key, known in self._known.items() if known[0] > now}
-        if (known := self._known.get((kind, name))) is None:
-            known = self._known[kind, name] = now + _VALID_SECONDS, await self._read(kind, name)
-        return known[1]
+        self._known = {key: known for key, known in self._known.items() if known.expires > now}
+        known = self._known.get((kind, name))
+        if known is None:
+            known = _CachedEvents(now + _VALID_SECONDS, await self._read(kind, name))
+            self._known[kind, name] = known
+        return known.events_or_error
 
     async def _read(self, kind: str, name: str) -> list[Event] | str:
         query = urlencode({"fieldSelector": f"involvedObject.kind={kind},involvedObject.name={name}"})

@@ -38,7 +38,8 @@ class Guard:
                 MutableHeaders(scope=message).update(_RESPONSE_HEADERS)
             await send(message)
 
-        await (self._refusal(scope) or self._app)(scope, receive, with_headers)
+        responder = self._refusal(scope) or self._app
+        await responder(scope, receive, with_headers)
 
     def _refusal(self, scope: Scope) -> JSONResponse | None:
         headers = Headers(scope=scope)

@@ -46,4 +46,5 @@ async def identify(client: Client, config: Config) -> Identity:
         reply = await client.create(_REVIEWS, b'{"apiVersion":"authentication.k8s.io/v1","kind":"SelfSubjectReview"}')
         if succeeded(reply):
             user = msgspec.json.decode(reply.body, type=_Review).status.user_info.username
-    return Identity(cluster or client.where.rpartition(" ")[2], user or "an unknown user")
+    server_address = client.where.rpartition(" ")[2]  # The description of the API server ends with its URL.
+    return Identity(cluster or server_address, user or "an unknown user")

@@ -48,7 +48,7 @@ def manifest_of(form: Form) -> Manifest:
     except ValueError as error:
         raise RejectedError(f"{field}: {error}.") from None
     manifest = build.manifest(form.name.strip(), form.version.strip(), flags)
-    build.rollout_of(manifest)
+    build.rollout_of(manifest)  # This validates it.
     return manifest
 
 

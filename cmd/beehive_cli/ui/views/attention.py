@@ -43,26 +43,29 @@ class Failures:
 
         A failure does not count if a job of the same kind and target has succeeded on the node since.
         """
-        former = self._results
-        self._results = {
-            name: known if (known := former.get(name)) and known.job is job else _read(job)
-            for name, job in snapshot.all_jobs().items()
-        }
+        self._results = {name: self._results_of(name, job) for name, job in snapshot.all_jobs().items()}
+        oldest_first = sorted(self._results, key=lambda name: self._results[name].job.metadata.creation_timestamp or "")
         job_by_node = {}
-        for name, results in sorted(
-            self._results.items(), key=lambda item: item[1].job.metadata.creation_timestamp or ""
-        ):
-            settled_in_similar_jobs = [
-                other.settled
-                for other in self._results.values()
-                if results.failed and _is_alike(results.job, other.job)
-            ]
-            for node, failed_at in results.failed.items():
-                if node in snapshot.nodes and not any(
-                    settled.get(node, "") >= (failed_at or "0") for settled in settled_in_similar_jobs
-                ):
+        for name in oldest_first:
+            for node in self._unrepaired_nodes(self._results[name]):
+                if node in snapshot.nodes:
                     job_by_node[node] = name
         return job_by_node
+
+    def _results_of(self, name: str, job: NodeUpgradeJob) -> _Results:
+        known = self._results.get(name)
+        return known if known and known.job is job else _read(job)
+
+    def _unrepaired_nodes(self, results: _Results) -> Iterator[str]:
+        """Yield the nodes that failed in a job, and that no job of the same kind and target has settled since."""
+        if not results.failed:
+            return
+        similar = [other for other in self._results.values() if _is_alike(results.job, other.job)]
+        for node, failed_at in results.failed.items():
+            # "0" sorts before every timestamp, and after the "" of a node that a job has not settled.
+            is_repaired = any(other.settled.get(node, "") >= (failed_at or "0") for other in similar)
+            if not is_repaired:
+                yield node
 
 
 def _read(job: NodeUpgradeJob) -> _Results:

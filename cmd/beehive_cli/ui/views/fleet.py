@@ -1,8 +1,9 @@
 """The fleet view: what needs attention, versions by target, and one page of the nodes that match a search."""
 
+import math
 from collections import Counter, defaultdict
 from collections.abc import Callable, Mapping
-from typing import Any
+from typing import Any, NamedTuple
 
 import msgspec
 
@@ -19,25 +20,28 @@ from beehive_cli.ui.views import Parts
 from beehive_cli.ui.views.attention import Failures, etcd_nodes_without_a_vote, waiting_objects
 
 PAGE_SIZE = 50
+_MAX_PAGE_DIGITS = 9
 _MAX_VERSIONS = 8
+_MAX_TARGETS = 16
 _EXPIRY_WARNING_SECONDS = 30 * 86400
 _UNHEALTHY = (DEGRADED, UNHEALTHY, DOWN)
 _NO_INVENTORY = "Nodes without an inventory"
+
+
+class _SummarizedNode(NamedTuple):
+    node: Node
+    summary: NodeSummary
 
 
 class Fleet:
     """The view. It remembers each Node's summary, so that a change costs little more than the Nodes that changed."""
 
     def __init__(self) -> None:
-        self._summaries: dict[str, tuple[Node, NodeSummary]] = {}
+        self._summaries: dict[str, _SummarizedNode] = {}
         self._failures = Failures()
 
     def __call__(self, snapshot: Snapshot, parameters: Mapping[str, str], now: float) -> Parts:
-        former = self._summaries
-        self._summaries = {
-            name: known if (known := former.get(name)) and known[0] is node else (node, summary(node, {}))
-            for name, node in snapshot.nodes.items()
-        }
+        self._summaries = {name: self._summarize(name, node) for name, node in snapshot.nodes.items()}
         try:
             selected = self._selected(parameters)
             problem = ""
@@ -51,10 +55,11 @@ class Fleet:
             "selected": len(selected),
             **{key: len(in_state) for key, in_state in states.items()},
         }
-        if (wanted := states.get(parameters.get("state", ""))) is not None:
-            selected = [pair for pair in selected if pair[1].name in wanted]
-        pages = max(1, -(-len(selected) // PAGE_SIZE))
-        page = min(pages, max(1, int(text))) if (text := parameters.get("page", "")[:9]).isdecimal() else 1
+        in_chosen_state = states.get(parameters.get("state", ""))
+        if in_chosen_state is not None:
+            selected = [item for item in selected if item.summary.name in in_chosen_state]
+        pages = max(1, math.ceil(len(selected) / PAGE_SIZE))
+        page = min(pages, _requested_page(parameters))
         names = _sorted(selected, parameters.get("sort", ""), snapshot)[(page - 1) * PAGE_SIZE : page * PAGE_SIZE]
         entries = entries_by_node(snapshot.all_jobs().values(), set(names))
         return {
@@ -65,19 +70,30 @@ class Fleet:
             **{f"node:{name}": summary(snapshot.nodes[name], entries) for name in names},
         }
 
-    def _selected(self, parameters: Mapping[str, str]) -> list[tuple[Node, NodeSummary]]:
+    def _summarize(self, name: str, node: Node) -> _SummarizedNode:
+        known = self._summaries.get(name)
+        return known if known and known.node is node else _SummarizedNode(node, summary(node, {}))
+
+    def _selected(self, parameters: Mapping[str, str]) -> list[_SummarizedNode]:
         """Return the Nodes that have the labels and contain the search text. Raise ValueError for a bad selector."""
         selected = list(self._summaries.values())
         if labels := parameters.get("labels", "").strip():
             selector = msgspec.convert(build.selector(labels), LabelSelector)
-            selected = [(node, facts) for node, facts in selected if matches(selector, node.metadata.labels or {})]
+            selected = [item for item in selected if matches(selector, item.node.metadata.labels or {})]
         if text := parameters.get("q", "").strip().lower():
-            selected = [
-                (node, facts)
-                for node, facts in selected
-                if text in " ".join((facts.name, *facts.targets.values())).lower()
-            ]
+            selected = [item for item in selected if text in _searchable_text(item.summary)]
         return selected
+
+
+def _searchable_text(node: NodeSummary) -> str:
+    """Return the node's name and the versions of its targets, in lower case."""
+    return " ".join((node.name, *node.targets.values())).lower()
+
+
+def _requested_page(parameters: Mapping[str, str]) -> int:
+    """Return the page number in the URL, or 1 if there is no valid one."""
+    text = parameters.get("page", "")[:_MAX_PAGE_DIGITS]
+    return max(1, int(text)) if text.isdecimal() else 1
 
 
 def _states(nodes: list[NodeSummary], failures: Mapping[str, str], now: float) -> dict[str, set[str]]:
@@ -106,7 +122,7 @@ _SORT_KEYS: Mapping[str, Callable[[NodeSummary], Any]] = {
 }
 
 
-def _sorted(selected: list[tuple[Node, NodeSummary]], sort: str, snapshot: Snapshot) -> list[str]:
+def _sorted(selected: list[_SummarizedNode], sort: str, snapshot: Snapshot) -> list[str]:
     """Return the names, sorted by the column that `sort` names, or by name. A leading `-` reverses the order."""
     column = sort.removeprefix("-")
     nodes = [node_summary for _, node_summary in selected]
@@ -121,19 +137,25 @@ def _sorted(selected: list[tuple[Node, NodeSummary]], sort: str, snapshot: Snaps
     return [node.name for node in nodes]
 
 
-def _versions(selected: list[tuple[Node, NodeSummary]]) -> list[dict[str, object]]:
+def _versions(selected: list[_SummarizedNode]) -> list[dict[str, object]]:
     """Count the nodes by target and version, newest first. Rare versions are combined."""
     counts: defaultdict[str, Counter[str]] = defaultdict(Counter)
     for node, node_summary in selected:
-        for target, version in node_summary.targets.items() or ((_NO_INVENTORY, version_of(node)),):
+        versions = node_summary.targets or {_NO_INVENTORY: version_of(node)}
+        for target, version in versions.items():
             counts[target][version or "unknown"] += 1
-    result: list[dict[str, object]] = []
-    for target, counter in sorted(counts.items(), key=lambda item: (-item[1].total(), item[0]))[: 2 * _MAX_VERSIONS]:
-        common = sorted(
-            counter.most_common(_MAX_VERSIONS),
-            key=lambda counted: (all_numbers(counted[0]) or (), counted[0]),
-            reverse=True,
-        )
-        rest = counter.total() - sum(count for _, count in common)
-        result.append({"target": target, "versions": [*common, *([("others", rest)] if rest else [])]})
-    return result
+    most_common_first = sorted(counts, key=lambda target: (-counts[target].total(), target))
+    return [
+        {"target": target, "versions": _version_rows(counts[target])} for target in most_common_first[:_MAX_TARGETS]
+    ]
+
+
+def _version_rows(nodes_by_version: Counter[str]) -> list[tuple[str, int]]:
+    """Return the most common versions with their counts, newest first, and then the count of all others."""
+    common = dict(nodes_by_version.most_common(_MAX_VERSIONS))
+    newest_first = sorted(common, key=lambda version: (all_numbers(version) or (), version), reverse=True)
+    rows = [(version, common[version]) for version in newest_first]
+    others = nodes_by_version.total() - sum(common.values())
+    if others:
+        rows.append(("others", others))
+    return rows

@@ -53,9 +53,12 @@ def _title(job: NodeUpgradeJob) -> str:
     verb = "Rollback" if spec.is_rollback else kind.change
     goal = summary_of(spec)
     if kind.work:
-        return f"{verb} of {goal}{f' for {spec.target}' if spec.target else ''}"
-    goal = "previous versions" if spec.rollback and spec.rollback.node_versions else goal
-    return f"{verb}{f' of {spec.target}' if spec.target else ''} to {goal}"
+        for_target = f" for {spec.target}" if spec.target else ""
+        return f"{verb} of {goal}{for_target}"
+    if spec.rollback and spec.rollback.node_versions:
+        goal = "previous versions"
+    of_target = f" of {spec.target}" if spec.target else ""
+    return f"{verb}{of_target} to {goal}"
 
 
 def job_list(snapshot: Snapshot, _parameters: Mapping[str, str], _now: float) -> Parts:
@@ -100,11 +103,13 @@ def _progress(job: NodeUpgradeJob) -> list[tuple[float, int, int]]:
     points = [(start, 0, 0)]
     for (since, phase), count in sorted(counts.items()):
         at, upgraded, failed = points[-1]
-        upgraded = upgraded + count * (phase == SUCCESSFUL)
-        failed = failed + count * (phase in (FAILURE, UNKNOWN))
+        if phase == SUCCESSFUL:
+            upgraded += count
+        elif phase in (FAILURE, UNKNOWN):
+            failed += count
         points.append((max(at, parse_time(since) or at), upgraded, failed))
-    times = [point[0] for point in points]
-    step = (points[-1][0] - start) / _MAX_POINTS
+    times = [at for at, _, _ in points]
+    step = (times[-1] - start) / _MAX_POINTS
     # The chart keeps the first and the last point, and the latest one at each of evenly spaced times.
     kept = {0, len(points) - 1, *(bisect.bisect_right(times, start + step * index) - 1 for index in range(_MAX_POINTS))}
     return [points[index] for index in sorted(kept)]
@@ -132,8 +137,10 @@ def entry_view(snapshot: Snapshot, parameters: Mapping[str, str], _now: float) -
     """Return the steps, the message and the log of the node `node` in one job."""
     job = snapshot.job(parameters.get("name", ""))
     node = parameters.get("node", "")
-    entry = next((listed for listed in job.status.node_status or () if listed.node_name == node), None) if job else None
-    if job is None or entry is None:
+    if job is None:
+        return {}
+    entry = next((listed for listed in job.status.node_status or () if listed.node_name == node), None)
+    if entry is None:
         return {}
     return {
         "entry": {
