@@ -76,8 +76,11 @@ class Cloud:
 
     def _is_ready(self, *, needs_etcd: bool) -> bool:
         response = http_get(f"http://{self._admin()}/readyz")
+        if response.status_code == 200:
+            return True
+        # `/readyz` has a line that begins with "[-]" for each module that is not ready.
         waiting = [line.partition(":")[0] for line in response.text.splitlines() if line.startswith("[-]")]
-        return response.status_code == 200 or (not needs_etcd and waiting == ["[-] etcdmanager waits for etcd"])
+        return not needs_etcd and waiting == ["[-] etcdmanager waits for etcd"]
 
     def _settings(self) -> dict[str, Any]:
         return {

@@ -42,7 +42,9 @@ def demo(scenario: str, scene: str | None, as_json: bool, keep: bool, ui: bool) 
     config      a bad setting is rolled back on the first host
     """
     is_chosen = click.get_current_context().get_parameter_source("scenario") is not ParameterSource.DEFAULT
-    if ui and (as_json or ((is_chosen or scene) and not SCENARIOS[scene or scenario].etcd)):
+    is_named = is_chosen or scene is not None
+    names_scenario_without_page = is_named and not SCENARIOS[scene or scenario].etcd
+    if ui and (as_json or names_scenario_without_page):
         raise click.UsageError(
             "--ui runs a scenario of its own, or etcd, and prints no JSON; leave out --scenario and --json."
         )

@@ -98,6 +98,7 @@ def ended(job: NodeUpgradeJob, table: list[Row], width: int) -> list[Text]:
 
 
 def _coloured(job: NodeUpgradeJob, drawn: Sequence[Sequence[str]]) -> list[Text]:
+    """Color each row by its node's phase. `drawn` has the lines of the header, and then those of each node."""
     styles = ["", *(COLOURS.get(entry.phase, "") for entry in job.status.node_status or ())]
     return [Text(line, style) for row, style in zip(drawn, styles, strict=True) for line in row]
 

@@ -105,9 +105,11 @@ class EtcdRunner(ScenarioRunner):
         screen = columns()
 
         def lines() -> list[str]:
+            """Return the report's lines once it is from after `began` and has the expected health."""
             report = status.read(self.cluster.etcd_report(), ETCD_REPORT)
             is_current = report.healthy == healthy and not status.age(report, began)
-            return status.lines(report, time.time(), screen and screen - 4) if is_current else []
+            width = screen and screen - 4  # The lines are indented by four columns.
+            return status.lines(report, time.time(), width) if is_current else []
 
         shown = wait_until(lines, _TIMEOUT, "A new report on etcd")
         for line in ("", "$ beehive etcd status", *shown, ""):

@@ -50,7 +50,9 @@ class Members:
 
     def script(self, name: str, directory: Path) -> str:
         """Return the shell line that starts this host's member in the background, once its ports are free."""
-        known, state = (self.founders, "new") if name in self.founders else (tuple(self._peers), "existing")
+        is_founder = name in self.founders
+        known = self.founders if is_founder else tuple(self._peers)
+        state = "new" if is_founder else "existing"
         words = (
             *("env", "-i", self._program, f"--name={name}", f"--data-dir={directory / 'etcd'}"),
             *(f"--{flag}-client-urls={self._clients[name]}" for flag in ("listen", "advertise")),

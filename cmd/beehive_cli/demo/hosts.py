@@ -188,7 +188,8 @@ class Host:
         sessions: set[int] = set()
         for _ in range(100):
             sessions |= self._sessions()
-            if not (pids := _session_members(sessions)):
+            pids = _session_members(sessions)
+            if not pids:
                 return
             for pid in pids:
                 with contextlib.suppress(ProcessLookupError):

@@ -58,9 +58,12 @@ def serving(cluster: Cluster, view: str) -> Iterator[str]:
     page = Child("beehive ui", arguments, cluster.directory / "ui.log")
     try:
         address = wait_until(
-            lambda: re.search(r"(http://[^\s/]+)/(#[^\s/]+)\n", page.log.read_text()), 60, "The page", page
+            lambda: re.search(r"(?P<origin>http://[^\s/]+)/(?P<token>#[^\s/]+)\n", page.log.read_text()),
+            60,
+            "The page",
+            page,
         )
         assert address is not None
-        yield f"{address[1]}/{view}{address[2]}"
+        yield f"{address['origin']}/{view}{address['token']}"
     finally:
         page.end()

@@ -145,13 +145,15 @@ class ScenarioRunner:
     def _act(self, job: NodeUpgradeJob) -> None:
         """Trigger the power loss, reconnection, Node status or abort that the scenario calls for at this point."""
         status = job.status
+        is_one_host_left = bool(status.total) and status.successful == status.total - 1
         for plan in self.scenario.hosts:
             host = self.hosts[plan.name]
+            # A host gets a note with its event, so that the event happens only once.
             if plan.cut and plan.name not in self.notes and host.is_upgrading():
                 self.notes[plan.name] = "its power was cut during the upgrade"
                 host.cut_power()
                 host.boot()
-            if plan.returns and plan.name not in self.notes and status.total and status.successful == status.total - 1:
+            if plan.returns and plan.name not in self.notes and is_one_host_left:
                 self.notes[plan.name] = "it was offline and reconnected after the others had finished"
                 host.start_agent()
             if self.scenario.never_serves:
@@ -162,11 +164,16 @@ class ScenarioRunner:
 
     def _play_kubelet(self, host: Host) -> None:
         """Keep the host's Node NotReady exactly while the new version runs."""
-        broken = host.starts()[-1:] == [NEW]
-        if broken != (host.name in self._not_ready):
-            self._not_ready ^= {host.name}
-            self.cluster.set_ready(host.name, not broken)
-            self.notes[host.name] = "" if broken else "its Node is Ready again"
+        runs_new_version = host.starts()[-1:] == [NEW]
+        is_shown_not_ready = host.name in self._not_ready
+        if runs_new_version and not is_shown_not_ready:
+            self._not_ready.add(host.name)
+            self.cluster.set_ready(host.name, False)
+            self.notes[host.name] = ""
+        elif is_shown_not_ready and not runs_new_version:
+            self._not_ready.remove(host.name)
+            self.cluster.set_ready(host.name, True)
+            self.notes[host.name] = "its Node is Ready again"
 
     def _until_cordons_are_undone(self) -> None:
         def all_open() -> bool:
@@ -179,7 +186,8 @@ class ScenarioRunner:
         shown: dict[str, str] = {}
         while True:
             for name, host in self.hosts.items():
-                if (version := host.reported_version()) and version != shown.get(name):
+                version = host.reported_version()
+                if version and version != shown.get(name):
                     self.cluster.set_version(name, version)
                     shown[name] = version
             time.sleep(1)

@@ -62,6 +62,7 @@ def run_stages(
         rollout = cluster.rollout(JOB)
         show(rollout)
         status = rollout.status
+        has_caught_up = status.phase == api.COMPLETED and not status.pending
         if status.phase == api.AWAITING_APPROVAL and not api.is_approved(rollout, status, status.stage):
             time.sleep(_APPROVAL_DELAY)
             print_line(
@@ -71,7 +72,7 @@ def run_stages(
         elif status.phase == api.COMPLETED and away:
             print_line(f"All stages have passed. Now {away[-1].name}, which was offline, reconnects.")
             away.pop().start_agent()
-        elif status.failure or (status.phase == api.COMPLETED and not status.pending):
+        elif status.failure or has_caught_up:
             return StagedOutcome(rollout, seconds, hosts)
         time.sleep(0.1)
     raise RuntimeFailedError(f"the rollout did not finish within {_TIMEOUT:g} s; the logs are in {cluster.directory}")

@@ -85,9 +85,10 @@ def _crds(path: Path) -> list[Mapping[str, Any]]:
         raise ValueError(f"{path}: not YAML or JSON: line {line}: {error.problem or error.context}") from None
     except (yaml.YAMLError, UnicodeDecodeError) as error:
         raise ValueError(f"{path}: not YAML or JSON: {str(error).splitlines()[0]}") from None
-    problem = [problem for crd in crds or [None] if (problem := _crd_problem(crd))]
-    if problem:
-        raise ValueError(f"{path}: not a CustomResourceDefinition: {problem[0]}")
+    for crd in crds or [None]:  # A file without a document is reported as empty.
+        problem = _crd_problem(crd)
+        if problem:
+            raise ValueError(f"{path}: not a CustomResourceDefinition: {problem}")
     return crds
 
 

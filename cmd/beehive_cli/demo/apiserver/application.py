@@ -180,8 +180,10 @@ class Application:
     def _watch(self, target: Target, query: Query, form: render.Form) -> Response:
         version = parse_version(query.text("resourceVersion"))
         initial = query.flag("sendInitialEvents")
-        if not initial and query.text("sendInitialEvents") and not version:
+        declines_initial = not initial and bool(query.text("sendInitialEvents"))
+        if declines_initial and not version:
             version = self.store.version
+        # Without a version to start from, a watch first sends every existing object.
         since = None if initial or not version else version
         watch = Watch(
             table=target.table,
@@ -289,9 +291,8 @@ def _nothing(_: Request) -> Response:
     raise status.no_such_path()
 
 
-async def _error_response(
-    _: Request, error: Exception
-) -> Response:  # Starlette would run a synchronous handler in a thread.
+async def _error_response(_: Request, error: Exception) -> Response:
+    """Respond with the error's Status. This is a coroutine, because Starlette would run a function in a thread."""
     assert isinstance(error, StatusError)
     return Response(msgspec.json.encode(error.body()), error.code, dict(error.headers), "application/json")
 

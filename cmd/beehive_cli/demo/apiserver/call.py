@@ -16,21 +16,25 @@ JSON_TYPES: Final = ("application/json", "application/yaml", "application/vnd.ku
 def target(path: str, tables: Mapping[tuple[str, str], Table]) -> Target:
     """Resolve a path like ``/apis/coordination.k8s.io/v1/namespaces/default/leases/x``. Raise 404 if unknown."""
     parts = path.strip("/").split("/")
-    length = 2 if parts[0] == "api" else 3
-    prefix = "/".join(parts[:length])
-    rest = parts[length:]
+    prefix_length = 2 if parts[0] == "api" else 3  # api/VERSION, or apis/GROUP/VERSION
+    prefix = "/".join(parts[:prefix_length])
     namespace = ""
-    if len(rest) >= 3 and rest[0] == "namespaces" and (prefix, rest[2]) in tables:
-        namespace = rest[1]
-        rest = rest[2:]
-    table = tables.get((prefix, rest[0])) if rest else None
-    if table is None or len(rest) > 3 or not all(rest):
+    rest = parts[prefix_length:]
+    match rest:
+        case ["namespaces", namespace_in_path, plural, *below] if (prefix, plural) in tables:
+            namespace = namespace_in_path
+            rest = [plural, *below]
+    if not 1 <= len(rest) <= 3 or not all(rest):
         raise status.no_such_path()
-    name, sub = (*rest[1:], "", "")[:2]
+    plural, name, sub = (*rest, "", "")[:3]
+    table = tables.get((prefix, plural))
+    if table is None:
+        raise status.no_such_path()
     if sub and not (sub == "status" and table.kind.has_status):
         raise status.no_such_path()
-    # The path must have a namespace exactly if the kind does. Only a collection may be read across namespaces.
-    if bool(namespace) is not table.kind.namespaced and (namespace or name):
+    if namespace and not table.kind.namespaced:
+        raise status.no_such_path()
+    if table.kind.namespaced and name and not namespace:  # Only a collection may be read across namespaces.
         raise status.no_such_path()
     return Target(table, namespace, name, sub)
 

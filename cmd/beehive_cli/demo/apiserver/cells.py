@@ -25,7 +25,8 @@ def cell(column: Column, obj: Mapping[str, Any], now: datetime) -> Any:
         return None
     if column.type == "date":
         return age(values[0], now)
-    return str(values[0]) if column.type == "string" and not isinstance(values[0], dict | list) else values[0]
+    is_scalar = not isinstance(values[0], dict | list)
+    return str(values[0]) if column.type == "string" and is_scalar else values[0]
 
 
 def steps(path: str) -> tuple[re.Match[str], ...]:
@@ -55,7 +56,7 @@ def _step(step: re.Match[str], value: Any) -> Iterator[Any]:
         if isinstance(value, Mapping) and name in value:
             yield value[name]
     elif isinstance(value, list) and step["index"]:
-        yield from value[int(step["index"]) :][:1]
+        yield from value[int(step["index"]) :][:1]  # An index beyond the end matches nothing.
     elif isinstance(value, list) and step["all"]:
         yield from value
     elif isinstance(value, list):

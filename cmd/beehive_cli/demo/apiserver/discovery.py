@@ -73,7 +73,8 @@ def _entries(kind: Kind) -> Sequence[Object]:
 
 def aggregated(kinds: Sequence[Kind], core: bool) -> Object:
     """Return the ``APIGroupDiscoveryList`` for ``GET /api`` or ``GET /apis``, which includes all resources."""
-    names = sorted({kind.group for kind in kinds if bool(kind.group) is not core})
+    # The core group has no name.
+    names = sorted({kind.group for kind in kinds if (kind.group == "") == core})
     items = [_aggregated_group(name, kinds) for name in names]
     return {"kind": "APIGroupDiscoveryList", "apiVersion": "apidiscovery.k8s.io/v2", "metadata": {}, "items": items}
 

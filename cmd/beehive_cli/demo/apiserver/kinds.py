@@ -91,11 +91,13 @@ def from_crd(crd: Mapping[str, Any], version: str = "") -> Kind:
     """
     spec = crd["spec"]
     names = crd["spec"]["names"]
-    chosen = [v for v in spec["versions"] if (v["name"] == version if version else v.get("storage"))]
+    if version:
+        chosen = [listed for listed in spec["versions"] if listed["name"] == version]
+    else:
+        chosen = [listed for listed in spec["versions"] if listed.get("storage")]
     if len(chosen) != 1:
-        raise ValueError(
-            f"The CRD has no version {version or 'that is stored'}; it has {[v['name'] for v in spec['versions']]}."
-        )
+        known = [listed["name"] for listed in spec["versions"]]
+        raise ValueError(f"The CRD has no version {version or 'that is stored'}; it has {known}.")
     served = chosen[0]
     return Kind(
         group=spec["group"],

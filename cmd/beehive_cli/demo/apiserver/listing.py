@@ -28,6 +28,7 @@ class _Rest(NamedTuple):
     version: int
     items: list[Stored]
     counted: bool
+    """Whether a page says how many items remain. As in Kubernetes, a list with a selector does not."""
     table: Table
 
 

@@ -63,14 +63,22 @@ def _type_cause(value: Any, schema: Schema, path: str) -> Cause | None:
         fits = isinstance(value, int | str) and not isinstance(value, bool)
     else:
         wanted = schema.get("type", "")
-        fits = not wanted or (isinstance(value, _TYPES[wanted]) and (wanted == "boolean") == isinstance(value, bool))
-        fits = fits or (wanted == "integer" and isinstance(value, float) and value.is_integer())
+        fits = not wanted or _has_type(value, wanted)
     if fits:
         return None
     actual = type_name(value)
     return Cause(
         "FieldValueTypeInvalid", f'Invalid value: "{actual}": {path} in body must be of type {wanted}: "{actual}"', path
     )
+
+
+def _has_type(value: Any, wanted: str) -> bool:
+    """Return whether the value has this JSON type. A boolean is no number, and 2.0 is an integer."""
+    if isinstance(value, bool):
+        return wanted == "boolean"
+    if wanted == "integer" and isinstance(value, float):
+        return value.is_integer()
+    return isinstance(value, _TYPES[wanted])
 
 
 def _of_any(value: Any, schema: Schema, path: str) -> Iterator[Cause]:
@@ -114,14 +122,16 @@ def _of_number(value: float, schema: Schema, path: str) -> Iterator[Cause]:
     minimum = schema.get("minimum")
     maximum = schema.get("maximum")
     step = schema.get("multipleOf")
-    over = "greater than"
-    under = "less than"
-    if minimum is not None and (value <= minimum if schema.get("exclusiveMinimum") else value < minimum):
-        comparison = over if schema.get("exclusiveMinimum") else f"{over} or equal to"
-        yield _invalid(value, path, f"{path} in body should be {comparison} {minimum}")
-    if maximum is not None and (value >= maximum if schema.get("exclusiveMaximum") else value > maximum):
-        comparison = under if schema.get("exclusiveMaximum") else f"{under} or equal to"
-        yield _invalid(value, path, f"{path} in body should be {comparison} {maximum}")
+    if minimum is not None:
+        if schema.get("exclusiveMinimum") and value <= minimum:
+            yield _invalid(value, path, f"{path} in body should be greater than {minimum}")
+        elif value < minimum:
+            yield _invalid(value, path, f"{path} in body should be greater than or equal to {minimum}")
+    if maximum is not None:
+        if schema.get("exclusiveMaximum") and value >= maximum:
+            yield _invalid(value, path, f"{path} in body should be less than {maximum}")
+        elif value > maximum:
+            yield _invalid(value, path, f"{path} in body should be less than or equal to {maximum}")
     if step and value % step:
         yield _invalid(value, path, f"{path} in body should be a multiple of {step}")
 

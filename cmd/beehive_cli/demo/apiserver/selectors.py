@@ -52,23 +52,25 @@ def _split(selector: str) -> list[str]:
 
 def _requirement(text: str) -> Callable[[Labels], bool]:
     if match := _SET.fullmatch(text):
-        key, operator = match.group(1, 2)
-        values = {value.strip() for value in match[3].split(",")}
-        return lambda labels: (
-            (key in labels and labels[key] in values) if operator == "in" else labels.get(key) not in values
-        )
+        key, operator, listed = match.groups()
+        values = {value.strip() for value in listed.split(",")}
+        if operator == "in":
+            return lambda labels: labels.get(key) in values
+        return lambda labels: labels.get(key) not in values
     if match := _EQUALITY.fullmatch(text):
-        key, operator, value = match.group(1, 2, 3)
-        return lambda labels: (labels.get(key) != value) if operator == "!=" else labels.get(key) == value
+        key, operator, value = match.groups()
+        if operator == "!=":
+            return lambda labels: labels.get(key) != value
+        return lambda labels: labels.get(key) == value
     if match := _COMPARISON.fullmatch(text):
-        key = match[1]
-        greater = match[2] == ">"
-        bound = int(match[3])
-        return lambda labels: _compare(labels.get(key), greater, bound)
+        key, operator, number = match.groups()
+        bound = int(number)
+        return lambda labels: _compare(labels.get(key), operator == ">", bound)
     if match := _EXISTENCE.fullmatch(text):
-        absent = bool(match[1])
-        key = match[2]
-        return lambda labels: (key in labels) is not absent
+        negation, key = match.groups()
+        if negation:
+            return lambda labels: key not in labels
+        return lambda labels: key in labels
     raise bad_request(f"unable to parse requirement: found '{text}'")
 
 
@@ -82,9 +84,10 @@ def _field_term(text: str, known: frozenset[str]) -> tuple[str, str, bool]:
     match = re.fullmatch(r"\s*([^=!\s]+)\s*(==|=|!=)(.*)", text)
     if not match:
         raise bad_request(f"invalid selector: '{text}'; can't understand '{text}'")
-    if match[1] not in known:
-        raise bad_request(f"field label not supported: {match[1]}")
-    return match[1], match[3].strip(), match[2] != "!="
+    name, operator, value = match.groups()
+    if name not in known:
+        raise bad_request(f"field label not supported: {name}")
+    return name, value.strip(), operator != "!="
 
 
 def _field(obj: Any, name: str) -> str:

@@ -79,7 +79,9 @@ def _with_defaults(value: dict[str, Any], schema: Schema, old: Any) -> dict[str,
             changed[key] = default(child_schema["default"], child_schema)
     for key, child in value.items():
         child_schema = field_schema(schema, key)
-        filled = child if key in changed or child_schema is None else default(child, child_schema, at(old, key))
+        if key in changed or child_schema is None:
+            continue
+        filled = default(child, child_schema, at(old, key))
         if filled is not child:
             changed[key] = filled
     return {**value, **changed} if changed else value

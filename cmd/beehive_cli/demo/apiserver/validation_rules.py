@@ -34,7 +34,7 @@ class _Expression:
             raise ValueError(f"{source!r} calls the unsupported function {min(unknown)}")
         self.reads_old = "oldSelf" in self._program.variables()
         uses = list(_FIELD_USE.finditer(source))
-        self._needs_whole_self = any(not use.lastgroup for use in uses)
+        self._needs_whole_self = any(not (use["tested"] or use["read"]) for use in uses)
         self._tested = {use["tested"] for use in uses if use["tested"]}
         self._read = {use["read"] for use in uses if use["read"]}
 
@@ -66,6 +66,7 @@ class Rules:
         Raise ``ValueError`` for an unsupported rule, because skipping it would admit invalid objects.
         """
         self._rules: dict[int, tuple[_Rule, ...]] = {}
+        """By the `id` of each schema that has rules at any depth, the rules of that schema itself."""
         self._schemas = schemas
         for schema in schemas:
             self._compile(schema)

@@ -93,7 +93,8 @@ class Watcher:
                 bookmark_at = self._next_bookmark(now, end)
             if now >= end:
                 return
-            await _wait(wakeup, min(bookmark_at, end) - now if self._watch.bookmarks else end - now)
+            wake_at = min(bookmark_at, end) if self._watch.bookmarks else end
+            await _wait(wakeup, wake_at - now)
 
     def _next_bookmark(self, now: float, end: float) -> float:
         """Return when the next bookmark is due. After the final one, that is a time beyond the watch's end."""
@@ -101,13 +102,17 @@ class Watcher:
         return min(now + self._every, last) if now < last else end + 1
 
     def _event_for(self, changes: list[Change]) -> Iterator[bytes]:
+        """Yield a line for each change that concerns this watch, and move the watch's position past all of them."""
         for change in changes:
             self._seen = change.version
             namespace = change.after.value["metadata"].get("namespace", "")
-            if self._watch.namespace in {"", namespace} and (name := self._name(change)):
-                yield self._line(name, _shown(name, change))
+            if self._watch.namespace not in {"", namespace}:
+                continue
+            event_type = self._event_type(change)
+            if event_type:
+                yield self._line(event_type, _shown(event_type, change))
 
-    def _name(self, change: Change) -> str | None:
+    def _event_type(self, change: Change) -> str | None:
         """Return the change's event type for this watch, if any. An object that no longer matches is DELETED."""
         matches = self._watch.selection.matches
         before = change.before is not None and matches(change.before.value)
