@@ -84,7 +84,8 @@ class CertStore:
         before = self.authority
         if authority == before and server.certificate == self._server:
             return False
-        retired = before is not None and not _trusted(before) <= _trusted(authority)
+        previously_trusted = _trusted(before) if before else set()
+        retired = bool(previously_trusted - _trusted(authority))
         for contexts in (self.websocket, self.https):
             contexts.use(authority, server, retired=retired)
         self.authority = authority

@@ -11,6 +11,11 @@ from beehive.config import Duration, Port, Settings
 from beehive.errors import RejectedError
 from modules.clients.oci.reference import parse_tagged
 
+_REPOSITORY_PATTERN = r"[a-z0-9.*:\[\]_-]+(/[a-z0-9.*_-]+)+|\*\*"
+_NAMESPACE_AND_NAME = r"[a-z0-9-]+/[a-z0-9][a-z0-9.-]*"
+_DNS_NAME_OR_IPV4 = r"(\*\.)?[\w.-]+"
+_IPV6 = r"[0-9a-fA-F.]*:[0-9a-fA-F.]*:[0-9a-fA-F:.]*"
+
 
 class Listen(Struct, frozen=True, kw_only=True, rename="camel"):
     """The address and port of a listener."""
@@ -87,7 +92,7 @@ class Mirror(Struct, frozen=True, kw_only=True, rename="camel"):
         lists = {"allow": self.allow, "sharedWithPulls": self.shared_with_pulls}
         for name, patterns in lists.items():
             for pattern in patterns:
-                if not re.fullmatch(r"[a-z0-9.*:\[\]_-]+(/[a-z0-9.*_-]+)+|\*\*", pattern):
+                if not re.fullmatch(_REPOSITORY_PATTERN, pattern):
                     advice = "write one like registry.example/kubelet or registry.example/**, without a scheme or a tag"
                     yield name, f"{pattern[:100]!r} is not a repository; {advice}"
         for image in self.images:
@@ -159,8 +164,8 @@ class Config(Settings, frozen=True, kw_only=True):
 
     def problems(self) -> Iterator[tuple[str, str]]:
         """Yield the field name and error message for each invalid setting."""
-        if not re.fullmatch(r"|[a-z0-9-]+/[a-z0-9][a-z0-9.-]*", self.agent_account):
+        if self.agent_account and not re.fullmatch(_NAMESPACE_AND_NAME, self.agent_account):
             yield "agentAccount", "is not namespace/name; write one like kubeedge/beehive-agent"
         for name in self.advertise:
-            if not re.fullmatch(r"(\*\.)?[\w.-]+|[0-9a-fA-F.]*:[0-9a-fA-F.]*:[0-9a-fA-F:.]*", name):
+            if not re.fullmatch(f"{_DNS_NAME_OR_IPV4}|{_IPV6}", name):
                 yield "advertise", f"{name!r} is not a DNS name or an IP address; leave out the scheme and the port"

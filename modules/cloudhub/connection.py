@@ -31,7 +31,7 @@ MAX_INVALID_FRAMES = 20
 INITIAL_ALLOWANCE = 500.0
 """A connection's initial message allowance, until the registry sets the configured one."""
 _PROBE = b"replaced"
-_NUMBERED_PROBE = re.compile(rb"probe ([0-9]{1,18})")
+_NUMBERED_PROBE = re.compile(rb"probe (?P<number>[0-9]{1,18})")
 # Aliases for the frame types. Looking them up on the enum would double the cost of inspecting a frame.
 _TEXT = WSMsgType.TEXT
 _PING = WSMsgType.PING
@@ -107,10 +107,9 @@ class NodeConnection(WSListener):
         self.claims = headers.get("node_id", "")
         self.legacy = headers.get(wire.PROTOCOL_HEADER) != wire.PROTOCOL
         announced = headers.get(wire.FEATURES_HEADER, "").split(",")
-        self.features = (
-            FEATURES if announced == list(FEATURES) else tuple(feature for feature in FEATURES if feature in announced)
-        )
-        """The features that both ends know."""
+        shared_features = tuple(feature for feature in FEATURES if feature in announced)
+        self.features = FEATURES if shared_features == FEATURES else shared_features
+        """The features that both ends know. Current agents share one tuple, which saves memory."""
         self.node = ""
         """The node name from the certificate, set once the connection is admitted."""
         self.epoch = 0
@@ -204,6 +203,7 @@ class NodeConnection(WSListener):
         self._registry.arrived(self)
 
     def on_ws_frame(self, transport: WSTransport, frame: WSFrame) -> None:
+        """Charge the frame to the node's allowance, and handle it by its type."""
         self.received_at = self._clock()
         if self._transport is None:
             return
@@ -212,19 +212,21 @@ class NodeConnection(WSListener):
             self._throttle()
         kind = frame.msg_type
         if self._retired and kind != _CLOSE:
+            # A replaced connection is only asked whether it is still alive.
             if kind == _PONG and frame.get_payload_as_bytes() == _PROBE:
                 self._registry.still_alive(self)
-        elif kind == _TEXT and frame.fin and not self._parts:
+        elif kind == _TEXT and frame.fin and not self._parts:  # The usual case is a whole message in one frame.
             self._registry.frame(self, frame.get_payload_as_bytes())
         elif kind == _PING:
             if self.has_room():
                 transport.send_pong(frame.get_payload_as_bytes())
         elif kind == _CLOSE:
             self.close(WSCloseCode.OK, "")
-        elif kind != _PONG:
+        elif kind == _PONG:
+            if probe := _NUMBERED_PROBE.fullmatch(frame.get_payload_as_bytes()):
+                self._registry.probe_answered(self, int(probe["number"]))
+        else:
             self._add_fragment(frame)
-        elif probe := _NUMBERED_PROBE.fullmatch(frame.get_payload_as_bytes()):
-            self._registry.probe_answered(self, int(probe[1]))
 
     def on_ws_disconnected(self, transport: WSTransport) -> None:
         self._transport = None
@@ -284,6 +286,9 @@ class NodeConnection(WSListener):
 
     def _read(self, on: bool) -> None:
         """Resume reading from the socket if `on` is true, and pause it otherwise."""
-        if self._transport is not None:
-            underlying = self._transport.underlying_transport
-            underlying.resume_reading() if on else underlying.pause_reading()
+        if self._transport is None:
+            return
+        if on:
+            self._transport.underlying_transport.resume_reading()
+        else:
+            self._transport.underlying_transport.pause_reading()

@@ -55,14 +55,15 @@ class DuplicateDetector:
         self._probes[replaced.node] = _Probe(replaced, self._clock() + PING_TIMEOUT, earlier.held if earlier else [])
         replaced.retire()
 
-    def holds(self, command: SendToNode) -> bool:
-        """Return whether the command must be withheld, because two hosts may be using the node's identity.
+    def hold_back(self, command: SendToNode) -> bool:
+        """Withhold the command if two hosts may be using the node's identity, and return whether it was withheld.
 
         While a ping to the replaced connection is pending, the command is queued until the ping is decided.
         """
         if probe := self._probes.get(command.node):
             probe.held.append(command)
-        return probe is not None or command.node in self._until
+            return True
+        return command.node in self._until
 
     def responded(self, connection: NodeConnection) -> bool:
         """Record that a replaced connection is alive, and close it. Return whether the node is a new duplicate."""

@@ -100,10 +100,8 @@ class Enrolment:
         try:
             if who.certificate and not who.authorization:
                 await self._renew(who.certificate, node)
-            elif is_of_kubernetes(token := tokens.bearer(who.authorization)):
-                await self._pod_join.admit(token, node)
             else:
-                await self._redeem(token, use)
+                await self._admit_by_token(tokens.bearer(who.authorization), use)
         except RejectedError as error:
             return self._refuse(401, who, error.reason)
         except UnavailableError as error:
@@ -115,6 +113,13 @@ class Enrolment:
         assert authority is not None
         begins = self._cert_store.revocations.not_before(node)
         return Issued(pki.sign_node(authority.ca, csr, node, self._environment.now(), self._lifetime, begins))
+
+    async def _admit_by_token(self, token: str, use: tokens.Use) -> None:
+        """Check a Pod's token or a join token. Raise RejectedError or UnavailableError unless it admits the node."""
+        if is_of_kubernetes(token):
+            await self._pod_join.admit(token, use.node)
+        else:
+            await self._redeem(token, use)
 
     async def _renew(self, certificate: Mapping[str, Any], node: str) -> None:
         """Check that the caller's current certificate entitles it to a new one for `node`.

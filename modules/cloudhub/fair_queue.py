@@ -34,8 +34,10 @@ def origin(host: str) -> str:
         return host
     if not isinstance(address, IPv6Address):
         return str(address)
-    mapped = address.ipv4_mapped
-    return str(mapped) if mapped else address.exploded[:19]
+    if address.ipv4_mapped:
+        return str(address.ipv4_mapped)
+    prefix_groups = address.exploded.split(":")[:4]
+    return ":".join(prefix_groups)
 
 
 class FairQueue(Generic[T]):

@@ -52,21 +52,21 @@ class _Websocket(WSProtocol):  # type: ignore[misc]
             return upgrade(request, weak_self.transport.underlying_transport.get_extra_info("peercert") or {})
 
         super().__init__(
-            None,
-            None,
-            False,
-            answer,
-            _QUIET,
-            True,
-            timeout,
-            False,
-            0.0,
-            0.0,
-            WSAutoPingStrategy.PING_WHEN_IDLE,
-            False,
-            wire.MAX_BYTES,
-            None,
-            _READ_BUFFER,
+            host_port=None,
+            ws_path=None,
+            is_client_side=False,
+            ws_listener_factory=answer,
+            logger=_QUIET,
+            disconnect_on_exception=True,
+            websocket_handshake_timeout=timeout,
+            enable_auto_ping=False,
+            auto_ping_idle_timeout=0.0,
+            auto_ping_reply_timeout=0.0,
+            auto_ping_strategy=WSAutoPingStrategy.PING_WHEN_IDLE,
+            enable_auto_pong=False,
+            max_frame_size=wire.MAX_BYTES,
+            extra_headers=None,
+            read_buffer_init_size=_READ_BUFFER,
         )
 
     def connection_lost(self, exc: Exception | None) -> None:
@@ -139,7 +139,8 @@ class HandshakeHandler:
         if self._registry.allowance_of(holder.node) < 1.0:  # frames sent with the request bypass the throttle
             self._registry.counters["throttled"] += 1
             return _refusal(429, "this node has exceeded cloudhub.messagesPerSecond; connect again later")
-        if 0 < self._max_nodes <= len(self._registry.sessions) and self._registry.peer(holder.node) is None:
+        is_full = 0 < self._max_nodes <= len(self._registry.sessions)
+        if is_full and self._registry.peer(holder.node) is None:  # A node may always replace its own session.
             self._registry.refused_as_full(holder.node)
             return _refusal(503, "this hub has as many nodes as it can hold; connect to another")
         peer.begins = holder.begins

@@ -37,7 +37,8 @@ class _Protocol(H11Protocol):
         self.released = asyncio.Event()
         """Set when the connection no longer needs its slot."""
         self.when_lost: list[Callable[[], None]] = []
-        self.is_trusted = self.is_lost = False
+        self.is_trusted = False
+        self.is_lost = False
         self._contexts = contexts
         self._retirements = contexts.retirements
 
@@ -63,7 +64,8 @@ class _Protocol(H11Protocol):
         self.app_state = {}
         self.released.set()
         while self.when_lost:
-            self.when_lost.pop()()
+            callback = self.when_lost.pop()
+            callback()
         super().connection_lost(exc)
 
     def _expire(self) -> None:
@@ -76,6 +78,7 @@ class _Protocol(H11Protocol):
     # ---- for the mirror (`mirror.connections.Connection`) -----------------------------------------------------------
 
     def detach(self, ended: Callable[[], None]) -> None:
+        """Give up the slot in the port's limits, buffer little for a slow node, and call `ended` at the close."""
         if self.is_lost or self.transport.is_closing():
             ended()
             return

@@ -27,11 +27,12 @@ def common_name(node: str) -> str:
 
 def node_of(certificate: Mapping[str, Any] | None) -> str:
     """Return the node of a verified certificate, as `ssl` decodes it. Raise RejectedError if it is not a node's."""
-    pairs = list(_pairs((certificate or {}).get("subject", ())))
+    certificate = certificate or {}
+    pairs = list(_pairs(certificate.get("subject", ())))
     names = [value for key, value in pairs if key == "commonName"]
     organisations = [value for key, value in pairs if key == "organizationName"]
-    node = _named_node(names[0], (certificate or {}).get("subjectAltName", ())) if len(names) == 1 else ""
-    if not wire.is_name(node):
+    node = _named_node(names[0], certificate.get("subjectAltName", ())) if len(names) == 1 else None
+    if node is None or not wire.is_name(node):
         raise RejectedError(f"its certificate is for {', '.join(names)[:120]!r}, not for one node")
     if ORGANISATION not in organisations:
         raise RejectedError(
@@ -40,13 +41,20 @@ def node_of(certificate: Mapping[str, Any] | None) -> str:
     return node
 
 
-def _named_node(common: str, alternative_names: Iterable[tuple[str, Any]]) -> str:
-    """Return the node name in the common name, or the alternative name that it abbreviates."""
+def _named_node(common: str, alternative_names: Iterable[tuple[str, Any]]) -> str | None:
+    """Return the node that a common name stands for, or None if it is not a node's.
+
+    A long node name is abbreviated in the common name, and stands in full in a URI among the alternative names.
+    """
     if not common.startswith(COMMON_NAME_PREFIX):
-        return ""
+        return None
     name = common.removeprefix(COMMON_NAME_PREFIX)
-    uris = (value for kind, value in alternative_names if kind == "URI" and value.startswith(URI_PREFIX))
-    return next((whole for uri in uris if abbreviated(whole := uri.removeprefix(URI_PREFIX)) == name), name)
+    for kind, value in alternative_names:
+        if kind == "URI" and value.startswith(URI_PREFIX):
+            whole_name: str = value.removeprefix(URI_PREFIX)
+            if abbreviated(whole_name) == name:
+                return whole_name
+    return name
 
 
 def subject_of(certificate: Mapping[str, Any] | None) -> str:

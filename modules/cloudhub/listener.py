@@ -99,20 +99,27 @@ class Listener:
                 if error.errno in _NO_ROOM:
                     self._pause()
                 break
-            dropped = connection if self._receive is None else self._queue.arrive(origin(address[0]), connection)
+            if self._receive is None:
+                connection.close()
+                self.rejected += 1
+                continue
+            dropped = self._queue.arrive(origin(address[0]), connection)
             if dropped is not None:
                 dropped.close()
                 self.rejected += 1
-                self.overflowed += self._receive is not None
-            self._resume_reading()
+                self.overflowed += 1
+            self._start_handlers()
 
-    def _resume_reading(self) -> None:
+    def _start_handlers(self) -> None:
         """Start a handler for each waiting connection for which a slot is free."""
         receive = self._receive
+        if receive is None:
+            return
         queue = self._queue
-        while receive and (admitted := queue.next()):
-            self._fresh.add(admitted[1])
-            task = asyncio.get_running_loop().create_task(self._attend(receive, queue, *admitted))
+        while admitted := queue.next():
+            address, accepted = admitted
+            self._fresh.add(accepted)
+            task = asyncio.get_running_loop().create_task(self._attend(receive, queue, address, accepted))
             self._busy.add(task)
             task.add_done_callback(self._busy.discard)
 
@@ -128,7 +135,7 @@ class Listener:
             queue.left(address)
             # The port may have been opened again meanwhile, with a new queue.
             if queue is self._queue:
-                self._resume_reading()
+                self._start_handlers()
 
 
 def _bound(section: str, address: str, port: int) -> socket.socket:

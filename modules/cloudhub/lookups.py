@@ -48,9 +48,10 @@ class HubLookups:
                 async for envelope in endpoint.messages():
                     match envelope.body:
                         case LeadershipChanged(until=until):
-                            if until:
-                                monitoring = monitoring or group.create_task(trust.run())
-                            elif monitoring:
+                            is_leader = bool(until)
+                            if is_leader and not monitoring:
+                                monitoring = group.create_task(trust.run())
+                            elif monitoring and not is_leader:
                                 monitoring.cancel()
                                 monitoring = None
                         case SecretChanged(name=self._config.secrets.tokens):

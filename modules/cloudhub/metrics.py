@@ -105,7 +105,10 @@ class MirrorUsage:
 
     def __init__(self) -> None:
         self.requests = Counter(dict.fromkeys(("served", "missing", "denied", "busy", "failed"), 0))
-        self.fetched = self.sent = self.cached = self.connections = 0
+        self.fetched = 0
+        self.sent = 0
+        self.cached = 0
+        self.connections = 0
 
     def register(self, registry: ModuleMetrics) -> None:
         """Export the numbers."""
@@ -133,8 +136,8 @@ def refused(counters: Mapping[str, int], full: int, shut: int = 0) -> dict[Label
     return result
 
 
-def _tls(name: str) -> str:
-    """Return the reason label for a counter of failed TLS handshakes, or an empty string for any other counter."""
+def _tls(name: str) -> str | None:
+    """Return the reason label for a counter of failed TLS handshakes, or None for any other counter."""
     if not name.startswith("handshake_"):
-        return ""
+        return None
     return next((reason for part, reason in _TLS if part in name), "other")

@@ -179,6 +179,7 @@ class Running:
         self._draining = False
         self._one_opening = asyncio.Lock()
         self._opening: anyio.TaskHandle[None] | None = None
+        """The task that opens the hub and keeps its certificates current, or None while the hub is closed."""
         self._lease_changed = asyncio.Event()
         """Set when the end of the leader lease changes."""
         self._watchers = [SecretWatcher(load, self._load_failed) for load in (self._load_revocations, self._load_pki)]
@@ -277,8 +278,11 @@ class Running:
         """Run the periodic checks in their own task, so that a burst of messages does not read the clock for each."""
         while True:
             self._lease_changed.clear()
-            until = self._registry.leadership.until
-            with anyio.move_on_at(self._clock() + 1.0 if self._opening is None else min(self._next_sweep, until)):
+            if self._opening is None:
+                wake_at = self._clock() + 1.0
+            else:
+                wake_at = min(self._next_sweep, self._registry.leadership.until)
+            with anyio.move_on_at(wake_at):
                 await self._lease_changed.wait()
             self._run_checks()
 
@@ -292,7 +296,8 @@ class Running:
             self._registry.sweep(self._config.keepalive, self._config.write_timeout)
             if self._return and self._return.observe(len(self._registry.sessions), self._environment.now()):
                 self._announce_presence()
-        if self._registry.sessions.last_epoch > self._reserved - BLOCK // 2:
+        unused_epochs = self._reserved - self._registry.sessions.last_epoch
+        if unused_epochs < BLOCK // 2:
             self._reserve()
 
     def _reserve(self) -> None:

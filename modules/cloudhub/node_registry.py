@@ -62,7 +62,9 @@ def message_ids(first: str) -> Callable[[], str]:
     The IDs are the start of the UUID `first` followed by a counter, because generating a real UUID costs as much as
     sending a message.
     """
-    return map(f"{first[:24]}%012x".__mod__, itertools.count(1)).__next__
+    prefix = first[:-12]  # The counter replaces the UUID's last group of twelve digits.
+    numbers = itertools.count(1)
+    return lambda: f"{prefix}{next(numbers):012x}"
 
 
 class RateLimit(Struct, frozen=True):
@@ -89,7 +91,8 @@ class NodeRegistry:
         self.revocations = Revocations()
         """The revocation list that was last applied to the open sessions."""
         self.counters: Counter[str] = Counter()
-        self.frames_in = self.frames_out = 0
+        self.frames_in = 0
+        self.frames_out = 0
         self.sessions = sessions
         self._endpoint = endpoint
         self._environment = environment
@@ -148,8 +151,12 @@ class NodeRegistry:
         now = self._clock()
         former = self._peers.get(node)
         burst = self._limit.burst
-        remaining, since = (former.allowance, now) if former else self._left.get(node, (burst, now))
-        return min(burst, max(-burst, remaining) + (now - since) * self._limit.rate)
+        if former:
+            remaining, since = former.allowance, now
+        else:
+            remaining, since = self._left.get(node, (burst, now))
+        accrued = (now - since) * self._limit.rate
+        return min(burst, max(-burst, remaining) + accrued)
 
     def arrived(self, peer: NodeConnection) -> None:
         """Start a session for a connection that `handshake.py` has authenticated, if this process still leads."""
@@ -215,7 +222,8 @@ class NodeRegistry:
 
     def probe(self, command: ProbeSession) -> None:
         """Ping a session, because another hub has one for the same node."""
-        if (peer := self._peers.get(command.node)) and peer.epoch == command.epoch:
+        peer = self._peers.get(command.node)
+        if peer and peer.epoch == command.epoch:
             peer.probe(command.probe)
 
     def probe_answered(self, peer: NodeConnection, number: int) -> None:
@@ -238,7 +246,10 @@ class NodeRegistry:
         """Handle the end of a connection. The node is offline only if that was its newest session."""
         for command in self.duplicates.disconnected(peer):
             self.send(command)
-        if peer.node and self.sessions.end(peer.node, peer.epoch):
+        if not peer.node:  # It was never admitted.
+            return
+        was_newest = self.sessions.end(peer.node, peer.epoch)
+        if was_newest:
             del self._peers[peer.node]
             self._edgecores.discard(peer.node)
             self._left[peer.node] = peer.allowance, self._clock()
@@ -358,8 +369,9 @@ class NodeRegistry:
                 WSCloseCode.POLICY_VIOLATION, f"{MAX_INVALID_FRAMES} messages were invalid; the last one: {reason}"
             )
         elif not peer.legacy:
-            nothing = wire.Other("", "", wire.Frame())
-            self._answer(peer, read or wire.Read("", "", "", nothing), wire.ERROR, reason)
+            if read is None:  # The frame could not be decoded, so the error refers to no message.
+                read = wire.Read("", "", "", wire.Other("", "", wire.Frame()))
+            self._answer(peer, read, wire.ERROR, reason)
 
     def _answer(self, peer: NodeConnection, read: wire.FromEdge, operation: str, text: str) -> None:
         if self.leads():
@@ -384,7 +396,7 @@ class NodeRegistry:
             self.counters["tell_without_session"] += 1
         elif isinstance(command.body, StartTask | RollBackTask) and not _understands(peer, command.body):
             self.counters["kept_from_old_agent"] += 1  # The agent was replaced after the node had been assigned.
-        elif isinstance(command.body, StartTask | RollBackTask) and self.duplicates.holds(command):
+        elif isinstance(command.body, StartTask | RollBackTask) and self.duplicates.hold_back(command):
             self.counters["held_for_duplicate"] += 1
         else:
             try:
@@ -412,14 +424,12 @@ class NodeRegistry:
 
     def _send_legacy(self, peer: NodeConnection, command: SendToNode) -> None:
         """Send a task to an upstream EdgeCore, unless it was just sent that attempt. Drop other commands."""
-        if not isinstance(command.body, StartTask) or self._sent_to_legacy.get(command.node) == (
-            command.body.uid,
-            command.body.attempt,
-        ):
+        task = command.body
+        if not isinstance(task, StartTask) or self._sent_to_legacy.get(command.node) == (task.uid, task.attempt):
             self.counters["kept_from_legacy"] += 1
             return
-        self._sent_to_legacy[command.node] = (command.body.uid, command.body.attempt)
-        self._write(peer, wire.to_legacy_edge(command.body, command.node, self._new_id(), self._environment.now()))
+        self._sent_to_legacy[command.node] = (task.uid, task.attempt)
+        self._write(peer, wire.to_legacy_edge(task, command.node, self._new_id(), self._environment.now()))
 
     def refused(self, counter: str, peer_name: str, text: str) -> None:
         """Count and log the rejection of a peer."""

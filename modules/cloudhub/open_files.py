@@ -22,7 +22,8 @@ def make_room(max_nodes: int) -> int:
     The result is at most `max_nodes`, unless that is 0, which means no limit.
     """
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
-    files, allowed = (_ENOUGH if limit == resource.RLIM_INFINITY else min(limit, _ENOUGH) for limit in (soft, hard))
+    files = _at_most_enough(soft)
+    allowed = _at_most_enough(hard)
     if files < allowed:
         with contextlib.suppress(ValueError, OSError):
             resource.setrlimit(resource.RLIMIT_NOFILE, (allowed, hard))
@@ -31,3 +32,7 @@ def make_room(max_nodes: int) -> int:
     if room < (max_nodes or _USUAL_NODES):
         log.warning("the limit of %d open files allows only %d nodes; for more, raise LimitNOFILE", files, room)
     return min(room, max_nodes or room)
+
+
+def _at_most_enough(limit: int) -> int:
+    return _ENOUGH if limit == resource.RLIM_INFINITY else min(limit, _ENOUGH)

@@ -77,7 +77,8 @@ def with_predecessor(authority: Authority, earlier: Authority, now: float) -> Au
     The CA of `earlier` cross-signs the oldest CA of `authority`, and all CAs of `earlier` become trusted.
     """
     old, old_key = _opened(earlier.ca)
-    new = x509.load_der_x509_certificate((authority.ca.certificate, *authority.trusted)[-1])
+    oldest_of_authority = authority.trusted[-1] if authority.trusted else authority.ca.certificate
+    new = x509.load_der_x509_certificate(oldest_of_authority)
     builder = _builder(new.subject, old.subject, _ec(new), _ALWAYS, now + CA_LIFETIME)
     identifier = x509.AuthorityKeyIdentifier.from_issuer_public_key(_ec(old))
     cross = _signed(_as_ca(builder).add_extension(identifier, critical=False), old_key)

@@ -37,16 +37,22 @@ class HandshakeLimiter:
     async def receive(self, accepted: socket.socket, address: str) -> None:
         """Handle a connection, and return only when its slot may be reused."""
         if accepted.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, 1) != _ESTABLISHED:
-            self._failed(
-                address, "the peer gave up while it was queued" if _has_sent(accepted) else "the peer disconnected"
-            )
+            why = "the peer gave up while it was queued" if _has_sent(accepted) else "the peer disconnected"
+            self._failed(address, why)
             accepted.close()
-        elif not await self._receive(accepted, address) and self._limit.rate > 0:
+            return
+        has_certificate = await self._receive(accepted, address)
+        if not has_certificate and self._limit.rate > 0:
             await asyncio.sleep(self._charge(address, asyncio.get_running_loop().time()))
 
     def _charge(self, address: str, now: float) -> float:
-        """Charge the address for one handshake, and return the seconds that it must wait."""
-        paid_at = self._paid_at[address] = max(now, self._paid_at.pop(address, now)) + 1 / self._limit.rate
+        """Charge the address for one handshake, and return the seconds that it must wait.
+
+        Each handshake adds `1 / rate` seconds to the address's debt. It waits for the part that exceeds one burst.
+        """
+        previous = self._paid_at.pop(address, now)  # Inserting it again makes it the most recent.
+        paid_at = max(now, previous) + 1 / self._limit.rate
+        self._paid_at[address] = paid_at
         if len(self._paid_at) > _MAX_ADDRESSES:
             del self._paid_at[next(iter(self._paid_at))]
         return max(0.0, paid_at - now - self._limit.burst / self._limit.rate)

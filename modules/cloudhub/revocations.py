@@ -60,7 +60,8 @@ class Revocations:
         """Raise RejectedError if the node's certificate, which is valid from `begins`, is revoked."""
         revocation = self._by_node.get(node)
         if revocation is not None and begins < revocation.before:
-            raise RejectedError(f"its certificate was revoked{': ' * bool(revocation.reason)}{revocation.reason}")
+            reason = f": {revocation.reason}" if revocation.reason else ""
+            raise RejectedError(f"its certificate was revoked{reason}")
 
     def not_before(self, node: str) -> float:
         """Return the earliest start of validity at which a new certificate for this node is not revoked."""

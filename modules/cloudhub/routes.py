@@ -73,7 +73,10 @@ class _TooLarge(PlainTextResponse):
         await send({"type": "http.response.body", "body": self.body, "more_body": True})
         with anyio.move_on_after(_LINGER):
             left = _MAX_LINGERING
-            while left > 0 and (message := await receive()).get("more_body"):
+            while left > 0:
+                message = await receive()
+                if not message.get("more_body"):
+                    break
                 left -= len(message.get("body", b""))
         await send({"type": "http.response.body", "body": b""})
 

@@ -64,9 +64,9 @@ class SecretStore:
             return stored
         if known or not may_replace:
             hub_certificate = (await self.read(self.names.server)).get(SERVER_CERTIFICATE)
-            if hub_certificate and not (
-                known and pki.has_issued(known.ca, hub_certificate)
-            ):  # `known` may have been retired since.
+            # `known` may have been retired since this process read it.
+            is_known_current = bool(known and hub_certificate and pki.has_issued(known.ca, hub_certificate))
+            if hub_certificate and not is_known_current:
                 # This raises RejectedError, unless another replica has restored the CA in the meantime.
                 return self._authority(await self.read(self.names.ca))
         if known:

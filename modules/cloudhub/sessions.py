@@ -46,8 +46,8 @@ class Sessions:
         session = self._newest.get(node)
         if session is None or session.duplicate == duplicate:
             return None
-        session = self._newest[node] = replace(session, duplicate=duplicate)
-        return session
+        self._newest[node] = replace(session, duplicate=duplicate)
+        return self._newest[node]
 
     def set_inventory(self, node: str, epoch: int, inventory: str) -> bool:
         """Keep the inventory with the node's session. Return whether that is the newest session and has changed."""

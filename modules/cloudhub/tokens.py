@@ -98,7 +98,7 @@ def create(stored: TokenList, token: Token, ca: bytes) -> tuple[TokenList, str]:
             f"a token's limit can be at most {MAX_USES:,} uses, not {token.uses:,}; create an unlimited one (--uses 0)"
         )
     stored = replace(stored, tokens=(*stored.tokens, token))
-    if token.uses and _once_used(stored, token.made) > _MAX_BYTES:
+    if token.uses and _size_when_used_up(stored, token.made) > _MAX_BYTES:
         raise RejectedError(
             "the Secret has no room to count more token uses; create one token for many nodes "
             "(--uses 0 is unlimited), or revoke unused tokens (see beehive token list)"
@@ -110,15 +110,17 @@ def create(stored: TokenList, token: Token, ca: bytes) -> tuple[TokenList, str]:
     return stored, text
 
 
-def _once_used(stored: TokenList, now: float) -> int:
+def _size_when_used_up(stored: TokenList, now: float) -> int:
     """Return the Secret's size in bytes if all outstanding uses were made by nodes with the longest names."""
     size = sum(map(len, write(stored, now).values()))
     for token in stored.tokens:
         still_open = token.uses - len(token.used)
-        if still_open > 0 and token.expires > now:
-            size += (0 if token.used else _LIST) + still_open * (
-                _USE + (len(abbreviated(token.node)) or MAX_PLAIN_LENGTH)
-            )
+        if still_open <= 0 or token.expires <= now:
+            continue
+        name_length = len(abbreviated(token.node)) if token.node else MAX_PLAIN_LENGTH
+        size += still_open * (_USE + name_length)
+        if not token.used:  # An empty list of uses is not stored.
+            size += _LIST
     return size
 
 

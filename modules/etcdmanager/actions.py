@@ -64,14 +64,19 @@ def choose_action(
     now: float,
     limits: LearnerLimits,
 ) -> tuple[Action | None, RemovalPlan]:
-    """Choose this cycle's change and evaluate removal requests. Promotions come first, as they add a voter."""
+    """Choose this cycle's change and evaluate removal requests. Promotions come first, as they add a voter.
+
+    `leaving` holds the members whose removal has no known outcome yet. Nothing is changed while there are any.
+    """
     plan = evaluate_removals(observed, known)
     if leaving or not known.has_quorum:
         return None, plan
-    learners = [member for member in observed.members if member.is_learner and limits.managed]
-    unwanted = {observed.nodes[node] for node in observed.removals & observed.nodes.keys()}
+    if not limits.managed:
+        return plan.action, plan
+    learners = [member for member in observed.members if member.is_learner]
+    names_to_remove = {observed.nodes[node] for node in observed.removals & observed.nodes.keys()}
     for learner in learners:
-        if learner.name not in unwanted and not why_not_promoted(learner, observed, known, limits):
+        if learner.name not in names_to_remove and not why_not_promoted(learner, observed, known, limits):
             return Promote(learner.id, label(learner)), plan
     for learner in learners:
         if not why_not_evicted(learner, observed, known, clocks[learner.id], now, limits):
@@ -100,7 +105,8 @@ def evaluate_removals(observed: ClusterSnapshot, known: Facts) -> RemovalPlan:
             refused[node] = why
         elif action is None:
             action, why = _removal(members[0], node, observed, known)
-            refused |= {node: why} if why else {}
+            if why:
+                refused[node] = why
     return RemovalPlan(action, refused, fulfilled)
 
 

@@ -56,8 +56,8 @@ class Changes:
             return Outcome(DONE)
         return last
 
-    async def keep(self, clocks: Mapping[int, LearnerClock], listing: Listing, leader: Member) -> str:
-        """Write the progress records. Return the error, or an empty string on success.
+    async def write_progress(self, clocks: Mapping[int, LearnerClock], listing: Listing, leader: Member) -> str | None:
+        """Write the learners' progress records, and delete those of former learners. Return the error, if any.
 
         Do not skip this write while there is a learner. In etcd 3.6, an idle learner that joined from a snapshot hangs
         until a new entry is committed.
@@ -77,7 +77,8 @@ class Changes:
             for name in sorted(listing.own.keys() - known)
         ]
         if not puts and not gone:
-            return ""
+            return None
+        # The transaction fails if another observer has written K3s's record since it was read.
         guard = rpc.Compare(
             result=rpc.Compare.EQUAL,
             target=rpc.Compare.MOD,
@@ -91,7 +92,7 @@ class Changes:
             )
         except EtcdError as error:
             return str(error)
-        return "" if response.succeeded else "another observer wrote the progress record just now"
+        return None if response.succeeded else "another observer wrote the progress record just now"
 
 
 def _request(action: Action) -> tuple[Callable[[Any], Any], str, Any]:

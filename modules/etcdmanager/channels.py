@@ -74,7 +74,8 @@ class Channels:
     async def close(self) -> None:
         """Close all channels."""
         while self._open:
-            await self._open.popitem()[1].close()
+            _url, channel = self._open.popitem()
+            await channel.close()
 
     async def call(
         self, url: str, stub: Callable[[grpc.aio.Channel], Any], method: str, request: Any, seconds: float

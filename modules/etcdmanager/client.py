@@ -62,6 +62,10 @@ class _Responses(Struct):
         others = sorted(self.listings.items())
         return [url for url, other in others if not (_includes(listing, other) and _includes(other, listing))]
 
+    def url_of_largest_cluster(self) -> str:
+        """Return the endpoint that has listed the most members."""
+        return max(sorted(self.listings), key=lambda url: len(self.listings[url].members))
+
     def error(self) -> UnavailableError:
         """Return the error for a probe in which no endpoint returned any list."""
         if self.refusal:
@@ -104,24 +108,31 @@ class EtcdClient:
             listing = await _first(requests, urls, lambda url: self._listing(url, responses))
             listing = listing or await self._unconfirmed(urls)
             probes = await self._probe_all(listing, leaving) if listing else {}
-        problems = responses.problems
         if listing is None:
             raise responses.error()
+
         why_unconfirmed = "" if listing.fenced else responses.refusal
-        # The endpoints belong to several clusters. Report the largest, as unconfirmed, so that nothing is changed.
-        if rivals := responses.rivals(listing):
-            url, listing = max(sorted(responses.listings.items()), key=lambda item: len(item[1].members))
+        rivals = responses.rivals(listing)
+        if rivals:
+            # The endpoints belong to several clusters. Report the largest, as unconfirmed, so that nothing is changed.
+            url = responses.url_of_largest_cluster()
+            listing = replace(responses.listings[url], fenced=False)
             rivals = responses.rivals(listing)
-            listing = replace(listing, fenced=False)
             why_unconfirmed = f"{url} is not in the same cluster as {' and '.join(rivals)}"
             probes = await self._probe_all(listing, leaving)
-        members = [member for member in listing.members if member.id in probes]
+
+        probed_members = [member for member in listing.members if member.id in probes]
+        problems = responses.problems
         if not listing.fenced:
             # Without a quorum no endpoint can confirm a list, so do not report those that respond.
-            responding = _urls(member for member in members if not probes[member.id].problem)
+            responding = _urls(member for member in probed_members if not probes[member.id].problem)
             problems = {url: why for url, why in problems.items() if url not in responding}
-        self._known = (*_urls(member for member in members if not member.is_learner), *rivals)
-        await self.channels.keep_only(frozenset((*self._config.endpoints, *self._known, *_urls(members))))
+
+        # The next probe asks these URLs too, in case the configured endpoints are down.
+        voter_urls = _urls(member for member in probed_members if not member.is_learner)
+        self._known = (*voter_urls, *rivals)
+        await self.channels.keep_only(frozenset((*self._config.endpoints, *self._known, *_urls(probed_members))))
+
         observed = ClusterSnapshot(
             listing.members,
             probes,
@@ -172,15 +183,15 @@ class EtcdClient:
             if error.kind == RETRY and again:
                 return await self._confirmed(url, again=False)
             raise
-        first = record.kvs[0] if record.kvs else None
+        k3s_record = record.kvs[0] if record.kvs else None
         return Listing(
-            _members(response),
-            response.header.cluster_id,
-            True,
-            first.value if first else None,
-            first.mod_revision if first else 0,
-            {pair.key.decode("utf-8", "replace"): pair.value for pair in own.kvs},
-            response.header.member_id,
+            members=_members(response),
+            cluster_id=response.header.cluster_id,
+            fenced=True,
+            k3s=k3s_record.value if k3s_record else None,
+            k3s_revision=k3s_record.mod_revision if k3s_record else 0,
+            own={pair.key.decode("utf-8", "replace"): pair.value for pair in own.kvs},
+            responder=response.header.member_id,
         )
 
     async def _unconfirmed(self, urls: Sequence[str]) -> Listing | None:
@@ -224,8 +235,12 @@ class EtcdClient:
         responses = await anyio.gather(*(self._probe(member, url) for url in member.client_urls))
         successful = [probe for probe in responses if not probe.problem]
         own = [probe for probe in successful if probe.member_id == member.id]
-        # Prefer the member's own response, then any response, and then the failure that shows some sign of life.
-        return (own or successful or sorted(responses, key=lambda probe: probe.state == SILENT))[0]
+        if own:
+            return own[0]
+        if successful:
+            return successful[0]
+        with_sign_of_life = [probe for probe in responses if probe.state != SILENT]
+        return with_sign_of_life[0] if with_sign_of_life else responses[0]
 
     async def _probe(self, member: Member, url: str) -> Probe:
         """Request the member's status at one URL. If that takes long, also find out whether it is busy or starting."""
@@ -273,15 +288,20 @@ class EtcdClient:
 
     async def _diagnose_unresponsive(self, url: str) -> tuple[str, str]:
         """Return the state and an explanation for a member that does not respond to `Status`."""
-        rest = self._seconds / 2
+        # Half of the probe's timeout is left. Both checks together must end within it.
+        listing_timeout = self._seconds * 0.25
+        handshake_timeout = self._seconds * 0.175
         late = f"did not respond in {self._seconds:g} s"
+        busy = f"{late}, but it responds to other requests, so it is busy"
         try:
-            await self.channels.call(url, rpc.ClusterStub, "MemberList", rpc.MemberListRequest(), rest * 0.5)
+            await self.channels.call(url, rpc.ClusterStub, "MemberList", rpc.MemberListRequest(), listing_timeout)
         except EtcdError as error:
-            if not is_from_learner(error.details):
-                silent = await explain(url, self._config, rest * 0.35) == OPEN_AND_SILENT
-                return (STARTING, f"{late}; {OPEN_AND_SILENT}") if silent else (SILENT, late)
-        return BUSY, f"{late}, but it responds to other requests, so it is busy"
+            if is_from_learner(error.details):  # A learner declines this call, which is a response too.
+                return BUSY, busy
+            if await explain(url, self._config, handshake_timeout) == OPEN_AND_SILENT:
+                return STARTING, f"{late}; {OPEN_AND_SILENT}"
+            return SILENT, late
+        return BUSY, busy
 
     async def _describe_problem(self, url: str, error: EtcdError) -> str:
         """Describe the error. Use a TLS handshake to distinguish three causes that gRPC reports with the same text."""
@@ -296,9 +316,8 @@ class EtcdClient:
         """Add the followers' replication progress from the leader, if there is a learner or an unresponsive member."""
         leader_id = facts(observed).leader
         leader = next((member for member in observed.members if member.id == leader_id), None)
-        if leader is None or not any(
-            member.is_learner or probe_problem(member, observed) for member in observed.members
-        ):
+        is_needed = any(member.is_learner or probe_problem(member, observed) for member in observed.members)
+        if leader is None or not is_needed:
             return observed
         progress, why = await debugvars.progress(leader, self._config)
         problems = observed.endpoint_problems

@@ -52,53 +52,54 @@ def due(state: MemberState, old: NodeCondition | None, now: float, heartbeat: fl
     As in K3s, the transition time changes with the status, the reason or the message, and not with a heartbeat.
     """
     moment = rfc3339(now)
-    same = old is not None and _member_state(old) == state
-    age = now - ObservedCondition(old, marked=False).heartbeat
-    if same and -SKEW <= age < heartbeat:
-        return None
-    kept = old.last_transition_time if old is not None and same else None
+    transition_time = moment
+    if old is not None and _member_state(old) == state:
+        age = now - ObservedCondition(old, marked=False).heartbeat
+        if -SKEW <= age < heartbeat:
+            return None
+        transition_time = old.last_transition_time or moment
     return NodeCondition(
         type=CONDITION,
         status=state.status,
         reason=state.reason,
         message=state.message,
         last_heartbeat_time=moment,
-        last_transition_time=kept or moment,
+        last_transition_time=transition_time,
     )
 
 
 def foreign_writer(
     nodes: Mapping[str, ObservedCondition], written: Mapping[str, NodeCondition], now: float, outage_at: float = 0.0
-) -> str:
-    """Return a Node whose condition another controller wrote within `FOREIGN` seconds, or an empty string.
+) -> str | None:
+    """Return the name of a Node whose condition another controller wrote within `FOREIGN` seconds, if there is one.
 
     `written` has the conditions that this process wrote. `outage_at` is when etcd or the API server was last found
     unavailable. No controller can write during an outage, so the seconds count from then if that is later.
     """
     for name, observed in sorted(nodes.items()):
         # K3s never writes Unknown, so that status comes from another Beehive process.
-        if (
-            observed.condition is None
-            or observed.condition.status == "Unknown"
-            or now - max(observed.heartbeat, outage_at) > FOREIGN
-        ):
+        if observed.condition is None or observed.condition.status == "Unknown":
             continue
-        last_written = written.get(name)
-        if last_written is None:
-            if not observed.marked:
-                return name
-        elif (
-            observed.condition != last_written
-            and observed.heartbeat > ObservedCondition(last_written, marked=True).heartbeat
-        ):
+        is_recent = now - max(observed.heartbeat, outage_at) <= FOREIGN
+        if is_recent and _is_from_another_writer(observed, written.get(name)):
             return name
-    return ""
+    return None
+
+
+def _is_from_another_writer(observed: ObservedCondition, last_written: NodeCondition | None) -> bool:
+    """Return whether another controller wrote a Node's condition. `last_written` is this process's last write."""
+    if last_written is None:
+        return not observed.marked
+    is_newer = observed.heartbeat > ObservedCondition(last_written, marked=True).heartbeat
+    return observed.condition != last_written and is_newer
 
 
 def is_stale(conditions: Iterable[ObservedCondition], now: float, heartbeat: float, period: float) -> bool:
     """Return whether even the newest condition is more than three periods overdue for its heartbeat."""
     latest = max((observed.heartbeat for observed in conditions if observed.condition), default=0.0)
-    return 0.0 < latest < now - heartbeat - PERIODS_UNTIL_STALE * period
+    if latest <= 0.0:  # No condition has a heartbeat.
+        return False
+    return latest < now - heartbeat - PERIODS_UNTIL_STALE * period
 
 
 def states(nodes: Mapping[str, ObservedCondition]) -> dict[str, MemberState]:

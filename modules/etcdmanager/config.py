@@ -130,7 +130,8 @@ class Config(Settings, frozen=True, kw_only=True):
             yield "peerCaFile", "peerCaFile, peerCertFile and peerKeyFile are used together; give all or none"
 
     def _connection_problems(self) -> Iterator[tuple[str, str]]:
-        for url in (*self.endpoints, *((self.local_endpoint,) if self.local_endpoint else ())):
+        urls = (*self.endpoints, self.local_endpoint) if self.local_endpoint else self.endpoints
+        for url in urls:
             if not url.startswith(("https://", "http://")):
                 yield "endpoints", f'"{url}" is not a client URL of etcd; write one like https://10.0.0.1:2379'
         if self.http_url and not _is_http(self.http_url.replace("{host}", "127.0.0.1")):
@@ -167,19 +168,26 @@ def effective(config: Config) -> Config:
     config = checked(config)
     defaults = Config()
     preset = DISTRIBUTIONS.get(config.distribution)
+    node_selector = config.node_selector
+    name_annotation = config.name_annotation
+    if preset:
+        node_selector = node_selector or preset.node_selector
+        name_annotation = name_annotation or preset.name_annotation
     annotations = config.annotations
     progress_key = config.progress_key
-    if preset and preset.program and annotations == defaults.annotations:
-        annotations = f"etcd.{preset.program}.cattle.io"
-    if preset and preset.program and progress_key == defaults.progress_key:
-        progress_key = f"{preset.program}/etcd/learnerProgress"
-    name_annotation = config.name_annotation or (preset.name_annotation if preset else "")
-    like_kubeadm = config.distribution == "kubeadm" or name_annotation == OWN_NAME
+    if preset and preset.program:
+        if annotations == defaults.annotations:
+            annotations = f"etcd.{preset.program}.cattle.io"
+        if progress_key == defaults.progress_key:
+            progress_key = f"{preset.program}/etcd/learnerProgress"
+    promote_learners = config.promote_learners
+    if promote_learners is None:  # `kubeadm join` promotes its own learner.
+        promote_learners = config.distribution != "kubeadm" and name_annotation != OWN_NAME
     return msgspec.structs.replace(
         config,
-        node_selector=config.node_selector or (preset.node_selector if preset else {}) or ETCD_ROLE,
+        node_selector=node_selector or ETCD_ROLE,
         annotations=annotations,
         progress_key=progress_key,
         name_annotation=name_annotation,
-        promote_learners=not like_kubeadm if config.promote_learners is None else config.promote_learners,
+        promote_learners=promote_learners,
     )

@@ -75,10 +75,10 @@ def read(body: bytes) -> Progress | None:
     """Parse the progress from a response body. Return None if it has none, as on followers and learners."""
     try:
         raft = _vars.decode(body).raft
-        followers = {int(name, 16): follower for name, follower in ((raft.progress if raft else None) or {}).items()}
+        if raft is None or not raft.progress:
+            return None
+        followers = {int(hex_id, 16): follower for hex_id, follower in raft.progress.items()}
     except (msgspec.MsgspecError, ValueError, RecursionError):
-        return None
-    if not followers:
         return None
     snapshot = frozenset(name for name, follower in followers.items() if follower.state == "StateSnapshot")
     return Progress({name: follower.match for name, follower in followers.items()}, snapshot)
@@ -117,15 +117,19 @@ async def metrics(url: str, config: Config, seconds: float) -> Metrics:
 
     def value(series: bytes) -> int:
         """Return the value of a series, or 0 if it is absent. A counter is absent until it has counted something."""
-        return int(float(body.partition(b"\n" + series + b" ")[2].partition(b"\n")[0] or 0))
+        _, _, after_name = body.partition(b"\n" + series + b" ")
+        number, _, _ = after_name.partition(b"\n")
+        return int(float(number or 0))
 
     try:
+        # etcd counts heartbeats as bytes from the sender 0.
+        heartbeat_bytes = value(b'etcd_network_peer_received_bytes_total{From="0"}')
         return Metrics(
-            int(_SERVER_ID.findall(body)[-1], 16),
-            frozenset(int(peer_id, 16) for peer_id in _ACTIVE_PEER.findall(body)),
-            Sample(asked, anyio.current_time(), value(b'etcd_network_peer_received_bytes_total{From="0"}')),
-            max(0, value(b"etcd_debugging_mvcc_compact_revision")),
-            value(b"process_start_time_seconds"),
+            member_id=int(_SERVER_ID.findall(body)[-1], 16),
+            active=frozenset(int(peer_id, 16) for peer_id in _ACTIVE_PEER.findall(body)),
+            heartbeats=Sample(asked, anyio.current_time(), heartbeat_bytes),
+            compacted=max(0, value(b"etcd_debugging_mvcc_compact_revision")),
+            started=value(b"process_start_time_seconds"),
         )
     except (IndexError, ValueError, OverflowError):
         raise UnavailableError(f"{url}/metrics does not show the metrics of an etcd member") from None
@@ -139,14 +143,22 @@ async def flags(url: str, config: Config, seconds: float) -> Flags:
         words = ()
     if not words:
         raise UnavailableError(f"{url}/debug/vars does not show a command line")
-    # If a flag is repeated, its last value counts. A missing flag gives an empty string.
-    election_text, read_text = (
-        "".join(pattern.findall(" ".join(words))[-1:]) for pattern in (_ELECTION_TIMEOUT, _READ_TIMEOUT)
-    )
-    read_timeout = sum(float(number) * _UNITS[unit] for number, unit in _DURATION.findall(read_text))
+    command_line = " ".join(words)
+    election_milliseconds = int(_last_value(_ELECTION_TIMEOUT, command_line) or 0)
+    read_timeout_parts = _DURATION.findall(_last_value(_READ_TIMEOUT, command_line) or "")
+    read_timeout = sum(float(number) * _UNITS[unit] for number, unit in read_timeout_parts)
     return Flags(
-        any(map(_FORCE.fullmatch, words)), int(election_text or 0) / 1000, max(_MIN_READ_TIMEOUT, read_timeout) / 3
+        forces_new_cluster=any(map(_FORCE.fullmatch, words)),
+        election_timeout=election_milliseconds / 1000,
+        # etcd sends three heartbeats on each stream within its read timeout.
+        heartbeat_interval=max(_MIN_READ_TIMEOUT, read_timeout) / 3,
     )
+
+
+def _last_value(flag: re.Pattern[str], command_line: str) -> str | None:
+    """Return the value of a flag, or None if it is missing. If it is repeated, etcd takes the last one."""
+    values = flag.findall(command_line)
+    return values[-1] if values else None
 
 
 async def _get(url: str, path: str, config: Config, seconds: float) -> bytes:

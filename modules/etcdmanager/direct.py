@@ -22,8 +22,12 @@ _PAUSE = 0.5
 
 
 def with_local_defaults(config: Config) -> Config:
-    """Fill in the endpoint and certificates of the server that this runs on. Raise RejectedError if it is none."""
-    if config.endpoints and (config.ca_file or all(url.startswith("http://") for url in config.endpoints)):
+    """Fill in the endpoint and certificates of the server that this runs on.
+
+    Raise RejectedError if this host is no server, and the settings name no endpoints.
+    """
+    needs_ca = not config.ca_file and not all(url.startswith("http://") for url in config.endpoints)
+    if config.endpoints and not needs_ca:
         return config
     for name, distribution in DISTRIBUTIONS.items():
         ca = f"{distribution.certificates}/{distribution.ca}"

@@ -54,15 +54,17 @@ DISTRIBUTIONS = {
 }
 
 
-def own_manager(nodes: Collection[Node], configured: str) -> str:
-    """Return the title of the distribution that manages the members itself, or an empty string if there is none."""
+def own_manager(nodes: Collection[Node], configured: str) -> str | None:
+    """Return the title of the distribution that manages the members itself, if the settings or a Node show one."""
     for name, distribution in DISTRIBUTIONS.items():
-        if distribution.program and (name == configured or any(_shows(node, distribution.program) for node in nodes)):
+        if not distribution.program:
+            continue
+        if name == configured or any(_runs_program(node, distribution.program) for node in nodes):
             return distribution.title
-    return ""
+    return None
 
 
-def _shows(node: Node, program: str) -> bool:
+def _runs_program(node: Node, program: str) -> bool:
     """Return whether the Node runs this program. A server without an agent has the annotation but no kubelet."""
     in_version = f"+{program}" in node.status.node_info.kubelet_version
     return in_version or f"{program}.io/node-args" in (node.metadata.annotations or {})

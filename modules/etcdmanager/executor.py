@@ -87,12 +87,12 @@ class Executor:
         listing = probed.listing
         if self._config.local_endpoint:
             probed = ProbeResult(with_shared_links(probed.observed, self.shared or {}, began), listing)
-        k3s, damaged = read_k3s(listing.k3s, now) if listing.k3s is not None else ({}, "")
-        own, damaged_own = read_own(listing.own, now)
-        known = msgspec.structs.replace(self.memory, clocks=merged(self.memory.clocks, k3s, own))
+        k3s_clocks, k3s_error = read_k3s(listing.k3s, now) if listing.k3s is not None else ({}, "")
+        own_clocks, own_error = read_own(listing.own, now)
+        known = msgspec.structs.replace(self.memory, clocks=merged(self.memory.clocks, k3s_clocks, own_clocks))
         evaluation = evaluate(probed.observed, known, now, self.limits)
         self.memory = msgspec.structs.replace(self.memory, findings=evaluation.memory.findings)
-        return probed, evaluation, tuple(problem for problem in (damaged, damaged_own) if problem)
+        return probed, evaluation, tuple(problem for problem in (k3s_error, own_error) if problem)
 
     async def observe(self, probed: ProbeResult, evaluation: Evaluation, problems: tuple[str, ...]) -> Result:
         """Store the evaluation's state without changing the cluster."""
@@ -109,7 +109,8 @@ class Executor:
             return await self.observe(probed, evaluation, problems)
         reprobed, fresh, _ = await self.probe_cluster(probed.observed.nodes, probed.observed.removals)
         leader = next((member for member in reprobed.observed.members if member.id == fresh.facts.leader), None)
-        if fresh.action != evaluation.action or leader is None or not reprobed.observed.fenced or not may_act():
+        is_confirmed = fresh.action == evaluation.action and reprobed.observed.fenced
+        if not is_confirmed or leader is None or not may_act():
             return await self.observe(reprobed, fresh, problems)
         outcome = await self._changes.apply_change(evaluation.action, leader)
         self._log_outcome(evaluation.action, outcome)
@@ -139,7 +140,7 @@ class Executor:
             return None
         if leader is None or not leader.client_urls or not probed.listing.fenced or not evaluation.facts.has_quorum:
             return None
-        return await self._changes.keep(evaluation.memory.clocks, probed.listing, leader)
+        return await self._changes.write_progress(evaluation.memory.clocks, probed.listing, leader)
 
     @staticmethod
     def _log_outcome(action: Action, outcome: Outcome) -> None:
@@ -150,9 +151,11 @@ class Executor:
 def _votes(member_id: int, observed: ClusterSnapshot) -> bool:
     """Return whether both the list and the member's own status show it as a voter, or the member is gone."""
     member = next((listed for listed in observed.members if listed.id == member_id), None)
-    return member is None or (
-        not member.is_learner and not probe_problem(member, observed) and not observed.probes[member_id].is_learner
-    )
+    if member is None:
+        return True
+    if member.is_learner or probe_problem(member, observed):
+        return False
+    return not observed.probes[member_id].is_learner
 
 
 def describe_action(action: Action) -> str:

@@ -66,21 +66,28 @@ def findings(
     most_serious = {}
     kept: dict[tuple[int, str], Standing] = {}
     for member in known.voters:
-        has_result = _checks_made(member, observed, known)
         member_findings = [differing[member.id]] if member.id in differing else []
         member_findings += _of_member(member, observed, known, now)
-        member_findings += [
-            Finding(standing.text, standing.check != _LINKS, figures="as last checked", check=standing.check)
-            for standing in earlier
-            if standing.id == f"{member.id:x}" and not has_result.get(standing.check, True)
-        ]
+        member_findings += _not_checked_again(member, earlier, _checks_made(member, observed, known))
         if member_findings:
-            most_serious[member.id] = min(
-                member_findings, key=lambda finding: (not finding.prevents_restarts, finding.is_uncertain)
-            )
+            most_serious[member.id] = max(member_findings, key=_seriousness)
         for finding in member_findings:
-            kept.setdefault((member.id, finding.check), Standing(f"{member.id:x}", finding.check, finding.text))
-    return most_serious, tuple(standing for standing in kept.values() if standing.check)
+            if finding.check:
+                kept.setdefault((member.id, finding.check), Standing(f"{member.id:x}", finding.check, finding.text))
+    return most_serious, tuple(kept.values())
+
+
+def _seriousness(finding: Finding) -> tuple[bool, bool]:
+    """Rank a finding that prevents restarts above others, and then a certain one above an uncertain one."""
+    return finding.prevents_restarts, not finding.is_uncertain
+
+
+def _not_checked_again(member: Member, earlier: Iterable[Standing], has_result: dict[str, bool]) -> Iterator[Finding]:
+    """Yield the member's earlier findings whose checks have no result in this cycle."""
+    for standing in earlier:
+        if standing.id == f"{member.id:x}" and not has_result.get(standing.check, True):
+            prevents_restarts = standing.check != _LINKS
+            yield Finding(standing.text, prevents_restarts, figures="as last checked", check=standing.check)
 
 
 def _checks_made(member: Member, observed: ClusterSnapshot, known: Facts) -> dict[str, bool]:
@@ -127,9 +134,10 @@ def _of_member(member: Member, observed: ClusterSnapshot, known: Facts, now: flo
     """Yield the voter's findings about its certificates, ports, flags, lag and connections."""
     inspection = observed.inspections.get(member.id, Inspection())
     responds = not probe_problem(member, observed)
-    follows = responds and observed.probes[member.id].leader == known.leader != 0
+    follows = responds and known.leader != 0 and observed.probes[member.id].leader == known.leader
     for port, result in _ports(inspection):
-        if why := _why_unusable(result, now, knows_ca=port != "peer" or _knows_peer_ca(observed)):
+        knows_ca = port == "server" or _knows_peer_ca(observed)
+        if why := _why_unusable(result, now, knows_ca=knows_ca):
             yield Finding(f"its {port} certificate {why}", prevents_restarts=True, check=port)
         if result.unreachable and follows:
             text = f"Beehive cannot open a new connection to {result.url} ({result.unreachable})"
@@ -182,14 +190,15 @@ def _missing_links(member: Member, observed: ClusterSnapshot, known: Facts) -> I
     Followers that reach only the leader could not elect a new one. Counting heartbeats is reliable but slow. etcd's
     gauge of active peers reacts sooner and names the peer, so it counts too if both ends report the link as down.
     """
-    views = {
+    connected_peers = {
         member_id: inspection.connected | _peers_with_heartbeats(inspection)
         for member_id, inspection in observed.inspections.items()
         if inspection.connected is not None and not inspection.behind
     }
     for peer in known.voters:
-        both_known = peer.id != member.id and {member.id, peer.id} <= views.keys()
-        if both_known and not (peer.id in views[member.id] or member.id in views[peer.id]):
+        if peer.id == member.id or member.id not in connected_peers or peer.id not in connected_peers:
+            continue
+        if peer.id not in connected_peers[member.id] and member.id not in connected_peers[peer.id]:
             yield Finding(f"it is not connected to {label(peer)}", check=_LINKS)
     links = observed.inspections.get(member.id, Inspection()).links
     if links and links.complete is False:
@@ -203,7 +212,10 @@ def _peers_with_heartbeats(inspection: Inspection) -> frozenset[int]:
     """
     links = inspection.links
     connected = inspection.connected or frozenset()
-    return links.peers if links and links.complete and connected <= links.peers else frozenset()
+    if links is None or not links.complete:
+        return frozenset()
+    has_further_peer = not connected <= links.peers
+    return frozenset() if has_further_peer else links.peers
 
 
 def _different_data(inspections: Mapping[int, Inspection]) -> dict[int, Finding]:
@@ -212,13 +224,16 @@ def _different_data(inspections: Mapping[int, Inspection]) -> dict[int, Finding]
     With etcd's initial corruption check, which kubeadm and K3s turn on, a member may refuse to start beside such a
     peer.
     """
-    revisions = {
-        member_id: inspection.revisions for member_id, inspection in inspections.items() if inspection.revisions
-    }
+    # Each member was read twice, and so has an earlier and a later revision.
+    earlier: dict[int, int] = {}
+    later: dict[int, int] = {}
+    for member_id, inspection in inspections.items():
+        if inspection.revisions:
+            earlier[member_id], later[member_id] = inspection.revisions
     differs: dict[int, list[int]] = {}
-    for first, second in combinations(revisions, 2):
-        # Each member was read twice. With the same data, the ranges between those two revisions overlap.
-        overlap = revisions[first][0] <= revisions[second][1] and revisions[second][0] <= revisions[first][1]
+    for first, second in combinations(earlier, 2):
+        # With the same data, the two members' ranges of revisions overlap.
+        overlap = earlier[first] <= later[second] and earlier[second] <= later[first]
         if not overlap or inspections[first].hash != inspections[second].hash:
             differs.setdefault(first, []).append(second)
             differs.setdefault(second, []).append(first)
@@ -227,7 +242,7 @@ def _different_data(inspections: Mapping[int, Inspection]) -> dict[int, Finding]
         member_id: Finding(
             "its data differs from that of the other members",
             prevents_restarts=True,
-            figures=f"revision {revisions[member_id][1]} against {revisions[others[0]][1]}",
+            figures=f"revision {later[member_id]} against {later[others[0]]}",
             check=DATA,
         )
         for member_id, others in differs.items()

@@ -32,7 +32,8 @@ def as_peer(config: Config) -> Config | None:
     key = config.peer_key_file
     if not ca:
         ca, certificate, key = (str(Path(config.ca_file).parent / name) for name in PEER_FILES)
-        if not (config.ca_file and all(os.access(file, os.R_OK) for file in (ca, certificate, key))):
+        are_readable = all(os.access(file, os.R_OK) for file in (ca, certificate, key))
+        if not config.ca_file or not are_readable:
             return None
     return replace(config, ca_file=ca, cert_file=certificate, key_file=key)
 
@@ -74,12 +75,16 @@ async def _verify(url: str, config: Config, finish: bool) -> Handshake:
 
 
 async def _connect(url: str, tls_context: ssl.SSLContext | None, finish: bool = False) -> Validity | None:
-    """Return the validity of the server's certificate."""
+    """Connect, and return the validity of the server's certificate. Without TLS, return None.
+
+    With `finish`, also send the last message of the handshake, and wait briefly for the server to close.
+    """
     parts = address(url)
     reader, writer = await asyncio.open_connection(parts.hostname, parts.port)
     with contextlib.closing(writer):
         if tls_context is None:
             return None
+        # The handshake is driven by hand, because asyncio would always send its last message.
         incoming = ssl.MemoryBIO()
         outgoing = ssl.MemoryBIO()
         session = tls_context.wrap_bio(incoming, outgoing, server_hostname=parts.hostname)
@@ -88,7 +93,8 @@ async def _connect(url: str, tls_context: ssl.SSLContext | None, finish: bool = 
                 session.do_handshake()
                 break
             writer.write(outgoing.read())
-            if not (data := await reader.read(65536)):
+            data = await reader.read(65536)
+            if not data:
                 raise ConnectionError("the connection was closed")
             incoming.write(data)
         certificate = session.getpeercert(binary_form=True) or b""

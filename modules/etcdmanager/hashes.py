@@ -70,14 +70,17 @@ class Hasher:
         compaction = self._usable_compaction(databases.compacted)
         if compaction and not is_suspect:
             hashes = await self._stored(urls, compaction, seconds)
-            if len(set(hashes.values())) != 1:
+            if len(set(hashes.values())) != 1:  # They are missing or differ, so the next comparison scans.
                 self._unusable = compaction
             if hashes:
                 self._scanned = None
                 return Comparison(hashes)
         # A scan blocks the member's writes, so the larger the database, the longer the last result is reused.
-        pause = size / _HASHED_PER_SECOND / (_URGENCY if is_suspect or self._problem else 1)
-        if self._scanned == (databases.epoch, urls) and anyio.current_time() < self._scanned_at + pause:
+        pause = size / _HASHED_PER_SECOND
+        if is_suspect or self._problem:
+            pause /= _URGENCY
+        are_same_databases = self._scanned == (databases.epoch, urls)
+        if are_same_databases and anyio.current_time() < self._scanned_at + pause:
             return Comparison(problem=self._problem)
         result = await self._scan(urls, seconds)
         self._scanned = (databases.epoch, urls)
@@ -96,7 +99,8 @@ class Hasher:
         if latest and latest != self._compacted:
             self._compacted = latest
             self._compacted_at = now
-        return previous if previous != self._unusable and now < self._compacted_at + _MAX_COMPACTION_AGE else 0
+        is_recent = now < self._compacted_at + _MAX_COMPACTION_AGE
+        return previous if is_recent and previous != self._unusable else 0
 
     async def _stored(self, urls: Mapping[int, str], compaction: int, seconds: float) -> dict[int, int]:
         """Return the hashes that the members have kept of this compaction, or nothing unless all have one."""
@@ -127,8 +131,10 @@ class Hasher:
                 if error.timed_out:
                     break
                 continue
-            same_revision = revision or len({response.header.revision for response in responses.values()}) == 1
-            if same_revision and (hashes := _comparable(responses)):
+            latest_revisions = {response.header.revision for response in responses.values()}
+            if revision == 0 and len(latest_revisions) != 1:  # Each member has hashed another revision.
+                continue
+            if hashes := _comparable(responses):
                 return Comparison(hashes)
         return Comparison(problem=problem)
 

@@ -64,12 +64,12 @@ class HeartbeatCounter:
         The shortest window of samples that is conclusive decides. `active` holds the peers that etcd's gauge shows as
         connected. Counting starts again when it or `peers` changes.
         """
-        if self._conditions != (peers, active) or sample.received < self._samples[-1].received:
+        has_restarted = bool(self._samples) and sample.received < self._samples[-1].received
+        if has_restarted or self._conditions != (peers, active):
             self._samples = []
             self._conditions = (peers, active)
             self._result_until = -math.inf
-        results = (_all_arrived(earlier, sample, peers.values()) for earlier in reversed(self._samples))
-        complete = next((result for result in results if result is not None), None) if peers else True
+        complete = self._first_conclusive_result(sample, peers)
         self._samples = [*self._samples[-_MAX_SAMPLES:], sample]
         if complete is not None:
             self._result = complete
@@ -78,14 +78,27 @@ class HeartbeatCounter:
             complete = self._result
         return Links(frozenset(peers), complete)
 
+    def _first_conclusive_result(self, sample: Sample, peers: Mapping[int, Link]) -> bool | None:
+        """Compare the sample with ever older ones, until that shows whether all heartbeats have arrived."""
+        if not peers:
+            return True
+        for earlier in reversed(self._samples):
+            result = _all_arrived(earlier, sample, peers.values())
+            if result is not None:
+                return result
+        return None
+
 
 def _all_arrived(first: Sample, last: Sample, links: Collection[Link]) -> bool | None:
     """Return whether the bytes received between two samples show heartbeats on all links, or None if undecided."""
     arrived = last.received - first.received
     shortest = last.asked - first.answered - _LATE
     longest = last.answered - first.asked + _EARLY
-    if arrived < sum(link.size * math.floor(shortest / link.interval) for link in links):
+    least_from_all_links = sum(link.size * math.floor(shortest / link.interval) for link in links)
+    if arrived < least_from_all_links:
         return False
-    # All links work if more has arrived than could have with any one of them down.
-    most = [link.size * math.ceil(longest / link.interval) for link in links]
-    return True if arrived > sum(most) - min(most) else None
+    most_from_each_link = [link.size * math.ceil(longest / link.interval) for link in links]
+    most_with_one_link_down = sum(most_from_each_link) - min(most_from_each_link)
+    if arrived > most_with_one_link_down:
+        return True
+    return None

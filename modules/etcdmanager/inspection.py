@@ -57,25 +57,28 @@ class Inspector:
         known = facts(observed)
         probes = observed.probes
         voters = [voter for voter in known.voters if voter.id in probes and not probes[voter.id].timed_out]
-        following = {
-            voter.id: probes[voter.id].url
-            for voter in voters
-            if observed.fenced and known.leader and not probe_problem(voter, observed)
-            if probes[voter.id].leader == known.leader
-        }
+        following = {}  # The client URLs of the voters that follow the leader, by member ID.
+        if observed.fenced and known.leader:
+            responding = [voter for voter in voters if not probe_problem(voter, observed)]
+            following = {
+                voter.id: probes[voter.id].url for voter in responding if probes[voter.id].leader == known.leader
+            }
+
         if (voters, following) != self._connected_to or anyio.current_time() >= self._connect_at:
             results = await anyio.gather(*(self._connect(voter, probes[voter.id]) for voter in voters))
             self._connections = {voter.id: result for voter, result in zip(voters, results, strict=True)}
             self._connected_to = (voters, following)
             self._connect_at = anyio.current_time() + _RECONNECT_AFTER
+
         inspections = dict(self._connections)
-        for member_id, read in (await self._read_twice(following)).items():
-            inspections[member_id] = (
-                replace(inspections[member_id], behind=read)
-                if isinstance(read, str)
-                else replace(inspections[member_id], revisions=read)
-            )
+        reads = await self._read_twice(following)
+        for member_id, read in reads.items():
+            if isinstance(read, str):
+                inspections[member_id] = replace(inspections[member_id], behind=read)
+            else:
+                inspections[member_id] = replace(inspections[member_id], revisions=read)
         current = {member_id: url for member_id, url in following.items() if inspections[member_id].revisions}
+
         own = own_certificates(self._config)
         has_peer_ca = as_peer(self._config) is not None
         observed = replace(observed, inspections=inspections, own_certificates=own, has_peer_ca=has_peer_ca)
@@ -109,9 +112,9 @@ class Inspector:
         ports += [(url, as_peer(self._config) or self._config) for url in member.peer_urls]
         finish = version_numbers(probe.version) < (3, 6)
         client, *peers = await anyio.gather(*(handshake(*port, self._seconds, finish=finish) for port in ports))
-        return Inspection(
-            client, min(peers, key=lambda peer: (bool(peer.unreachable), bool(peer.invalid)), default=None)
-        )
+        # One working peer URL is enough.
+        best_peer = min(peers, key=lambda peer: (bool(peer.unreachable), bool(peer.invalid)), default=None)
+        return Inspection(client, best_peer)
 
     async def _read_twice(self, urls: Mapping[int, str]) -> dict[int, tuple[int, int] | str]:
         """Return two revisions of each member, or why it is behind.
@@ -122,9 +125,8 @@ class Inspector:
         first: dict[int, int] = {}
         for _ in range(2):
             asked = [member_id for member_id in urls if member_id not in outcomes]
-            for member_id, read in zip(
-                asked, await anyio.gather(*(self._read(urls[member_id]) for member_id in asked)), strict=True
-            ):
+            reads = await anyio.gather(*(self._read(urls[member_id]) for member_id in asked))
+            for member_id, read in zip(asked, reads, strict=True):
                 if isinstance(read, str):
                     outcomes[member_id] = read
                 elif member_id in first:

@@ -71,8 +71,9 @@ def _clock(member: Member, observed: ClusterSnapshot, old: LearnerClock | None, 
     if old is None or old.name != member.name:
         return LearnerClock(member.name, match, applied, now, now if in_flight else 0.0)
     snapshot = (old.snapshot or now) if in_flight else 0.0
-    moved = match > old.match or applied > old.applied or (in_flight and now - snapshot < MAX_SNAPSHOT_SECONDS)
-    since = now if moved else min(old.since, now)
+    has_replicated = match > old.match or applied > old.applied
+    is_receiving = in_flight and now - snapshot < MAX_SNAPSHOT_SECONDS
+    since = now if has_replicated or is_receiving else min(old.since, now)
     return LearnerClock(member.name, max(match, old.match), max(applied, old.applied), since, snapshot)
 
 
@@ -98,8 +99,8 @@ def why_not_promoted(member: Member, observed: ClusterSnapshot, known: Facts, li
     behind = lag(member, observed, known)
     if behind is None or behind > limits.lag:
         return f"catching up, {behind:,} entries behind"
-    # Count the learner as a voter, and leave out the voters that have a finding.
-    if known.responding_voters - len(known.doubtful & known.alive) + 1 < majority(len(known.voters) + 1):
+    reliable_voters = known.responding_voters - len(known.doubtful & known.alive)
+    if reliable_voters + 1 < majority(len(known.voters) + 1):  # The learner counts as a voter on both sides.
         return "promoting it would leave no live majority"
     return ""
 

@@ -34,9 +34,13 @@ class LinkWatcher:
     def __init__(self, config: Config) -> None:
         self._config = config
         preset = DISTRIBUTIONS.get(config.distribution)
-        usual = preset.metrics_url if preset else ""
-        self._only_local = "{host}" not in config.metrics_url and bool(config.metrics_url or usual)
-        self._local_url = config.metrics_url or (usual if config.local_endpoint == LOCAL_ENDPOINT else "")
+        default_url = preset.metrics_url if preset else ""
+        metrics_url = config.metrics_url or default_url
+        self._only_local = bool(metrics_url) and "{host}" not in config.metrics_url
+        """Whether the metrics are served on loopback, so that only those of this server's member can be read."""
+        self._local_url = config.metrics_url
+        if not self._local_url and config.local_endpoint == LOCAL_ENDPOINT:
+            self._local_url = default_url
         self._served: set[str] = set()
         self._local_member = 0
         """The member whose metrics were last read at the local URL. The other observers learn of a failure for it."""
@@ -63,6 +67,7 @@ class LinkWatcher:
         }
 
     async def _of_member(self, member_id: int, client_url: str, seconds: float) -> Reading:
+        """Read one member's metrics, and its flags if a URL serves them. Errors are returned in the reading."""
         config = self._config
         http_url = debugvars.on_host(config.http_url, client_url) if "{host}" in config.http_url else client_url
         url = debugvars.on_host(config.metrics_url, client_url) or http_url
@@ -100,11 +105,11 @@ class LinkWatcher:
         learners = {
             member.id for member in observed.members if member.is_learner and not probe_problem(member, observed)
         }
-        peers = {
-            peer_id: Link(
-                heartbeat_size(probes[peer_id].version, probes[member_id].version),
-                (readings.get(peer_id, reading).flags or Flags()).heartbeat_interval,
-            )
-            for peer_id in (readings.keys() | (learners & metrics.active)) - {member_id}
-        }
+        peer_ids = (readings.keys() | (learners & metrics.active)) - {member_id}
+        peers = {}
+        for peer_id in peer_ids:
+            # A learner has no reading, so it is taken to have this member's flags.
+            flags = readings.get(peer_id, reading).flags or Flags()
+            size = heartbeat_size(sender=probes[peer_id].version, receiver=probes[member_id].version)
+            peers[peer_id] = Link(size, flags.heartbeat_interval)
         return self._counters[member_id].count(metrics.heartbeats, peers, metrics.active)

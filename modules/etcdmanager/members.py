@@ -92,10 +92,13 @@ def evaluate(observed: ClusterSnapshot, memory: Memory, now: float, limits: Lear
     known = facts(observed)
     voter_findings, standing = findings(observed, known, now, memory.findings)
     known = replace(known, doubtful=frozenset(voter_findings))
+    # A term never decreases, so a lower one belongs to a new cluster, to which the memory does not apply.
     rebuilt = 0 < known.term < memory.term and bool(known.leader)
     before = Memory() if rebuilt else memory
     times = clocks(observed, before.clocks, now)
-    leaving = frozenset() if observed.fenced else before.leaving & {member.id for member in observed.members}
+    leaving: frozenset[int] = frozenset()
+    if not observed.fenced:  # Only a confirmed member list shows whether a removal has taken effect.
+        leaving = before.leaving & {member.id for member in observed.members}
     chosen, plan = choose_action(observed, known, times, leaving, now, limits)
     after = Memory(
         silent={
@@ -118,11 +121,14 @@ def _silence(member: Member, before: Memory) -> Unresponsive:
 
 
 def _last_seen(observed: ClusterSnapshot, before: Memory, now: float) -> dict[int, float]:
-    return {
-        member.id: now if state_of(member, observed) == ANSWERED else before.last_seen[member.id]
-        for member in observed.members
-        if state_of(member, observed) == ANSWERED or member.id in before.last_seen
-    }
+    """Return when each member last responded, by ID. Members that never have are left out."""
+    times = {}
+    for member in observed.members:
+        if state_of(member, observed) == ANSWERED:
+            times[member.id] = now
+        elif member.id in before.last_seen:
+            times[member.id] = before.last_seen[member.id]
+    return times
 
 
 def _member_states(observed: ClusterSnapshot, known: Facts, before: Memory) -> dict[str, MemberState]:
@@ -154,8 +160,10 @@ def _member_state(member: Member, observed: ClusterSnapshot, before: Memory, las
         return MemberState(role.status, role.reason, f"{role.message}; {problem}")
     if problem:
         # One failed probe keeps the last known state. The second in a row makes the member Unhealthy.
-        kept = last if last and last.status != "Unknown" else None
-        return kept if kept and member.id not in before.silent else MemberState("False", "Unhealthy", problem)
+        is_first_failure = member.id not in before.silent
+        if is_first_failure and last and last.status != "Unknown":
+            return last
+        return MemberState("False", "Unhealthy", problem)
     probe = observed.probes[member.id]
     if probe.is_learner != member.is_learner:
         listed, reported = ("learner", "voter") if member.is_learner else ("voter", "learner")

@@ -102,8 +102,10 @@ class EtcdManager:
         """The wall-clock time of the last cycle that found no quorum."""
         self._etcd_nodes: tuple[str, ...] = ()
         """The Nodes of the last verdict, which stay protected while etcd cannot be probed."""
-        self._unread = ""
+        self._findings_error = ""
+        """Why the findings of earlier observers could not be read. No verdict is given until they have been."""
         self._leaderless = 0
+        """The number of consecutive cycles in which etcd had no leader."""
         self._observing = ""
         self._logged: frozenset[str] = frozenset()
 
@@ -149,7 +151,7 @@ class EtcdManager:
         if not self._is_leader():
             self._writer.forget()
             self._executor.shared = None
-            self._unread = ""
+            self._findings_error = ""
         cycle = await self._begin(endpoint)
         if cycle.listed and self._is_leader():
             await self._recall(endpoint)
@@ -176,10 +178,12 @@ class EtcdManager:
         try:
             with anyio.fail_after(_LIST_TIMEOUT):
                 self._executor.adopt(await stored_data(endpoint, self.config.report))
-            self._unread = ""
+            self._findings_error = ""
         except (UnavailableError, TimeoutError) as error:
             if self._executor.shared is None:
-                self._unread = f"the earlier findings could not be read: {str(error) or 'the request timed out'}"
+                self._findings_error = (
+                    f"the earlier findings could not be read: {str(error) or 'the request timed out'}"
+                )
 
     async def _begin(self, endpoint: Endpoint) -> _Cycle:
         """List the Nodes, and decide whether this cycle may only observe."""
@@ -196,12 +200,11 @@ class EtcdManager:
         if observing and observing != self._observing:
             _log.info("only observing: %s", observing)
         self._observing = observing
-        key = self.config.member_annotation
-        unselected = {
-            node.metadata.name: member
-            for node in listed
-            if (member := (node.metadata.annotations or {}).get(key)) and node.metadata.name not in nodes
-        }
+        unselected = {}
+        for node in listed:
+            member = (node.metadata.annotations or {}).get(self.config.member_annotation)
+            if member and node.metadata.name not in nodes:
+                unselected[node.metadata.name] = member
         return _Cycle(self._environment.now(), True, nodes, former, observing, unselected)
 
     def _why_only_observe(self, nodes: Mapping[str, Node]) -> str:
@@ -212,7 +215,7 @@ class EtcdManager:
             return f"{manager} manages the members"
         on_nodes = {name: condition_of(node) for name, node in nodes.items()}
         foreign = foreign_writer(on_nodes, self._writer.written, self._environment.now(), self._outage_at)
-        return foreign and f"another manager writes the condition of {foreign}"
+        return f"another manager writes the condition of {foreign}" if foreign else ""
 
     async def _probe_and_act(self, cycle: _Cycle) -> tuple[Result, bool]:
         """Probe, and apply a membership change if one is due. Also return whether this is the process that acts."""
@@ -230,8 +233,10 @@ class EtcdManager:
 
     async def _may_act(self, evaluation: Evaluation) -> bool:
         """Return whether this process may act. With `localEndpoint`, its own member must be the etcd leader."""
-        if not self._is_leader() or not self.config.local_endpoint:
-            return self._is_leader()
+        if not self._is_leader():
+            return False
+        if not self.config.local_endpoint:
+            return True
         return bool(evaluation.facts.leader) and await self._etcd.local_member() == evaluation.facts.leader
 
     def _announce(self, endpoint: Endpoint, cycle: _Cycle, result: Result) -> Report:
@@ -251,10 +256,12 @@ class EtcdManager:
             evaluated = verdict(cluster_report, config.node_selector)
             self._etcd_nodes = evaluated.nodes or ()
             endpoint.publish(
-                no_verdict(self._unread, config.node_selector, evaluated.nodes) if self._unread else evaluated
+                no_verdict(self._findings_error, config.node_selector, evaluated.nodes)
+                if self._findings_error
+                else evaluated
             )
         lost = () if result.evaluation.facts.has_quorum else (f"etcd has no quorum: {result.evaluation.quorum.reason}",)
-        unwritten = filter(None, (self._writer.problem, self._unread))
+        unwritten = filter(None, (self._writer.problem, self._findings_error))
         self._log_new_problems(
             (
                 *lost,
@@ -299,13 +306,15 @@ class EtcdManager:
         nodes = tuple(sorted({*cycle.nodes, *cycle.unselected, *self._etcd_nodes}))
         why = error.reason if isinstance(error, RefusedError) else f"no etcd endpoint responds: {error.reason}"
         endpoint.publish(no_verdict(why, self.config.node_selector, nodes if cycle.listed else None))
-        may_report = cycle.listed and self._is_leader() and not self._unread
-        if may_report and (not self.config.local_endpoint or await self._stands_in(endpoint)):
+        # With one process on each server, another one may still reach etcd and write the report and the conditions.
+        is_only_observer = not self.config.local_endpoint
+        may_report = cycle.listed and self._is_leader() and not self._findings_error
+        if may_report and (is_only_observer or await self._must_replace_report(endpoint)):
             standing = self._executor.memory.findings
             await self._writer.report(endpoint, blind_report(why, nodes, self._context(cycle), standing))
         overdue = anyio.current_time() - self._last_success >= PERIODS_UNTIL_STALE * float(self.config.period)
         may_write = self._is_leader() and not cycle.observing
-        if overdue and may_write and (not self.config.local_endpoint or self._is_old(cycle)):
+        if overdue and may_write and (is_only_observer or self._are_conditions_stale(cycle)):
             await self._writer.conditions(endpoint, cycle.nodes.values(), dict.fromkeys(cycle.nodes, OBSERVER_STALE))
 
     # ---- writes -----------------------------------------------------------------------------------------------------
@@ -314,7 +323,7 @@ class EtcdManager:
         self, endpoint: Endpoint, cycle: _Cycle, evaluation: Evaluation, cluster_report: Report, acts: bool
     ) -> None:
         """Write the report, and the Nodes' conditions and annotations. `acts` is the result of `_may_act`."""
-        if not self._unread and (acts or await self._stands_in(endpoint, has_members=True)):
+        if not self._findings_error and (acts or await self._must_replace_report(endpoint, has_members=True)):
             await self._writer.report(endpoint, cluster_report)
         await self._writer.mismatches(endpoint, cycle.nodes, mismatches(evaluation) if acts else {})
         if self.config.observe_only:
@@ -332,7 +341,7 @@ class EtcdManager:
             for node in cycle.former:
                 await self._writer.clean(endpoint, node)
 
-    async def _stands_in(self, endpoint: Endpoint, *, has_members: bool = False) -> bool:
+    async def _must_replace_report(self, endpoint: Endpoint, *, has_members: bool = False) -> bool:
         """Return whether this process must write the report in place of the one on the etcd leader's server.
 
         It must if the stored report is missing, invalid, overdue or its own. With `has_members`, which says that
@@ -344,9 +353,12 @@ class EtcdManager:
             return False
         except RejectedError:
             return True
-        if stored is None or stored == self._writer.reported or (has_members and not stored.members):
+        if stored is None or stored == self._writer.reported:
             return True
-        return self._environment.now() - probed_at(stored) > _PERIODS_UNTIL_OVERDUE * stored.period + 1
+        if has_members and not stored.members:
+            return True
+        age = self._environment.now() - probed_at(stored)
+        return age > _PERIODS_UNTIL_OVERDUE * stored.period + 1  # Its time is rounded down to a second.
 
     def _states_to_write(self, cycle: _Cycle, evaluation: Evaluation, acts: bool) -> Mapping[str, MemberState] | None:
         """Return the state to write for each Node, or None if this process must write no conditions."""
@@ -357,9 +369,11 @@ class EtcdManager:
         self._writer.forget()
         if self._leaderless >= PERIODS_UNTIL_STALE:
             return dict.fromkeys(cycle.nodes, LEADER_MISSING)
-        return dict.fromkeys(cycle.nodes, OBSERVER_STALE) if evaluation.facts.leader and self._is_old(cycle) else None
+        if evaluation.facts.leader and self._are_conditions_stale(cycle):
+            return dict.fromkeys(cycle.nodes, OBSERVER_STALE)
+        return None
 
-    def _is_old(self, cycle: _Cycle) -> bool:
+    def _are_conditions_stale(self, cycle: _Cycle) -> bool:
         heartbeat = float(self.config.heartbeat)
         period = float(self.config.period)
         return is_stale(cycle.conditions().values(), self._environment.now(), heartbeat, period)
@@ -389,5 +403,7 @@ class EtcdManager:
         """
         values = node.metadata.annotations or {}
         prefix = self.config.annotations
-        done = values.get(f"{prefix}/removed-node-name", "")
-        return values.get(f"{prefix}/remove", "").lower() == "true" and (not done or done != self._member_of(node))
+        is_requested = values.get(f"{prefix}/remove", "").lower() == "true"
+        removed_name = values.get(f"{prefix}/removed-node-name", "")
+        is_done = bool(removed_name) and removed_name == self._member_of(node)
+        return is_requested and not is_done

@@ -104,11 +104,13 @@ class NodeWriter:
             await self._record_event(endpoint, nodes[name], "EtcdMemberRemoved", f"etcd member {member} was removed")
         for name, node in nodes.items():
             why = removals.refused.get(name)
-            if name not in removals.fulfilled and why != (node.metadata.annotations or {}).get(REFUSED):
-                await self.annotate(endpoint, node, {REFUSED: why})
-                if why:
-                    note = f"etcd member not removed: {why}"
-                    await self._record_event(endpoint, node, "EtcdRemovalRefused", note, warning=True)
+            recorded = (node.metadata.annotations or {}).get(REFUSED)
+            if name in removals.fulfilled or why == recorded:
+                continue
+            await self.annotate(endpoint, node, {REFUSED: why})
+            if why:
+                note = f"etcd member not removed: {why}"
+                await self._record_event(endpoint, node, "EtcdRemovalRefused", note, warning=True)
 
     async def learner_change(self, endpoint: Endpoint, nodes: Mapping[str, Node], result: Result) -> None:
         """Record an Event if the cycle has promoted or removed a learner.

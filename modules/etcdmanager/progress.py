@@ -93,6 +93,8 @@ def merged(
     for clocks in (own, k3s):
         for member_id, clock in clocks.items():
             known = best.get(member_id)
-            if known is None or (known.name == clock.name and clock.since > known.since and clock is not known):
-                best[member_id] = clock if known is None else msgspec.structs.replace(known, since=clock.since)
+            if known is None:
+                best[member_id] = clock
+            elif known.name == clock.name and clock.since > known.since:
+                best[member_id] = msgspec.structs.replace(known, since=clock.since)
     return best

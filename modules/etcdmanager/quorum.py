@@ -59,25 +59,30 @@ def quorum(
     obstacle, unknown = _obstacle(observed, known, findings)
     not_added = unknown or why_not_add(observed, known, silent_before) or _listed(known, findings)
     critical = _critical(observed, known, findings, healthy, holds_all=bool(obstacle or unknown))
+
     # If a check has no result, no live member may go down, because the check might have found a problem.
-    running = [voter for voter in known.voters if voter.id in known.alive and voter not in critical]
-    if running and (why := unchecked(observed, known)):
+    may_any_voter_go_down = any(voter.id in known.alive and voter not in critical for voter in known.voters)
+    why_unchecked = unchecked(observed, known) if may_any_voter_go_down else None
+    if why_unchecked:
         critical += [member for member in observed.members if member.id in known.alive and member not in critical]
-        # "Unknown" would also hold the Node of a silent member, which a job may repair.
-        obstacle, unknown = ("", why) if len(critical) == len(observed.members) else (why, "")
-    state = "; ".join(
-        filter(None, (_describe(known, healthy, spare=len(healthy) > known.needed), _listed(known, findings)))
-    )
+        are_all_critical = len(critical) == len(observed.members)
+        # An unknown state would also hold the Node of a silent member, which a job may repair.
+        obstacle = "" if are_all_critical else why_unchecked
+        unknown = why_unchecked if are_all_critical else ""
+
+    state = _describe(known, healthy, spare=len(healthy) > known.needed)
+    if listed_findings := _listed(known, findings):
+        state += f"; {listed_findings}"
     return Quorum(
-        len(known.voters),
-        known.responding_voters,
-        known.needed,
-        not critical,
-        _critical_nodes(observed, critical),
-        frozenset(member.id for member in critical),
-        obstacle or unknown or state,
-        not_added,
-        unknown,
+        voters=len(known.voters),
+        responding=known.responding_voters,
+        needed=known.needed,
+        spare=not critical,
+        critical=_critical_nodes(observed, critical),
+        critical_members=frozenset(member.id for member in critical),
+        reason=obstacle or unknown or state,
+        why_not_add=not_added,
+        unknown=unknown,
     )
 
 
@@ -85,12 +90,20 @@ def _critical(
     observed: ClusterSnapshot, known: Facts, findings: Mapping[int, Finding], healthy: set[int], *, holds_all: bool
 ) -> list[Member]:
     """Return the members that must not go down now. `holds_all` says that an obstacle applies to every member."""
-    held = findings.keys() & known.alive  # After a restart, a member serves no client until it has caught up.
     if holds_all or not known.has_quorum:
         held = {member.id for member in observed.members}
-    if known.has_quorum and observed.fenced and not alarms(observed):
-        held -= findings.keys() - known.alive  # The finding of a member that is down does not prevent its repair.
-    return [member for member in observed.members if member.id in held or len(healthy - {member.id}) < known.needed]
+    else:
+        # A running member with a finding stays up, because after a restart it serves no client until it has caught up.
+        held = findings.keys() & known.alive
+    takes_writes = known.has_quorum and observed.fenced and not alarms(observed)
+    if takes_writes:
+        # The finding of a member that is down does not prevent its repair.
+        held -= findings.keys() - known.alive
+
+    def is_needed_for_quorum(member: Member) -> bool:
+        return len(healthy - {member.id}) < known.needed
+
+    return [member for member in observed.members if member.id in held or is_needed_for_quorum(member)]
 
 
 def _obstacle(observed: ClusterSnapshot, known: Facts, findings: Mapping[int, Finding]) -> tuple[str, str]:
@@ -120,10 +133,13 @@ def _critical_nodes(observed: ClusterSnapshot, critical: list[Member]) -> tuple[
     Node may be running another part of the cluster.
     """
     claims = nodes_of(observed)
-    names = Counter(member.name for member in observed.members if member.name)
+    members_by_name = Counter(member.name for member in observed.members if member.name)
     needed = {member.name for member in critical if member.name}
-    if len(critical) == len(observed.members) or any(names[name] > len(claims.get(name, ())) for name in needed):
-        needed |= {name for name in observed.nodes.values() if name not in names or len(claims[name]) > 1}
+    are_all_critical = len(critical) == len(observed.members)
+    has_member_without_node = any(members_by_name[name] > len(claims.get(name, ())) for name in needed)
+    if are_all_critical or has_member_without_node:
+        unmatched = {name for name in observed.nodes.values() if name not in members_by_name or len(claims[name]) > 1}
+        needed |= unmatched
     return tuple(node for node, name in sorted(observed.nodes.items()) if name in needed)
 
 

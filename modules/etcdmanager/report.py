@@ -143,25 +143,27 @@ def report(observed: ClusterSnapshot, evaluation: Evaluation, context: ReportCon
         problems = (*problems, f"no Node has the labels {labels}; set etcdmanager.distribution or nodeSelector")
     leader = next((label(member) for member in observed.members if member.id == evaluation.facts.leader), "")
     unselected = tuple(node for node, name in context.unselected.items() if name in known)
+    # A Node that has lost its labels still runs its member, so it is protected whenever any member is.
+    critical_unselected = () if evaluation.quorum.spare else unselected
     return Report(
-        rfc3339(context.now),
-        context.observer,
-        _healthy(evaluation, raised, observed),
-        evaluation.quorum.voters,
-        len(observed.members) - evaluation.quorum.voters,
-        evaluation.quorum.responding,
-        evaluation.quorum.needed,
-        leader,
-        evaluation.facts.term,
-        tuple(lines),
-        may_go_down(evaluation),
-        evaluation.quorum.why_not_add or "yes",
-        raised,
-        problems,
+        as_of=rfc3339(context.now),
+        observer=context.observer,
+        healthy=_healthy(evaluation, raised, observed),
+        voters=evaluation.quorum.voters,
+        learners=len(observed.members) - evaluation.quorum.voters,
+        responding=evaluation.quorum.responding,
+        needed=evaluation.quorum.needed,
+        leader=leader,
+        term=evaluation.facts.term,
+        members=tuple(lines),
+        may_go_down=may_go_down(evaluation),
+        may_add=evaluation.quorum.why_not_add or "yes",
+        alarms=raised,
+        problems=problems,
         heartbeat=context.period,
         period=context.period,
         nodes=tuple(sorted((*observed.nodes, *unselected))),
-        critical_nodes=evaluation.quorum.critical + (() if evaluation.quorum.spare else unselected),
+        critical_nodes=evaluation.quorum.critical + critical_unselected,
         node_selector=context.node_selector,
         observing=context.observing,
         unknown=evaluation.quorum.unknown,
@@ -173,26 +175,27 @@ def report(observed: ClusterSnapshot, evaluation: Evaluation, context: ReportCon
 
 def may_go_down(evaluation: Evaluation) -> str:
     """Return a sentence that says whether a node may go down now."""
-    sound = {voter.id for voter in evaluation.facts.voters} & evaluation.facts.alive - evaluation.facts.doubtful
-    if not evaluation.quorum.spare and sound and sound.isdisjoint(evaluation.quorum.critical_members):
-        return f"Yes, one that is certainly healthy: {evaluation.quorum.reason}."
-    if not evaluation.quorum.spare:
-        return f"{'Unknown' if evaluation.quorum.unknown else 'No'}: {evaluation.quorum.reason}."
-    return f"Yes, one of them: {evaluation.quorum.reason}."
+    quorum = evaluation.quorum
+    known = evaluation.facts
+    if quorum.spare:
+        return f"Yes, one of them: {quorum.reason}."
+    reliable = {voter.id for voter in known.voters if voter.id in known.alive and voter.id not in known.doubtful}
+    if reliable and reliable.isdisjoint(quorum.critical_members):
+        return f"Yes, one that is certainly healthy: {quorum.reason}."
+    answer = "Unknown" if quorum.unknown else "No"
+    return f"{answer}: {quorum.reason}."
 
 
 def _healthy(evaluation: Evaluation, raised: tuple[str, ...], observed: ClusterSnapshot) -> bool:
-    sound = all(state.status == "True" or state.reason == "MemberIsLearner" for state in evaluation.states.values())
-    return (
-        evaluation.facts.has_quorum
-        and sound
-        and not (raised or evaluation.findings or evaluation.quorum.unknown)
-        and not orphans(observed)
-        and all(
-            state_of(member, observed) == ANSWERED or (member.is_learner and not member.client_urls)
-            for member in observed.members
-        )
-    )
+    """Return whether nothing needs attention. A learner does not, even if it has not started yet."""
+    if not evaluation.facts.has_quorum or evaluation.quorum.unknown:
+        return False
+    if raised or evaluation.findings or orphans(observed):
+        return False
+    if not all(state.status == "True" or state.reason == "MemberIsLearner" for state in evaluation.states.values()):
+        return False
+    unresponsive = [member for member in observed.members if state_of(member, observed) != ANSWERED]
+    return all(member.is_learner and not member.client_urls for member in unresponsive)
 
 
 def _member_state(evaluation: Evaluation, node: str) -> tuple[str, str, str]:
@@ -201,28 +204,28 @@ def _member_state(evaluation: Evaluation, node: str) -> tuple[str, str, str]:
 
 
 def _line(member: Member, observed: ClusterSnapshot, evaluation: Evaluation, context: ReportContext) -> MemberLine:
-    node = next(iter(nodes_of(observed).get(member.name, ())), "-") if member.name else "-"
-    role = "leader" if member.id == evaluation.facts.leader else "learner" if member.is_learner else "voter"
-    status, reason = ("-", "") if node == "-" else _member_state(evaluation, node)[:2]
-    probe = observed.probes.get(member.id)
-    answered = state_of(member, observed) == ANSWERED and probe is not None
+    """Return the report's row of a member. `-` stands for the Node and the status of one that no Node claims."""
+    claiming_nodes = nodes_of(observed).get(member.name)
+    node = claiming_nodes[0] if claiming_nodes else "-"
+    state = evaluation.states[node] if claiming_nodes else None
+    role = "learner" if member.is_learner else "voter"
+    response = observed.probes[member.id] if state_of(member, observed) == ANSWERED else None
     silent = evaluation.memory.silent.get(member.id)
-    removal_obstacle = why_not_remove(member, observed, evaluation.facts)
     return MemberLine(
-        node,
-        label(member),
-        f"{member.id:x}",
-        role,
-        status,
-        reason,
-        _describe_problem(member, node, observed, evaluation, context),
-        lag(member, observed, evaluation.facts),
-        probe.db_size if answered and probe else None,
-        probe.version if answered and probe else "",
-        rfc3339(silent.last_seen) if silent and silent.last_seen else None,
-        removal_obstacle or "yes",
-        "no" if member.id in evaluation.quorum.critical_members else "yes",
-        member.id in evaluation.findings,
+        node=node,
+        member=label(member),
+        id=f"{member.id:x}",
+        role="leader" if member.id == evaluation.facts.leader else role,
+        status=state.status if state else "-",
+        reason=state.reason if state else "",
+        why=_describe_problem(member, node, observed, evaluation, context),
+        lag=lag(member, observed, evaluation.facts),
+        db_size=response.db_size if response else None,
+        version=response.version if response else "",
+        last_seen=rfc3339(silent.last_seen) if silent and silent.last_seen else None,
+        may_be_removed=why_not_remove(member, observed, evaluation.facts) or "yes",
+        may_go_down="no" if member.id in evaluation.quorum.critical_members else "yes",
+        is_doubtful=member.id in evaluation.findings,
     )
 
 

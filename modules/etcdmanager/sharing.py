@@ -54,7 +54,8 @@ def with_shared_links(observed: ClusterSnapshot, data: Mapping[str, str], now: f
     One observer may be absent, because each of its member's links is also seen from the other end.
     """
     inspections = dict(observed.inspections)
-    if not any(inspection.is_local or _key(member_id) in data for member_id, inspection in inspections.items()):
+    is_shared = any(inspection.is_local or _key(member_id) in data for member_id, inspection in inspections.items())
+    if not is_shared:
         return observed
     voters = {member_id for member_id, inspection in inspections.items() if inspection.links}
     unseen = [
@@ -62,16 +63,15 @@ def with_shared_links(observed: ClusterSnapshot, data: Mapping[str, str], now: f
         for member_id, inspection in inspections.items()
         if inspection.links and not inspection.links.is_served
     ]
-    records = {member_id: record for member_id in unseen if (record := _current(data.get(_key(member_id), ""), now))}
+    records = {member_id: _current(data.get(_key(member_id), ""), now) for member_id in unseen}
+    absent_observers = sum(record is None for record in records.values())
     # `is_served` makes the quorum gate wait, which it must only if more than one observer is absent.
-    absent = Links(problem=_ABSENT, is_served=len(unseen) - len(records) > 1)
-    for member_id in unseen:
-        record = records.get(member_id)
-        inspections[member_id] = (
-            _adopt(inspections[member_id], record, voters - {member_id})
-            if record
-            else replace(inspections[member_id], links=absent)
-        )
+    absent = Links(problem=_ABSENT, is_served=absent_observers > 1)
+    for member_id, record in records.items():
+        if record:
+            inspections[member_id] = _adopt(inspections[member_id], record, voters - {member_id})
+        else:
+            inspections[member_id] = replace(inspections[member_id], links=absent)
     return replace(observed, inspections=inspections)
 
 

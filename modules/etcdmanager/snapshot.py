@@ -10,7 +10,7 @@ from collections.abc import Mapping
 
 from msgspec import Struct
 
-_ALARM = re.compile(r"(?:memberID:([0-9]+) )?alarm:(\w+)\s*")
+_ALARM = re.compile(r"(?:memberID:(?P<member>[0-9]+) )?alarm:(?P<kind>\w+)\s*")
 
 ANSWERED = "answered"
 """The probed member responded to `Status`."""
@@ -209,7 +209,11 @@ def probe_problem(member: Member, observed: ClusterSnapshot) -> str:
     if probe is None:
         return "etcd member ClientURLs list is empty" if not member.client_urls else "it is being removed"
     if probe.problem:
-        return f"{probe.problem}; it is being sent a snapshot" if _receives(member, observed) else probe.problem
+        return (
+            f"{probe.problem}; it is being sent a snapshot"
+            if _is_receiving_snapshot(member, observed)
+            else probe.problem
+        )
     if probe.member_id != member.id:
         return f"another member ({probe.member_id:x}) responds at {member.client_urls[0]}"
     if observed.cluster_id and probe.cluster_id and probe.cluster_id != observed.cluster_id:
@@ -224,11 +228,15 @@ def state_of(member: Member, observed: ClusterSnapshot) -> str:
     probe = observed.probes.get(member.id)
     if not probe or not probe.problem:
         return SILENT
+    if probe.state == BUSY:
+        return BUSY
     # Some etcd builds refuse connections while they receive a snapshot, so the leader's information takes precedence.
-    return probe.state if probe.state == BUSY else STARTING if _receives(member, observed) else probe.state or SILENT
+    if _is_receiving_snapshot(member, observed):
+        return STARTING
+    return probe.state or SILENT
 
 
-def _receives(member: Member, observed: ClusterSnapshot) -> bool:
+def _is_receiving_snapshot(member: Member, observed: ClusterSnapshot) -> bool:
     return observed.progress is not None and member.id in observed.progress.snapshot
 
 
@@ -263,7 +271,7 @@ def own_errors(member_id: int, errors: tuple[str, ...]) -> list[str]:
 
 def _parse_alarm(text: str) -> Alarm | None:
     match = _ALARM.fullmatch(text)
-    return Alarm(match[2], int(match[1] or 0)) if match else None
+    return Alarm(match["kind"], int(match["member"] or 0)) if match else None
 
 
 def version_numbers(version: str) -> tuple[int, ...]:

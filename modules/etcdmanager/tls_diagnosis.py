@@ -18,6 +18,8 @@ from modules.etcdmanager.config import Config
 
 OPEN_AND_SILENT = "it accepts connections but does not respond: it is starting, receiving a snapshot or hung"
 
+_HTTP2_PREFACE = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\x00\x00\x00\x04\x00\x00\x00\x00\x00"
+"""What a gRPC client sends first: HTTP/2's fixed text, and an empty SETTINGS frame."""
 _ALERTS = (
     ("CERTIFICATE_REQUIRED", "it requires a client certificate; set etcdmanager.certFile and keyFile"),
     ("ALERT_UNKNOWN_CA", "it does not know the CA of our client certificate"),
@@ -51,9 +53,8 @@ def address(url: str) -> SplitResult:
 def context(config: Config) -> ssl.SSLContext:
     """Create a client TLS context from the configured files. Raise OSError or ssl.SSLError if they are unusable."""
     client_context = ssl.create_default_context(cafile=config.ca_file or None)
-    client_context.verify_flags &= (
-        ~ssl.VERIFY_X509_STRICT
-    )  # Python 3.13 sets it, but neither etcd nor gRPC is that strict.
+    # Python 3.13 sets this flag, but neither etcd nor gRPC is that strict.
+    client_context.verify_flags &= ~ssl.VERIFY_X509_STRICT
     if not config.ca_file:
         trust.load_system_cas(client_context)
     if config.cert_file:
@@ -61,12 +62,12 @@ def context(config: Config) -> ssl.SSLContext:
     return client_context
 
 
-async def explain(url: str, config: Config, seconds: float) -> str:
-    """Return why a connection to `url` fails, or an empty string if the connection itself works."""
+async def explain(url: str, config: Config, seconds: float) -> str | None:
+    """Return why a connection to `url` fails, or None if the connection itself works."""
     parts = address(url)
     try:
         with anyio.fail_after(seconds):
-            return await _handshake(parts, config)
+            await _handshake(parts, config)
     except TimeoutError:
         return await _open_or_dead(parts, seconds)
     except ssl.SSLError as error:
@@ -75,18 +76,18 @@ async def explain(url: str, config: Config, seconds: float) -> str:
         return "connection refused"
     except OSError as error:
         return error.strerror or type(error).__name__
+    return None
 
 
-async def _handshake(parts: SplitResult, config: Config) -> str:
-    """Connect to the address, and return an empty string if that works. Errors are raised."""
+async def _handshake(parts: SplitResult, config: Config) -> None:
+    """Connect to the address as a gRPC client would. Raise OSError if that fails."""
     tls_context = context(config) if parts.scheme == "https" else None
     reader, writer = await asyncio.open_connection(parts.hostname, parts.port, ssl=tls_context)
     try:
         if tls_context:
             # With TLS 1.3, the server's rejection of the client certificate arrives with the first read.
-            writer.write(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\x00\x00\x00\x04\x00\x00\x00\x00\x00")
+            writer.write(_HTTP2_PREFACE)
             await reader.read(1)
-        return ""
     finally:
         writer.close()
         with contextlib.suppress(OSError), anyio.move_on_after(0.1, shield=True):

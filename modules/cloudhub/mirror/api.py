@@ -1,6 +1,5 @@
 """The mirror's routes: the read side of the OCI distribution API. Errors have that API's format."""
 
-import contextlib
 import re
 from collections.abc import Awaitable, Callable, Mapping
 from typing import Any
@@ -22,7 +21,7 @@ from modules.cloudhub.mirror.transfer import BlobResponse
 
 _TIMEOUT = 20.0
 """Seconds after which a request is answered with 503 while the work for it continues. Hosts wait for 30."""
-_RANGE = re.compile(r"bytes=([0-9]{1,18})-([0-9]{0,18})")
+_RANGE = re.compile(r"bytes=(?P<first>[0-9]{1,18})-(?P<last>[0-9]{0,18})")
 _REFERENCE = re.compile(r"sha256:[0-9a-f]{64}|[A-Za-z0-9_][A-Za-z0-9._-]{0,127}")
 _RESULTS = {200: "served", 206: "served", 401: "denied", 403: "denied", 404: "missing", 429: "busy"}
 
@@ -69,10 +68,10 @@ class MirrorApi:
             node = self._cert_store.holder(certificate).node
         except RejectedError as error:
             return self._logged(identity.subject_of(certificate), 403, "DENIED", f"the node is refused: {error.reason}")
-        if (connection := _connection(request)) and not mirror.connections.admit(node, connection):
-            why = "it is sending to as many nodes as cloudhub.mirror.maxConnections allows"
-            return _error(429, "TOOMANYREQUESTS", why, {"Retry-After": "10", "Connection": "close"})
-        if connection:
+        if connection := _connection(request):
+            if not mirror.connections.admit(node, connection):
+                why = "it is sending to as many nodes as cloudhub.mirror.maxConnections allows"
+                return _error(429, "TOOMANYREQUESTS", why, {"Retry-After": "10", "Connection": "close"})
             connection.keep_open()
         path_params = request.path_params
         wanted = Wanted(
@@ -132,9 +131,11 @@ class MirrorApi:
             nonlocal checked
             if checked is not self._cert_store.revocations:
                 checked = self._cert_store.revocations
-                with contextlib.suppress(RejectedError):
-                    return bool(self._cert_store.holder(certificate))
-                return False
+                try:
+                    self._cert_store.holder(certificate)
+                except RejectedError:
+                    return False
+                return True
             return connection is None or connection.keep_open()
 
         return BlobResponse(blob, part, mirror.pacer, may_continue)
@@ -153,7 +154,10 @@ def _connection(request: Request) -> Connection | None:
 def _part(header: str, size: int) -> range | None:
     """Return the requested bytes, or None for all. As HTTP permits, any other kind of range is ignored."""
     match = _RANGE.fullmatch(header)
-    return range(int(match[1]), min(size, int(match[2] or size) + 1)) if match else None
+    if match is None:
+        return None
+    end = min(size, int(match["last"]) + 1) if match["last"] else size
+    return range(int(match["first"]), end)
 
 
 def _document(document: Document) -> Response:

@@ -55,14 +55,14 @@ class BlobCache:
             await self._calls.run("load", self._load, None)
         except OSError as error:
             raise self._disk_error(error) from None
-        if (known := self._blobs.get(digest)) and known.is_complete:
+        known = self._blobs.get(digest)
+        if known and known.is_complete:
             await self._verify(known)
         if failed := self._failed.get(digest):
             return failed
         # Removing and inserting the blob moves it to the end of the dict, which is the order of eviction.
-        blob = self._blobs[digest] = (
-            self._blobs.pop(digest) if digest in self._blobs else self._begin(digest, size, download)
-        )
+        blob = self._blobs.pop(digest, None) or self._begin(digest, size, download)
+        self._blobs[digest] = blob
         self._count()
         if blob.size != size:
             raise RejectedError(f"the blob {digest} has {blob.size:,} bytes where the manifest names {size:,}")

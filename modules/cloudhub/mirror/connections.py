@@ -36,7 +36,8 @@ class Connections:
         of_node = self._by_node.get(node, [])
         if connection in of_node:
             return True
-        if of_node and (len(of_node) >= PER_NODE or self._count >= self._limit):
+        is_at_a_limit = len(of_node) >= PER_NODE or self._count >= self._limit
+        if of_node and is_at_a_limit:  # The node makes room by giving up its own oldest connection.
             oldest = of_node[0]
             self._remove(node, oldest)
             oldest.abort()

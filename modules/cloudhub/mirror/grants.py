@@ -38,13 +38,17 @@ class JobGrants:
         self._next_fresh = 0.0
 
     async def find(self, request: ListGrants) -> tuple[list[Grant], Collection[Grant]]:
-        await (self._calls.run("fresh", self._update_fresh, 0) if request.fresh else self._update(fresh=False))
+        if request.fresh:
+            await self._calls.run("fresh", self._update_fresh, 0)
+        else:
+            await self._update(fresh=False)
         return self._permissions.of(request.node, request.path, request.host), self._permissions.grants()
 
     def close(self) -> None:
         self._calls.close()
 
     async def _update_fresh(self) -> None:
+        """List the jobs from the API server, but no sooner than `_FRESH_INTERVAL` after the last such list."""
         clock = asyncio.get_running_loop().time
         await asyncio.sleep(self._next_fresh - clock())
         self._next_fresh = clock() + _FRESH_INTERVAL

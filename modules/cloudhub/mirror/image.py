@@ -1,6 +1,7 @@
 """What belongs to one job's image: its manifests and blobs, and the signatures and deltas that are attached to them."""
 
 import contextlib
+import itertools
 import re
 from collections.abc import Awaitable, Callable, Iterator
 from functools import partial
@@ -36,10 +37,13 @@ class Image:
         self._sources = sources
         self._calls = SharedCalls()
         self._own = dict.fromkeys((*grant.pins, *grant.builds))
-        """The digests of the image's index and platform manifests."""
+        """The digests of the image's index and platform manifests. The dict serves as an ordered set."""
         self._attached: dict[str, None] = {}
+        """The digests of the manifests of its signatures and deltas."""
         self._blobs: dict[str, int] = {}
+        """The size of each blob, by digest."""
         self._sizes: dict[str, int] = {}
+        """The size of each fetched document, by digest."""
 
     def close(self) -> None:
         """Stop fetching documents."""
@@ -84,7 +88,7 @@ class Image:
         that resumes a download after a leader change asks for a blob without having asked for its manifest.
         """
         problem: BeehiveError | None = None
-        for _, step in zip(range(_MAX_SEARCHED), self._steps(), strict=False):
+        for step in itertools.islice(self._steps(), _MAX_SEARCHED):
             try:
                 with contextlib.suppress(ImageNotFoundError):
                     await step()
@@ -128,7 +132,8 @@ class Image:
             raise RejectedError(f"{source.name} has a manifest that does not have its digest {reference}")
         is_own = reference == self._grant.tag or reference in self._own
         self._learn(document, is_own=is_own)
-        (self._own if is_own else self._attached)[document.digest] = None
+        manifests = self._own if is_own else self._attached
+        manifests[document.digest] = None
         self._calls.remember(document.digest, document)
         return document
 
@@ -140,6 +145,7 @@ class Image:
         if document.digest not in self._sizes and sum(self._sizes.values()) + len(document.body) > _MAX_BYTES:
             raise RejectedError(f"the manifests of {self._grant.repository.name} have more than {_MAX_BYTES:,} bytes")
         self._sizes[document.digest] = len(document.body)
-        (self._own if is_own else self._attached).update(dict.fromkeys(document.manifests))
+        manifests = self._own if is_own else self._attached
+        manifests.update(dict.fromkeys(document.manifests))
         self._blobs = document.blobs | self._blobs  # An attachment cannot change the size of one of the image's blobs.
         return document

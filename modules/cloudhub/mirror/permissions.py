@@ -55,9 +55,12 @@ class Permissions:
         known = self._entries
         self._entries = {}
         for job in jobs:
-            if job.status.phase not in (COMPLETED, FAILURE) and not job.spec.is_rollback:
-                entry = known.get(job.metadata.uid)
-                self._entries[job.metadata.uid] = entry if entry and entry.job is job else _entry(job, self._further)
+            if job.status.phase in (COMPLETED, FAILURE) or job.spec.is_rollback:
+                continue
+            entry = known.get(job.metadata.uid)
+            if entry is None or entry.job is not job:
+                entry = _entry(job, self._further)
+            self._entries[job.metadata.uid] = entry
 
     def grants(self) -> set[Grant]:
         """Return the images of all unfinished jobs."""
@@ -72,7 +75,11 @@ class Permissions:
 def _entry(job: NodeUpgradeJob, further: Sequence[str]) -> _Entry:
     """Return the images that a job needs, and the nodes that have not finished in it."""
     work = work_of(job.spec)
-    grants = _of_upgrade(job, further) if work is None else _of_pull(job, work) if isinstance(work, Pull) else ()
+    grants: Iterable[Grant] = ()
+    if work is None:  # It is an upgrade.
+        grants = _of_upgrade(job, further)
+    elif isinstance(work, Pull):
+        grants = _of_pull(job, work)
     nodes = (entry.node_name for entry in job.status.node_status or () if entry.phase in (PENDING, IN_PROGRESS))
     return _Entry(job, tuple(dict.fromkeys(grants)), frozenset(nodes))
 
@@ -88,17 +95,15 @@ def _of_pull(job: NodeUpgradeJob, work: Pull) -> Iterator[Grant]:
 def _of_upgrade(job: NodeUpgradeJob, further: Sequence[str]) -> Iterable[Grant]:
     """Return the grants for an upgrade's image and its `further` images, or none if the job's image is invalid."""
     spec = job.spec
-    status = job.status
-    pins = (spec.image_digest_gatter.by_architecture() if spec.image_digest_gatter else {}) or status.digests or {}
+    pinned_in_spec = spec.image_digest_gatter.by_architecture() if spec.image_digest_gatter else {}
+    pinned = pinned_in_spec or job.status.digests or {}
     try:
-        digests = tuple(sorted(set(map(check_digest, pins.values()))))
-        bound = tuple(
-            check_digest(digest)
-            for build in release_of(job).builds
-            for digest in (build.index, build.manifest)
-            if digest
-        )
-        grant = Grant(job.metadata.uid, spec.retry, parse_repository(spec.image), tag_of(spec.version), digests, bound)
+        pins = tuple(sorted(set(map(check_digest, pinned.values()))))
+        builds: list[str] = []
+        for build in release_of(job).builds:
+            builds += [check_digest(digest) for digest in (build.index, build.manifest) if digest]
+        repository = parse_repository(spec.image)
+        grant = Grant(job.metadata.uid, spec.retry, repository, tag_of(spec.version), pins, tuple(builds))
     except RejectedError:
         return ()
     return grant, *_further(grant, further)

@@ -72,8 +72,11 @@ class Sources:
                 return LayoutSource(layout, repository, self._calls)
         if allowed:
             return RegistrySource(config, repository, self._cache, self._calls, uses_login=is_shared)
-        missing = f"its layout has no {repository.name}:{grant.tag}, and " if config.layout else ""
-        if missing and not is_shared:
+        if not config.layout:
+            missing = ""
+        elif is_shared:
+            missing = f"its layout has no {repository.name}:{grant.tag}, and "
+        else:
             missing = f"its layout is used only for {_SHARED}, and "
         raise DeniedError(f"{missing}{repository.name} is not in cloudhub.mirror.allow (the chart's mirror.allow)")
 
@@ -104,9 +107,8 @@ class LayoutSource:
     async def blob(self, digest: str, size: int) -> Blob:
         path = self._layout.path(digest)
         try:
-            is_valid = (await asyncio.to_thread(path.stat)).st_size == size and await is_intact(
-                self._calls, path, digest
-            )
+            status = await asyncio.to_thread(path.stat)
+            is_valid = status.st_size == size and await is_intact(self._calls, path, digest)
         except FileNotFoundError:
             raise ImageNotFoundError(f"its layout has no {path}; copy the image into it again") from None
         except OSError as error:
@@ -164,27 +166,36 @@ class RegistrySource:
 
     async def _download(self, digest: str, size: int) -> AsyncGenerator[bytes, None]:
         """Yield a blob's bytes, and resume after an interruption."""
-        delivered = failures = 0
+        delivered = 0
+        failures = 0
         async with self._opened() as client:
             while delivered < size:
                 delivered_before = delivered
                 try:
-                    async with client.get(
-                        f"blobs/{digest}", {"Range": f"bytes={delivered}-"} if delivered else {}
-                    ) as response:
-                        position = delivered if response.status_code == 206 else 0  # A server may ignore the range.
-                        async for data in response.aiter_raw():
-                            position += len(data)
-                            if position > size:
-                                raise RejectedError(f"{self.name} returned more than the {size:,} bytes of {digest}")
-                            if position > delivered:
-                                new_bytes = data[delivered - position :]
-                                delivered = position
-                                yield new_bytes
-                    if delivered < size:
-                        raise RejectedError(f"{self.name} has only {delivered:,} of the {size:,} bytes of {digest}")
+                    async with contextlib.aclosing(self._download_rest(client, digest, size, delivered)) as pieces:
+                        async for data in pieces:
+                            delivered += len(data)
+                            yield data
                 except UnavailableError:
                     failures = 0 if delivered > delivered_before else failures + 1
                     if failures >= _ATTEMPTS:
                         raise
                     await asyncio.sleep(failures / 2)
+
+    async def _download_rest(
+        self, client: registry.RegistryHttp, digest: str, size: int, offset: int
+    ) -> AsyncGenerator[bytes, None]:
+        """Yield a blob's bytes from `offset` on, with one request. Raise RejectedError if it has another size."""
+        headers = {"Range": f"bytes={offset}-"} if offset else {}
+        async with client.get(f"blobs/{digest}", headers) as response:
+            position = offset if response.status_code == 206 else 0  # A server may ignore the range.
+            async for data in response.aiter_raw():
+                skipped = max(0, offset - position)
+                position += len(data)
+                if position > size:
+                    raise RejectedError(f"{self.name} returned more than the {size:,} bytes of {digest}")
+                if skipped < len(data):
+                    yield data[skipped:]
+        received = max(offset, position)
+        if received < size:
+            raise RejectedError(f"{self.name} has only {received:,} of the {size:,} bytes of {digest}")

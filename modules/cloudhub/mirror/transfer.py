@@ -38,7 +38,8 @@ class Pacer:
     def share(self, hubs: int) -> None:
         """Use an equal share of the limit, because it applies to this many hubs together."""
         if self._total:
-            self._rate = self._allowance.rate = max(1, self._total // max(1, hubs))
+            self._rate = max(1, self._total // max(1, hubs))
+            self._allowance.rate = self._rate
 
     async def read(self, file: int, offset: int, wanted: int) -> bytes:
         """Wait for a turn, and read at most `wanted` bytes to send. Raises OSError."""
@@ -88,7 +89,8 @@ class BlobResponse(Response):
         try:
             await send({"type": "http.response.start", "status": self.status_code, "headers": self.raw_headers})
             with contextlib.suppress(BeehiveError, OSError):
-                if scope["method"] == "HEAD" or await self._send_body(send):
+                is_complete = True if scope["method"] == "HEAD" else await self._send_body(send)
+                if is_complete:  # Without this last message, the server closes the connection.
                     await send({"type": "http.response.body", "body": b""})
         finally:
             self._blob.readers -= 1

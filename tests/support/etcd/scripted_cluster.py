@@ -102,12 +102,11 @@ class ScriptedCluster:
         else:
             self.leader, self.term = action.id, self.term + 1
 
-    async def keep(self, clocks: Mapping[int, LearnerClock], listing: Listing, leader: Member) -> str:
+    async def write_progress(self, clocks: Mapping[int, LearnerClock], listing: Listing, leader: Member) -> None:
         self.own = {key(one): write_own(clock) for one, clock in clocks.items()}
         for one, clock in clocks.items():
             self.k3s = write_k3s(one, clock)
             self.kept += 1
-        return ""
 
 
 @pytest.fixture

@@ -62,29 +62,29 @@ class TestDue:
 
 class TestForeigner:
     def test_no_condition_means_no_foreign_writer(self) -> None:
-        assert foreign_writer({"a": ObservedCondition(None, marked=False)}, {}, START) == ""
+        assert foreign_writer({"a": ObservedCondition(None, marked=False)}, {}, START) is None
 
     def test_recent_unmarked_condition_is_foreign(self) -> None:
         assert foreign_writer({"a": ObservedCondition(condition(599), marked=False)}, {}, START) == "a"
 
     def test_old_condition_is_not_foreign(self) -> None:
-        assert foreign_writer({"a": ObservedCondition(condition(601), marked=False)}, {}, START) == ""
+        assert foreign_writer({"a": ObservedCondition(condition(601), marked=False)}, {}, START) is None
 
     def test_marked_condition_is_not_foreign(self) -> None:
-        assert foreign_writer({"a": ObservedCondition(condition(5), marked=True)}, {}, START) == ""
+        assert foreign_writer({"a": ObservedCondition(condition(5), marked=True)}, {}, START) is None
 
     def test_overwritten_own_condition_is_foreign(self) -> None:
         written = {"a": condition(100)}
-        assert foreign_writer({"a": ObservedCondition(condition(100), marked=True)}, written, START) == ""
+        assert foreign_writer({"a": ObservedCondition(condition(100), marked=True)}, written, START) is None
         assert foreign_writer({"a": ObservedCondition(condition(20, NOT_A_MEMBER), marked=True)}, written, START) == "a"
         assert foreign_writer({"a": ObservedCondition(condition(20), marked=True)}, written, START) == "a"
 
     def test_lagging_cache_is_not_a_foreign_writer(self) -> None:
         written = {"a": condition(0)}
-        assert foreign_writer({"a": ObservedCondition(condition(300), marked=True)}, written, START) == ""
+        assert foreign_writer({"a": ObservedCondition(condition(300), marked=True)}, written, START) is None
 
     def test_unknown_status_is_not_from_k3s(self) -> None:
-        assert foreign_writer({"a": ObservedCondition(condition(5, LEADER_MISSING), marked=False)}, {}, START) == ""
+        assert foreign_writer({"a": ObservedCondition(condition(5, LEADER_MISSING), marked=False)}, {}, START) is None
 
 
 @pytest.mark.parametrize(("age", "stale"), [(0, False), (345, False), (346, True), (86_400, True)])
