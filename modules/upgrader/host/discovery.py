@@ -33,32 +33,43 @@ def resolve_paths(config: Config, services: ServiceManager) -> Config:
         return replace(config, target=_agent(config))
     if config.target.preset not in ("", presets.EDGECORE):
         return replace(config, target=_of_preset(config, services))
+    return replace(config, target=_of_edgecore(config, services))
+
+
+def _of_edgecore(config: Config, services: ServiceManager) -> Target:
+    """Complete EdgeCore's target from its unit and its settings. A target without a preset may also be EdgeCore."""
     target = config.target
     default = Target()
     unit = Unit()
-    if not target.executable or (_is(target, presets.EDGECORE) and target.config == default.config):
+    has_default_config = target.config == default.config
+    if not target.executable or (_is(target, presets.EDGECORE) and has_default_config):
         with contextlib.suppress(UnavailableError):
             unit = services.unit(Service(target.service))
     if not target.executable:
         target = replace(target, executable=_program(config, unit, presets.EDGECORE))
     if not _is(target, presets.EDGECORE):
-        return replace(config, target=target)
-    if target.config == default.config and (path := flag(unit.argv, "--config")).startswith("/"):
-        target = replace(target, config=path)
+        return target
+    config_in_unit = flag(unit.argv, "--config")
+    if has_default_config and config_in_unit.startswith("/"):
+        target = replace(target, config=config_in_unit)
     if target.database == default.database and target.config:
         source = _setting(read_yaml(Layout(config).below(target.config)), "database.dataSource", "")
-        target = replace(target, database=source.removeprefix("file:").partition("?")[0] or default.database)
-    return replace(config, target=target)
+        database = source.removeprefix("file:").partition("?")[0]  # The source may be a URI with options.
+        target = replace(target, database=database or default.database)
+    return target
 
 
 def _program(config: Config, unit: Unit, name: str) -> str:
-    """Return the path of the unit's program with this name. A wrapper such as `sh -c` has it among its arguments."""
-    paths = [
-        argument
-        for argument in (unit.starts, *unit.argv)
-        if argument.startswith("/") and PurePosixPath(argument).name == name
-    ]
-    return next((path for path in paths if path == unit.starts or Layout(config).below(path).is_file()), "")
+    """Return the path of the unit's program with this name, or an empty string.
+
+    A wrapper such as `sh -c` has it among its arguments.
+    """
+    for argument in (unit.starts, *unit.argv):
+        if not argument.startswith("/") or PurePosixPath(argument).name != name:
+            continue
+        if argument == unit.starts or Layout(config).below(argument).is_file():
+            return argument
+    return ""
 
 
 def _of_preset(config: Config, services: ServiceManager) -> Target:
@@ -74,23 +85,23 @@ def _of_preset(config: Config, services: ServiceManager) -> Target:
     if not target.executable:
         program = _program(config, unit, PurePosixPath(preset.executable).name)
         target = replace(target, executable=program or preset.executable)
-    names = ("--config", "-c") if preset.data_dir else ("--config",)
-    if target.config == preset.target.config and (path := flag(unit.argv, *names)).startswith("/"):
-        target = replace(target, config=path)
+    is_rancher = bool(preset.data_dir)
+    config_flags = ("--config", "-c") if is_rancher else ("--config",)
+    config_in_unit = flag(unit.argv, *config_flags)
+    if target.config == preset.target.config and config_in_unit.startswith("/"):
+        target = replace(target, config=config_in_unit)
     if layout.runs_kubeadm:  # As `files`, kubeadm and kubectl are backed up and restored with the kubelet.
         companions = kubeadm.companions(Layout(replace(config, target=target))).values()
         programs = (f"/{path.relative_to(layout.root)}" for path in companions if path.is_relative_to(layout.root))
         target = replace(target, files=tuple(dict.fromkeys((*target.files, *programs))))
-    return _of_rancher(target, preset, layout, unit) if preset.data_dir else target
+    return _of_rancher(target, preset, layout, unit) if is_rancher else target
 
 
 def _of_rancher(target: Target, preset: presets.Preset, layout: Layout, unit: Unit) -> Target:
     """Complete the target of K3s or RKE2 from the program's own options."""
     options = Options(layout.below(target.config) if target.config else None, unit.argv)
-    if target.files == preset.target.files:  # RKE2 has its .env beside its unit, wherever that was installed.
-        beside = [str(PurePosixPath(path).with_suffix(".env")) for path in unit.files[:1] if "rke2" in target.preset]
-        named = [path for path in unit.environment_files if PurePosixPath(path).name == f"{target.service}.env"]
-        target = replace(target, files=tuple(dict.fromkeys((*target.files, *beside, *named))))
+    if target.files == preset.target.files:
+        target = replace(target, files=tuple(dict.fromkeys((*target.files, *_environment_files(target, unit)))))
     if not target.data_dir:
         target = replace(target, data_dir=_data_dir(target, layout, unit, options).rstrip("/") or preset.data_dir)
     if target.images == (presets.RKE2_RUNTIME,):
@@ -98,11 +109,21 @@ def _of_rancher(target: Target, preset: presets.Preset, layout: Layout, unit: Un
     if not preset.server_port:
         return target
     url = target.server_url or _server_url(options, preset.server_port, is_movable=target.preset == "k3s")
-    # The command has the usual address as its default, and older releases lack this flag.
-    is_usual = url == listener_url("https", "", preset.server_port) or target.snapshot != preset.target.snapshot
-    return replace(
-        target, server_url=url, snapshot=target.snapshot if is_usual else (*target.snapshot, "--etcd-server", url)
-    )
+    # The snapshot command gets a flag only if it needs one, because older releases of the program lack that flag.
+    is_default_url = url == listener_url("https", "", preset.server_port)
+    is_users_command = target.snapshot != preset.target.snapshot
+    if is_default_url or is_users_command:
+        return replace(target, server_url=url)
+    return replace(target, server_url=url, snapshot=(*target.snapshot, "--etcd-server", url))
+
+
+def _environment_files(target: Target, unit: Unit) -> list[str]:
+    """Return the `.env` files of K3s or RKE2. RKE2 has one beside its unit, wherever that was installed."""
+    paths = []
+    if "rke2" in target.preset and unit.files:
+        paths.append(str(PurePosixPath(unit.files[0]).with_suffix(".env")))
+    paths += [path for path in unit.environment_files if PurePosixPath(path).name == f"{target.service}.env"]
+    return paths
 
 
 def _data_dir(target: Target, layout: Layout, unit: Unit, options: Options) -> str:
@@ -117,17 +138,22 @@ def _data_dir(target: Target, layout: Layout, unit: Unit, options: Options) -> s
 
 
 def _runtime_image(options: Options) -> str:
+    """Return the name of RKE2's runtime image, as its options change it."""
     if image := options.get("runtime-image"):
-        return image if ":" in image.rpartition("/")[2] else f"{image}:latest"
+        has_tag = ":" in image.rpartition("/")[2]
+        return image if has_tag else f"{image}:latest"
     registry = options.get("system-default-registry").rstrip("/")
     return presets.RKE2_RUNTIME.replace("docker.io", registry) if registry else presets.RKE2_RUNTIME
 
 
 def _server_url(options: Options, port: int, *, is_movable: bool) -> str:
     """Return where a server answers. RKE2 has a fixed port."""
-    ports = (options.get("supervisor-port"), options.get("https-listen-port")) if is_movable else ()
-    given = (int(text) for text in ports if text.isdecimal() and int(text))
-    return listener_url("https", options.get("bind-address"), next(given, port))
+    if is_movable:
+        for text in (options.get("supervisor-port"), options.get("https-listen-port")):
+            if text.isdecimal() and int(text) != 0:
+                port = int(text)
+                break
+    return listener_url("https", options.get("bind-address"), port)
 
 
 def _agent(config: Config) -> Target:
@@ -148,8 +174,13 @@ def probes_of(config: Config, argv: Sequence[str]) -> tuple[ProbeSpec, ...]:
     """Return the target's probes. `argv` is the command line of its running process."""
     if config.target.probes is None:
         return _defaults(config, argv)
-    groups = (_defaults(config, argv) if probe.defaults else (spec_of(probe),) for probe in config.target.probes)
-    return tuple(dict.fromkeys(probe for group in groups for probe in group))
+    probes: list[ProbeSpec] = []
+    for probe in config.target.probes:
+        if probe.defaults:
+            probes += _defaults(config, argv)
+        else:
+            probes.append(spec_of(probe))
+    return tuple(dict.fromkeys(probes))
 
 
 def edgecore_probes(layout: Layout) -> tuple[ProbeSpec, ...]:

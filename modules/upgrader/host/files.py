@@ -57,11 +57,15 @@ class Files(files.Files):
 
     def sync_soon(self, directory: Path) -> None:
         """Like `sync`, but within `syncing_in_background` the entries may be durable only when that block ends."""
-        if not (self._syncs and self._syncs.covers_in_bulk(directory.stat().st_dev, directory)):
-            self.sync(directory)
+        if self._syncs:
+            is_deferred = self._syncs.covers_in_bulk(directory.stat().st_dev, directory)
+            if is_deferred:
+                return
+        self.sync(directory)
 
     def _sync_file(self, descriptor: int, path: Path) -> None:
-        if (syncs := self._syncs) and syncs.thread == threading.get_ident():
+        syncs = self._syncs
+        if syncs and syncs.thread == threading.get_ident():
             syncs.start(descriptor, path)
         else:
             os.fsync(descriptor)
@@ -95,7 +99,8 @@ class Files(files.Files):
                 _adopt(like or reader, writer)
                 self._sync_file(writer, target)
             except OSError as error:
-                error.filename = error.filename if isinstance(error.filename, str) else str(target)
+                if not isinstance(error.filename, str):  # It is missing, or is only the number of a descriptor.
+                    error.filename = str(target)
                 raise
             finally:
                 os.close(writer)
@@ -139,7 +144,8 @@ class Files(files.Files):
     def give(self, path: Path, access: tuple[int, int, int], attributes: Attributes, mtime: int | None) -> None:
         """Give the path itself exactly this owner, group and mode, these attributes and this time. Raises OSError."""
         status = path.lstat()
-        (user, group, mode) = access
+        user, group, mode = access
+        # Any other type, such as a symlink or a pipe, must not be opened for reading. It is changed through its path.
         is_syncable = stat.S_ISREG(status.st_mode) or stat.S_ISDIR(status.st_mode)
         descriptor = os.open(path, (os.O_RDONLY if is_syncable else os.O_PATH) | os.O_NOFOLLOW | os.O_CLOEXEC)
         file = descriptor if is_syncable else path
@@ -147,11 +153,7 @@ class Files(files.Files):
             # A new owner removes capabilities and the set-user-ID bit, and an ACL changes the mode.
             if os.geteuid() == 0 and (status.st_uid, status.st_gid) != (user, group):
                 os.chown(file, user, group, follow_symlinks=is_syncable)
-            present = attributes_of(file)
-            for name in dict(present).keys() - dict(attributes).keys() - {_LABEL}:
-                os.removexattr(file, name, follow_symlinks=is_syncable)
-            for name, value in set(attributes) - set(present):
-                os.setxattr(file, name, value, follow_symlinks=is_syncable)
+            _set_attributes(file, attributes)
             if not stat.S_ISLNK(status.st_mode):
                 Path(f"/proc/self/fd/{descriptor}").chmod(mode)
             if mtime is not None:
@@ -292,16 +294,29 @@ def attributes_of(file: Path | str | int) -> Attributes:
     return tuple((name, os.getxattr(file, name, follow_symlinks=follow)) for name in names)
 
 
+def _set_attributes(file: Path | int, wanted: Attributes) -> None:
+    """Give a descriptor or an unfollowed path exactly these extended attributes. An SELinux label is never removed."""
+    follow = isinstance(file, int)
+    present = attributes_of(file)
+    unwanted_names = dict(present).keys() - dict(wanted).keys() - {_LABEL}
+    for name in unwanted_names:
+        os.removexattr(file, name, follow_symlinks=follow)
+    for name, value in set(wanted) - set(present):
+        os.setxattr(file, name, value, follow_symlinks=follow)
+
+
 def same_attributes(actual: Attributes, wanted: Attributes) -> bool:
     """Return whether a file has the wanted attributes. An SELinux label can be changed, but not removed."""
-    return wanted in (actual, tuple(attribute for attribute in actual if attribute[0] != _LABEL))
+    without_label = tuple((name, value) for name, value in actual if name != _LABEL)
+    return wanted in (actual, without_label)
 
 
 def _copy_content(source: int, target: int) -> None:
     """Share the source's blocks if the file system can, and otherwise copy all but its holes."""
     status = os.fstat(source)
     size = status.st_size
-    if size <= _SMALL and status.st_blocks * 512 >= size:  # Asking for holes or for a clone would take longer.
+    has_no_holes = status.st_blocks * 512 >= size
+    if size <= _SMALL and has_no_holes:  # Asking for holes or for a clone would take longer.
         _copy_range(source, target, 0, size)
         return
     with contextlib.suppress(OSError):
@@ -315,7 +330,7 @@ def _copy_content(source: int, target: int) -> None:
         except OSError as error:
             if error.errno == errno.ENXIO:  # The rest is a hole.
                 break
-            start = end
+            start = end  # The file system cannot find holes, so all the rest is copied.
             end = size
         _copy_range(source, target, start, end)
     if os.fstat(target).st_size < size:

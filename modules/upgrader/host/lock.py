@@ -122,28 +122,29 @@ def _who_holds(path: Path) -> Holder | None:
 
 def _take(path: Path, holder: Holder) -> Lock:
     """Acquire the lock or raise Busy. Retries briefly, because `current_holder` also takes the lock for a moment."""
-    current_holder = Holder()
+    last_holder = Holder()
     for _ in range(_TRIES):
-        if lending := _who_holds(_aside(path)):  # The usual path must stay free for KubeEdge's keadm.
-            current_holder = lending
+        if lender := _who_holds(_aside(path)):  # The usual path must stay free for KubeEdge's keadm.
+            last_holder = lender
             time.sleep(_RETRY_DELAY)
             continue
         descriptor = os.open(path, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC | os.O_NOFOLLOW, 0o600)
         try:
             fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
         except BlockingIOError:
-            current_holder = _read(descriptor)
+            last_holder = _read(descriptor)
             os.close(descriptor)
             time.sleep(_RETRY_DELAY)
             continue
-        lending = _who_holds(_aside(path))
-        if _is_still(path, descriptor) and lending is None:
+        # The previous holder may have deleted or renamed the file between the open and the flock.
+        lender = _who_holds(_aside(path))
+        if _is_still(path, descriptor) and lender is None:
             with contextlib.suppress(FileNotFoundError):
                 _aside(path).unlink()  # Left by a holder that was killed inside `lend_lock`.
             return Lock(path, descriptor)
-        current_holder = lending or current_holder
-        os.close(descriptor)  # The previous holder deleted or renamed the file between the open and the flock.
-    raise Busy(current_holder, holder.since)
+        last_holder = lender or last_holder
+        os.close(descriptor)
+    raise Busy(last_holder, holder.since)
 
 
 def _aside(path: Path) -> Path:

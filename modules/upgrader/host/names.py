@@ -35,7 +35,8 @@ def checked_version(text: str, *, is_own: bool = True) -> str:
 
     Only a user's own service may have two or four numbers.
     """
-    if not (is_any_version if is_own else is_version)(text):
+    is_valid = is_any_version(text) if is_own else is_version(text)
+    if not is_valid:
         raise RejectedError(f"{text[:_MAX_SHOWN]!r} is not a version; write one like v1.23.0")
     return checked_name(normalised(text))
 

@@ -24,16 +24,22 @@ def confine(memory: int, seconds: int) -> None:
     """Limit this process to `memory` more bytes and to `seconds`, as a user without rights and in the sandbox."""
     with contextlib.suppress(OSError):  # If memory runs out, the kernel kills this process and not the host's service.
         Path("/proc/self/oom_score_adj").write_text("1000")
-    mapped = int(Path("/proc/self/statm").read_text().split()[0]) * resource.getpagesize()
+    mapped_pages = int(Path("/proc/self/statm").read_text().split()[0])
+    mapped = mapped_pages * resource.getpagesize()
     signal.alarm(seconds)
     with confinement() as enter:
         if os.geteuid() == 0:
             os.setgroups([])
             os.setresgid(USER, USER, USER)
             os.setresuid(USER, USER, USER)
-        limits = {resource.RLIMIT_AS: mapped + memory, resource.RLIMIT_CPU: seconds}
-        for kind, value in {**limits, resource.RLIMIT_NPROC: 0, resource.RLIMIT_CORE: 0}.items():
-            hard = resource.getrlimit(kind)[1]
+        limits = {
+            resource.RLIMIT_AS: mapped + memory,
+            resource.RLIMIT_CPU: seconds,
+            resource.RLIMIT_NPROC: 0,
+            resource.RLIMIT_CORE: 0,
+        }
+        for kind, value in limits.items():
+            _soft, hard = resource.getrlimit(kind)
             allowed = value if hard == resource.RLIM_INFINITY else min(value, hard)
             resource.setrlimit(kind, (allowed, allowed))
         enter()
@@ -48,7 +54,8 @@ def main(arguments: Sequence[str]) -> int:
         confine(memory, seconds)
         rest = memoryview(hdiffpatch.apply(b"".join([_read(base) for base in bases]), _read(patch)))
         while rest:
-            rest = rest[os.write(1, rest) :]
+            written = os.write(1, rest)
+            rest = rest[written:]
     except MemoryError:
         problem = f"it needs more than the {memory:,} bytes of memory that it may use"
     except (hdiffpatch.HDiffPatchError, RejectedError, OSError, ValueError, OverflowError) as error:

@@ -34,7 +34,8 @@ def main() -> int:
     with open(sys.argv[1], encoding="utf-8") as file:  # noqa: PTH123
         spec = json.load(file)
     reader, writer = os.pipe()
-    if os.fork():
+    is_parent = os.fork() != 0
+    if is_parent:  # It waits until the supervisor closes the pipe, which is empty if the service has started.
         os.close(writer)
         with os.fdopen(reader) as result:
             problem = result.read()
@@ -56,6 +57,7 @@ def _stop(_number: int, _frame: FrameType | None) -> None:
 
 
 def _supervise(spec: dict[str, Any], writer: int) -> None:
+    """Start the service, and restart it as the spec allows. `writer` is closed once the first start has succeeded."""
     restarts = 0
     while True:
         state = {"keeper": os.getpid(), "keeper_ticks": start_ticks(os.getpid()), "restarts": restarts}
@@ -71,7 +73,7 @@ def _supervise(spec: dict[str, Any], writer: int) -> None:
             return
         if not restarts:
             os.close(writer)
-        status = os.waitpid(pid, 0)[1]
+        _, status = os.waitpid(pid, 0)
         code = os.waitstatus_to_exitcode(status)
         lasted = time.monotonic() - began
         again = not (_stopping or code in spec["no_restart"] or restarts >= spec["restarts"])
@@ -86,7 +88,11 @@ def _supervise(spec: dict[str, Any], writer: int) -> None:
 
 
 def _spawn(argv: list[str], log: int) -> int:
-    files = [(os.POSIX_SPAWN_OPEN, 0, os.devnull, os.O_RDONLY, 0), *((os.POSIX_SPAWN_DUP2, log, n) for n in (1, 2))]
+    files = [
+        (os.POSIX_SPAWN_OPEN, 0, os.devnull, os.O_RDONLY, 0),  # stdin
+        (os.POSIX_SPAWN_DUP2, log, 1),  # stdout
+        (os.POSIX_SPAWN_DUP2, log, 2),  # stderr
+    ]
     unblocked = (signal.SIGTERM, signal.SIGINT, signal.SIGPIPE, signal.SIGHUP)
     return os.posix_spawn(argv[0], argv, os.environ, file_actions=files, setpgroup=0, setsigdef=unblocked)
 

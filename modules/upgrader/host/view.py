@@ -31,7 +31,8 @@ def seen(path: Path, *, follow: bool = True) -> Path:
     """Return a path by which this process can read the host's file. Without `follow`, a symlink stands for itself."""
     if not is_confined() or path.is_relative_to("/proc"):
         return path
-    of_host = _INIT / "root" / (real(path) if follow else real(path.parent) / path.name).relative_to("/")
+    resolved = real(path) if follow else real(path.parent) / path.name
+    of_host = _INIT / "root" / resolved.relative_to("/")
     try:
         host_status = of_host.lstat()
     except OSError:

@@ -66,8 +66,11 @@ class Download:
             try:
                 return await stage(self._access)
             except RegistryUnavailableError as error:
-                delay = max(next(delays), min(error.retry_after or 0.0, self._timeout / 2))
-                if anyio.current_time() + delay > self._progress_at + self._timeout:
+                backoff = next(delays)
+                requested_delay = min(error.retry_after or 0.0, self._timeout / 2)
+                delay = max(backoff, requested_delay)
+                give_up_at = self._progress_at + self._timeout
+                if anyio.current_time() + delay > give_up_at:
                     final = RejectedError if isinstance(error, PartlyRejectedError) else RegistryUnavailableError
                     raise final(f"gave up{self._bytes(' at ')} after try {self._tries}: {error}") from None
                 self._report(f"try {self._tries} failed{self._bytes(' at ')}, next try in {delay:.0f} s: {error}")

@@ -45,18 +45,20 @@ def find(config: Config) -> Endpoint:
 
     A program's own socket is returned even if it is missing, because the Pods would not see another runtime's images.
     """
-    installed: list[Endpoint] = []
+    first_installed: Endpoint | None = None
     for kind, host in _programs(config):
         if running := host.command_line(host.status()):
             with contextlib.suppress(OSError):
                 return _of(kind, host, running)
-        if host.layout.executable.exists() and not installed:
-            installed.append(_of(kind, host, ()))
-    sockets = map(Layout(config).below, _USUAL)
-    candidates = installed or [Endpoint(socket, "a usual path") for socket in sockets if socket.is_socket()]
-    if not candidates:
+        if host.layout.executable.exists() and first_installed is None:
+            first_installed = _of(kind, host, ())
+    layout = Layout(config)
+    if first_installed is not None:
+        return first_installed
+    sockets = [socket for socket in map(layout.below, _USUAL) if socket.is_socket()]
+    if not sockets:
         raise RejectedError(f"this host has no EdgeCore, kubelet, K3s or RKE2, and no socket at {', '.join(_USUAL)}")
-    return candidates[0]
+    return Endpoint(sockets[0], "a usual path")
 
 
 def _programs(config: Config) -> Iterator[tuple[str, Host]]:
@@ -95,7 +97,8 @@ def _of(kind: str, host: Host, running: Sequence[str]) -> Endpoint:
         default = _K3S_DOCKER if has_docker else _K3S
     address = next(filter(None, given), default)
     name = host.service.name
-    if not (path := address.removeprefix("unix://")).startswith("/"):
+    path = address.removeprefix("unix://")
+    if not path.startswith("/"):
         raise RejectedError(f"{name} uses the runtime at {address[:100]}, but only a unix:// socket is supported")
     return Endpoint(layout.below(path), f"which {name} uses", host.config.target.data_dir)
 
@@ -107,5 +110,6 @@ def _setting(layout: Layout, files: Sequence[Path | None], path: str) -> str:
         value = RuntimeFiles(layout.root).read(file, load_yaml)
         for key in path.split("."):
             value = value.get(key) if isinstance(value, dict) else None
-        setting = value if isinstance(value, str) else setting
+        if isinstance(value, str):
+            setting = value
     return setting

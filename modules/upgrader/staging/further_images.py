@@ -151,19 +151,25 @@ def prune(host: Host, versions: Iterable[str]) -> None:
 
 def _not_loaded(host: Host, images: list[Tagged]) -> list[Tagged]:
     """Return those of the images that are not in `imagesDir` or, if that is not set, in containerd."""
+    if not images:
+        return []
     directory = host.layout.images_dir
     if directory is None:
-        stores = list(containerd.stores(host.layout.root, host.config.target.data_dir))[:1] if images else []
-        return [image for image in images if not any(containerd.has_image(store, image) for store in stores)]
-    names = image_directory.image_names(directory)
-    while images and (name := next(names, None)):
+        stores = list(containerd.stores(host.layout.root, host.config.target.data_dir))
+        if not stores:
+            return images
+        return [image for image in images if not containerd.has_image(stores[0], image)]
+    for name in image_directory.image_names(directory):
         images = [image for image in images if name not in (image.name, _public_name(image))]
+        if not images:  # Reading the further archives would be slow.
+            break
     return images
 
 
 def _public_name(image: Tagged) -> str:
     """Return the image's name in RKE2's official archives, which works with any `system-default-registry`."""
-    return f"{DEFAULT_HOST}/{'/'.join(image.repository.path.split('/')[-2:])}:{image.tag}"
+    namespace_and_name = "/".join(image.repository.path.split("/")[-2:])
+    return f"{DEFAULT_HOST}/{namespace_and_name}:{image.tag}"
 
 
 def _is_staged(host: Host, version: str, image: Tagged) -> bool:

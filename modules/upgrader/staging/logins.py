@@ -18,7 +18,10 @@ class LoginStore:
     def keep(self, given: GiveLogins) -> None:
         """Store an attempt's logins in place of its earlier ones."""
         self.forget(given.uid, given.attempt)
-        self._logins = dict([*self._logins.items(), ((given.uid, given.attempt), given.logins)][-_MAX_ATTEMPTS:])
+        self._logins[given.uid, given.attempt] = given.logins
+        if len(self._logins) > _MAX_ATTEMPTS:
+            oldest = next(iter(self._logins))
+            del self._logins[oldest]
         self._given.set()
         self._given = anyio.Event()
 

@@ -100,8 +100,11 @@ def image_request(image: str, version: str, pins: dict[str, str] | None) -> Imag
     Raises RejectedError if the job pins digests but has no valid one for this architecture.
     """
     architecture = host_architecture()
-    pin = (pins or {}).get(architecture) or (pins or {}).get(architecture.partition("/")[0], "")
-    if pins and not pin:
+    if not pins:
+        return pinned_request(image, version, "")
+    without_variant = architecture.partition("/")[0]
+    pin = pins.get(architecture) or pins.get(without_variant)
+    if not pin:
         raise RejectedError(f"The job pins image digests for {', '.join(sorted(pins))} but none for {architecture}")
     return pinned_request(image, version, pin)
 
@@ -131,23 +134,26 @@ async def find(host: Host, request: ImageRequest, access: Access | None = None) 
     is returned only with new signatures from a source. Raises RejectedError or UnavailableError.
     """
     staged = await anyio.to_thread.run_sync(load_extracted, host.layout, request.version)
-    refusal = ""
+    refusal: str | None = None
+    acceptable: Extracted | None = None
     if staged:
         try:
             await anyio.to_thread.run_sync(check_signature, host.config.images, request.image, staged)
         except SignatureError as error:
             refusal = error.reason
-    if staged and not refusal and request.pin and request.pin in (staged.manifest_digest, staged.index_digest):
-        return staged
+        else:
+            acceptable = staged
+    if acceptable and request.pin and request.pin in (acceptable.manifest_digest, acceptable.index_digest):
+        return acceptable
     try:
         resolved = await resolve_image(host, request, access)
     except (UnavailableError, HubRefusedError) as error:
         if refusal and isinstance(error, UnavailableError):
             raise type(error)(f"{refusal} {error.reason}", error.retry_after) from None
-        if staged and not refusal and not request.pin and staged.image == in_full(request.image, request.version):
-            return staged
+        if acceptable and not request.pin and acceptable.image == in_full(request.image, request.version):
+            return acceptable
         raise
-    if not (staged and staged.manifest_digest and staged.manifest_digest == resolved.manifest_digest):
+    if staged is None or not staged.manifest_digest or staged.manifest_digest != resolved.manifest_digest:
         return resolved
     evidence = resolved.evidence if resolved.evidence.signatures else staged.evidence
     return replace(staged, index_digest=resolved.index_digest or staged.index_digest, evidence=evidence)
@@ -183,18 +189,20 @@ async def stage(host: Host, request: ImageRequest, access: Access | None = None)
     if layout.link or layout.companions or layout.directory:
         await anyio.to_thread.run_sync(_make_readable, layout, temporary)
     placed = {file.to: file for file in fetched.files}
-    whole = placed[temporary / RELEASE if layout.directory else program]
+    main_part = placed[temporary / RELEASE if layout.directory else program]
+    # The program of an application's directory is placed as a part of that, and has no digest of its own yet.
+    program_digest = await anyio.to_thread.run_sync(digest_of, program) if layout.directory else main_part.sha256
     extracted = Extracted(
         version=request.version,
         image=fetched.image.reference,
         manifest_digest=fetched.image.manifest_digest,
-        program=await anyio.to_thread.run_sync(digest_of, program) if layout.directory else whole.sha256,
-        size=whole.size,
+        program=program_digest,
+        size=main_part.size,
         keadm=next((file.sha256 for file in fetched.files if file.to == keadm), ""),
         number=next_number(layout.upgrades.glob(f"[!.]*/{MANIFEST}")),
         index_digest=fetched.image.index_digest,
         evidence=fetched.image.evidence,
-        fallback=fetched.delta.text if fetched.delta and fetched.delta.result != "applied" else "",
+        fallback=delta.text if delta and delta.result != "applied" else "",
         companions={name: placed[temporary / name].sha256 for name in _companion_names(layout)},
         left_out=_describe_left_out(layout, fetched.left_out),
     )
@@ -221,7 +229,8 @@ async def unstaged_packages(host: Host, request: ImageRequest, scratch: Path) ->
 
 
 def _installed_companions(layout: Layout) -> list[Path]:
-    return [*(kubeadm.companions(layout).values() if layout.runs_kubeadm else ()), *map(view.seen, layout.companions)]
+    of_kubeadm = kubeadm.companions(layout).values() if layout.runs_kubeadm else ()
+    return [*of_kubeadm, *map(view.seen, layout.companions)]
 
 
 def _companion_names(layout: Layout) -> list[str]:
@@ -264,12 +273,13 @@ def _make_readable(layout: Layout, staging: Path) -> None:
 
 def check_program(host: Host, version: str) -> None:
     """Check the extracted binary before the host is changed. Raises RejectedError unless it reports this version."""
-    output = host.version_of(host.layout.started(version), version)
-    if not same(output, version):
-        raise RejectedError(f"The program in the image reports version {output}, not {version}")
+    reported = host.version_of(host.layout.started(version), version)
+    if not same(reported, version):
+        raise RejectedError(f"The program in the image reports version {reported}, not {version}")
     for name in kubeadm_programs(host.layout):
-        if not same(output := version_of(host.layout.upgrade(version) / name, host.config.version_timeout), version):
-            raise RejectedError(f"The {name} in the image reports version {output}, not {version}")
+        reported = version_of(host.layout.upgrade(version) / name, host.config.version_timeout)
+        if not same(reported, version):
+            raise RejectedError(f"The {name} in the image reports version {reported}, not {version}")
     check_kubelet(host, host.layout.started(version))
 
 
@@ -348,7 +358,7 @@ def disk_space(host: Host, version: str, image: int) -> list[DiskSpace]:
     `image` is the size of the version's layers in bytes, or 0 if the binary is already extracted.
     """
     copies = 2 if image else 1  # The extracted copy, and a temporary one while the binary is replaced.
-    image = max(0, image - downloaded_bytes(host.layout.download(version)))
+    to_download = max(0, image - downloaded_bytes(host.layout.download(version)))
     layout = host.layout
     reserve = host.config.limits.reserve_bytes
     keadm = layout.keadm.stat().st_size if layout.is_kubeedge and is_upstream_keadm(layout.keadm) else 0
@@ -361,15 +371,17 @@ def disk_space(host: Host, version: str, image: int) -> list[DiskSpace]:
     }
     # One copy is taken after the old version stops, and a temporary one is needed to restore it.
     database = 2 * size_of_data(layout)
-    spaces = []
-    if _device(target := (layout.link or view.real(layout.executable)).parent) != _device(layout.home):
-        spaces.append(_space_on(target, {"program": host.program.size()}))
+    of_program = []
+    program_directory = (layout.link or view.real(layout.executable)).parent
+    if _device(program_directory) != _device(layout.home):
+        of_program.append(_space_on(program_directory, {"program": host.program.size()}))
     if _device(layout.home) == _device(layout.state):
-        return [_space_on(layout.home, {"image": image, **needs, "database": database, "reserve": reserve}), *spaces]
+        all_needs = {"image": to_download, **needs, "database": database, "reserve": reserve}
+        return [_space_on(layout.home, all_needs), *of_program]
     return [
         _space_on(layout.home, {**needs, "reserve": reserve}),
-        _space_on(layout.state, {"image": image, "database": database, "reserve": reserve}),
-        *spaces,
+        _space_on(layout.state, {"image": to_download, "database": database, "reserve": reserve}),
+        *of_program,
     ]
 
 
@@ -405,6 +417,7 @@ async def ensure_staged(
     if not isinstance(release, Extracted):
         release = await stage(host, request, access)
     elif release != await anyio.to_thread.run_sync(read_manifest, host.layout, request.version):
+        # `find` has learnt new signatures or the index's digest.
         await anyio.to_thread.run_sync(_save, host.files, host.layout.upgrade(request.version), release)
     _check_bound(release, request, builds)
     if not host.layout.packages:
@@ -425,11 +438,14 @@ async def _find_bound(
     own_build = next((build for build in builds if build.architecture == request.architecture), None)
     digests = [own_build.index, own_build.manifest] if own_build else [build.index for build in builds]
     pins = [digest for digest in digests if digest]
-    is_staged = own_build is not None and isinstance(release, Extracted) and _content(release) == own_build.program
-    if not is_staged and {release.manifest_digest, release.index_digest}.isdisjoint(pins):
-        for pinned in (replace(request, pin=pin) for pin in pins):
-            with contextlib.suppress(RejectedError, UnavailableError):
-                return pinned, await find(host, pinned, access)
+    if own_build and isinstance(release, Extracted) and _content(release) == own_build.program:
+        return request, release
+    if release.manifest_digest in pins or release.index_digest in pins:
+        return request, release
+    for pin in pins:
+        pinned = replace(request, pin=pin)
+        with contextlib.suppress(RejectedError, UnavailableError):
+            return pinned, await find(host, pinned, access)
     return request, release
 
 

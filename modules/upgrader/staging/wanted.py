@@ -44,30 +44,33 @@ def wanted_files(host: Host, program: Path) -> tuple[WantedFile, ...]:
 
 
 def _program(host: Host, to: Path) -> tuple[WantedFile, ...]:
+    """Return the request for the program, followed by that for the directory which holds it, if there is one."""
     target = host.config.target
     layout = host.layout
     path = target.image_path
+    # Without a preset or an `imagePath`, the files are expected where `beehive image build` puts them.
     is_default = target.image_path == target.executable and not target.preset
+    release = RELEASE_IN_IMAGE if is_default else path
     if layout.directory:
-        release = RELEASE_IN_IMAGE if is_default else path
         relative = layout.executable.relative_to(layout.directory)
-        top = to.parents[len(relative.parts) - 1]
+        top = to.parents[len(relative.parts) - 1]  # This is `to` without `relative` at its end.
         program = WantedFile(path=f"{release}/{relative}", to=to, mode=0o755, policy=target.format)
         return program, WantedFile(path=release, to=top, policy="any", directory=True, keeps_symlinks=True)
-    if layout.link is None:
-        others = (*_built_places(path), f"{PROGRAMS_IN_IMAGE}/{layout.target}") if is_default else ()
-        return (WantedFile(path=path, alternatives=others, to=to, mode=0o755, policy=target.format),)
-    release = RELEASE_IN_IMAGE if is_default else path
-    relative = layout.executable.relative_to(layout.link)
-    started = WantedFile(path=f"{release}/{relative}", to=to / relative, mode=0o755, policy=target.format)
-    return started, WantedFile(path=release, to=to, policy="any", directory=True)
+    if layout.link:
+        relative = layout.executable.relative_to(layout.link)
+        program = WantedFile(path=f"{release}/{relative}", to=to / relative, mode=0o755, policy=target.format)
+        return program, WantedFile(path=release, to=to, policy="any", directory=True)
+    alternatives = (*_built_places(path), f"{PROGRAMS_IN_IMAGE}/{layout.target}") if is_default else ()
+    return (WantedFile(path=path, alternatives=alternatives, to=to, mode=0o755, policy=target.format),)
 
 
 def _built_places(installed: str) -> tuple[str, ...]:
     """Return where `image build` may have put a file. For `/opt/app/lib/x`, an archive can have `lib/x` or `x`."""
-    _, *parts = PurePosixPath("/", installed).parts
-    tails = (*("/".join(parts[at:]) for at in range(len(parts))), f"bin/{parts[-1]}", f"sbin/{parts[-1]}")
-    return (*(f"{RELEASE_IN_IMAGE}/{tail}" for tail in tails), f"{PROGRAMS_IN_IMAGE}/{parts[-1]}")
+    _root, *parts = PurePosixPath("/", installed).parts
+    name = parts[-1]
+    tails = ["/".join(parts[start:]) for start in range(len(parts))]
+    in_release = [f"{RELEASE_IN_IMAGE}/{tail}" for tail in (*tails, f"bin/{name}", f"sbin/{name}")]
+    return (*in_release, f"{PROGRAMS_IN_IMAGE}/{name}")
 
 
 def _policy_like(installed: Path) -> Policy:

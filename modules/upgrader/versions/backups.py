@@ -157,11 +157,14 @@ class Backups(Part):
         if writer:
             try:
                 writer.unit = self.host.services.unit(self.host.service)
-                is_one_file = self.layout.database and self.layout.database.is_file()  # It is copied again anyway.
-                writer.update(_ALL_BUT_PROGRAM - ({covered.DATABASE} if is_one_file else set()), stopped=False)
+                is_database_one_file = self.layout.database and self.layout.database.is_file()
+                # Such a database is copied again after the stop in any case.
+                roles = _ALL_BUT_PROGRAM - {covered.DATABASE} if is_database_one_file else _ALL_BUT_PROGRAM
+                writer.update(roles, stopped=False)
                 self._writer = writer
             except (BeehiveError, OSError):
-                if not self.plan.is_rollback or self.plan.keeps_data:
+                is_backup_optional = self.plan.is_rollback and not self.plan.keeps_data
+                if not is_backup_optional:
                     raise
 
     def _take_snapshot(self) -> None:
@@ -172,24 +175,26 @@ class Backups(Part):
             note_health(self.files, self.layout, self.layout.backup(plan.from_version), healthy=True)
             if self._writer:
                 self._writer.backup = replace(self._writer.backup, healthy=True)
-        self.record = self.record.with_section(
-            VersionSection, snapshot=take_snapshot(self.host, plan.timeout or MANUAL_LIMIT)
-        )
+        note = take_snapshot(self.host, plan.timeout or MANUAL_LIMIT)
+        self.record = self.record.with_section(VersionSection, snapshot=note)
 
     def _complete_backup(self) -> None:
         """Update the backup with the files as the old version has left them at its stop."""
         plan = self.plan
         section = self.record.section(VersionSection)
-        # When this phase is repeated, an interrupted provider or kubeadm may have changed the settings.
-        is_touched = section.saved != RUNNING and (self.layout.runs_kubeadm or not is_builtin(plan))
+        # When this phase is repeated, an interrupted provider or kubeadm may have changed the settings. The saved ones
+        # must then stay as they are, and only the database is copied again.
+        may_be_repeated = section.saved != RUNNING
+        runs_external_tool = self.layout.runs_kubeadm or not is_builtin(plan)
+        only_database = may_be_repeated and runs_external_tool
         writer = self._writer or self._reopen()
         self._writer = None
         if writer is None:  # An earlier release has begun this attempt.
-            if is_touched and not self.layout.database:
+            if only_database and not self.layout.database:
                 return
             writer = self._begin(load_backup(self.layout, plan.from_version))
             writer.publish(self.layout.backup(plan.from_version))
-        writer.update({covered.DATABASE} if is_touched else _ALL_BUT_PROGRAM, stopped=True)
+        writer.update({covered.DATABASE} if only_database else _ALL_BUT_PROGRAM, stopped=True)
         self.record = self.record.with_section(VersionSection, saved=STOPPED, saved_database="")
         self._writer = writer
 
@@ -209,7 +214,9 @@ class Backups(Part):
         self._writer = None
         problem = "the disk is full"
         try:
-            if writer := writer or self._begin_replaced():
+            if writer is None:
+                writer = self._begin_replaced()
+            if writer:
                 writer.update(_ALL_BUT_PROGRAM, stopped=True)
                 writer.backup = replace(writer.backup, healthy=self.record.was_healthy)
                 writer.publish(replaced_backup(self.layout, self.plan))

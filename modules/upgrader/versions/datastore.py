@@ -17,20 +17,30 @@ from modules.upgrader.versions.snapshot import ETCD, last_snapshot
 _FIRST_WITH_ETCD_3_6 = (1, 34)
 
 
-def why_unreadable(host: Host, version: str) -> str:
-    """Return the evidence that this earlier version cannot start on etcd's data, or an empty string."""
+def why_unreadable(host: Host, version: str) -> str | None:
+    """Return the evidence that this earlier version cannot start on etcd's data, or None."""
     data_version = cluster_version(host.layout.data_dir / ETCD) if host.layout.data_dir else None
-    minor = (numbers(version) or ())[:2]
+    minor = _minor_of(version)
     if data_version is None or not minor:
-        return ""
-    snapshot_version = last_snapshot(host, version).etcd
+        return None
     # The newest data that this version can read follows from its last snapshot, or else from the etcd that it ships.
-    readable = (
-        (snapshot_version or (3, 5)) if minor < _FIRST_WITH_ETCD_3_6 else max(snapshot_version or data_version, (3, 6))
-    )
-    if data_version <= readable or ((installed := numbers(host.installed_or_none())) and installed[:2] <= minor):
-        return ""
-    return f"etcd's data is at {data_version[0]}.{data_version[1]}, which {version} cannot read"
+    snapshot_version = last_snapshot(host, version).etcd
+    if minor < _FIRST_WITH_ETCD_3_6:
+        readable = snapshot_version or (3, 5)
+    else:  # It may ship a later etcd than 3.6, so without a snapshot nothing speaks against the present data.
+        readable = max(snapshot_version or data_version, (3, 6))
+    if data_version <= readable:
+        return None
+    installed_minor = _minor_of(host.installed_or_none())
+    if installed_minor and installed_minor <= minor:  # This is no return to an earlier minor version.
+        return None
+    etcd_major, etcd_minor = data_version
+    return f"etcd's data is at {etcd_major}.{etcd_minor}, which {version} cannot read"
+
+
+def _minor_of(version: str) -> tuple[int, ...]:
+    """Return the first two numbers of a version, or none if it is not a version."""
+    return (numbers(version) or ())[:2]
 
 
 def procedure(host: Host, version: str) -> tuple[str, ...]:
@@ -52,13 +62,14 @@ def require_readable(host: Host, version: str) -> None:
         raise RejectedError("\n".join((f"{why}; nothing was changed.", *procedure(host, version))))
 
 
-def summary(host: Host, version: str) -> str:
-    """Return why this version cannot read etcd's data and how to go back, or an empty string if it can.
+def summary(host: Host, version: str) -> str | None:
+    """Return why this version cannot read etcd's data and how to go back, or None if it can.
 
     The text is short enough for a job's status.
     """
-    if not (why := why_unreadable(host, version)):
-        return ""
+    why = why_unreadable(host, version)
+    if not why:
+        return None
     name = last_snapshot(host, version).path.rpartition("/")[2] or "a snapshot"
     return f"{why}, so it was not installed; going back needs keadm rollback --for-restore and {name}"
 
@@ -73,6 +84,9 @@ def explain_skipped_rollback(attempt: Attempt, result: AttemptResult) -> Attempt
     if not why:
         return result
     cause = sanitised(attempt.record.reason)
-    reason = f"{shortened(cause, max(20, MAX_REASON - len(why) - 2))}; {why}" if cause else why
+    reason = why
+    if cause:  # The way back must survive the limit on the length, so the cause is shortened instead.
+        room_for_cause = max(20, MAX_REASON - len(why) - len("; "))
+        reason = f"{shortened(cause, room_for_cause)}; {why}"
     log = log_excerpt((*result.log, cause, *procedure(host, plan.backup)))
     return replace(result, reason=sanitised(reason), log=log)

@@ -1,6 +1,7 @@
 """Builds the plan and the initial record of an attempt from its request and the current state of the host."""
 
 import contextlib
+from typing import NamedTuple
 
 from msgspec.structs import replace
 
@@ -28,6 +29,14 @@ from modules.upgrader.versions.section import VersionSection
 _LOST = "keadm's record of the attempt was lost, so the new version is unverified"
 
 
+class _IntactBackup(NamedTuple):
+    """A backup that has been verified. Sorting puts the oldest first."""
+
+    sort_key: tuple[int, int]
+    version: str
+    program_digest: str
+
+
 def record_for(host: Host, request: Request) -> Record:
     """Return the record from which keadm continues for a request. Raises RejectedError if a backup is unusable."""
     record = load_record(host.layout, attempt_key(request.uid, request.attempt))
@@ -52,8 +61,10 @@ def has_lost_record(host: Host, request: Request) -> bool:
     key = attempt_key(request.uid, request.attempt)
     if load_record(host.layout, key):
         return False
-    replaces = not request.undo and not same(request.from_version, request.to_version)
-    return host.layout.record(key).exists() or (replaces and is_unverified(host, request.to_version))
+    if host.layout.record(key).exists():  # It is damaged.
+        return True
+    changes_version = not request.undo and not same(request.from_version, request.to_version)
+    return changes_version and is_unverified(host, request.to_version)
 
 
 def is_unverified(host: Host, version: str) -> bool:
@@ -130,8 +141,10 @@ def _with_usable_backup(host: Host, record: Record) -> Record:
     try:
         backup = load_backup(host.layout, plan.backup, first_backup(host.layout, plan))
     except RejectedError as error:
-        if not host.is_healthy() and (with_fallback := fall_back(host, record, error.reason)):
-            return with_fallback
+        if not host.is_healthy():
+            with_fallback = fall_back(host, record, error.reason)
+            if with_fallback:
+                return with_fallback
         raise
     return replace(record, plan=replace(plan, old_digest=backup.executable.sha256))
 
@@ -174,27 +187,28 @@ def rollback(host: Host, uid: str, from_version: str, backup: str, *, job: str =
 
 def repair_command(host: Host, backup: str) -> str:
     """Return the command that repairs a failed rollback: restore this backup or the newest one, or reinstall."""
-    intact_versions = [version for _, version, _ in _backups(host)]
+    intact_versions = [intact.version for intact in _backups(host)]
     target = host.layout.target
     if backup in intact_versions:
         return rollback_command(backup, target)
-    return (
-        rollback_command(_preferred_backup(host, intact_versions), target)
-        if intact_versions
-        else f"{keadm_command('upgrade', target)} --toVersion {backup}"
-    )
+    if intact_versions:
+        return rollback_command(_preferred_backup(host, intact_versions), target)
+    return f"{keadm_command('upgrade', target)} --toVersion {backup}"
 
 
 def matches_latest_backup(host: Host, installed: str) -> bool:
     """Return whether the newest backup contains exactly the installed binary."""
     backups = _backups(host, replaced=False)
-    return bool(backups) and backups[-1][1] == installed and backups[-1][2] == host.program.digest()
+    if not backups:
+        return False
+    newest = backups[-1]
+    return newest.version == installed and newest.program_digest == host.program.digest()
 
 
-def latest_backup(host: Host) -> str:
-    """Return the version of the newest intact backup that no rollback made, or an empty string."""
+def latest_backup(host: Host) -> str | None:
+    """Return the version of the newest intact backup that no rollback made, or None."""
     backups = _backups(host, replaced=False)
-    return backups[-1][1] if backups else ""
+    return backups[-1].version if backups else None
 
 
 def last_backup(host: Host, installed: str) -> str:
@@ -202,7 +216,7 @@ def last_backup(host: Host, installed: str) -> str:
 
     Raises RejectedError if there is none.
     """
-    others = [name for _, name, _ in _backups(host, replaced=False) if name != installed]
+    others = [backup.version for backup in _backups(host, replaced=False) if backup.version != installed]
     if not others:
         raise RejectedError(f"There is no backup of another version in {host.layout.backups}; nothing to roll back to")
     return _preferred_backup(host, others)
@@ -211,11 +225,12 @@ def last_backup(host: Host, installed: str) -> str:
 def _preferred_backup(host: Host, oldest_first: list[str]) -> str:
     """Return the newest of these versions whose backup is a rollback point, or else simply the newest."""
     points = rollback_points(host.layout)
-    return ([name for name in oldest_first if host.layout.backups / name in points] or oldest_first)[-1]
+    healthy = [name for name in oldest_first if host.layout.backups / name in points]
+    return healthy[-1] if healthy else oldest_first[-1]
 
 
-def _backups(host: Host, *, replaced: bool = True) -> list[tuple[tuple[int, int], str, str]]:
-    """Return the sort key, version and binary digest of each intact backup, oldest first.
+def _backups(host: Host, *, replaced: bool = True) -> list[_IntactBackup]:
+    """Return the intact backups, oldest first.
 
     With `replaced=False`, backups made by a rollback are left out.
     """
@@ -224,32 +239,36 @@ def _backups(host: Host, *, replaced: bool = True) -> list[tuple[tuple[int, int]
         with contextlib.suppress(RejectedError, OSError):
             saved = load_backup(host.layout, directory.name)
             if replaced or not saved.replaced:
-                backups.append((sort_key(directory / MANIFEST), directory.name, saved.executable.sha256))
+                backups.append(_IntactBackup(sort_key(directory / MANIFEST), directory.name, saved.executable.sha256))
     return sorted(backups)
 
 
-def begun_from(host: Host, uid: str, attempt: int, version: str) -> str:
-    """Return the version from which keadm has already begun this attempt, or an empty string if it has not."""
+def begun_from(host: Host, uid: str, attempt: int, version: str) -> str | None:
+    """Return the version from which keadm has already begun this attempt, or None if it has not."""
     if record := record_of(host, uid, attempt):
         return record.plan.from_version
     request = load_request(host.layout, uid, attempt)
     if request is None:  # The backups are kept apart from the records and the requests, and may be all that is left.
         backups = (read_manifest(path) for path in host.layout.backups.glob("[!.]*"))
         is_backed_up = any(backup and backup.attempt == attempt_key(uid, attempt) for backup in backups)
-        return lost_from(host, uid, attempt, version) if is_backed_up else ""
-    return request.from_version if unit_runs(host, uid, attempt) or has_lost_record(host, request) else ""
+        return lost_from(host, uid, attempt, version) if is_backed_up else None
+    return request.from_version if unit_runs(host, uid, attempt) or has_lost_record(host, request) else None
 
 
-def lost_from(host: Host, uid: str, attempt: int, version: str) -> str:
-    """Return the version from which an attempt began, if its record is lost. Otherwise return an empty string.
+def lost_from(host: Host, uid: str, attempt: int, version: str) -> str | None:
+    """Return the version from which an attempt began, if its record is lost. Otherwise return None.
 
     If the request is gone too, a record counts as lost when the host is at the attempt's version while its latest
     backup is of another one.
     """
     if request := load_request(host.layout, uid, attempt):
-        return request.from_version if has_lost_record(host, request) else ""
-    backup = latest_backup(host) if is_unverified(host, version) else ""
-    return "" if same(backup, version) else backup
+        return request.from_version if has_lost_record(host, request) else None
+    if not is_unverified(host, version):
+        return None
+    backup = latest_backup(host)
+    if backup is None or same(backup, version):
+        return None
+    return backup
 
 
 def is_complete(host: Host, record: Record | None) -> bool:
@@ -262,5 +281,8 @@ def is_complete(host: Host, record: Record | None) -> bool:
     digest = host.program.digest()
     if record:
         return bool(digest) and digest in (record.plan.old_digest, record.plan.new_digest)
-    known = backup_digests(host.layout) | extracted_digests(host.layout)
-    return digest in known or bool(digest and not backup_digests(host.layout) and host.installed_or_none())
+    if digest in backup_digests(host.layout) | extracted_digests(host.layout):
+        return True
+    if not digest or backup_digests(host.layout):
+        return False
+    return bool(host.installed_or_none())

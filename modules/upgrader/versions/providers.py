@@ -48,7 +48,8 @@ def replace_program(host: Host, plan: Plan) -> Plan:
         host.files.sync_all()  # The binary must be durable before the record says it is installed.
         digest = host.program.digest()
         expected = "the program of the image that was checked"
-        if digest == plan.old_digest != plan.new_digest:
+        should_have_changed = plan.old_digest != plan.new_digest
+        if should_have_changed and digest == plan.old_digest:
             raise RejectedError(f"{plan.tool} exited successfully but did not replace the program")
     if plan.new_digest and digest != plan.new_digest:
         raise RejectedError(f"{host.layout.executable} is not {expected}")
@@ -64,10 +65,12 @@ def check_provider(host: Host, tool: str, version: str) -> None:
     needed = [name for name in ("keadm", "program") if any(f"{{{name}}}" in argument for argument in provider.run)]
     if provider.image and "keadm" in needed:
         _check_keadm(host, tool, version)
-    if not provider.image and (missing := [name for name in needed if not Path(values[name]).exists()]):
-        raise RejectedError(
-            f"upgradeTool {tool} uses {{{missing[0]}}}, so upgrader.providers.{tool}.image must be true"
-        )
+    if not provider.image:
+        for name in needed:
+            if not Path(values[name]).exists():
+                raise RejectedError(
+                    f"upgradeTool {tool} uses {{{name}}}, so upgrader.providers.{tool}.image must be true"
+                )
     command = next(iter(argv_of(provider, values)), "")
     directories = ["/"] if "/" in command else login_environment(host.layout)["PATH"].split(":")
     candidates = [host_view(host, Path(directory, command).resolve()) for directory in directories]
@@ -106,8 +109,9 @@ def _run_provider(host: Host, plan: Plan) -> None:
             raise RejectedError(f"{plan.tool}: {argv[0]} cannot be run: {error.strerror}") from error
         _, failure, output = describe_end(finished, argv, provider.timeout)
         if failure:
-            if remaining := kill_provider(host, plan):
-                failure = f"{failure}; {remaining}"
+            leftover_problem = kill_provider(host, plan)
+            if leftover_problem:
+                failure = f"{failure}; {leftover_problem}"
             raise RejectedError(with_last_log_line(f"{plan.tool} {failure}", output))
 
 
@@ -116,7 +120,8 @@ def argv_of(provider: Provider, values: Mapping[str, str]) -> tuple[str, ...]:
     arguments: list[str] = []
     for argument in provider.run:
         value = fill_placeholders(argument, values)
-        if value or not argument:
+        is_empty_placeholder = argument and not value
+        if not is_empty_placeholder:
             arguments.append(value)
         elif arguments and arguments[-1].startswith("--"):
             arguments.pop()

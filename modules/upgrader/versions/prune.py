@@ -37,9 +37,8 @@ def prune_versions(host: Host, ended: Plan) -> None:
     layout = host.layout
     good = last_known_good(host.layout)
     _remove_versions(host.files, layout.upgrades, versions_to_delete(list_versions(layout.upgrades), needed))
-    _remove_versions(
-        host.files, layout.backups, versions_to_delete(list_versions(layout.backups), needed | good | _way_back(layout))
-    )
+    needed_backups = needed | good | _way_back(layout)
+    _remove_versions(host.files, layout.backups, versions_to_delete(list_versions(layout.backups), needed_backups))
     if layout.last_good.name not in good and layout.last_good.exists():
         _remove_versions(host.files, layout.backups, [layout.last_good.name])
     further_images.prune(host, needed | set(list_versions(layout.backups)))
@@ -66,7 +65,10 @@ def sweep(host: Host, version: str) -> None:
     for leftover in (*layout.upgrades.glob(".*.new"), *layout.backups.glob(".*.new"), *layout.downloads.glob("*")):
         if leftover != layout.download(version):
             with contextlib.suppress(OSError):  # The next check retries the removal.
-                (host.files.remove_tree if leftover.is_dir() else host.files.remove)(leftover)
+                if leftover.is_dir():
+                    host.files.remove_tree(leftover)
+                else:
+                    host.files.remove(leftover)
 
 
 def _needed_versions(host: Host) -> set[str]:

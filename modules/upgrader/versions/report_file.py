@@ -49,10 +49,10 @@ def report_of(plan: Plan, result: AttemptResult) -> Report:
     if is_reverted(plan):
         return report("Rollback", plan.from_version, plan.to_version, result.reason or "unknown error")
     abandoned_version = plan.from_version if plan.is_rollback else plan.to_version
-    rollback_report = report(
-        "Rollback", abandoned_version, plan.backup, "" if result.ok else result.reason or "unknown error"
-    )
-    return msgspec.structs.replace(rollback_report, error_message=result.reason or msgspec.UNSET)
+    problem = "" if result.ok else (result.reason or "unknown error")
+    rollback_report = report("Rollback", abandoned_version, plan.backup, problem)
+    # A rollback that has succeeded also has a reason, which says why the upgrade has failed.
+    return replace(rollback_report, error_message=result.reason or msgspec.UNSET)
 
 
 def encode(report: Report) -> bytes:

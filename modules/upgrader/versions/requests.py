@@ -41,13 +41,15 @@ async def roll_back(step: Step) -> Outcome:
 
 def _request_upgrade(keadm: KeadmRunner) -> AttemptResult | None:
     """Write the request and start the unit. Return a result instead if the upgrade is unnecessary or impossible."""
-    if _resume(keadm, undo=False):
+    has_resumed = _resume(keadm, undo=False)
+    if has_resumed:
         return None
     current = keadm.host.current_or_none()
     if keadm.host.is_at(keadm.step.version, current) and not open_records(keadm.host.layout):
         return AttemptResult("Upgrade", True, "", "", "", current.version)
     try:
-        _write(keadm, *_origin_and_digest(keadm, current.version), undo=False)
+        from_version, digest = _origin_and_digest(keadm, current.version)
+        _write(keadm, from_version, digest, undo=False)
     except (RejectedError, OSError) as error:
         reason = f"{describe_error(error)}; nothing was changed"
         return AttemptResult("RollBack", True, ReasonCode.ROLLED_BACK, reason, current.version, current.version)
@@ -67,12 +69,15 @@ def _origin_and_digest(keadm: KeadmRunner, current: str) -> tuple[str, str]:
         stager.check_signature(keadm.host.config.images, keadm.task.spec.image, extracted)
     if not current:
         raise RejectedError("the installed program reports no version (run the check again)")
-    return current, extracted.program if extracted and not keadm.host.layout.packages else ""
+    if extracted is None or keadm.host.layout.packages:  # The program's digest is known only once it is installed.
+        return current, ""
+    return current, extracted.program
 
 
 def _request_rollback(keadm: KeadmRunner) -> AttemptResult | None:
     """Write the request to roll back and start the unit. Return a result instead if there is nothing to undo."""
-    if _resume(keadm, undo=True):
+    has_resumed = _resume(keadm, undo=True)
+    if has_resumed:
         return None
     installed = keadm.host.installed_or_none()
     untouched = installed and _is_untouched(keadm, installed)
@@ -89,7 +94,11 @@ def _request_revert(keadm: KeadmRunner) -> AttemptResult | None:
     request = keadm.request()
     if not needs_revert(request, record):
         return None
-    origin = record.plan.from_version if record else request.from_version if request else ""
+    origin = ""
+    if record:
+        origin = record.plan.from_version
+    elif request:
+        origin = request.from_version
     installed = keadm.host.installed_or_none()
     if not origin and installed and not same(installed, keadm.step.version):
         reason = f"the host is at {installed} and has no record of this attempt; nothing was changed"

@@ -85,13 +85,16 @@ class Restore(Part):
         `unit` describes the unit before the restore.
         """
         services = self.host.services
+        # An interrupted run may have restored the files without reloading systemd.
         is_resumed = self.record.starts + self.record.boots > 1
-        if self._changed_roles & covered.UNITS or (unit.needs_reload and is_resumed):
+        has_restored_unit_files = bool(self._changed_roles & covered.UNITS)
+        if has_restored_unit_files or (unit.needs_reload and is_resumed):
             services.reload()
             unit = services.unit(self.host.service)
         if self._planner.is_of_another_service():
             return
-        if enable_as(services, self.host.service, unit.enablement, self._backup.enablement):
+        has_changed = enable_as(services, self.host.service, unit.enablement, self._backup.enablement)
+        if has_changed:
             self.files.sync_all()  # systemctl does not sync the symlinks it creates.
 
     def _begin(self) -> None:
@@ -102,8 +105,11 @@ class Restore(Part):
         if not self.record.section(VersionSection).aside:
             self.record = self.record.with_section(VersionSection, aside=next_directory(self.layout.aside))
             self.attempt.save_if_possible()
-        is_intact = self.record.section(VersionSection).saved == RUNNING
-        if not self.plan.is_rollback and not (self.record.fallback or is_intact or (self._path / UNRESTORED).exists()):
+        # The backup was never updated after the stop, so no other version has run on the present data.
+        is_data_intact = self.record.section(VersionSection).saved == RUNNING
+        if self.plan.is_rollback or self.record.fallback or is_data_intact:
+            return
+        if not (self._path / UNRESTORED).exists():
             with contextlib.suppress(OSError):
                 self.files.write(self._path / UNRESTORED, b"", 0o600)
                 self.files.sync(self._path)
@@ -114,7 +120,8 @@ class Restore(Part):
         if self._is_directory_untouched():
             roles -= {covered.DIRECTORY}
         section = self.record.section(VersionSection)
-        if section.saved == RUNNING and len(section.restored) == 1 and not self.record.fallback:
+        is_first_backup = len(section.restored) == 1 and not self.record.fallback
+        if section.saved == RUNNING and is_first_backup:
             return roles - covered.NAMED  # Only the old version has run, and has written more since the copy.
         return roles - {covered.DATABASE} if self.record.data_untouched else roles
 
@@ -129,6 +136,7 @@ class Restore(Part):
         backup = self._backup
         has_removed_link = self._remove_untrusted_parent()
         if backup.paths and (self.layout.link or has_removed_link or is_program_redirected(self.layout, backup)):
+            # The symlinks that lead to the program are restored first, so that it is written to its saved place.
             with contextlib.suppress(RejectedError):  # The program's own copy is intact, even if the index is not.
                 self._restore({covered.PROGRAM})
             self.host.program = program_of(self.files, self.layout)
@@ -173,7 +181,12 @@ class Restore(Part):
         if is_reverted(self.plan) or self._occasion in (Occasion.FALLBACK, Occasion.REQUEST_KEEPING_DATA):
             return None
         data = copy_beside(self.layout, self.attempt.key, self.record, self._backup)
-        if self._occasion.is_requested and not data and (data := unrestored_data(self.layout, self._backup)):
+        if data:
+            return data
+        if not self._occasion.is_requested:
+            return None
+        data = unrestored_data(self.layout, self._backup)
+        if data:
             self.record = self.record.with_section(VersionSection, data_since=data.since)
         return data
 
@@ -211,7 +224,12 @@ def is_program_redirected(layout: Layout, backup: Backup) -> bool:
         chain = disk.chain(origin, set())
     except OSError:  # It may be a loop.
         return True
-    return chain[0] in saved and chain[-1] != saved[0]
+    named_path = chain[0]
+    if named_path not in saved:  # The target names another program than when the backup was made.
+        return False
+    present_file = chain[-1]
+    saved_file = saved[0]  # A resolved scope lists the real file before the symlinks that lead to it.
+    return present_file != saved_file
 
 
 def notes_on_paths(layout: Layout, record: Record) -> list[str]:
@@ -278,4 +296,6 @@ def _suits_datastore(host: Host, first: Plan, version: str) -> bool:
     """
     if not host.config.target.snapshot or same(first.from_version, first.to_version):
         return True
-    return (numbers(version) or ())[:2] == (numbers(first.backup) or ())[:2]
+    minor = (numbers(version) or ())[:2]
+    safe_minor = (numbers(first.backup) or ())[:2]
+    return minor == safe_minor

@@ -142,17 +142,22 @@ class RestorePlanner:
         saved = (entry for entry in entries_of(self._directory, self.listing) if entry.role == covered.RELEASE_LIST)
         copies = [verified_copy(self._directory, entry) for entry in saved if entry.is_file]
         installed = Path(disk.at(f"{top}/{release_list.NAME}"))
-        lists = list(filter(None, map(release_list.read, (installed, *copies))))
-        return {top, *(f"{top}/{path}" for listed in lists for path in listed.paths)} if lists else None
+        releases = list(filter(None, map(release_list.read, (installed, *copies))))
+        if not releases:
+            return None
+        return {top, *(f"{top}/{path}" for release in releases for path in release.paths)}
 
     def _is_users_own(self, disk: Disk, path: str) -> bool:
         """Return whether a path exists in the application's directory but belongs to neither release."""
-        brought = self._files_of_releases
-        return brought is not None and path not in brought and "/__pycache__" not in path and bool(disk.stat(path))
+        of_releases = self._files_of_releases
+        if of_releases is None or path in of_releases or "/__pycache__" in path:
+            return False
+        return disk.stat(path) is not None
 
     def _compare(
         self, directory: Path, listing: Listing, named: NamedPaths, roles: Set[str], known: Mapping[int, str]
     ) -> Differences:
+        """Compare the disk with those paths of a saved set that the target still names, and record what is refused."""
         disk = self.disk()
 
         def includes(path: str, role: str) -> bool:
@@ -184,10 +189,11 @@ class RestorePlanner:
         preset = presets.PRESETS.get(presets.preset_of(self._host.config.target))
         if preset is None or role not in (covered.CONFIG, covered.FILES):
             return False
-        is_setting = role == covered.CONFIG or any(
-            fnmatch.fnmatchcase(path, pattern) for pattern in preset.target.files
-        )
-        return Path(path).stem == JOBS_DROP_IN or (self._occasion.is_requested and is_setting)
+        if Path(path).stem == JOBS_DROP_IN:
+            return True
+        if not self._occasion.is_requested:
+            return False
+        return role == covered.CONFIG or any(fnmatch.fnmatchcase(path, pattern) for pattern in preset.target.files)
 
     def databases(self) -> list[str]:
         """Return the path of the saved database, if the target still names it."""
@@ -242,6 +248,7 @@ def _is_discovered(host: Host, role: str) -> bool:
     if preset is None or role not in (covered.CONFIG, covered.DATABASE) or not getattr(target, role):
         return False
     default = replace(target, **{role: getattr(preset.target, role)})
+    # The path counts as discovered if discovery, starting from the preset's default, arrives at the same path.
     discovered = discovery.resolve_paths(replace(host.config, target=default), host.services).target
     return bool(getattr(discovered, role) == getattr(target, role))
 
@@ -274,6 +281,7 @@ def preview_rollback(host: Host, backup: Backup, occasion: Occasion) -> Preview:
     if planner.refusals and host.is_healthy():
         raise RejectedError(describe_refusals(planner.refusals))
     remarks = planner.remarks()
+    # A refusal has the form "cause; remedy".
     causes = [WILL_BE_REFUSED + refusal.partition("; ")[0] for refusal in planner.refusals]
     databases = [] if keeps_data else planner.databases()
     return Preview(changes, databases, newer, [*causes, *remarks])
@@ -308,9 +316,9 @@ def may_have_data(host: Host) -> bool:
 
     The released agent to which that target returns must be able to read the record of the attempt.
     """
-    return presets.preset_of(host.config.target) != presets.BEEHIVE or bool(
-        host.layout.database or host.config.target.files
-    )
+    is_agent = presets.preset_of(host.config.target) == presets.BEEHIVE
+    names_data = bool(host.layout.database or host.config.target.files)
+    return names_data or not is_agent
 
 
 def describe_refusals(refusals: list[str]) -> str:

@@ -80,12 +80,13 @@ def _run_command(host: Host, timeout: float) -> str:
         raise RejectedError(f"the snapshot of the datastore failed: {error.reason}") from error
     if not (directories and layout.data_dir):
         return "a snapshot of the datastore was taken"
-    if not (written := _snapshots(directories) - before):  # The command succeeds even if the server could not write it.
+    written = _snapshots(directories) - before
+    if not written:  # The command succeeds even if the server could not write it.
         raise RejectedError(
             f"the snapshot of the datastore failed: no new file is in {directories[0]}; "
             f"see journalctl -u {host.service.name}"
         )
-    path = max(written)[1]
+    _modified, path = max(written)
     note = _note_file(host, host.current().version)
     host.files.directory(note.parent)
     host.files.replace(note, msgspec.json.encode(Snapshot(str(path), cluster_version(layout.data_dir / ETCD))))
@@ -95,11 +96,17 @@ def _run_command(host: Host, timeout: float) -> str:
 def _directories(host: Host) -> list[Path]:
     """Return the directories in which the preset's command may write a snapshot, or none for any other command."""
     layout = host.layout
-    if layout.data_dir is None or host.config.target.snapshot[: len(presets.SNAPSHOT)] != presets.SNAPSHOT:
+    command = host.config.target.snapshot
+    is_presets_command = command[: len(presets.SNAPSHOT)] == presets.SNAPSHOT
+    if layout.data_dir is None or not is_presets_command:
         return []
-    command_lines = (host.config.target.snapshot, host.services.unit(host.service).argv)
-    given = (Options(layout.config, argv).get(name) for argv in command_lines for name in ("etcd-snapshot-dir", "dir"))
-    return [*(layout.below(directory) for directory in given if directory), (layout.data_dir / _SQLITE_COPY).parent]
+    directories = []
+    for argv in (command, host.services.unit(host.service).argv):
+        options = Options(layout.config, argv)
+        given = (options.get("etcd-snapshot-dir"), options.get("dir"))
+        directories += [layout.below(directory) for directory in given if directory]
+    default = (layout.data_dir / _SQLITE_COPY).parent
+    return [*directories, default]
 
 
 def _snapshots(directories: list[Path]) -> set[tuple[int, Path]]:

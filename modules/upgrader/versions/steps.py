@@ -79,6 +79,7 @@ def version_kind(installer: Installer, workflow: Callable[[Attempt, Restorer], W
 
 
 async def _check(installer: Installer, step: Step) -> Outcome:
+    """Run the step `Check`: find a reason not to begin, or else get all that the upgrade needs onto the host."""
     spec = step.task.spec
     version = step.version
     host = step.host
@@ -91,23 +92,31 @@ async def _check(installer: Installer, step: Step) -> Outcome:
     if failure is None:
         await anyio.to_thread.run_sync(_clean_up, step, current or version)
         failure = await anyio.to_thread.run_sync(step.check_usage)
-    warnings: list[str] = []
-    if failure is None and spec.from_backup:
-        warnings = await anyio.to_thread.run_sync(_check_backup, step)
-    elif failure is None:
+    if failure is None and not spec.from_backup:
         failure = await _stage(step, version)
     if failure:
         return Outcome(False, failure.code, failure.reason, current, version)
-    note = await installer.fetch(step, current)
+    return await _finish_check(installer, step, current)
+
+
+async def _finish_check(installer: Installer, step: Step, current: str) -> Outcome:
+    """Run the checks of the backup or of the staged version and those of the installer, and collect their warnings."""
+    spec = step.task.spec
+    version = step.version
+    host = step.host
+    warnings: list[str] = []
+    if spec.from_backup:
+        warnings = await anyio.to_thread.run_sync(_check_backup, step)
+    installer_warning = await installer.fetch(step, current)
     has_image = not spec.from_backup and requests.needs_image(host, spec)
     build = await anyio.to_thread.run_sync(stager.read_build, host.layout, version) if has_image else None
-    silence = await anyio.to_thread.run_sync(installer.check, step, current)
+    silent_seconds = await anyio.to_thread.run_sync(installer.check, step, current)
     # The job's timeout already covers the configured soak time, so only the excess is added.
-    silence += await anyio.to_thread.run_sync(host.soak) - host.config.soak
+    silent_seconds += await anyio.to_thread.run_sync(host.soak) - host.config.soak
     if not spec.from_backup:
         warnings = await anyio.to_thread.run_sync(_check_paths, step)
-    note = "; ".join(filter(None, (*warnings, preflight.kubeadm_advice(host), note)))
-    return Outcome(reason=note, from_version=current, to_version=version, build=build, wait_seconds=silence)
+    note = "; ".join(filter(None, (*warnings, preflight.kubeadm_advice(host), installer_warning)))
+    return Outcome(reason=note, from_version=current, to_version=version, build=build, wait_seconds=silent_seconds)
 
 
 async def _prefetch(installer: Installer, step: Step) -> Outcome:

@@ -6,6 +6,7 @@ attempt's record instead. Either goes once a later attempt has reached another v
 """
 
 import contextlib
+from collections.abc import Iterable
 from pathlib import Path
 
 from msgspec import Struct
@@ -37,17 +38,33 @@ class Data(Struct, frozen=True):
 
 
 def unrestored_data(layout: Layout, backup: Backup) -> Data | None:
-    """Return the data of this backup's version that an earlier attempt failed to restore, if it is elsewhere."""
-    places = (layout.backup(backup.version), layout.unrestored, layout.last_good)
-    marked = ((manifest, path) for path in places if (path / UNRESTORED).exists() and (manifest := read_manifest(path)))
-    for manifest, path in sorted(marked, key=lambda item: -item[0].number):
+    """Return the data of this backup's version that an earlier rollback has failed to restore, if there is any.
+
+    The result is also None if that data is in the backup itself, because an ordinary restore then brings it back.
+    """
+    own_directory = layout.backup(backup.version)
+    for directory, manifest in _marked_backups((own_directory, layout.unrestored, layout.last_good)):
         if manifest.paths and same(manifest.version, backup.version):
-            return None if path == places[0] else Data(path, manifest.paths, (path / MANIFEST).stat().st_mtime)
+            if directory == own_directory:
+                return None
+            return Data(directory, manifest.paths, since=(directory / MANIFEST).stat().st_mtime)
     for key, record in reversed(all_records(layout).items()):
-        version = record.plan.to_version if record.plan.is_rollback else record.plan.from_version
-        if record.result and same(version, backup.version) and (data := copy_beside(layout, key, record, backup)):
-            return data
+        restored_version = record.plan.to_version if record.plan.is_rollback else record.plan.from_version
+        if record.result and same(restored_version, backup.version):
+            data = copy_beside(layout, key, record, backup)
+            if data:
+                return data
     return None
+
+
+def _marked_backups(directories: Iterable[Path]) -> list[tuple[Path, Backup]]:
+    """Return those of these backups that are marked as unrestored, each with its manifest, newest first."""
+    manifests = {}
+    for directory in directories:
+        if (directory / UNRESTORED).exists() and (manifest := read_manifest(directory)):
+            manifests[directory] = manifest
+    newest_first = sorted(manifests, key=lambda directory: manifests[directory].number, reverse=True)
+    return [(directory, manifests[directory]) for directory in newest_first]
 
 
 def copy_beside(layout: Layout, key: str, record: Record, backup: Backup) -> Data | None:
@@ -56,8 +73,9 @@ def copy_beside(layout: Layout, key: str, record: Record, backup: Backup) -> Dat
     copy = layout.saved_database(key)
     if not (layout.database and digest and digest_of(copy) == digest):
         return None
-    access = saved.access if (saved := backup.file("database")) else None
-    file = SavedFile("database", copy.name, layout.origin(layout.database), 0, digest, access)
+    saved = backup.file("database")
+    access = saved.access if saved else None
+    file = SavedFile("database", copy.name, layout.origin(layout.database), sha256=digest, access=access)
     return Data(copy.parent, listing_of_files(covered.disk_of(layout), copy.parent, [(file.role, file)]), record.began)
 
 
@@ -67,26 +85,41 @@ def describe_copy(since: float) -> str:
 
 
 def prune_unrestored(files: Files, layout: Layout, ended: Record, *, restored: bool) -> None:
-    """Delete the data that the attempt has made obsolete. `restored` means that only the service's start failed."""
+    """Delete the unrestored data that the attempt `ended` has made obsolete.
+
+    `restored` says that its rollback has put all files back, even if the service has then failed to start.
+    """
     section = ended.section(VersionSection)
     records = all_records(layout)
-    failed = is_reverted(ended.plan) or ended.fallback or (ended.phase is Phase.ROLLBACK_FAILED and not restored)
     if ended.plan.keeps_data:  # It has not restored the data that a failed rollback left.
         return
-    if failed or any(record.number > ended.number for record in records.values()):
+    has_failed_to_restore = ended.phase is Phase.ROLLBACK_FAILED and not restored
+    if is_reverted(ended.plan) or ended.fallback or has_failed_to_restore:  # The data may still be needed.
         return
-    accessed = bool(section.restored) and section.saved != RUNNING and not ended.data_untouched
-    supersedes = accessed or ended.phase is Phase.DONE or ended.plan.is_rollback
+    if any(record.number > ended.number for record in records.values()):  # It may belong to a later attempt.
+        return
+    # An attempt that has never come as far as the data makes only its own copy and its own marks obsolete.
+    has_restored_data = bool(section.restored) and section.saved != RUNNING and not ended.data_untouched
+    is_all_obsolete = has_restored_data or ended.phase is Phase.DONE or ended.plan.is_rollback
     copies = [
-        layout.saved_database(key) for key, record in records.items() if supersedes or record.number == ended.number
+        layout.saved_database(key)
+        for key, record in records.items()
+        if is_all_obsolete or record.number == ended.number
     ]
-    _delete(files, layout, copies, section.restored, everything=supersedes)
+    _delete(files, layout, copies, section.restored, everything=is_all_obsolete)
 
 
-def _delete(files: Files, layout: Layout, copies: list[Path], restored: tuple[str, ...], *, everything: bool) -> None:
+def _delete(
+    files: Files, layout: Layout, copies: list[Path], backup_names: tuple[str, ...], *, everything: bool
+) -> None:
+    """Delete these copies, and the marks of the named backups.
+
+    With `everything`, also delete all other marks and the backup that was set aside.
+    """
     with contextlib.suppress(OSError):  # The next attempt retries the removal.
-        marks = layout.backups.glob(f"*/{UNRESTORED}")
-        for path in (*copies, *(mark for mark in marks if everything or mark.parent.name in restored)):
+        all_marks = layout.backups.glob(f"*/{UNRESTORED}")
+        marks = [mark for mark in all_marks if everything or mark.parent.name in backup_names]
+        for path in (*copies, *marks):
             if path.exists():
                 files.discard(path)
         if everything and layout.unrestored.exists():

@@ -19,8 +19,9 @@ class VersionFallbacks(Part, Fallbacks):
     """The target's older rollback points, and the versions that its datastore rules out."""
 
     def restores_healthy_version(self) -> bool:
+        """Return whether the rollback returns to the version that ran well just before, and its backup is intact."""
         restores_replaced = not self.plan.is_rollback or is_reverted(self.plan)
-        if not (self.record.was_healthy and restores_replaced) or self.record.fallback:
+        if not self.record.was_healthy or not restores_replaced or self.record.fallback:
             return False
         try:
             load_backup(self.layout, self.plan.backup, first_backup(self.layout, self.plan))
@@ -39,7 +40,7 @@ class VersionFallbacks(Part, Fallbacks):
         return fall_back(self.host, self.record, problem)
 
     def datastore_obstacle(self, version: str) -> str | None:
-        return datastore.summary(self.host, version) or None
+        return datastore.summary(self.host, version)
 
 
 def version_workflow(attempt: Attempt, change: Change, restorer: Restorer) -> ServiceWorkflow:

@@ -42,7 +42,8 @@ def read(file: Path | str) -> ReleaseList | None:
         return None
     with open(file, "rb") as opened:
         digest, *paths = os.fsdecode(opened.read()).split("\0")
-    if not digest.startswith("sha256:") or paths[-1:] != [""]:
+    is_complete = paths[-1:] == [""]  # Nothing follows the NUL that ends the last field.
+    if not digest.startswith("sha256:") or not is_complete:
         return None
     return ReleaseList(digest, frozenset(paths[:-1]), status.st_mtime_ns)
 
@@ -54,7 +55,8 @@ def digest_of_code(directory: Path) -> str:
     """
     release = read(directory / NAME)
     digest = hashlib.sha256(release.digest.encode() if release else b"")
-    for path in sorted(path for path in release.paths if path.endswith(CODE_SUFFIXES)) if release else ():
+    code_files = [path for path in release.paths if path.endswith(CODE_SUFFIXES)] if release else []
+    for path in sorted(code_files):
         with contextlib.suppress(FileNotFoundError, NotADirectoryError):
             status = os.lstat(f"{directory}/{path}")
             if stat.S_ISREG(status.st_mode):

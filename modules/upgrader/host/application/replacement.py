@@ -27,7 +27,7 @@ from modules.upgrader.host.program.tree import Account, copy_tree, entries_below
 
 _RENAMES = "renames.json"
 _NO_RELEASE, _MIXTURE = "none", "mixture"
-_PYTHON_SHEBANG = re.compile(rb"#!/[^\s]*/bin/(python[0-9.]*)(?=\s)")
+_PYTHON_SHEBANG = re.compile(rb"#!/[^\s]*/bin/(?P<python>python[0-9.]*)(?=\s)")
 
 
 class Renames(Struct, frozen=True):
@@ -91,15 +91,24 @@ class Replacement:
 
     def _relocate_environments(self, new: Path, paths: list[str]) -> None:
         """Let the launchers of each virtual environment start its Python at the installed path."""
-        for environment in (Path(path).parent for path in paths if os.path.basename(path) == "pyvenv.cfg"):
+        environments = [Path(path).parent for path in paths if os.path.basename(path) == "pyvenv.cfg"]
+        for environment in environments:
             programs = new / environment / "bin"
-            installed = os.fsencode(self._top / environment / "bin")
-            for launcher in programs.iterdir() if programs.is_dir() and not programs.is_symlink() else ():
-                status = launcher.lstat()
-                content = launcher.read_bytes() if stat.S_ISREG(status.st_mode) else b""
-                if (shebang := _PYTHON_SHEBANG.match(content)) and os.path.lexists(programs / shebang[1].decode()):
-                    relocated = b"#!%s/%s%s" % (installed, shebang[1], content[shebang.end() :])
-                    self._files.write(launcher, relocated, stat.S_IMODE(status.st_mode))
+            if not programs.is_dir() or programs.is_symlink():
+                continue
+            for launcher in programs.iterdir():
+                self._relocate_launcher(launcher, self._top / environment / "bin")
+
+    def _relocate_launcher(self, launcher: Path, installed_programs: Path) -> None:
+        """Point a script's `#!` line at `installed_programs`, if it names a Python that exists beside the script."""
+        status = launcher.lstat()
+        if not stat.S_ISREG(status.st_mode):
+            return
+        content = launcher.read_bytes()
+        shebang = _PYTHON_SHEBANG.match(content)
+        if shebang and os.path.lexists(launcher.parent / shebang["python"].decode()):
+            new_shebang = b"#!%s/%s" % (os.fsencode(installed_programs), shebang["python"])
+            self._files.write(launcher, new_shebang + content[shebang.end() :], stat.S_IMODE(status.st_mode))
 
     def _adopt_directories(self, new: Path, survey: Survey) -> None:
         """Give the new release's directories the owners and modes of the installed ones.
@@ -131,7 +140,11 @@ class Replacement:
                 self._make_parents(work / "new", path)
             replaced = [path for path in (release_list.NAME, *entries) if os.path.lexists(work / "new" / path)]
             removed = sorted(set(entries) - set(replaced))
-            renames = Renames(*(tuple(map(escaped, paths)) for paths in (survey.carried, replaced, removed)))
+            renames = Renames(
+                carried=tuple(map(escaped, survey.carried)),
+                replaced=tuple(map(escaped, replaced)),
+                removed=tuple(map(escaped, removed)),
+            )
             self._files.replace(work / _RENAMES, msgspec.json.encode(renames))
         self.finish_renames()
 
@@ -149,6 +162,7 @@ class Replacement:
         if renames is None:
             return
         replaced = [unescaped(path) for path in renames.replaced]
+        # A new entry that is still in the work directory has not been moved in yet.
         waiting = {path for path in replaced if os.path.lexists(self._new / path)}
         carried = [path for path in map(unescaped, renames.carried) if is_within(path, waiting)]
         for path in filter(self._is_installed, carried):
@@ -158,8 +172,8 @@ class Replacement:
         self._sync_parents(self._top, carried)
         entries = [*replaced, *map(unescaped, renames.removed)]
         for number, path in enumerate(entries):
-            is_pending = path in waiting or number >= len(replaced)
-            if is_pending and self._is_installed(path):
+            is_only_removed = number >= len(replaced)
+            if (path in waiting or is_only_removed) and self._is_installed(path):
                 self._rename(self._top / path, self._work / "old" / str(number))
             if path in waiting:
                 self._rename(self._new / path, self._top / path)
@@ -172,7 +186,10 @@ class Replacement:
         self._survey = None
         self.finish_renames()
         if os.path.lexists(self._work):
-            (self._files.remove if self._work.is_symlink() else self._files.remove_tree)(self._work)
+            if self._work.is_symlink():
+                self._files.remove(self._work)
+            else:
+                self._files.remove_tree(self._work)
             self._files.sync(self._top)
 
     # ---- Files ------------------------------------------------------------------------------------------------------

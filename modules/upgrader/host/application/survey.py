@@ -102,17 +102,18 @@ class Survey:
                 self._kept.append(path)
 
     def _is_handled_elsewhere(self, path: str) -> bool:
+        """Return whether the path is the program, one of its temporary copies, or one of Beehive's own entries."""
         directory, slash, name = self._executable.rpartition("/")
         beside_program = (f"{directory}{slash}.{name}.new", f"{directory}{slash}.{name}.previous")
         return path in (self._executable, *beside_program, release_list.NAME, WORK)
 
     def _holds_what_stays(self, path: str) -> bool:
         """Return whether the program or a preserved path is below this directory."""
+        if self._executable.startswith(f"{path}/"):
+            return True
         parts = path.split("/")
-        patterns = (pattern for pattern in self._preserved if len(pattern) > len(parts))
-        return self._executable.startswith(f"{path}/") or any(
-            all(map(fnmatchcase, parts, pattern)) for pattern in patterns
-        )
+        deeper_patterns = (pattern for pattern in self._preserved if len(pattern) > len(parts))
+        return any(all(map(fnmatchcase, parts, pattern)) for pattern in deeper_patterns)
 
     # ---- Entries that are replaced ----------------------------------------------------------------------------------
 
@@ -122,17 +123,23 @@ class Survey:
         if _is_directory(old):
             carried_before = len(self.carried)
             self._examine_directory(path, old, new)
-            if new and not _is_directory(new) and len(self.carried) > carried_before:
+            holds_user_files = len(self.carried) > carried_before
+            if new and not _is_directory(new) and holds_user_files:
                 raise self._conflict(path, "holds files that no release brought, but is no directory in the release")
         elif old.is_symlink():
             if new and _is_directory(new) and not was_brought:
                 raise self._conflict(path, "is a symlink that no release brought, but a directory in the release")
-        elif self._earlier and (not was_brought or old.stat().st_mtime_ns > self._earlier.written_ns):
-            self._edited.append(path)
+        elif self._earlier:
+            # The release list was written last, so a file with a later time has been edited.
+            is_users_content = not was_brought or old.stat().st_mtime_ns > self._earlier.written_ns
+            if is_users_content:
+                self._edited.append(path)
 
     def _examine_directory(self, path: str, old: _Entry, new: _Entry | None) -> None:
-        changed = old.stat().st_mtime_ns
-        self.directories[path] = None if abs(time.time_ns() - changed) < _RECENT_NS else changed
+        """Record the directory's time for `is_current`, and examine each entry or mark it as carried."""
+        modified_ns = old.stat().st_mtime_ns
+        is_recent = abs(time.time_ns() - modified_ns) < _RECENT_NS
+        self.directories[path] = None if is_recent else modified_ns
         release = _listing(new.path) if new and _is_directory(new) else {}
         for name, entry in _listing(old.path).items():
             inner = f"{path}/{name}"
@@ -146,21 +153,30 @@ class Survey:
     def _is_of_earlier_release(self, path: str, siblings: Collection[str]) -> bool:
         """Return whether an entry that the new release lacks belongs to the old release, and so is removed.
 
-        `siblings` are the new release's names in the same directory. Before the first upgrade, no list says which files
-        belong to the old release. An entry then stays unless it could be loaded instead of the new code.
+        `siblings` are the new release's names in the same directory.
         """
         name = path.rpartition("/")[2]
         if name == "__pycache__":
             return True
         if self._earlier:
             return path in self._earlier.paths
+        return self._presume_old(path, name, siblings)
+
+    def _presume_old(self, path: str, name: str, siblings: Collection[str]) -> bool:
+        """Guess whether an entry belongs to the old release, and record it for the remarks if it does.
+
+        Before the first upgrade, no list says which files belong to the old release. An entry then stays unless it
+        could be loaded instead of the new code.
+        """
         package = _PACKAGE.match(path)
-        is_in_new_package = package is not None and os.path.isdir(f"{self._release}/{package[0]}")
-        is_inside_removed = bool(self._presumed_old) and path.startswith(f"{self._presumed_old[-1]}/")
-        if not is_inside_removed and (is_in_new_package or _is_superseded(name, siblings)):
+        is_in_new_package = package is not None and os.path.isdir(f"{self._release}/{package.group()}")
+        # The survey goes depth first, so only the entry that was recorded last can be above this one.
+        if self._presumed_old and path.startswith(f"{self._presumed_old[-1]}/"):
+            return True
+        if is_in_new_package or _is_superseded(name, siblings):
             self._presumed_old.append(path)
             return True
-        return is_inside_removed
+        return False
 
     # ---- Refusals ---------------------------------------------------------------------------------------------------
 
@@ -179,12 +195,14 @@ class Survey:
 def _preserved_patterns(layout: Layout, disk: Disk, top: str) -> set[str]:
     """Return the patterns of the named paths in the directory `top`, both as they are written and as they resolve."""
     assert layout.directory
-    single = [layout.origin(path) for path in (layout.config, layout.database, *layout.companions) if path]
+    single_paths = [layout.origin(path) for path in (layout.config, layout.database, *layout.companions) if path]
     if layout.database:
-        single += logs_of(layout.origin(layout.database))
+        single_paths += logs_of(layout.origin(layout.database))
     patterns = set()
-    for pattern in (*map(glob.escape, single), *layout.data_patterns, *layout.excluded):
-        for path, directory in ((pattern, layout.origin(layout.directory)), (disk.real(pattern), top)):
+    for pattern in (*map(glob.escape, single_paths), *layout.data_patterns, *layout.excluded):
+        as_written = (pattern, layout.origin(layout.directory))
+        as_resolved = (disk.real(pattern), top)
+        for path, directory in (as_written, as_resolved):
             if Path(directory) in Path(path).parents:
                 patterns.add(str(Path(path).relative_to(directory)))
     return patterns

@@ -95,10 +95,13 @@ class Backup(Struct, frozen=True):
 
     def summary(self) -> str:
         """Return a summary such as `3 files, 41.0 MB`."""
-        kept = [file for file in (*self.files, *self.further) if file.name]
-        count, size = (
-            (self.paths.count, self.paths.size) if self.paths else (len(kept), sum(file.size for file in kept))
-        )
+        if self.paths:
+            count = self.paths.count
+            size = self.paths.size
+        else:
+            saved = [file for file in (*self.files, *self.further) if file.name]
+            count = len(saved)
+            size = sum(file.size for file in saved)
         return f"{count} files, {size / 1_000_000:.1f} MB"
 
 
@@ -141,7 +144,8 @@ def load_backup(layout: Layout, version: str, path: Path | None = None, *, whole
             raise RejectedError(f"Backup {path} names a file outside itself: {file.name!r}")
     if backup.file("executable") is None:
         raise RejectedError(f"Backup {path} contains no program")
-    if (path / backup.executable.name).is_dir() != bool(layout.link):
+    is_program_a_directory = (path / backup.executable.name).is_dir()
+    if is_program_a_directory != bool(layout.link):  # Only a target with `link` installs its program as a directory.
         raise damaged(path, backup.executable.name)
     files = tuple(_verify_file(path, backup, file) for file in backup.files)
     further = tuple(_verify_file(path, backup, file) for file in backup.further)
@@ -151,17 +155,24 @@ def load_backup(layout: Layout, version: str, path: Path | None = None, *, whole
 def _verify_paths(path: Path, stored: Backup, backup: Backup, *, whole: bool) -> Backup:
     """Verify the copies of the backup's saved paths, apart from the single files that are verified already.
 
-    Return the backup with updated entries for the files that KubeEdge's keadm has replaced.
+    `stored` is the manifest as it was read. `backup` differs from it if KubeEdge's keadm has replaced single files.
+    Return `backup` with the entries of those files updated as well.
     """
-    if backup.paths is None or (not whole and backup == stored):
+    if backup.paths is None:
+        return backup
+    if not whole and backup == stored:  # There is nothing to verify, and nothing to update.
         return backup
     verified = {file.name: file for file in (*backup.files, *backup.further)}
     entries = {entry.path: entry for entry in backup.paths.entries}
-    for entry in (listed for listed in entries_of(path, backup.paths) if listed.is_file):
-        file = verified.get(entry.copy.partition("/")[0])
-        if file is None and whole:
-            verified_copy(path, entry)
-        elif file and file.name == entry.copy and file.sha256 != entry.sha256:
+    for entry in entries_of(path, backup.paths):
+        if not entry.is_file:
+            continue
+        top_name = entry.copy.partition("/")[0]  # A program that is a directory was verified as a whole.
+        file = verified.get(top_name)
+        if file is None:
+            if whole:
+                verified_copy(path, entry)
+        elif file.name == entry.copy and file.sha256 != entry.sha256:
             entries[entry.path] = replace(entry, sha256=file.sha256, size=file.size)
     return replace(backup, paths=replace(backup.paths, entries=tuple(entries.values())))
 
@@ -171,10 +182,12 @@ def _verify_file(path: Path, backup: Backup, file: SavedFile) -> SavedFile:
     if not file.name or (file == NEEDS_NEWER and backup.paths):
         return file
     copy = path / file.name
+    digest = digest_of(copy) or digest_of_tree(copy)
+    if digest == file.sha256:
+        return file
     # After an interrupted update, the listed content may still be in the pending copy.
-    if (digest := digest_of(copy) or digest_of_tree(copy)) == file.sha256 or digest_of(
-        pending(copy)
-    ) == file.sha256 != "":
+    pending_digest = digest_of(pending(copy))
+    if pending_digest and pending_digest == file.sha256:
         return file
     with contextlib.suppress(FileNotFoundError):
         if digest and file not in backup.further and _is_rewritten_by_kubeedge(path, backup, file):
@@ -190,9 +203,9 @@ def _is_rewritten_by_kubeedge(location: Path, backup: Backup, file: SavedFile) -
     copies the database while EdgeCore writes to it, so the content is checked as well.
     """
     copy = location / file.name
-    manifest_time, copy_time, program_time = (
-        path.stat().st_mtime_ns for path in (location / MANIFEST, copy, location / backup.executable.name)
-    )
+    manifest_time = (location / MANIFEST).stat().st_mtime_ns
+    copy_time = copy.stat().st_mtime_ns
+    program_time = (location / backup.executable.name).stat().st_mtime_ns
     if program_time <= manifest_time or program_time < copy_time:
         return False
     if file.role == "config":
@@ -203,5 +216,6 @@ def _is_rewritten_by_kubeedge(location: Path, backup: Backup, file: SavedFile) -
 
 def backup_digests(layout: Layout) -> set[str]:
     """Return the digests of the binaries in all backups, as recorded in their manifests."""
-    programs = (backup.file("executable") for path in layout.backups.glob("*") if (backup := read_manifest(path)))
+    backups = (read_manifest(path) for path in layout.backups.glob("*"))
+    programs = (backup.file("executable") for backup in backups if backup)
     return {program.sha256 for program in programs if program}

@@ -10,6 +10,7 @@ import os
 import stat
 from collections.abc import Collection, Iterator
 from pathlib import Path
+from typing import NamedTuple
 
 from msgspec.structs import replace
 
@@ -43,6 +44,16 @@ _MAX_NAME = 200
 _NO_UNIT = Unit()
 
 
+class _SingleFile(NamedTuple):
+    """A file that has a name of its own in the backup, under which KubeEdge's keadm and earlier releases find it."""
+
+    role: Role | None
+    """None for the target's `files`."""
+    origin: str
+    real: str
+    """The origin with its symlinks resolved."""
+
+
 def make_backup(
     files: Files,
     layout: Layout,
@@ -70,6 +81,7 @@ class BackupWriter:
         self._names = {
             entry.path: entry.copy for entry in self.saver.entries.values() if not entry.copy.startswith(f"{COPIES}/")
         }
+        """For each real path whose copy is not among the anonymous `COPIES`, the name of that copy."""
         self._taken = {MANIFEST, COPIES, UNRESTORED, NEEDS_NEWER.name, layout.program, *self._names.values()}
 
     @classmethod
@@ -100,23 +112,23 @@ class BackupWriter:
         disk = covered.disk_of(layout)
         if stopped:  # After a power cut, a volume that is not mounted yet must not be saved as empty.
             check_places(disk, saver.listing)
-        listed = list(self._single_files(disk))
+        single_files = self._name_single_files(disk)
         if covered.PROGRAM in roles:
             self._name_program(disk)
         database = disk.real(layout.origin(layout.database)) if layout.database else ""
-        is_file = database and disk.type_of(database) == stat.S_IFREG
+        is_database_a_file = database and disk.type_of(database) == stat.S_IFREG
         selection = Selection(
             scopes=covered.scopes_of(layout, disk, self.unit),
             names=self._names,
             sources={disk.real(layout.origin(layout.executable)): source} if source else {},
-            sqlite=database if is_file and is_sqlite(Path(disk.at(database))) else "",
+            sqlite=database if is_database_a_file and is_sqlite(Path(disk.at(database))) else "",
         )
-        if not saver.update(disk, selection, roles, stopped=stopped) and self.unit.enablement == self.backup.enablement:
+        has_changed = saver.update(disk, selection, roles, stopped=stopped)
+        if not has_changed and self.unit.enablement == self.backup.enablement:
             saver.commit()
             return False
-        self.backup = self._described(
-            self._program(disk) if covered.PROGRAM in roles else self.backup.executable, listed
-        )
+        program = self._program(disk) if covered.PROGRAM in roles else self.backup.executable
+        self.backup = self._described(program, single_files)
         if saver.directory != layout.draft:
             self._files.replace(saver.directory / MANIFEST, encode_manifest(self.backup))
         saver.commit()
@@ -138,31 +150,35 @@ class BackupWriter:
         return self.backup
 
     def _vacate(self, path: Path) -> None:
-        """Make room at `path` for the new backup, by deleting the old one or moving it aside.
-
-        The old one is kept if it has data that is yet to be restored, if it is a rollback point and the new one is not,
-        or if Beehive has not made it.
-        """
+        """Make room at `path` for the new backup, by deleting the old one or moving it aside."""
         files = self._files
+        keep_at = self._place_to_keep(path)
+        files.remove_tree(path.with_name(f".{path.name}.new"))
+        to_delete = keep_at or path
+        if to_delete.exists():
+            files.discard_tree(to_delete)
+        if keep_at:
+            files.rename(path, keep_at)
+
+    def _place_to_keep(self, path: Path) -> Path | None:
+        """Return where the old backup at `path` must be moved, or None if it may be deleted.
+
+        It is kept if it is a rollback point and the new one is not, if it has data that is yet to be restored, or if
+        Beehive has not made it.
+        """
         layout = self._layout
         old = read_manifest(path)
         last_good = read_manifest(layout.last_good)
-        keep_at = None
-        is_good = (
-            old and old.is_rollback_point and not old.replaced and (last_good is None or last_good.number <= old.number)
-        )
-        if is_good and not self.backup.is_rollback_point:
-            keep_at = layout.last_good
-        elif (path / UNRESTORED).exists():
-            keep_at = layout.unrestored
-        elif path.exists() and not (path / MANIFEST).exists():  # KubeEdge's keadm or an administrator has made it.
+        if old and old.is_rollback_point and not old.replaced:
+            is_newest_good = last_good is None or last_good.number <= old.number
+            if is_newest_good and not self.backup.is_rollback_point:
+                return layout.last_good
+        if (path / UNRESTORED).exists():
+            return layout.unrestored
+        if path.exists() and not (path / MANIFEST).exists():  # KubeEdge's keadm or an administrator has made it.
             names = (path.with_name(f".{path.name}{'.foreign' * count}") for count in itertools.count(1))
-            keep_at = next(candidate for candidate in names if not candidate.exists())
-        files.remove_tree(path.with_name(f".{path.name}.new"))
-        if (keep_at or path).exists():
-            files.discard_tree(keep_at or path)
-        if keep_at:
-            files.rename(path, keep_at)
+            return next(candidate for candidate in names if not candidate.exists())
+        return None
 
     @contextlib.contextmanager
     def _dropping_draft(self) -> Iterator[None]:
@@ -176,6 +192,7 @@ class BackupWriter:
     # ---- The form that KubeEdge's keadm and earlier releases read ---------------------------------------------------
 
     def _name_program(self, disk: Disk) -> None:
+        """Record the name in the backup of the program, or of each path in it if it is a directory."""
         layout = self._layout
         real = disk.real(layout.origin(layout.link or layout.executable))
         copy = self.saver.directory / layout.program
@@ -183,32 +200,41 @@ class BackupWriter:
         for path in program_paths:
             self._names[str(real / path.relative_to(copy))] = str(path.relative_to(copy.parent))
 
-    def _single_files(self, disk: Disk) -> Iterator[tuple[Role | None, str, str]]:
-        """Choose a name in the backup for each single file, and yield its role, its origin and its real path.
+    def _name_single_files(self, disk: Disk) -> list[_SingleFile]:
+        """Choose a name in the backup for each single file that has none yet, and return all single files."""
+        single_files = []
+        for role, origin, name in self._preferred_names(disk):
+            is_utf8 = shown(origin) == origin
+            if not is_utf8 or len(os.fsencode(name)) > _MAX_NAME:
+                continue
+            real = disk.real(origin)
+            if not self._names.get(real):
+                self._names[real] = self._take_name(name)
+            single_files.append(_SingleFile(role, origin, real))
+        return single_files
 
-        The role is None for the target's `files`.
-        """
+    def _preferred_names(self, disk: Disk) -> list[tuple[Role | None, str, str]]:
+        """Return the role, the origin and the preferred name of each single file."""
         layout = self._layout
         paths: dict[Role, Path | None] = {"config": layout.config, "database": layout.database, "tool": layout.keadm}
         named: list[tuple[Role | None, str, str]] = [
             (role, layout.origin(path), path.name) for role, path in paths.items() if path
         ]
-        units = (
-            (path, f"{path.parent.name}-" if path.suffix == ".conf" else "") for path in map(Path, self.unit.files)
-        )
-        named += [("unit", str(path), prefix + path.name) for path, prefix in units]
+        for unit_file in map(Path, self.unit.files):
+            is_drop_in = unit_file.suffix == ".conf"
+            name = f"{unit_file.parent.name}-{unit_file.name}" if is_drop_in else unit_file.name
+            named.append(("unit", str(unit_file), name))
         matches = dict.fromkeys(path for pattern in layout.file_patterns for path in disk.matches(pattern))
-        for number, origin in enumerate(matches if len(matches) <= MAX_NAMED_FILES else (), 1):
-            named.append((None, origin, f"file-{number}-{Path(origin).name}"))
-        for role, origin, name in named:
-            if shown(origin) == origin and len(os.fsencode(name)) <= _MAX_NAME:
-                if not self._names.get(real := disk.real(origin)):
-                    candidates = itertools.chain([name], (f"{number}-{name}" for number in itertools.count(2)))
-                    self._names[real] = next(
-                        candidate for candidate in candidates if candidate not in self._taken and candidate[:1] != "."
-                    )
-                    self._taken.add(self._names[real])
-                yield role, origin, real
+        if len(matches) <= MAX_NAMED_FILES:
+            named += [(None, origin, f"file-{number}-{Path(origin).name}") for number, origin in enumerate(matches, 1)]
+        return named
+
+    def _take_name(self, preferred: str) -> str:
+        """Reserve a name in the backup and return it. If the preferred one is taken or hidden, it gets a number."""
+        candidates = itertools.chain([preferred], (f"{number}-{preferred}" for number in itertools.count(2)))
+        name = next(name for name in candidates if name not in self._taken and not name.startswith("."))
+        self._taken.add(name)
+        return name
 
     def _program(self, disk: Disk) -> SavedFile:
         layout = self._layout
@@ -220,22 +246,37 @@ class BackupWriter:
         return SavedFile("executable", layout.program, origin, size_of_tree(copy), digest_of_tree(copy))
 
     def _saved_file(self, role: Role, origin: str, real: str) -> SavedFile:
+        """Return the manifest's record of a single file. Its name is empty if the backup has no such single file."""
+        absent = SavedFile(role, "", origin)
         entry = self.saver.entries.get(real)
-        if entry is None or not entry.copy or "/" in entry.copy or (role == "tool" != entry.role):
-            return SavedFile(role, "", origin)
+        if entry is None or not entry.copy or "/" in entry.copy:
+            return absent
+        if role == "tool" and entry.role != "tool":  # keadm is a symlink to a file that was saved in another role.
+            return absent
         access = (entry.user, entry.group, stat.S_IMODE(entry.mode))
         return SavedFile(role, entry.copy, origin, entry.size, entry.sha256, access)
 
-    def _described(self, program: SavedFile, listed: list[tuple[Role | None, str, str]]) -> Backup:
+    def _described(self, program: SavedFile, single_files: list[_SingleFile]) -> Backup:
         """Return the updated manifest. It lists `NEEDS_NEWER` if earlier releases would restore only a part."""
-        saved = [(role, self._saved_file(role or "config", origin, real)) for role, origin, real in listed]
-        names = {file.name for _, file in saved if file.name}
+        files = [program]
+        further = []
+        listed_names = set()
+        for role, origin, real in single_files:
+            file = self._saved_file(role or "config", origin, real)
+            if file.name:
+                listed_names.add(file.name)
+            if role is None:
+                if file.name:
+                    further.append(file)
+            elif file.name or role != "tool":  # That a file is absent is recorded too, unless it is keadm.
+                files.append(file)
         named = (entry for entry in self.saver.entries.values() if entry.role in covered.NAMED and not entry.link)
-        marker = [NEEDS_NEWER] if any(entry.copy not in names for entry in named) else []
+        if any(entry.copy not in listed_names for entry in named):
+            files.append(NEEDS_NEWER)
         return replace(
             self.backup,
-            files=(program, *(file for role, file in saved if role and (file.name or role != "tool")), *marker),
-            further=tuple(file for role, file in saved if file.name and not role),
+            files=tuple(files),
+            further=tuple(further),
             enablement=self.unit.enablement,
             paths=self.saver.listing,
             boot=boot_id(),

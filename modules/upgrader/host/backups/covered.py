@@ -51,9 +51,9 @@ def disk_of(layout: Layout, process: Path = Path("/proc/self")) -> Disk:
     replaced = [Path(whole.real(layout.origin(path))) for path in (layout.executable, *layout.companions)]
     own = (layout.state, layout.logs, layout.identity, layout.lock, layout.report)
     own_in_etc = (layout.etc / name for name in ("backup", "upgrade", "targets"))
-    beside = (f"{path.parent}/.{path.name}.{suffix}" for path in replaced for suffix in ("new", "previous"))
+    temporary = (f"{path.parent}/.{path.name}.{suffix}" for path in replaced for suffix in ("new", "previous"))
     work = [layout.origin(layout.directory / WORK)] if layout.directory else []
-    excluded = (*map(layout.origin, (*own, *own_in_etc)), *beside, *work, *_cluster_data(layout))
+    excluded = (*map(layout.origin, (*own, *own_in_etc)), *temporary, *work, *_cluster_data(layout))
     return Disk(layout.root, (*excluded, *excluded_paths(layout, whole)), process)
 
 
@@ -72,13 +72,12 @@ def _cluster_data(layout: Layout) -> Iterator[str]:
 
 def scopes_of(layout: Layout, disk: Disk, unit: Unit) -> tuple[Scope, ...]:
     """Return what a backup covers. The program comes first."""
-    database = layout.origin(layout.database) if layout.database else ""
-    has_logs = database and not disk.untrusted_link(database) and disk.type_of(disk.real(database)) != stat.S_IFDIR
+    database_paths = _database_paths(layout, disk)
     patterns = tuple(filter(glob.has_magic, layout.file_patterns))
     scopes = (
         Scope(PROGRAM, (layout.origin(layout.link or layout.executable),)),
         Scope(TOOL, (layout.origin(layout.keadm),) if _has_tool(layout) else ()),
-        Scope(DATABASE, (database, *(logs_of(disk.real(database)) if has_logs else ())) if database else ()),
+        Scope(DATABASE, database_paths),
         Scope(CONFIG, (layout.origin(layout.config),) if layout.config else ()),
         *(_unit_scopes(layout.service, unit) if unit.files or unit.enablement else ()),
         Scope(FILES, tuple(path for path in layout.file_patterns if path not in patterns), patterns),
@@ -88,20 +87,34 @@ def scopes_of(layout: Layout, disk: Disk, unit: Unit) -> tuple[Scope, ...]:
     return tuple(scope for scope in scopes if scope.paths or scope.patterns)
 
 
+def _database_paths(layout: Layout, disk: Disk) -> tuple[str, ...]:
+    """Return the target's database. If that may be a file, add the logs that SQLite would keep beside it."""
+    if not layout.database:
+        return ()
+    database = layout.origin(layout.database)
+    if disk.untrusted_link(database) or disk.type_of(disk.real(database)) == stat.S_IFDIR:
+        return (database,)
+    return (database, *logs_of(disk.real(database)))
+
+
 def _unit_scopes(service: str, unit: Unit) -> Iterator[Scope]:
     """Cover the files that systemd has read, and the places in which it would find others after a reload."""
-    name = service.partition("@")[0]
-    own_names = [f"{stem}.service" for stem in dict.fromkeys((service, f"{name}@" if "@" in service else service))]
-    own_names += [f"{unit_name}.{suffix}" for unit_name in own_names for suffix in ("d", "wants", "requires")]
-    shared_names = ["service.d", *(f"{name[: at + 1]}.service.d" for at, letter in enumerate(name) if letter == "-")]
+    name, is_instance, _ = service.partition("@")
+    template = f"{name}@" if is_instance else service
+    unit_names = [f"{stem}.service" for stem in dict.fromkeys((service, template))]
+    directory_names = [f"{unit_name}.{suffix}" for unit_name in unit_names for suffix in ("d", "wants", "requires")]
+    own_names = [*unit_names, *directory_names]
+    # For `a-b-c.service`, systemd also reads the drop-ins in `a-.service.d` and `a-b-.service.d`.
+    prefixes = [name[: position + 1] for position, letter in enumerate(name) if letter == "-"]
+    shared_names = ["service.d", *(f"{prefix}.service.d" for prefix in prefixes)]
     loaded_files = (path for path in unit.files if Path(path).parent.name not in shared_names)
-    yield Scope(
-        UNIT, (*loaded_files, *(f"{place}/{unit_name}" for place in UNIT_DIRECTORIES for unit_name in own_names))
-    )
-    yield Scope(
-        RUNTIME_UNIT, tuple(f"{place}/{unit_name}" for place in _RUNTIME_DIRECTORIES for unit_name in own_names)
-    )
-    yield Scope(SHARED_UNIT, tuple(f"{place}/{unit_name}" for place in UNIT_DIRECTORIES for unit_name in shared_names))
+    yield Scope(UNIT, (*loaded_files, *_in_each(UNIT_DIRECTORIES, own_names)))
+    yield Scope(RUNTIME_UNIT, _in_each(_RUNTIME_DIRECTORIES, own_names))
+    yield Scope(SHARED_UNIT, _in_each(UNIT_DIRECTORIES, shared_names))
+
+
+def _in_each(directories: tuple[str, ...], names: list[str]) -> tuple[str, ...]:
+    return tuple(f"{directory}/{name}" for directory in directories for name in names)
 
 
 def _has_tool(layout: Layout) -> bool:
@@ -136,7 +149,13 @@ def size_of_installed(layout: Layout, process: Path = Path("/proc/self")) -> int
     regular_files = (
         status for _, _, status in contents(layout, disk_of(layout, process)) if stat.S_ISREG(status.st_mode)
     )
-    return sum(max(status.st_blocks * 512, min(status.st_size, _BLOCK)) for status in regular_files)
+    return sum(_size_of_copy(status) for status in regular_files)
+
+
+def _size_of_copy(status: os.stat_result) -> int:
+    """Return the bytes that a file occupies. A small one may report no blocks, so its content counts in any case."""
+    allocated = status.st_blocks * 512
+    return max(allocated, min(status.st_size, _BLOCK))
 
 
 def size_of_data(layout: Layout) -> int:

@@ -50,7 +50,10 @@ class NamedPaths:
         for pattern, setting in self._patterns.items():
             if len(pattern) == len(parts) and all(map(fnmatch.fnmatchcase, parts, pattern)):
                 return setting
-        return None if path == "/" else self._setting_of_directory(path.rpartition("/")[0] or "/")
+        if path == "/":
+            return None
+        parent = path.rpartition("/")[0] or "/"
+        return self._setting_of_directory(parent)
 
 
 def _scopes_by_priority(layout: Layout) -> list[Scope]:

@@ -40,15 +40,19 @@ def listing_of_files(disk: Disk, directory: Path, files: Iterable[tuple[str, Sav
     for role, file in files:
         copy = directory / file.name
         path = _present_path(disk, file.origin)
-        if link := disk.untrusted_link(str(Path(path).parent)):  # As a directory that has moved, it is refused.
+        if link := disk.untrusted_link(str(Path(path).parent)):
+            # Listing the symlink as a directory makes the restore refuse it, as it does a directory that has moved.
             parents[link] = Entry(link, "", stat.S_IFDIR | 0o755)
-        is_file = disk.type_of(path) == stat.S_IFREG
+        present = Path(disk.at(path))
+        is_present = disk.type_of(path) == stat.S_IFREG
+        is_database = role == covered.DATABASE
         if copy.is_file():
-            entries.setdefault(path, _entry(role, file, path, copy, Path(disk.at(path)) if is_file else copy))
-        elif not (role == covered.DATABASE and is_file):
+            entries.setdefault(path, _entry(role, file, path, copy, present if is_present else copy))
+        elif not (is_database and is_present):
             continue
-        has_logs = role == covered.DATABASE and is_sqlite(copy if file.name else Path(disk.at(path)))
-        scopes.append(Scope(role, (path, *(logs_of(path) if has_logs else ()))))
+        has_logs = is_database and is_sqlite(copy if file.name else present)
+        logs = logs_of(path) if has_logs else ()
+        scopes.append(Scope(role, (path, *logs)))
     # Those releases recorded no mounts, so the present mounts are assumed to be those at the time of the backup.
     volumes = tuple((path, disk.identity(path)) for path in sorted(disk.volumes_of(scopes)))
     return Listing(tuple(scopes), tuple(entries.values()), parents=tuple(parents.values()), volumes=volumes)
@@ -60,9 +64,14 @@ def _present_path(disk: Disk, origin: str) -> str:
     An untrusted symlink is not followed, and neither is one to /dev/null. The restore replaces such a link.
     """
     if chain := disk.trusted_chain(origin, set()):
-        return chain[0] if chain[-1] == "/dev/null" else chain[-1]
+        first = chain[0]
+        destination = chain[-1]
+        return first if destination == "/dev/null" else destination
+    # One of the parents is an untrusted symlink. The result must lie below it, so that the restore refuses it.
     link = disk.untrusted_link(str(Path(origin).parent))
-    return origin if link and origin.startswith(f"{link}/") else f"{link}/{Path(origin).name}"
+    if link and origin.startswith(f"{link}/"):
+        return origin
+    return f"{link}/{Path(origin).name}"
 
 
 def _entry(role: str, file: SavedFile, path: str, copy: Path, present: Path) -> Entry:
@@ -74,13 +83,14 @@ def _entry(role: str, file: SavedFile, path: str, copy: Path, present: Path) -> 
     user, group, mode = file.access or (status.st_uid, status.st_gid, stat.S_IMODE(status.st_mode))
     attributes = dict(attributes_of(present))
     attributes |= {name: value for name, value in attributes_of(copy) if name != "security.selinux"}
-    access = (stat.S_IFREG | mode, user, group)
     return Entry(
         path,
         role,
-        *access,
-        None,
-        tuple(sorted(attributes.items())),
+        mode=stat.S_IFREG | mode,
+        user=user,
+        group=group,
+        mtime=None,
+        attributes=tuple(sorted(attributes.items())),
         copy=file.name,
         size=status.st_size,
         sha256=file.sha256,

@@ -35,6 +35,7 @@ _PRIVATE = ("/tmp", "/var/tmp")  # noqa: S108 - the unit that recovers at boot h
 _GET_FLAGS = 0x80086601
 _IMMUTABLE = 0x10
 _APPEND_ONLY = 0x20
+_EXECUTABLE_OR_SET_ID = stat.S_ISUID | stat.S_ISGID | stat.S_IXUSR | stat.S_IXGRP | stat.S_IXOTH
 
 
 def _disk(host: Host) -> Disk:
@@ -49,9 +50,8 @@ def check_paths(host: Host) -> None:
             _check_link(host, disk, host.layout.origin(host.layout.link))
         if host.layout.directory:
             _check_directory(host, disk, host.layout.origin(host.layout.directory))
-        if is_within(
-            disk.real(host.layout.origin(host.layout.executable)), set(covered.excluded_paths(host.layout, disk))
-        ):
+        program = disk.real(host.layout.origin(host.layout.executable))
+        if is_within(program, set(covered.excluded_paths(host.layout, disk))):
             raise RejectedError(f"{host.layout.setting}.exclude covers the program; name only logs, caches and data")
         for setting, named in covered.named_paths(host.config.target):
             if problem := _problem_of_named(host, disk, named):
@@ -71,17 +71,22 @@ def check_paths(host: Host) -> None:
 
 
 def _check_link(host: Host, disk: Disk, link: str) -> None:
+    """Raise RejectedError if the target's `link` is no symlink to a directory, or has a mount below it."""
     *links, tree = disk.chain(link, set())
-    if disk.stat(tree) and not (links and disk.type_of(tree) == stat.S_IFDIR):
+    if disk.stat(tree) and (not links or disk.type_of(tree) != stat.S_IFDIR):
         raise RejectedError(
             f"{link} in {host.layout.setting}.link is not a symlink to a directory; rename the installation, and make "
             "a symlink to it there"
         )
-    if mount := next((mount_point for mount_point in sorted(disk.mounts) if mount_point.startswith(f"{tree}/")), ""):
-        raise RejectedError(f"{shown(mount)} is mounted below {link}, which an upgrade replaces; mount it elsewhere")
+    for mount in sorted(disk.mounts):
+        if mount.startswith(f"{tree}/"):
+            raise RejectedError(
+                f"{shown(mount)} is mounted below {link}, which an upgrade replaces; mount it elsewhere"
+            )
 
 
 def _check_directory(host: Host, disk: Disk, named: str) -> None:
+    """Raise RejectedError unless the target's `directory` belongs to the application alone, and holds its program."""
     layout = host.layout
     real = disk.real(named)
     executable = layout.origin(layout.executable)
@@ -109,8 +114,12 @@ def _check_owners(disk: Disk, named: str) -> None:
     passed: set[str] = set()
     *links, real = disk.chain(named, passed)
     replaced = disk.stat(real) or disk.stat(str(Path(real).parent))
+    if replaced is None:
+        return
+    allowed_owners = (0, os.geteuid(), replaced.st_uid)
     for link in (*links, *sorted(passed)):
-        if replaced and (symlink := disk.stat(link)) and symlink.st_uid not in (0, os.geteuid(), replaced.st_uid):
+        symlink = disk.stat(link)
+        if symlink and symlink.st_uid not in allowed_owners:
             raise RejectedError(
                 f"{shown(link)} is a symlink of user {symlink.st_uid}, who does not own {shown(real)}; if that is the "
                 f"file to replace, run: chown -h root {shown(link)}"
@@ -135,47 +144,54 @@ def _check_companion(host: Host, disk: Disk, named: str) -> None:
     """
     layout = host.layout
     real = disk.real(named)
-    others = [(covered.PROGRAM, layout.origin(layout.executable)), *covered.named_paths(host.config.target)]
-    kept = [disk.real(path) for role, path in others if role != covered.COMPANIONS or Path(path) != Path(named)]
+    all_named = [(covered.PROGRAM, layout.origin(layout.executable)), *covered.named_paths(host.config.target)]
+    must_stay = []
+    for role, path in all_named:
+        is_this_companion = role == covered.COMPANIONS and Path(path) == Path(named)
+        if not is_this_companion:
+            must_stay.append(disk.real(path))
     written = set(_open_for_writing(host.services.status(host.service).pid))
     contents = disk.walk([Scope(covered.FILES, (real,))])
-    kept += [path for path, _, file_status in contents if (file_status.st_dev, file_status.st_ino) in written]
-    if inner := next((path for path in (*kept, *sorted(disk.mounts)) if is_within(path, (real,))), ""):
-        raise RejectedError(
-            f"{named} in {layout.setting}.companions is replaced as a whole, but holds {shown(inner)}; list only the "
-            "other files of a release"
-        )
+    must_stay += [path for path, _, file_status in contents if (file_status.st_dev, file_status.st_ino) in written]
+    must_stay += sorted(disk.mounts)
+    for path in must_stay:
+        if is_within(path, (real,)):
+            raise RejectedError(
+                f"{named} in {layout.setting}.companions is replaced as a whole, but holds {shown(path)}; list only "
+                "the other files of a release"
+            )
 
 
-def _problem_of_named(host: Host, disk: Disk, named: str) -> str:
-    """Return why a path that the target names cannot be saved and restored, or an empty string if it can."""
+def _problem_of_named(host: Host, disk: Disk, named: str) -> str | None:
+    """Return why a path or pattern that the target names cannot be saved and restored, or None if it can."""
     passed: set[str] = set()
     real = disk.chain(named, passed)[-1]
     layout = host.layout
-    whole = real.removesuffix("/*") or "/"
+    whole = real.removesuffix("/*") or "/"  # Naming all that a directory holds is like naming the directory.
     kind = disk.type_of(real)
-    problem = ""
-    link = disk.chain(layout.origin(layout.link), set()) if layout.link else []
-    if link and (link[0] in passed or is_within(real, link)):
-        problem = f"is below {link[0]}, which an upgrade replaces; move it out, or do not name it if releases bring it"
-    elif link and is_within(link[0], {whole, *disk.matches(real)}):
-        problem = f"holds {link[0]} and the installed versions; name only the data"
-    elif whole in SYSTEM_DIRECTORIES:
-        problem = "also holds other programs' files; name only those of this service"
-    elif real in set(covered.excluded_paths(layout, disk)):
-        problem = "is also in `exclude`; remove one of the two"
-    elif real in disk.excluded or (kind == stat.S_IFDIR and is_within(real, disk.excluded)):
-        problem = "belongs to Beehive or to a cluster's data, which are never rewound; do not name it"
-    elif is_within(real, ("/proc", "/sys")) or (kind not in (0, stat.S_IFREG, stat.S_IFDIR) and real != "/dev/null"):
-        problem = "is neither an ordinary file nor a directory, so it cannot be saved; save it with a hook instead"
-    elif is_within(real, _PRIVATE) and host.config.service_manager == "systemd" and not layout.is_simulated:
-        problem = (
-            "is in a temporary directory, which cannot be restored after a power cut; move it, such as to /var/lib"
-        )
-    return problem
+    if layout.link:
+        link_chain = disk.chain(layout.origin(layout.link), set())
+        link = link_chain[0]
+        if link in passed or is_within(real, link_chain):
+            return f"is below {link}, which an upgrade replaces; move it out, or do not name it if releases bring it"
+        if is_within(link, {whole, *disk.matches(real)}):
+            return f"holds {link} and the installed versions; name only the data"
+    if whole in SYSTEM_DIRECTORIES:
+        return "also holds other programs' files; name only those of this service"
+    if real in set(covered.excluded_paths(layout, disk)):
+        return "is also in `exclude`; remove one of the two"
+    if real in disk.excluded or (kind == stat.S_IFDIR and is_within(real, disk.excluded)):
+        return "belongs to Beehive or to a cluster's data, which are never rewound; do not name it"
+    is_missing_or_ordinary = kind in (0, stat.S_IFREG, stat.S_IFDIR) or real == "/dev/null"
+    if is_within(real, ("/proc", "/sys")) or not is_missing_or_ordinary:
+        return "is neither an ordinary file nor a directory, so it cannot be saved; save it with a hook instead"
+    if is_within(real, _PRIVATE) and host.config.service_manager == "systemd" and not layout.is_simulated:
+        return "is in a temporary directory, which cannot be restored after a power cut; move it, such as to /var/lib"
+    return None
 
 
 def _check_contents(host: Host, disk: Disk) -> None:
+    """Raise RejectedError if anything at or below the paths that the target names could not be put back."""
     scopes = [disk.resolve(scope, set()) for scope in covered.scopes_of(host.layout, disk, Unit())]
     roots = {path for scope in scopes for path in scope.paths} | disk.excluded
     for scope in scopes:
@@ -196,8 +212,10 @@ def _check_contents(host: Host, disk: Disk) -> None:
 
 
 def _check_link_in_database(host: Host, disk: Disk, path: str, roots: set[str]) -> None:
+    """Raise RejectedError if a symlink in a database's directory leads to data that is in none of the `roots`."""
     with contextlib.suppress(OSError):  # A loop leads to no data.
-        if not is_within(real := disk.real(path), roots) and disk.type_of(real) in (stat.S_IFDIR, stat.S_IFREG):
+        real = disk.real(path)
+        if not is_within(real, roots) and disk.type_of(real) in (stat.S_IFDIR, stat.S_IFREG):
             raise RejectedError(
                 f"{shown(path)} leads to {shown(real)}, which would not be restored with the database; add that to "
                 f"{host.layout.setting}.files"
@@ -209,12 +227,14 @@ def _check_share(disk: Disk, path: str, status: os.stat_result, tried_owners: se
     place = disk.at(path)
     owner = (status.st_dev, status.st_uid, status.st_gid)
     is_directory = stat.S_ISDIR(status.st_mode)
-    if (owner in tried_owners and not is_directory) or os.statvfs(place).f_flag & os.ST_RDONLY:
+    if owner in tried_owners and not is_directory:
+        return
+    if os.statvfs(place).f_flag & os.ST_RDONLY:
         return  # The service cannot change a read-only share either.
     is_allowed = os.access(place if is_directory else Path(place).parent, os.W_OK)
-    # A chown to the present owner tests the right without changing anything. Executable and setuid or setgid files are
-    # spared, as they could lose privileges.
-    if is_allowed and owner not in tried_owners and (is_directory or not status.st_mode & 0o6111):
+    # A chown to the present owner tests the right without changing anything, but a program could lose privileges.
+    is_chown_harmless = is_directory or not status.st_mode & _EXECUTABLE_OR_SET_ID
+    if is_allowed and owner not in tried_owners and is_chown_harmless:
         tried_owners.add(owner)
         try:
             if not view.is_confined():  # The agent may give no file away. keadm checks again before the stop.
@@ -235,9 +255,13 @@ def _check_flags(path: str, flags_of: Callable[[str], int], *, is_file: bool) ->
     """
     flags = flags_of(path)
     parent = path.rpartition("/")[0] or "/"
-    if flags & _APPEND_ONLY or (is_file and not flags and flags_of(parent)):
-        culprit = shown(path if flags else parent)
-        raise RejectedError(f"{shown(path)} can be changed but not put back; run chattr -a -i on {culprit}")
+    if flags & _APPEND_ONLY:
+        culprit = path
+    elif is_file and not flags and flags_of(parent):
+        culprit = parent
+    else:
+        return
+    raise RejectedError(f"{shown(path)} can be changed but not put back; run chattr -a -i on {shown(culprit)}")
 
 
 def _flags(path: str) -> int:
@@ -247,9 +271,9 @@ def _flags(path: str) -> int:
     except FileNotFoundError:
         return 0
     try:
-        return int.from_bytes(fcntl.ioctl(descriptor, _GET_FLAGS, bytes(8))[:4], sys.byteorder) & (
-            _IMMUTABLE | _APPEND_ONLY
-        )
+        answer = fcntl.ioctl(descriptor, _GET_FLAGS, bytes(8))
+        flags = int.from_bytes(answer[:4], sys.byteorder)  # The request declares a long, but Linux writes an int.
+        return flags & (_IMMUTABLE | _APPEND_ONLY)
     except OSError:  # The file system has no such flags.
         return 0
     finally:
@@ -303,6 +327,7 @@ def _unfollowed_links(host: Host, disk: Disk) -> list[str]:
 
 
 def _paths_in_memory(host: Host, disk: Disk) -> list[str]:
+    """Return the named paths, and the mounts within them, that a backup would copy from memory to a disk."""
     if disk.file_system(disk.real(host.layout.origin(host.layout.backups))) in IN_MEMORY:
         return []
     in_memory = []
@@ -329,32 +354,45 @@ def check_left_behind(host: Host, version: str) -> str:
         return "; ".join(Survey(layout, _disk(host), version).remarks())
     if not layout.link or layout.tool_link or not layout.artefact(version).is_dir():
         return ""
+    return _check_linked_directory(host, layout.link, version)
+
+
+def _check_linked_directory(host: Host, link_path: Path, version: str) -> str:
+    """Do the work of `check_left_behind` for a target with `link`.
+
+    A file counts as data if the service has it open for writing, or if the new release lacks it and it has changed
+    since the service started.
+    """
+    layout = host.layout
     disk = _disk(host)
     status = host.services.status(host.service)
     now = time.time()
     left_behind = []
-    tree = disk.real(layout.origin(layout.link))
+    link = layout.origin(link_path)
+    tree = disk.real(link)
     written = set(_open_for_writing(status.pid))
     started = now - host.age(status) + 1  # The start time is rounded, and may closely follow the installation.
     for path, role, file_status in covered.contents(layout, disk):
-        if role != covered.PROGRAM:
+        if role != covered.PROGRAM:  # The program's paths come first.
             break
         if not path.startswith(f"{tree}/") or "/__pycache__" in path:
             continue
         name = path.removeprefix(f"{tree}/")
-        is_missing_from_release = not os.path.lexists(layout.artefact(version) / name)
-        is_data = (file_status.st_dev, file_status.st_ino) in written or (
-            is_missing_from_release and 0 < started < file_status.st_mtime <= now + 1
-        )
+        in_release = layout.artefact(version) / name
+        is_missing_from_release = not os.path.lexists(in_release)
+        is_open_for_writing = (file_status.st_dev, file_status.st_ino) in written
+        has_changed_since_start = started > 0 and started < file_status.st_mtime <= now + 1
+        is_data = is_open_for_writing or (is_missing_from_release and has_changed_since_start)
         if is_data and stat.S_ISREG(file_status.st_mode):
-            link = layout.origin(layout.link)
             raise RejectedError(
                 f"{link}/{shown(name)} is written while {host.service.name} runs, and an upgrade would leave it "
                 f"behind; move the data out of {link}"
             )
-        if is_missing_from_release and os.path.lexists((layout.artefact(version) / name).parent):
+        if is_missing_from_release and os.path.lexists(in_release.parent):  # Of a directory, only the top is named.
             left_behind.append(shown(name))
-    return f"{LEFT_BEHIND}{version}, so left in {shown(tree)}: {some(sorted(left_behind))}" if left_behind else ""
+    if not left_behind:
+        return ""
+    return f"{LEFT_BEHIND}{version}, so left in {shown(tree)}: {some(sorted(left_behind))}"
 
 
 def _open_for_writing(pid: int) -> Iterator[tuple[int, int]]:
@@ -362,8 +400,9 @@ def _open_for_writing(pid: int) -> Iterator[tuple[int, int]]:
     with contextlib.suppress(OSError):
         for descriptor in Path(f"/proc/{pid}/fd").iterdir():
             with contextlib.suppress(OSError):
-                if descriptor.lstat().st_mode & stat.S_IWUSR:
-                    yield (status := descriptor.stat()).st_dev, status.st_ino
+                if descriptor.lstat().st_mode & stat.S_IWUSR:  # The link's mode shows how the file was opened.
+                    status = descriptor.stat()
+                    yield status.st_dev, status.st_ino
         if pid <= 1:
             return
         for children in Path(f"/proc/{pid}/task").glob("*/children"):
@@ -376,16 +415,17 @@ def needs_keadm(host: Host) -> bool:
     if host.layout.directory:
         return True
     agent_disk = covered.disk_of(host.layout)
-    count = 0
+    named_count = 0
     for path, role, status in covered.contents(host.layout, _disk(host)):
         agent_status = agent_disk.stat(path)
-        count = count + (role in covered.NAMED)
-        if not (agent_status and os.path.samestat(agent_status, status)) or status.st_mode & (
-            stat.S_ISUID | stat.S_ISGID
-        ):
+        is_hidden_from_agent = agent_status is None or not os.path.samestat(agent_status, status)
+        has_set_id_bit = status.st_mode & (stat.S_ISUID | stat.S_ISGID)
+        if is_hidden_from_agent or has_set_id_bit:
             return True
-        if count > MAX_NAMED_FILES or (role in covered.NAMED and stat.S_ISDIR(status.st_mode)):
-            return True
+        if role in covered.NAMED:
+            named_count += 1
+            if named_count > MAX_NAMED_FILES or stat.S_ISDIR(status.st_mode):
+                return True
         if role == covered.DATABASE and not os.access(agent_disk.at(path), os.W_OK):  # SQLite writes in order to read.
             return True
     return False

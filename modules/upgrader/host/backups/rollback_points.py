@@ -19,7 +19,8 @@ def rollback_points(layout: Layout) -> dict[Path, Backup]:
     """
     directories = (*layout.backups.glob("[!.]*"), layout.last_good)
     newest_first = sorted(directories, key=lambda directory: sort_key(directory / MANIFEST), reverse=True)
-    return {path: backup for path in newest_first if (backup := read_manifest(path)) and backup.is_rollback_point}
+    backups = {path: read_manifest(path) for path in newest_first}
+    return {path: backup for path, backup in backups.items() if backup and backup.is_rollback_point}
 
 
 def last_known_good(layout: Layout) -> set[str]:
@@ -28,8 +29,9 @@ def last_known_good(layout: Layout) -> set[str]:
     These are the newest rollback point, and the newest rollback point that no requested rollback has made.
     """
     points = rollback_points(layout)
-    chosen = [path for path, backup in points.items() if not backup.replaced]
-    return {path.name for path in (*list(points)[:1], *chosen[:1])}
+    newest = list(points)[:1]
+    newest_not_replaced = [path for path, backup in points.items() if not backup.replaced][:1]
+    return {path.name for path in (*newest, *newest_not_replaced)}
 
 
 def note_health(files: Files, layout: Layout, path: Path, *, healthy: bool) -> None:

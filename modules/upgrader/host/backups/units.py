@@ -21,11 +21,14 @@ def enable_as(services: ServiceManager, service: Service, now: str, before: str)
     return True
 
 
-def misplaced_unit(backup: Backup, service: Service) -> str:
-    """Return why the backup's unit files must not be written, or an empty string. A linked unit can be anywhere."""
+def misplaced_unit(backup: Backup, service: Service) -> str | None:
+    """Return why the backup's unit files must not be written, or None. A linked unit can be anywhere."""
     for file in backup.files:
+        is_saved_unit = file.role == "unit" and file.name and file != NEEDS_NEWER
+        if not is_saved_unit:
+            continue
         path = PurePosixPath(file.origin)
         is_known = path.name == f"{service.name}.service" or any(map(path.is_relative_to, UNIT_DIRECTORIES))
-        if file.role == "unit" and file.name and file != NEEDS_NEWER and (".." in path.parts or not is_known):
+        if ".." in path.parts or not is_known:
             return f"The backup names a unit file at {path}, outside systemd's unit directories"
-    return ""
+    return None

@@ -76,7 +76,8 @@ def run_child(
         if code is None:
             os.killpg(child.pid, signal.SIGKILL)
             child.wait()
-    output.seek(max(0, output.seek(0, os.SEEK_END) - MAX_OUTPUT))
+    size = output.seek(0, os.SEEK_END)
+    output.seek(max(0, size - MAX_OUTPUT))
     return Finished(code, output.read(MAX_OUTPUT).decode("utf-8", "replace"))
 
 
@@ -86,8 +87,11 @@ def describe_end(finished: Finished, argv: Sequence[str], timeout: float) -> End
     output = without_values(finished.text[-_TAIL:], arguments_of(argv)).splitlines()[-20:]
     if code is None:
         return Ended(None, f"timed out after {timeout:g} s", output)
-    failure = f"was killed by {signal_name(-code)}" if code < 0 else f"exited with code {code}" if code else ""
-    return Ended(code, failure, output)
+    if code < 0:
+        return Ended(code, f"was killed by {signal_name(-code)}", output)
+    if code > 0:
+        return Ended(code, f"exited with code {code}", output)
+    return Ended(code, "", output)
 
 
 def placeholders(layout: Layout, version: str, image: str) -> dict[str, str]:

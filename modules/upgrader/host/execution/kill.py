@@ -54,14 +54,20 @@ def _as_user(group: int, user: int) -> None:
         raise PermissionError(f"on {platform.machine()} killing processes of user {user} requires CAP_KILL")
     import ctypes  # noqa: PLC0415 - needed only under the hardened unit
 
-    call = ctypes.CDLL(None, use_errno=True).syscall
+    syscall = ctypes.CDLL(None, use_errno=True).syscall
+
+    def set_effective_user(uid: int) -> int:
+        unchanged = -1
+        result: int = syscall(number, unchanged, uid, unchanged)
+        return result
+
     before = os.geteuid()
-    if call(number, -1, user, -1):
+    if set_effective_user(user) != 0:
         raise PermissionError(ctypes.get_errno(), f"cannot switch to user {user} to kill its processes")
     try:
         os.killpg(group, signal.SIGKILL)
     finally:
-        call(number, -1, before, -1)
+        set_effective_user(before)
 
 
 _MARK = "BEEHIVE_ATTEMPT"
@@ -108,12 +114,16 @@ def kill_processes(find: Callable[[], list[Process]], timeout: float = 5.0) -> l
             stopped[process.pid, process.started] = process
             _send(process, signal.SIGSTOP)
         is_late = time.monotonic() > deadline
-        if is_late or not new:
+        are_all_stopped = not new
+        if is_late or are_all_stopped:
             for process in stopped.values():
                 _send(process, signal.SIGKILL)
-        if is_late or not (running or any(map(_is_running, stopped.values()))):
-            return list(stopped.values())
+        if is_late:
+            break
+        if not running and not any(map(_is_running, stopped.values())):
+            break
         time.sleep(_RETRY_DELAY)
+    return list(stopped.values())
 
 
 def _is_running(process: Process) -> bool:

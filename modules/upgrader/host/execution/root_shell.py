@@ -76,11 +76,14 @@ def login_environment(layout: Layout) -> dict[str, str]:
             for line in os.fsdecode(layout.below(place).read_bytes()).splitlines():
                 name, equals, value = line.strip().removeprefix("export ").partition("=")
                 if equals and is_variable(name):
-                    environment[name] = re.sub(r"""^(["'])(.*)\1$""", r"\2", value)
+                    environment[name] = _without_quotes(value)
     directories = f"{COMMAND_ENVIRONMENT['PATH']}:{environment['PATH']}".split(":")
-    return environment | {
-        "PATH": ":".join(dict.fromkeys(directory for directory in directories if directory.startswith("/")))
-    }
+    absolute_directories = dict.fromkeys(directory for directory in directories if directory.startswith("/"))
+    return environment | {"PATH": ":".join(absolute_directories)}
+
+
+def _without_quotes(value: str) -> str:
+    return re.sub(r"""^(?P<quote>["'])(?P<text>.*)(?P=quote)$""", r"\g<text>", value)
 
 
 def is_variable(name: str) -> bool:
@@ -165,14 +168,14 @@ class RootShell:
         with contextlib.ExitStack() as opened:
             script = syscalls.memory_file("script")
             code = syscalls.memory_file("code")
-            output = os.pipe()
-            presence = os.pipe()
-            for descriptor in (script, code, *output, *presence):
+            output_reader, output_writer = os.pipe()
+            presence_reader, presence_writer = os.pipe()
+            for descriptor in (script, code, output_reader, output_writer, presence_reader, presence_writer):
                 opened.callback(os.close, descriptor)
             text = _SCRIPT.format(
                 code=_path_of(code),
-                output=_path_of(output[0]),
-                presence=_path_of(presence[0]),
+                output=_path_of(output_reader),
+                presence=_path_of(presence_reader),
                 variables=shlex.join(f"{name}={value}" for name, value in environment.items()),
                 marker=shlex.quote(str(self._marker or "")),
                 command=shlex.join(argv),
@@ -185,7 +188,7 @@ class RootShell:
             systemd.launch_transient(
                 unit, (*_PROPERTIES, *unit_properties), ("/usr/bin/env", "-i", "/bin/sh", _path_of(script))
             )
-            return self._follow(unit, code, output[0], timeout, meanwhile)
+            return self._follow(unit, code, output_reader, timeout, meanwhile)
 
     def _follow(self, unit: Service, code: int, output: int, timeout: float, meanwhile: Callable[[], None]) -> Finished:
         """Collect the output until the script has written the exit code, its unit has ended, or the time is up."""
@@ -193,10 +196,10 @@ class RootShell:
         is_gone = False
         began = status_checked_at = time.monotonic()
         while True:
-            exit_code_text = os.pread(
-                code, 16, 0
-            )  # This comes first, so that the read below gets the last of the output.
-            if select.select([output], [], [], 0 if exit_code_text else _POLL)[0]:
+            # The exit code is read first, so that the read below gets the last of the output.
+            exit_code_text = os.pread(code, 16, 0)
+            readable, _, _ = select.select([output], [], [], 0 if exit_code_text else _POLL)
+            if readable:
                 printed += os.read(output, fcntl.fcntl(output, fcntl.F_GETPIPE_SZ))
                 del printed[:-MAX_OUTPUT]
             if exit_code_text or is_gone or time.monotonic() > began + timeout:
@@ -209,12 +212,15 @@ class RootShell:
                 status_checked_at = time.monotonic()
         text = printed.decode("utf-8", "replace")
         if exit_code_text:
-            return Finished(
-                128 - int(exit_code_text) if int(exit_code_text) in _SIGNALLED else int(exit_code_text), text
-            )
+            return Finished(_as_subprocess_code(int(exit_code_text)), text)
         if is_gone:
             raise UnavailableError(f"its unit was killed or did not start; see journalctl -u {unit.name}")
         return Finished(None, text)
+
+
+def _as_subprocess_code(shell_code: int) -> int:
+    """Convert a shell's exit code into the form of `subprocess`, in which the signal N is -N."""
+    return 128 - shell_code if shell_code in _SIGNALLED else shell_code
 
 
 def _path_of(descriptor: int) -> str:

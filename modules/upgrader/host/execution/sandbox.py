@@ -17,6 +17,7 @@ import platform
 import signal
 import struct
 from collections.abc import Callable, Iterator
+from typing import NamedTuple
 
 from beehive.errors import RejectedError
 from modules.upgrader.host.execution import syscalls
@@ -62,8 +63,13 @@ _LANDLOCK_WRITE_FILE = 1 << 1
 _LANDLOCK_MAKE_REG = 1 << 8
 _LANDLOCK_PATH_BENEATH = 1
 
-_Condition = tuple[int, int, int]
-"""Index of a system call's argument, a mask, and the value that the masked argument must have."""
+
+class _Condition(NamedTuple):
+    """A rule applies if one argument of the system call has this value in the bits of the mask."""
+
+    argument_index: int
+    mask: int
+    value: int
 
 
 class _Comparison(ctypes.Structure):
@@ -89,6 +95,7 @@ def confinement() -> Iterator[Callable[[], None]]:
         program = _Filter(len(instructions) // _INSTRUCTION_SIZE, instructions)
 
         def confine() -> None:
+            # Each call returns 0 if it succeeds, so the first failure ends the sequence.
             if (
                 prctl(_PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0)
                 or (ruleset is not None and syscall(_LANDLOCK_RESTRICT, ruleset, 0))
@@ -122,20 +129,26 @@ def _rules(*, landlock: bool) -> Iterator[tuple[str, int, _Condition | None]]:
     for name in _ALLOWED.split():
         yield name, _ALLOW, None
     modifying = os.O_ACCMODE | os.O_CREAT | os.O_TRUNC
-    for name, flags in (("open", 1), ("openat", 2)):
-        yield name, _ALLOW, (flags, modifying, os.O_RDONLY)
+    write_action = _ALLOW if landlock else _ERRNO | errno.EACCES
+    for name, flags_index in (("open", 1), ("openat", 2)):
+        yield name, _ALLOW, _Condition(flags_index, mask=modifying, value=os.O_RDONLY)
         # Landlock does not see O_TMPFILE as creating a file; that flag includes O_DIRECTORY.
         for mode in (os.O_WRONLY, os.O_RDWR):
-            yield name, _ALLOW if landlock else _ERRNO | errno.EACCES, (flags, os.O_ACCMODE | os.O_DIRECTORY, mode)
+            yield name, write_action, _Condition(flags_index, mask=os.O_ACCMODE | os.O_DIRECTORY, value=mode)
     for command in _FCNTL:
-        yield "fcntl", _ALLOW, (1, _INT, command)
-        yield "fcntl64", _ALLOW, (1, _INT, command)
-    yield "prlimit64", _ALLOW, (0, _INT, 0)  # its own limits
-    yield "tgkill", _ALLOW, (2, _INT, signal.SIGURG)  # Go preempts its threads with this signal; others ignore it
-    yield "ioctl", _ALLOW, (1, _INT, _FIONBIO)
-    for bit in range(_INT.bit_length()):  # Every other request differs from it in some bit.
-        yield "ioctl", _ERRNO | errno.ENOTTY, (1, 1 << bit, ~_FIONBIO & 1 << bit)
+        yield "fcntl", _ALLOW, _argument_is(1, command)
+        yield "fcntl64", _ALLOW, _argument_is(1, command)
+    yield "prlimit64", _ALLOW, _argument_is(0, 0)  # The PID 0 stands for the process itself.
+    yield "tgkill", _ALLOW, _argument_is(2, signal.SIGURG)  # Go preempts its threads with it; other programs ignore it.
+    yield "ioctl", _ALLOW, _argument_is(1, _FIONBIO)
+    for position in range(_INT.bit_length()):  # Every other request differs from it in some bit.
+        bit = 1 << position
+        yield "ioctl", _ERRNO | errno.ENOTTY, _Condition(1, mask=bit, value=~_FIONBIO & bit)
     yield "socket", _ERRNO | errno.EACCES, None
+
+
+def _argument_is(index: int, value: int) -> _Condition:
+    return _Condition(index, _INT, value)
 
 
 @functools.cache
@@ -154,8 +167,13 @@ def _compile(*, landlock: bool) -> bytes:
             number = library.seccomp_syscall_resolve_name(name.encode())
             if number == -1:  # this libseccomp predates the call, which therefore stays forbidden
                 continue
-            comparison = condition and ctypes.byref(_Comparison(condition[0], _MASKED_EQUAL, *condition[1:]))
-            _check(library.seccomp_rule_add_array(context, action, number, int(bool(condition)), comparison), name)
+            comparison = None
+            if condition is not None:
+                comparison = ctypes.byref(
+                    _Comparison(condition.argument_index, _MASKED_EQUAL, condition.mask, condition.value)
+                )
+            count = 0 if condition is None else 1
+            _check(library.seccomp_rule_add_array(context, action, number, count, comparison), name)
         with os.fdopen(syscalls.memory_file("seccomp"), "rb") as file:
             _check(library.seccomp_export_bpf(context, file.fileno()), "the filter")
             file.seek(0)

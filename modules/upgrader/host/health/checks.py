@@ -81,11 +81,11 @@ def check_load(measured: Mapping[str, float], limits: Limits) -> CheckFailure | 
     `measured` maps `cpu`, `mem` and `disk /path` to percentages.
     """
     allowed = {"cpu": limits.cpu_percent, "mem": limits.mem_percent, "disk": limits.disk_percent}
-    over = [
-        f"{resource}: {percent:.1f} % used, {allowed[resource.partition(' ')[0]]:g} % allowed"
-        for resource, percent in measured.items()
-        if percent > allowed[resource.partition(" ")[0]]
-    ]
+    over = []
+    for resource, percent in measured.items():
+        item = resource.partition(" ")[0]
+        if percent > allowed[item]:
+            over.append(f"{resource}: {percent:.1f} % used, {allowed[item]:g} % allowed")
     return CheckFailure(ReasonCode.CHECK_FAILED, "; ".join(over)) if over else None
 
 
@@ -109,7 +109,8 @@ def check_usage(items: Sequence[str], disks: Mapping[str, Path], limits: Limits)
         return failure
     measures = {"cpu": resources.cpu_percent, "mem": resources.mem_percent}
     measured = {item: measure() for item, measure in measures.items() if item in items}
-    measured |= {f"disk {name}": resources.disk_percent(path) for name, path in disks.items() if "disk" in items}
+    if "disk" in items:
+        measured |= {f"disk {name}": resources.disk_percent(path) for name, path in disks.items()}
     return check_load(measured, limits)
 
 

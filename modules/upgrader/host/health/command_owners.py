@@ -51,9 +51,8 @@ def _programs(disk: Disk, argv: Sequence[str]) -> Iterator[str]:
     if not argv:
         return
     program, *arguments = argv
-    directories = ("",) if "/" in program else COMMAND_ENVIRONMENT["PATH"].split(":")
-    candidates = (f"{directory}/{program.lstrip('/')}" for directory in directories)
-    yield from [path for path in candidates if _file_status(disk, path)][:1]
+    if program_file := _find_program(disk, program):
+        yield program_file
     name = PurePosixPath(program).name
     if name in _WRAPPERS:
         yield from _programs(disk, list(itertools.dropwhile(_is_wrapper_option, arguments)))
@@ -64,6 +63,13 @@ def _programs(disk: Disk, argv: Sequence[str]) -> Iterator[str]:
         elif name.endswith("sh"):  # It is the text of `sh -c`.
             for command in re.split(r"[;&|()`\n]", script):
                 yield from _programs(disk, [argument.strip("'\"") for argument in command.split()])
+
+
+def _find_program(disk: Disk, program: str) -> str | None:
+    """Return the file that a command's first word names. A name without a slash is looked up in the PATH."""
+    directories = ("",) if "/" in program else COMMAND_ENVIRONMENT["PATH"].split(":")
+    candidates = (f"{directory}/{program.lstrip('/')}" for directory in directories)
+    return next((path for path in candidates if _file_status(disk, path)), None)
 
 
 def _is_wrapper_option(argument: str) -> bool:
@@ -90,7 +96,9 @@ def _controller(disk: Disk, program: str) -> str | None:
                 continue
             if status.st_uid not in (0, os.geteuid()):
                 return f"user {status.st_uid} owns {shown(path)}"
-            if stat.S_ISLNK(status.st_mode) or (stat.S_ISDIR(status.st_mode) and status.st_mode & stat.S_ISVTX):
+            # A symlink's mode means nothing, and in a sticky directory only its owner can replace a file.
+            is_sticky_directory = stat.S_ISDIR(status.st_mode) and status.st_mode & stat.S_ISVTX
+            if stat.S_ISLNK(status.st_mode) or is_sticky_directory:
                 continue
             if status.st_mode & stat.S_IWOTH:
                 return f"every user can write {shown(path)}"

@@ -72,8 +72,9 @@ def _check_program_file(host: Host) -> None:
 def _check_main_process(host: Host, unit: Unit) -> None:
     """Raise RejectedError if the unit has no main process, because nothing would show that the new version runs."""
     status = host.services.status(host.service)
-    is_settled = status.active and not (status.starting or status.signal) and status.exit_code is None
-    if unit.kind == "oneshot" or (unit.kind == "forking" and is_settled and not status.pid):
+    is_running_steadily = status.active and not status.starting and not status.signal and status.exit_code is None
+    has_untracked_daemon = unit.kind == "forking" and is_running_steadily and not status.pid
+    if unit.kind == "oneshot" or has_untracked_daemon:
         raise RejectedError(
             f"{host.service.name}.service has no main process that could be verified; give it Type=simple, or "
             "Type=forking with PIDFile="
@@ -88,7 +89,10 @@ def _check_sharing(host: Host) -> None:
             f"{', '.join(unlisted)} would go on running the old version; add `alsoRestart: "
             f"[{', '.join((*layout.also_restart, *unlisted))}]` to {layout.setting}"
         )
-    for sibling in (host.with_service(Service(name)) for name in layout.also_restart if host.has_systemd):
+    if not host.has_systemd:
+        return
+    for name in layout.also_restart:
+        sibling = host.with_service(Service(name))
         if sibling.status().active:
             _check_main_process(sibling, _check_unit(sibling))
 
@@ -122,7 +126,10 @@ def _check_unit(host: Host) -> Unit:
 def check_replaceable(host: Host) -> None:
     """Require that the program can be replaced by renaming a new file or symlink over it."""
     link = host.layout.link
-    check_file(host, view.real(link.parent) / link.name if link else _replaced_file(host, host.layout.executable))
+    if link:
+        check_file(host, view.real(link.parent) / link.name)  # The symlink itself is replaced, so it is not followed.
+    else:
+        check_file(host, _replaced_file(host, host.layout.executable))
     for path in host.layout.companions:
         check_file(host, _replaced_file(host, path))
 
@@ -190,10 +197,12 @@ def _starts_target(host: Host, unit: Unit, *, runs_target: bool) -> bool:
     target = view.real(host.layout.executable)
     words = [unit.starts, *unit.argv]
     with contextlib.suppress(OSError), view.seen(layout.below(unit.starts)).open("rb") as file:
-        if (head := file.read(_MAX_SCRIPT)).startswith(b"#!"):
-            words += re.findall(r"/[\w./+@-]+", head.decode("utf-8", "replace"))
+        head = file.read(_MAX_SCRIPT)
+        is_script = head.startswith(b"#!")
+        if is_script:
             if runs_target:
                 return True
+            words += re.findall(r"/[\w./+@-]+", head.decode("utf-8", "replace"))  # These are the paths that it names.
     if any(view.real(layout.below(str(Path(directory_of(unit), argument)))) == target for argument in words):
         return True
     if "/" not in unit.starts:  # systemd has looked for it in its own list of directories.

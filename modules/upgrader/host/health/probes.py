@@ -7,7 +7,7 @@ import time
 from collections.abc import Callable, Iterator, Sequence
 from datetime import datetime
 from pathlib import Path
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, NamedTuple
 from urllib.parse import urlsplit
 
 from msgspec import Struct
@@ -81,13 +81,20 @@ def spec_of(probe: Probe) -> ProbeSpec:
     return ProbeSpec(probe.name or Path(probe.command[0]).name, COMMAND, probe.command, timeout)
 
 
+class _Renewal(NamedTuple):
+    """The last renewal of a Lease."""
+
+    renew_time: datetime
+    monotonic_time: float | None
+    """When this run of the service made it, or None if it has made none."""
+
+
 class Prober:
     """Probes one run of the service, which started `age` seconds ago."""
 
     def __init__(self, age: float) -> None:
         self._started = time.monotonic() - age
-        self._leases: dict[ProbeSpec, tuple[datetime, float | None]] = {}
-        """Each Lease's last `renewTime`, and when this run renewed it by the monotonic clock."""
+        self._leases: dict[ProbeSpec, _Renewal] = {}
         self._has_connected = False
 
     def __call__(self, probe: ProbeSpec) -> None:
@@ -123,10 +130,11 @@ class Prober:
         if probe not in self._leases:
             written = now - (time.time() - value.timestamp())
             # A renewal from before this run, or from the future, does not count.
-            self._leases[probe] = value, written if self._started <= written <= now else None
-        elif value != self._leases[probe][0]:
-            self._leases[probe] = value, now
-        renewed = self._leases[probe][1]
+            is_of_this_run = self._started <= written <= now
+            self._leases[probe] = _Renewal(value, written if is_of_this_run else None)
+        elif value != self._leases[probe].renew_time:
+            self._leases[probe] = _Renewal(value, now)
+        renewed = self._leases[probe].monotonic_time
         if renewed is None:
             raise UnavailableError("EdgeCore has not renewed its Node Lease since it started")
         if now - renewed > probe.max_age:

@@ -11,11 +11,12 @@ _INTERVAL = 0.1
 
 def cpu_percent() -> float:
     """Return the usage of all CPUs in percent, sampled over 0.1 seconds."""
-    first = _cpu_ticks()
+    total_before, idle_before = _cpu_ticks()
     time.sleep(_INTERVAL)
-    second = _cpu_ticks()
-    total = second[0] - first[0]
-    return 100.0 * (1 - (second[1] - first[1]) / total) if total else 0.0
+    total_after, idle_after = _cpu_ticks()
+    total = total_after - total_before
+    idle = idle_after - idle_before
+    return 100.0 * (1 - idle / total) if total else 0.0
 
 
 def mem_percent() -> float:
@@ -26,10 +27,12 @@ def mem_percent() -> float:
 
 def mem_available() -> int:
     """Return the bytes of memory that are free or that the kernel can reclaim."""
-    return _memory()[0]
+    available, _total = _memory()
+    return available
 
 
 def _memory() -> tuple[int, int]:
+    """Return the available and the total bytes of memory."""
     try:
         lines = Path("/proc/meminfo").read_text(encoding="ascii").splitlines()
         kibibytes = {}
@@ -66,7 +69,11 @@ def _file_system(path: Path) -> os.statvfs_result:
 def _cpu_ticks() -> tuple[int, int]:
     """Return the total and the idle CPU ticks. Idle includes iowait."""
     try:
-        numbers = [int(text) for text in Path("/proc/stat").read_text(encoding="ascii").split("\n", 1)[0].split()[1:9]]
+        all_cpus = Path("/proc/stat").read_text(encoding="ascii").partition("\n")[0]
+        # Eight counters follow the line's label. The further ones, for guests, are already included in those.
+        ticks = [int(text) for text in all_cpus.split()[1:9]]
     except (OSError, ValueError) as error:
         raise UnavailableError(f"CPU usage cannot be read from /proc/stat: {error}") from error
-    return sum(numbers), numbers[3] + numbers[4]
+    idle = ticks[3]
+    iowait = ticks[4]
+    return sum(ticks), idle + iowait

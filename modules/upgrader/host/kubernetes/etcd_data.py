@@ -7,6 +7,7 @@ import contextlib
 import os
 import struct
 from pathlib import Path
+from typing import NamedTuple
 
 _PAGE = struct.Struct("<8xHHI")  # flags, number of elements, further pages
 _META = struct.Struct("<16xI4xI4xQ24xQ")  # magic number, page size, root page, transaction
@@ -30,40 +31,72 @@ def cluster_version(member: Path) -> tuple[int, int] | None:
     return None
 
 
+class _Meta(NamedTuple):
+    """The fields that `_META` reads from a meta page."""
+
+    magic: int
+    page_size: int
+    root_page: int
+    transaction: int
+
+
 class _Database:
     def __init__(self, descriptor: int) -> None:
         self._descriptor = descriptor
-        first = _META.unpack(os.pread(descriptor, _META.size, 0))
-        second = _META.unpack(os.pread(descriptor, _META.size, first[1]))
         # bbolt has two meta pages. The valid one with the higher transaction number is current.
-        _, self._size, self._root, _ = max(
-            (meta for meta in (first, second) if meta[0] == _MAGIC), key=lambda meta: meta[3]
-        )
+        first = self._read_meta(0)
+        second = self._read_meta(first.page_size)
+        valid = (meta for meta in (first, second) if meta.magic == _MAGIC)
+        current = max(valid, key=lambda meta: meta.transaction)
+        self._size = current.page_size
+        self._root = current.root_page
+
+    def _read_meta(self, offset: int) -> _Meta:
+        return _Meta(*_META.unpack(os.pread(self._descriptor, _META.size, offset)))
 
     def get(self, bucket: bytes, key: bytes) -> bytes:
         bucket_data = self._find(self._page(self._root), bucket)
         (root,) = _BUCKET.unpack_from(bucket_data)
-        return self._find(self._page(root) if root else bucket_data[_BUCKET.size :], key)
+        page = self._page(root) if root else bucket_data[_BUCKET.size :]  # A small bucket is stored inline.
+        return self._find(page, key)
 
     def _page(self, number: int) -> bytes:
-        further = _PAGE.unpack(os.pread(self._descriptor, _PAGE.size, number * self._size))[2]
-        return os.pread(self._descriptor, min((1 + further) * self._size, _MAX_BYTES), number * self._size)
+        """Return a page together with the further pages into which it overflows."""
+        offset = number * self._size
+        _flags, _count, further = _PAGE.unpack(os.pread(self._descriptor, _PAGE.size, offset))
+        return os.pread(self._descriptor, min((1 + further) * self._size, _MAX_BYTES), offset)
 
     def _find(self, page: bytes, key: bytes) -> bytes:
-        """Return the key's value in the tree that begins with this page, or nothing."""
+        """Return the key's value in the tree that begins with this page, or no bytes if it has none."""
         for _ in range(_MAX_DEPTH):
             flags, count, _further = _PAGE.unpack_from(page)
-            element = _BRANCH if flags & _IS_BRANCH else _LEAF
-            child = 0
-            for at in range(_PAGE.size, _PAGE.size + count * element.size, element.size):
-                # `number` is the child page in a branch, and the size of the value in a leaf.
-                offset, length, number = element.unpack_from(page, at)
-                end = at + offset + length
-                if element is _BRANCH and page[at + offset : end] <= key:
-                    child = number
-                elif page[at + offset : end] == key:
-                    return page[end : end + number]
+            if not flags & _IS_BRANCH:
+                return _value_in_leaf(page, count, key)
+            child = _child_in_branch(page, count, key)
             if not child:
                 break
             page = self._page(child)
         return b""
+
+
+def _child_in_branch(page: bytes, count: int, key: bytes) -> int:
+    """Return the page of the last element whose key is not after the wanted one, or 0 if there is none."""
+    child = 0
+    for index in range(count):
+        position = _PAGE.size + index * _BRANCH.size
+        offset, key_size, child_page = _BRANCH.unpack_from(page, position)
+        key_start = position + offset
+        if page[key_start : key_start + key_size] <= key:
+            child = child_page
+    return child
+
+
+def _value_in_leaf(page: bytes, count: int, key: bytes) -> bytes:
+    for index in range(count):
+        position = _PAGE.size + index * _LEAF.size
+        offset, key_size, value_size = _LEAF.unpack_from(page, position)
+        key_start = position + offset
+        value_start = key_start + key_size
+        if page[key_start:value_start] == key:
+            return page[value_start : value_start + value_size]
+    return b""

@@ -73,14 +73,22 @@ def container(layout: Layout, component: str) -> dict[str, Any]:
 
 def version_in_manifest(layout: Layout, component: str) -> str:
     """Return the tag of a static Pod's image, or an empty string. kubeadm writes a version's `+` as `_`."""
-    name = str(container(layout, component).get("image", "")).partition("@")[0].rpartition("/")[2]
-    return name.partition(":")[2].replace("_", "+")
+    image = str(container(layout, component).get("image", ""))
+    without_digest = image.partition("@")[0]
+    name_and_tag = without_digest.rpartition("/")[2]
+    tag = name_and_tag.partition(":")[2]
+    return tag.replace("_", "+")
 
 
-def lagging_version(layout: Layout, version: str) -> str:
-    """Return the version of a control-plane component that is older than `version`, or an empty string."""
-    versions = (version_in_manifest(layout, component) for component in COMPONENTS) if layout.runs_kubeadm else ()
-    return next((present for present in versions if is_version(present) and is_newer(version, present)), "")
+def lagging_version(layout: Layout, version: str) -> str | None:
+    """Return the version of a control-plane component that is older than `version`, or None."""
+    if not layout.runs_kubeadm:
+        return None
+    for component in COMPONENTS:
+        present = version_in_manifest(layout, component)
+        if is_version(present) and is_newer(version, present):
+            return present
+    return None
 
 
 def begun_path(layout: Layout) -> Path:
@@ -93,6 +101,5 @@ def unfinished_upgrade(layout: Layout, kubelet: str) -> Begun | None:
     if (begun := read_json(begun_path(layout), Begun)) is None:
         return None
     versions = (kubelet, *(version_in_manifest(layout, component) for component in COMPONENTS))
-    return (
-        None if all(same(version, begun.version) or is_newer(version, begun.version) for version in versions) else begun
-    )
+    is_completed = all(same(version, begun.version) or is_newer(version, begun.version) for version in versions)
+    return None if is_completed else begun

@@ -29,7 +29,7 @@ _REJECTED_FLAG = re.compile(
 )
 _REJECTED_SETTING = re.compile(
     r"(?:failed to (?:set feature gates|validate kubelet|merge global and in-flight)[^:]{0,80}+"
-    r'|command failed".{0,200}?failed to decode): (.*)'
+    r'|command failed".{0,200}?failed to decode): (?P<cause>.*)'
 )
 _END_OF_CAUSE = re.compile(r', path: |\\n|"}?$')
 """The whole configuration follows `path`, and may contain secrets."""
@@ -52,7 +52,8 @@ def check_kubelet(host: Host, program: Path, from_kubeadm: bytes | None = None) 
         if rejection := _REJECTED_FLAG.search(output):
             advice = kubeadm_advice(host) or f"correct that in {host.service.name}.service or its environment files"
             raise RejectedError(f"the new kubelet would not start: {rejection[0]}; {advice}")
-    if not invocation.doubt and (from_kubeadm or not host.layout.runs_kubeadm) and _validates(program):
+    are_settings_known = from_kubeadm or not host.layout.runs_kubeadm
+    if not invocation.doubt and are_settings_known and _validates(program):
         _check_settings(host, program, invocation, flags, from_kubeadm)
 
 
@@ -65,6 +66,7 @@ def _validates(program: Path) -> bool:
 def _check_settings(
     host: Host, program: Path, invocation: Invocation, flags: Sequence[str], from_kubeadm: bytes | None
 ) -> None:
+    """Start the kubelet in the sandbox with copies of its files, and raise RejectedError if it rejects a setting."""
     try:
         main, drop_ins = _read_files(host, invocation, from_kubeadm)
     except OSError:  # The unit may write them only when it starts.
@@ -73,7 +75,7 @@ def _check_settings(
         arguments = ("--version=false", *flags, *overrides, *_STOP)  # An error may quote the first one.
         output = sandboxed_output(program, arguments, host.config.version_timeout, descriptors)
     if rejection := _REJECTED_SETTING.search(output):
-        cause = _END_OF_CAUSE.split(rejection[1], maxsplit=1)[0].replace('\\"', '"')
+        cause = _END_OF_CAUSE.split(rejection["cause"], maxsplit=1)[0].replace('\\"', '"')
         place = "the ConfigMap kubelet-config" if from_kubeadm else "its configuration"
         if "not run on a host using cgroup v1" in cause:
             problem = f"this host has cgroup v1; boot it with cgroup v2, or set failCgroupV1: false in {place}"
@@ -104,8 +106,9 @@ def _copies(main: bytes | None, drop_ins: Sequence[bytes]) -> Iterator[tuple[lis
     with contextlib.ExitStack() as opened:
 
         def share(content: bytes) -> str:
-            descriptors.append(opened.enter_context(sealed_file(content)))
-            return f"/proc/self/fd/{descriptors[-1]}"
+            descriptor = opened.enter_context(sealed_file(content))
+            descriptors.append(descriptor)
+            return f"/proc/self/fd/{descriptor}"
 
         if main is not None:
             flags.append(f"--config={share(main)}")
@@ -113,7 +116,8 @@ def _copies(main: bytes | None, drop_ins: Sequence[bytes]) -> Iterator[tuple[lis
         directory.chmod(0o755)
         for number, content in enumerate(drop_ins):
             (directory / f"{number:06}.conf").symlink_to(share(content))
-        descriptors.append(os.open(directory, os.O_RDONLY | os.O_CLOEXEC))
-        opened.callback(os.close, descriptors[-1])
-        flags.append(f"--config-dir=/proc/self/fd/{descriptors[-1]}/" if drop_ins else "--config-dir=")
+        directory_descriptor = os.open(directory, os.O_RDONLY | os.O_CLOEXEC)
+        opened.callback(os.close, directory_descriptor)
+        descriptors.append(directory_descriptor)
+        flags.append(f"--config-dir=/proc/self/fd/{directory_descriptor}/" if drop_ins else "--config-dir=")
         yield flags, descriptors

@@ -18,7 +18,10 @@ def is_true(text: str) -> bool:
 
 def flag(argv: Sequence[str], *names: str) -> str:
     """Return the last value of `--name value` or `--name=value` for any of the names, or an empty string."""
-    values: list[str] = re.findall(rf"\0(?:{'|'.join(names)})[=\0]([^\0]*)", "\0" + "\0".join(argv))
+    # With a NUL before each argument, one pattern finds both forms. The names are patterns too.
+    command_line = "\0" + "\0".join(argv)
+    any_name = "|".join(names)
+    values: list[str] = re.findall(rf"\0(?:{any_name})[=\0]([^\0]*)", command_line)
     return values[-1] if values else ""
 
 
@@ -28,12 +31,14 @@ class Options:
     def __init__(self, config: Path | None, argv: Sequence[str] = ()) -> None:
         self._argv = argv
         self._values: dict[str, object] = {}
-        drop_ins = sorted(config.with_name(f"{config.name}.d").glob("*")) if config else []
-        for path in filter(
-            None, (config, *(drop_in for drop_in in drop_ins if drop_in.suffix.lower() in (".yaml", ".yml")))
-        ):
-            document = read_yaml(path)  # The program itself does not start with an invalid file.
-            self._values |= document if isinstance(document, dict) else {}
+        if config is None:
+            return
+        candidates = sorted(config.with_name(f"{config.name}.d").glob("*"))
+        drop_ins = [path for path in candidates if path.suffix.lower() in (".yaml", ".yml")]
+        for path in (config, *drop_ins):
+            document = read_yaml(path)
+            if isinstance(document, dict):  # The program itself does not start with an invalid file.
+                self._values |= document
 
     def get(self, name: str) -> str:
         """Return an option's value as text, or an empty string if it is not set."""

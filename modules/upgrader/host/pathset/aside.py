@@ -13,20 +13,23 @@ from modules.upgrader.host.health.resources import disk_free
 
 KEPT_ROLLBACKS = 2
 _LEAST_FREE = 1024 * 1024
-_NAME = re.compile(r"rollback-(\d+)")
+_NAME = re.compile(r"rollback-\d+")
 
 
 def directories_in(home: Path) -> list[Path]:
     """Return the directories of the rollbacks that have kept something, oldest first."""
-    numbered = ((int(name[1]), path) for path in home.glob("*") if (name := _NAME.fullmatch(path.name)))
-    return [path for _, path in sorted(numbered)]
+    directories = [path for path in home.glob("*") if _NAME.fullmatch(path.name)]
+    return sorted(directories, key=lambda directory: (_number_of(directory), directory))
 
 
 def next_directory(home: Path) -> str:
     """Return the name of the directory for another rollback."""
-    return (
-        f"rollback-{1 + max((int(directory.name.partition('-')[2]) for directory in directories_in(home)), default=0)}"
-    )
+    highest = max(map(_number_of, directories_in(home)), default=0)
+    return f"rollback-{highest + 1}"
+
+
+def _number_of(directory: Path) -> int:
+    return int(directory.name.removeprefix("rollback-"))
 
 
 class Aside:
@@ -64,17 +67,27 @@ class Aside:
             self._files.sync(self._touched.pop())
 
     def _place(self, source: Path, path: str) -> Path | None:
-        """Return a free place, or None if the file is kept already. One attempt can restore several times."""
+        """Return a free place for the file, or None if it is kept already.
+
+        One attempt can restore several times. A path whose place is taken then goes into `again-2`, and so on.
+        """
         for number in itertools.count(1):
-            place = self.directory / (f"again-{number}" if number > 1 else "") / path.lstrip("/")
-            parents = itertools.takewhile(lambda parent: parent != self.directory, place.parents)
-            if place.parent not in self._touched and any(parent.is_symlink() or parent.is_file() for parent in parents):
+            top = self.directory if number == 1 else self.directory / f"again-{number}"
+            place = top / path.lstrip("/")
+            if self._is_blocked(place):
                 continue
             if not os.path.lexists(place):
                 return place
             if _content(place) == _content(source):
                 break
         return None
+
+    def _is_blocked(self, place: Path) -> bool:
+        """Return whether a file or a symlink was kept where this place needs a directory."""
+        if place.parent in self._touched:
+            return False
+        parents = itertools.takewhile(lambda parent: parent != self.directory, place.parents)
+        return any(parent.is_symlink() or parent.is_file() for parent in parents)
 
     def _put(self, source: Path, place: Path, status: os.stat_result, *, by_copy: bool) -> None:
         if stat.S_ISLNK(status.st_mode):
@@ -104,14 +117,19 @@ class Aside:
                 if _has_space(place, needed):
                     return
                 self._files.discard(Path(path))
-                self.is_incomplete |= directory == self.directory
+                if directory == self.directory:
+                    self.is_incomplete = True
 
     def leave_reserve(self) -> None:
         """Free the space that the restored service needs, since the kept files may be what has filled the disk."""
         home = self.directory.parent
-        if home.is_dir() and not _has_space(home, max(self._reserve, _LEAST_FREE)):
-            possible = disk_free(home) + sum(size for size, _ in _sizes(directories_in(home)))
-            self.make_space(home, max(self._reserve if possible >= self._reserve else 0, _LEAST_FREE))
+        if not home.is_dir() or _has_space(home, max(self._reserve, _LEAST_FREE)):
+            return
+        free_without_kept = disk_free(home) + sum(size for size, _ in _sizes(directories_in(home)))
+        if free_without_kept >= self._reserve:
+            self.make_space(home, max(self._reserve, _LEAST_FREE))
+        else:  # Deleting everything would not free the reserve, so only the minimum is freed.
+            self.make_space(home, _LEAST_FREE)
 
     def _shares_disk(self, place: Path) -> bool:
         home = self.directory.parent
@@ -125,6 +143,7 @@ def _has_space(place: Path, needed: int) -> bool:
 
 
 def _sizes(directories: Iterable[Path]) -> list[tuple[int, str]]:
+    """Return the allocated bytes and the path of each file below these directories."""
     paths = (
         f"{parent}/{name}" for directory in directories for parent, _, names in os.walk(directory) for name in names
     )
@@ -132,4 +151,5 @@ def _sizes(directories: Iterable[Path]) -> list[tuple[int, str]]:
 
 
 def _content(path: Path) -> tuple[bool, str]:
+    """Return whether the path is a symlink, and its text if it is one or else its digest."""
     return (True, os.readlink(path)) if path.is_symlink() else (False, digest_of(path))

@@ -15,6 +15,8 @@ if TYPE_CHECKING:
 _MAGIC = b"SQLite format 3\0"
 _BUSY = 5.0
 _SIBLINGS = ("-wal", "-shm", "-journal")
+_PRIMARY_CODE = 0xFF
+"""The bits of an extended result code of SQLite that hold the primary code."""
 
 
 def is_sqlite(path: Path) -> bool:
@@ -48,13 +50,14 @@ def _find_damage(database: "Connection") -> str | None:
         try:
             verdict: str = database.execute(f"PRAGMA {check}(1)").fetchone()[0]
         except sqlite3.OperationalError as error:
-            if error.sqlite_errorcode & 0xFF != sqlite3.SQLITE_ERROR:
+            if error.sqlite_errorcode & _PRIMARY_CODE != sqlite3.SQLITE_ERROR:
                 raise
+            # The check lacks something that the application defines. Try again with less.
             collation = str(error).partition("no such collation sequence: ")[2]
             if collation and collation not in stand_ins:
                 stand_ins.add(collation)
                 database.create_collation(collation, lambda _first, _second: 0)
-            elif check == "quick_check":
+            elif check == "quick_check":  # No check is possible.
                 return None
             check = "quick_check"
             database.execute("PRAGMA ignore_check_constraints = ON")
@@ -111,7 +114,7 @@ def _back_up(source: Path, temporary: Path) -> None:
     except sqlite3.Error as error:
         if error.sqlite_errorcode == sqlite3.SQLITE_FULL:
             raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC), str(temporary)) from error
-        damaged = error.sqlite_errorcode & 0xFF in (sqlite3.SQLITE_CORRUPT, sqlite3.SQLITE_NOTADB)
+        damaged = error.sqlite_errorcode & _PRIMARY_CODE in (sqlite3.SQLITE_CORRUPT, sqlite3.SQLITE_NOTADB)
         # Other errors, such as a lock, do not mean that the data is damaged.
         kind = RejectedError if damaged else UnavailableError
         raise kind(f"Database {source} cannot be copied: {error}") from error

@@ -65,25 +65,34 @@ class Differences:
         self._refuse_unwritable()
 
     def _avoid_obstacles(self, entries: Mapping[str, Entry], wanted: Wanted) -> set[str]:
-        """Return the places that a restore must not touch, and record those that concern a wanted path."""
+        """Return the places that a restore must not touch, because they are no longer those that were saved.
+
+        A place is a directory or a mount point. It is recorded in `refused` or `new_volumes` only if it matters to a
+        path that must be restored.
+        """
         obstacles = find_obstacles(self.disk, self.listing, entries, wanted.covers)
         places = {*obstacles.refused, *obstacles.new_volumes}
         if not places:
             return places
+        required = self._required_places(entries, wanted, obstacles.new_volumes)
+        self.refused = {place: problem for place, problem in obstacles.refused.items() if place in required}
+        self.new_volumes = [volume for volume in obstacles.new_volumes if volume in required]
+        return places
+
+    def _required_places(self, entries: Mapping[str, Entry], wanted: Wanted, new_volumes: Collection[str]) -> set[str]:
+        """Return the paths that must be restored, the directories above them, and the new volumes among them."""
+        required_roles = set(wanted.roles).difference(wanted.optional_roles)
         paths = [(entry.path, entry.role) for entry in entries.values()]
         paths += [(path, scope.role) for scope in self.listing.scopes for path in (*scope.paths, *scope.patterns)]
-        required_roles = set(wanted.roles).difference(wanted.optional_roles)
-        concerned: set[str] = set()
+        required: set[str] = set()
         for path, role in paths:
             if role in required_roles and wanted.includes(path, role):
-                concerned.update((path, *ancestors(path)))
+                required.update((path, *ancestors(path)))
         for scope in self.listing.scopes:
             if scope.role in required_roles:
-                inner = self.disk.volumes_of([scope]).intersection(obstacles.new_volumes)
-                concerned.update(volume for volume in inner if wanted.includes(volume, scope.role))
-        self.refused = {place: problem for place, problem in obstacles.refused.items() if place in concerned}
-        self.new_volumes = [volume for volume in obstacles.new_volumes if volume in concerned]
-        return places
+                new_in_scope = self.disk.volumes_of([scope]).intersection(new_volumes)
+                required.update(volume for volume in new_in_scope if wanted.includes(volume, scope.role))
+        return required
 
     def _scan(self, unseen: dict[str, Entry], wanted: Wanted, skipped: set[str]) -> None:
         """Compare each path on the disk with its saved entry, and record the differences.
@@ -109,44 +118,61 @@ class Differences:
             else:
                 self.added[path] = role
         holders.update(parent for path in staying if disk.stat(path) for parent in ancestors(path))
-        for holder in holders:
-            if self.added.pop(holder, None) and unseen.pop(holder, None):
-                self.refused[holder] = f"{shown(holder)} was a file, and now holds paths that must stay; move them away"
+        self._spare_holders(holders, unseen)
         self._note_missing(unseen, wanted, skipped)
 
+    def _spare_holders(self, holders: set[str], unseen: dict[str, Entry]) -> None:
+        """Take the directories that hold a path which stays out of `added`, so that they are not removed.
+
+        If the backup has a file in the place of such a directory, that file cannot be restored and is refused.
+        """
+        for holder in holders:
+            was_to_be_removed = self.added.pop(holder, None)
+            if was_to_be_removed and holder in unseen:
+                del unseen[holder]
+                self.refused[holder] = f"{shown(holder)} was a file, and now holds paths that must stay; move them away"
+
     def _note_missing(self, unseen: Mapping[str, Entry], wanted: Wanted, skipped: set[str]) -> None:
+        """Set `missing` to those of the entries that the walk has not seen which are wanted and can be restored."""
         missing = {
             path: entry
             for path, entry in unseen.items()
-            if wanted.covers(path, entry.role)
-            if self._can_return(entry, unseen) and not is_within(path, skipped)
+            if wanted.covers(path, entry.role) and self._can_return(entry, unseen) and not is_within(path, skipped)
         }
         # A wanted path needs the directories above it, even if those are not wanted themselves.
-        for parent in {parent for path in missing for parent in ancestors(path)} - missing.keys():
+        parents = {parent for path in missing for parent in ancestors(path)}
+        for parent in parents - missing.keys():
             if parent in unseen and not self.disk.stat(parent):
                 missing[parent] = unseen[parent]
         self.missing = list(missing.values())
 
     def _refuse_unwritable(self) -> None:
         """Leave out the changes that would fail, so that they are known beforehand and do not stop the others."""
-        blocker_of = functools.cache(self._blocking_directory)
+        blocking_directory = functools.cache(self._blocking_directory)
+        blocked: set[str] = set()
 
-        def is_possible(path: str, *, keeps_inode: bool) -> bool:
-            blocker = self._blocking_file(path) if keeps_inode else blocker_of(dirname(path))
-            if blocker:
+        def refuse(path: str, blocker: str | None) -> None:
+            if blocker is not None:
+                blocked.add(path)
                 remedy = "mount it read-write and without root_squash, and check lsattr"
                 self.refused.setdefault(blocker, f"{shown(blocker)} cannot be written; {remedy}")
-            return blocker is None
 
-        self.wrong = [
-            entry
-            for entry in self.wrong
-            if is_possible(entry.path, keeps_inode=True)
-            if entry.path in self.in_place or is_possible(entry.path, keeps_inode=False)
-        ]
-        self.altered = [entry for entry in self.altered if is_possible(entry.path, keeps_inode=True)]
-        self.missing = [entry for entry in self.missing if is_possible(entry.path, keeps_inode=False)]
-        self.added = {path: role for path, role in self.added.items() if is_possible(path, keeps_inode=False)}
+        for entry in self.wrong:
+            blocker = self._blocking_file(entry.path)
+            if blocker is None and entry.path not in self.in_place:  # A new file is renamed over it.
+                blocker = blocking_directory(dirname(entry.path))
+            refuse(entry.path, blocker)
+        for entry in self.altered:
+            refuse(entry.path, self._blocking_file(entry.path))
+        for entry in self.missing:
+            refuse(entry.path, blocking_directory(dirname(entry.path)))
+        for path in self.added:
+            refuse(path, blocking_directory(dirname(path)))
+
+        self.wrong = [entry for entry in self.wrong if entry.path not in blocked]
+        self.altered = [entry for entry in self.altered if entry.path not in blocked]
+        self.missing = [entry for entry in self.missing if entry.path not in blocked]
+        self.added = {path: role for path, role in self.added.items() if path not in blocked}
         self.directories = [entry for entry in self.directories if entry.path not in self.refused]
 
     def _blocking_directory(self, directory: str) -> str | None:
@@ -170,12 +196,15 @@ class Differences:
 
     def _find_outside_names(self, entries: Collection[Entry]) -> dict[object, int]:
         """Return the inodes of the saved files that had, and still have, a hard link outside the set."""
-        names = Counter(entry.shared for entry in entries)
+        names_in_set = Counter(entry.shared for entry in entries)
         inodes = dict[object, int]()
         for entry in entries:
-            if entry.shared and entry.shared[2] > names[entry.shared]:
+            if not entry.shared:
+                continue
+            _device, saved_inode, all_names = entry.shared
+            if all_names > names_in_set[entry.shared]:
                 status = self.disk.stat(entry.path)
-                if status and status.st_ino == entry.shared[1] and status.st_nlink > 1:
+                if status and status.st_ino == saved_inode and status.st_nlink > 1:
                     inodes[entry.shared] = status.st_ino
         return inodes
 
@@ -203,49 +232,66 @@ class Differences:
         must_keep_inode = (
             entry.is_file and stat.S_ISREG(status.st_mode) and (has_outside_name or entry.path in self.disk.mounts)
         )
-        is_alike = has_metadata(self.disk, entry, status)
+        has_same_metadata = has_metadata(self.disk, entry, status)
         # A chmod would also affect a hard link that was made since, so such a file is replaced instead.
-        has_new_hard_link = status.st_nlink > (entry.shared[2] if entry.shared else 1)
-        if (
-            self._has_content(entry, status)
-            and (is_alike or must_keep_inode or not has_new_hard_link)
-            and self._claim(entry, status)
-        ):
-            self.altered += [] if is_alike else [entry]
-            return
-        self.wrong.append(entry)
-        if must_keep_inode:
-            self.in_place.add(entry.path)
+        has_new_hard_link = status.st_nlink > _number_of_names(entry)
+        may_change_metadata = must_keep_inode or not has_new_hard_link
+        can_stay = self._has_content(entry, status) and (has_same_metadata or may_change_metadata)
+        if can_stay:
+            can_stay = self._claim_inode(entry, status)
+        if not can_stay:
+            self.wrong.append(entry)
+            if must_keep_inode:
+                self.in_place.add(entry.path)
+        elif not has_same_metadata:
+            self.altered.append(entry)
 
     def _has_content(self, entry: Entry, status: os.stat_result) -> bool:
+        """Return whether the path has the entry's type, and its bytes, symlink text or device number."""
         place = self.disk.at(entry.path)
         if stat.S_IFMT(status.st_mode) != stat.S_IFMT(entry.mode):
             return False
         if not entry.is_file:
             return os.readlink(place) == entry.link if entry.link else status.st_rdev == entry.device
-        return (
-            status.st_size == entry.size
-            and (self._known.get(stamp_of(status)) or digest_of(Path(place))) == entry.sha256
-        )
+        if status.st_size != entry.size:
+            return False
+        digest = self._known.get(stamp_of(status)) or digest_of(Path(place))
+        return digest == entry.sha256
 
-    def _claim(self, entry: Entry, status: os.stat_result) -> bool:
-        """Return whether the file is hard-linked to the same paths as when it was saved, as far as seen yet.
+    def _claim_inode(self, entry: Entry, status: os.stat_result) -> bool:
+        """Assign the path's inode to the entry's saved file, and return whether that agrees with the earlier paths.
 
-        This also records the file's inode for the paths that follow.
+        Paths that were hard links of one file must still share an inode, and paths that were not must not. The first
+        path that is seen with an inode, or of a saved file, decides for the later ones.
         """
-        file = identity_of(entry)
-        if self._with_outside_name.get(entry.shared, status.st_ino) != status.st_ino:
+        saved_file = identity_of(entry)
+        required_inode = self._with_outside_name.get(entry.shared)
+        if required_inode is not None and required_inode != status.st_ino:
             return False
-        if status.st_nlink > 1 and self._owners.setdefault((status.st_dev, status.st_ino), file) != file:
-            return False
+        if status.st_nlink > 1:
+            owner = self._owners.setdefault((status.st_dev, status.st_ino), saved_file)
+            if owner != saved_file:
+                return False
         if not entry.shared:
             return True
-        return os.path.samestat(os.lstat(self.disk.at(self.intact.setdefault(file, entry.path))), status)
+        first_name = self.intact.setdefault(saved_file, entry.path)
+        return os.path.samestat(os.lstat(self.disk.at(first_name)), status)
+
+
+def _number_of_names(entry: Entry) -> int:
+    """Return how many hard links the file had when it was saved."""
+    if not entry.shared:
+        return 1
+    _device, _inode, names = entry.shared
+    return names
 
 
 def identity_of(entry: Entry) -> object:
     """Return a value that is equal for the entries that are names of one file."""
-    return (entry.shared[:2], entry.sha256) if entry.shared else entry.path
+    if not entry.shared:
+        return entry.path
+    device, inode, _names = entry.shared
+    return (device, inode), entry.sha256
 
 
 def has_metadata(disk: Disk, entry: Entry, status: os.stat_result) -> bool:

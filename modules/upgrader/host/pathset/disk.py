@@ -120,8 +120,9 @@ class Disk:
         mount = self._all_mounts[place]
         for parent in (*ancestors(place), ""):
             if outer := self._all_mounts.get(parent or "/"):
+                # This is the nearest mount above. A bind mount onto itself shows the directory that it covers there.
                 covered = outer.source_path.rstrip("/") + place.removeprefix(parent)
-                return (mount.device, mount.source_path) == (outer.device, covered)
+                return mount.device == outer.device and mount.source_path == covered
         return False
 
     def identity(self, mount_point: str) -> str:
@@ -138,7 +139,7 @@ class Disk:
         The symlinks among the parent directories are added to `passed`.
         """
         chain = []
-        resolved = ""
+        resolved = ""  # The part that is resolved so far. The root is the empty string.
         links = 0
         remaining_parts = _reversed_parts(path)
         while remaining_parts:
@@ -147,14 +148,16 @@ class Disk:
             if not following or self.type_of(following) != stat.S_IFLNK:
                 resolved = following
                 continue
-            if (links := links + 1) > _MAX_LINKS:
+            links += 1
+            if links > _MAX_LINKS:
                 raise OSError(errno.ELOOP, os.strerror(errno.ELOOP), path)
             if remaining_parts:
                 passed.add(following)
             else:
                 chain.append(following)
             text = self.link_text(following)
-            resolved = "" if text.startswith("/") else resolved
+            if text.startswith("/"):
+                resolved = ""
             remaining_parts += _reversed_parts(text.removeprefix(f"{self._root}/"))
         return [*chain, resolved or "/"]
 
@@ -207,31 +210,38 @@ class Disk:
         """Like `chain`, but follow no untrusted symlink. The result is empty if one is among the path's parents."""
         parents: set[str] = set()
         chain = self.chain(path, parents)
-        if self.untrusted_link(dirname(path.rstrip("/"))):
+        directory = dirname(path.rstrip("/"))
+        if self.untrusted_link(directory):
             return []
-        if self.untrusted_link(path):
-            self.chain(f"{dirname(path.rstrip('/'))}/*", passed)
+        if self.untrusted_link(path):  # The chain ends at its first symlink, which is not followed.
+            self._real_directory(directory, passed)
             return chain[:1]
         passed |= parents
         return chain
 
+    def _real_directory(self, directory: str, passed: set[str]) -> str:
+        """Resolve a directory as the parent of something, so that all symlinks on the way are added to `passed`."""
+        return self.chain(f"{directory}/*", passed)[-1].removesuffix("/*")
+
     def resolve(self, scope: Scope, passed: set[str]) -> Scope:
-        """Return the scope with the places to which its trusted symlinks lead now. `passed` is that of `chain`."""
+        """Return the scope with the places to which its trusted symlinks lead now.
+
+        The symlinks among the parent directories are added to `passed`.
+        """
         named = list(scope.paths)
         patterns = list(scope.patterns)
-        for above, last in map(split, scope.patterns):
-            for parent in self.matches(above):
+        for directory_pattern, name_pattern in map(split, scope.patterns):
+            for parent in self.matches(directory_pattern):
                 if self.untrusted_link(parent):
                     continue
-                real = self.chain(f"{parent}/*", passed)[-1].removesuffix("/*")
-                patterns.append(f"{glob.escape(real)}/{last}")
-                named += [f"{real}/{name}" for name in fnmatch.filter(self.link_names(real), last)]
-        paths = (
-            path
-            for named_path in named
-            for path in reversed(self.trusted_chain(named_path, passed))
-            if path != "/dev/null"
-        )
+                real = self._real_directory(parent, passed)
+                patterns.append(f"{glob.escape(real)}/{name_pattern}")
+                # A symlink that the pattern matches is followed like one that is named.
+                named += [f"{real}/{name}" for name in fnmatch.filter(self.link_names(real), name_pattern)]
+        paths: list[str] = []
+        for named_path in named:
+            chain = self.trusted_chain(named_path, passed)
+            paths += [path for path in reversed(chain) if path != "/dev/null"]
         return Scope(scope.role, tuple(dict.fromkeys(paths)), tuple(dict.fromkeys(patterns)))
 
     def walk(
@@ -241,31 +251,34 @@ class Disk:
 
         Nothing at or below the `skipped` places is looked at.
         """
-        taken = {*self.excluded, *skipped}
-        roots: set[str] = set()
+        taken = {*self.excluded, *skipped}  # The paths to leave out. Each path that a scope names is added to them.
+        roots: set[str] = set()  # The directories that a scope has named, with which all below them is covered.
         for scope in scopes:
             is_unvisited_real_directory = functools.cache(
                 lambda parent: self.real(parent) == parent and not is_within(parent, roots)
             )
             is_excluded = functools.cache(lambda parent: is_within(parent, self.excluded))
-            for path in sorted(
-                (*scope.paths, *(match for pattern in scope.patterns for match in self.matches(pattern)))
-            ):
+            matches = [match for pattern in scope.patterns for match in self.matches(pattern)]
+            for path in sorted((*scope.paths, *matches)):
                 parent = dirname(path)
                 if path in taken or is_within(path, skipped) or not is_unvisited_real_directory(parent):
                     continue
                 taken.add(path)
                 status = self.stat(path)
-                is_directory = status is not None and stat.S_ISDIR(status.st_mode)
-                if status is None or (is_directory and is_excluded(parent)):
+                if status is None:
                     continue
+                is_directory = stat.S_ISDIR(status.st_mode)
                 if is_directory:
+                    if is_excluded(parent):  # Below an excluded path, only files can be named.
+                        continue
                     roots.add(path)
                 if roles is None or scope.role in roles:
                     yield path, scope.role, status
-                    yield from self._below(path, scope.role, taken) if is_directory else ()
+                    if is_directory:
+                        yield from self._below(path, scope.role, taken)
 
     def _below(self, top: str, role: str, taken: set[str]) -> Iterator[tuple[str, str, os.stat_result]]:
+        """Yield everything below a directory as `walk` does, except for the `taken` paths and what is below them."""
         directories = [top]
         while directories:
             directory = directories.pop()

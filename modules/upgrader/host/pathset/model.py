@@ -84,7 +84,8 @@ def entries_of(directory: Path, listing: Listing) -> Iterator[Entry]:
     decode = msgspec.json.Decoder(Entry).decode
     with (directory / listing.index).open("rb") as lines:
         for line in lines:
-            if (entry := _translated(decode(line), unescaped)).path not in outdated:
+            entry = _translated(decode(line), unescaped)
+            if entry.path not in outdated:
                 yield entry
 
 

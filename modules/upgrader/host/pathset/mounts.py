@@ -35,7 +35,8 @@ def read_mounts(process: Path) -> dict[str, Mount]:
 
 
 def _unescaped(path: str) -> str:
-    return re.sub(r"\\([0-7]{3})", lambda code: chr(int(code[1], 8)), path)
+    """Undo the escapes of `mountinfo`, which writes a space, a tab, a newline and a backslash as octal numbers."""
+    return re.sub(r"\\(?P<octal>[0-7]{3})", lambda escape: chr(int(escape["octal"], 8)), path)
 
 
 def is_remote(file_system: str) -> bool:
@@ -61,4 +62,6 @@ def identify(mount: Mount, place: str) -> str:
 
 def are_different(first: str, second: str) -> bool:
     """Return whether two results of `identify` prove that the volumes differ."""
-    return first != second and first.partition(":")[0] == second.partition(":")[0]
+    first_method, _, _ = first.partition(":")
+    second_method, _, _ = second.partition(":")
+    return first_method == second_method and first != second

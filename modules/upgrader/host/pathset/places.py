@@ -30,8 +30,9 @@ class Obstacles(NamedTuple):
 
 def check_places(disk: Disk, listing: Listing) -> None:
     """Require that no saved volume is missing and that no directory above the set has moved. Raises RejectedError."""
-    for _, problem in (*_missing_volumes(disk, listing), *_moved_parents(disk, listing)):
-        raise RejectedError(problem)
+    problems = [problem for _, problem in (*_missing_volumes(disk, listing), *_moved_parents(disk, listing))]
+    if problems:
+        raise RejectedError(problems[0])
 
 
 def find_obstacles(
@@ -57,13 +58,17 @@ def find_obstacles(
 
 
 def _missing_volumes(disk: Disk, listing: Listing) -> Iterator[tuple[str, str]]:
+    """Yield the path and the problem for each former mount point that is now missing or an empty directory."""
     for path in listing.mounts:
-        if path not in disk.mounts and disk.type_of(path) in (0, stat.S_IFDIR) and not disk.names(path):
+        if path in disk.mounts:
+            continue
+        is_missing_or_directory = disk.type_of(path) in (0, stat.S_IFDIR)
+        if is_missing_or_directory and not disk.names(path):
             yield path, f"{shown(path)} was a mount point at the time of the backup; mount it again"
 
 
 def _moved_parents(disk: Disk, listing: Listing) -> Iterator[tuple[str, str]]:
-    """Yield the saved place for each path above the set that now leads elsewhere."""
+    """Yield where it used to lead, and the problem, for each path above the set that now leads elsewhere."""
     for parent in listing.parents:
         try:
             destination = os.path.join(os.path.dirname(parent.path), parent.link)
@@ -98,10 +103,10 @@ def _would_lose_files(
     """Return whether a restore would overwrite or remove a file on the volume."""
     inner_mounts = {path for path in disk.mounts if path.startswith(f"{volume}/")}
     for path, role, status in disk.walk(listing.scopes, skipped=inner_mounts):
-        if stat.S_ISDIR(status.st_mode) or not (is_within(path, (volume,)) and is_wanted(path, role)):
+        if stat.S_ISDIR(status.st_mode) or not is_within(path, (volume,)) or not is_wanted(path, role):
             continue
         saved = entries.get(path)
-        if saved is None or (stat.S_IFMT(saved.mode), saved.size) != (stat.S_IFMT(status.st_mode), _size(status)):
+        if saved is None or stat.S_IFMT(saved.mode) != stat.S_IFMT(status.st_mode) or saved.size != _size(status):
             return True
         if saved.link and saved.link != disk.link_text(path):
             return True

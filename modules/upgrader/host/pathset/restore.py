@@ -45,30 +45,35 @@ class Restorer:
         A path that fails does not stop the others. The first OSError is raised at the end.
         """
         differences = self._differences
-        # Directories come first, and symlinks last, so that none leads to something incomplete.
-        wanted = sorted((*differences.wrong, *differences.missing), key=lambda entry: entry.path)
-        wanted.sort(
-            key=lambda entry: (not entry.is_directory, bool(entry.link), entry.path not in differences.in_place)
-        )
-        for entry in wanted:
-            if (
-                entry.is_file
-                and (copy := verified_copy(differences.directory, entry)) != differences.directory / entry.copy
-            ):
-                self._sources[entry.path] = copy
+        wanted = sorted((*differences.wrong, *differences.missing), key=self._restore_order)
+        self._verify_copies(wanted)
         self._set_aside()
         for entry in (*self._missing_parents(), *wanted):
             self._attempt(entry.path, partial(self._with_space, entry))
         self._sync()
-        for entry in (
-            *differences.altered,
-            *differences.directories,
-            *(created for created in reversed(wanted) if created.is_directory),
-        ):
+        # A directory gets its final mode and time only after everything in it has been written.
+        created_directories = [entry for entry in reversed(wanted) if entry.is_directory]
+        for entry in (*differences.altered, *differences.directories, *created_directories):
             self._attempt(entry.path, partial(self._correct_metadata, entry))
         self._aside.leave_reserve()
-        for error in self._errors.values():
-            raise error
+        if self._errors:
+            raise next(iter(self._errors.values()))
+
+    def _restore_order(self, entry: Entry) -> tuple[bool, bool, bool, str]:
+        """Sort directories first and symlinks last, so that none leads to something incomplete.
+
+        The files that keep their inode precede the other files, which may be hard links to them.
+        """
+        return not entry.is_directory, bool(entry.link), entry.path not in self._differences.in_place, entry.path
+
+    def _verify_copies(self, entries: list[Entry]) -> None:
+        """Verify the copy of each file, and remember those whose content is still in a pending copy."""
+        directory = self._differences.directory
+        for entry in entries:
+            if entry.is_file:
+                copy = verified_copy(directory, entry)
+                if copy != directory / entry.copy:
+                    self._sources[entry.path] = copy
 
     def _attempt(self, path: str, step: Callable[[], None]) -> None:
         """Run one step of restoring a path, and record its error instead of raising it.
@@ -105,18 +110,20 @@ class Restorer:
         The logs of a database stay until the database itself is replaced.
         """
         differences = self._differences
-        for path in (
-            *differences.added,
-            *(entry.path for entry in differences.wrong if entry.role != "executable" or not entry.link),
-        ):
+        # The program's symlink only selects one of the installed versions, so it is not worth keeping.
+        replaced = [entry.path for entry in differences.wrong if not (entry.role == "executable" and entry.link)]
+        for path in (*differences.added, *replaced):
             if not path.endswith(f"/{TEMPORARY}"):
                 self._attempt(path, partial(self._keep, path))
         self._aside.sync()
         for path in sorted(differences.added, reverse=True):
-            database_path = path.rpartition("-")[0]
-            if not (database_path in self._outdated and path in logs_of(database_path) and self._at(path).is_file()):
+            if not self._is_log_of_outdated_database(path):
                 self._attempt(path, partial(self._remove, path))
         self._sync()
+
+    def _is_log_of_outdated_database(self, path: str) -> bool:
+        database_path = path.rpartition("-")[0]  # A log's name is that of its database with a suffix such as `-wal`.
+        return database_path in self._outdated and path in logs_of(database_path) and self._at(path).is_file()
 
     def _keep(self, path: str) -> None:
         with self._pinned(path) as place:
@@ -127,7 +134,10 @@ class Restorer:
         if is_directory and path in self._touched:
             self._files.sync(self._at(path))
         with self._pinned(path) as place:
-            (self._files.remove_directory if is_directory else self._files.remove)(place)
+            if is_directory:
+                self._files.remove_directory(place)
+            else:
+                self._files.remove(place)
         self._differences.added.pop(path, None)
         self._touched.discard(path)
         self._touched.add(os.path.dirname(path))
@@ -138,12 +148,17 @@ class Restorer:
         self._touched.clear()
 
     def _missing_parents(self) -> list[Entry]:
+        """Return the symlinks above the set that are gone, and the lost directories that a missing entry needs."""
         differences = self._differences
         needed = {ancestor for entry in differences.missing for ancestor in ancestors(entry.path)}
-        parents = (entry for entry in differences.listing.parents if not is_within(entry.path, differences.skipped))
-        return [
-            entry for entry in parents if (entry.link or entry.path in needed) and not differences.disk.stat(entry.path)
-        ]
+        missing = []
+        for parent in differences.listing.parents:
+            if is_within(parent.path, differences.skipped):
+                continue
+            is_needed = parent.link or parent.path in needed
+            if is_needed and not differences.disk.stat(parent.path):
+                missing.append(parent)
+        return missing
 
     def _with_space(self, entry: Entry) -> None:
         """Put one entry back. On a full disk, delete outdated files and kept copies, and try again."""
@@ -153,7 +168,8 @@ class Restorer:
             if not is_full(error):
                 raise
             place = self._at(entry.path).parent
-            needed = _OVERHEAD + (self._source(entry).stat().st_blocks * 512 if entry.is_file else 0)
+            copy_size = self._source(entry).stat().st_blocks * 512 if entry.is_file else 0
+            needed = copy_size + _OVERHEAD
             if disk_free(place) < needed:
                 self._remove_outdated(place)
             self._aside.make_space(place, needed)
@@ -161,6 +177,7 @@ class Restorer:
         self._outdated.discard(entry.path)
 
     def _remove_outdated(self, place: Path) -> None:
+        """Free space on the file system of `place`, by removing now what the restore would replace or remove later."""
         for path in (*(self._outdated - self._differences.in_place), *self._differences.added):
             status = self._differences.disk.stat(path)
             if status and status.st_dev == place.stat().st_dev and not is_within(path, self._errors):
@@ -171,6 +188,7 @@ class Restorer:
         return self._sources.get(entry.path) or self._differences.directory / entry.copy
 
     def _put(self, entry: Entry) -> None:
+        """Create or replace one path, durably."""
         self._make_directory(os.path.dirname(entry.path))
         with self._pinned(entry.path) as place:
             if entry.path in self._differences.in_place:
@@ -179,7 +197,9 @@ class Restorer:
                 self._give(place, entry)
             elif entry.is_directory:
                 self._files.make_directory(place)
-                self._give(place, replace(entry, mode=entry.mode | stat.S_IRWXU) if entry.role else entry)
+                # A directory of the set stays writable until its content is back. One above the set has no role.
+                is_in_set = bool(entry.role)
+                self._give(place, replace(entry, mode=entry.mode | stat.S_IRWXU) if is_in_set else entry)
             else:
                 self._replace(place, entry)
         if entry.path not in self._differences.in_place:

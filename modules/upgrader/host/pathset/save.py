@@ -70,17 +70,28 @@ class Saver:
         self.entries = {entry.path: entry for entry in entries_of(directory, self.listing)}
         self._files = files
         self._stamps: dict[str, int] = {}
+        """The `stamp_of` each path that need not be read again as long as its stamp is the same."""
         self._amended = {*self.listing.removed, *(entry.path for entry in self.listing.entries)}
+        """The paths that have changed since the index was written."""
         self._waiting: list[Path] = []
+        """The copies whose new content is pending until `commit`."""
         self._has_new_copies = False
         self._flushes = 0
         self._flushed_at: dict[int, int] = {}
         """By device, when the last flush of its whole file system began."""
-        self._numbers = itertools.count(1 + max((int(name) for name in self._copies() if name.isdecimal()), default=0))
-        for entry in self.entries.values():  # An earlier run may have ended between its listing and `commit`.
-            is_waiting = entry.copy and "/" not in entry.copy and pending(directory / entry.copy).exists()
-            if is_waiting and verified_copy(directory, entry).name != entry.copy:
-                self._waiting.append(directory / entry.copy)
+        highest_number = max((int(name) for name in self._copies() if name.isdecimal()), default=0)
+        self._numbers = itertools.count(highest_number + 1)
+        self._finish_interrupted_commit()
+
+    def _finish_interrupted_commit(self) -> None:
+        """Commit the pending copies of an earlier run that has ended between storing its listing and `commit`."""
+        for entry in self.entries.values():
+            has_fixed_name = entry.copy and "/" not in entry.copy
+            if not has_fixed_name or not pending(self.directory / entry.copy).exists():
+                continue
+            is_pending_copy_listed = verified_copy(self.directory, entry).name != entry.copy
+            if is_pending_copy_listed:
+                self._waiting.append(self.directory / entry.copy)
         self.commit()
 
     def update(self, disk: Disk, selection: Selection, roles: Collection[str] | None = None, *, stopped: bool) -> bool:
@@ -90,42 +101,15 @@ class Saver:
         be used again.
         """
         passed: set[str] = set()
+        # The scopes of the other roles stay as they were resolved when they were saved.
         kept = {scope.role: scope for scope in self.listing.scopes if roles is not None and scope.role not in roles}
         scopes = tuple(kept.get(scope.role) or disk.resolve(scope, passed) for scope in selection.scopes)
-        gone = {path for path, entry in self.entries.items() if entry.role not in kept}
-        logs = database.logs_of(selection.sqlite) if selection.sqlite else ()
-
-        def save(path_and_role: tuple[str, str]) -> Entry | None:
-            return self._save(disk, selection, *path_and_role, stopped=stopped)
-
-        def note(entry: Entry | None) -> None:
-            if entry is None:
-                return
-            gone.discard(entry.path)
-            if entry != self.entries.get(entry.path):
-                self.entries[entry.path] = entry
-                self._amended.add(entry.path)
-
-        def scan() -> Iterator[tuple[str, str]]:
-            """Yield the changed paths, but save small files here, which is quicker than in a thread."""
-            for path, role, status in disk.walk(scopes, roles):
-                if self._stamps.get(path) == stamp_of(status):
-                    gone.discard(path)
-                elif path in logs or path in selection.sources:
-                    continue
-                elif status.st_size < _SMALL:
-                    note(save((path, role)))
-                else:
-                    yield path, role
-            yield from ((path, scopes[0].role) for path in selection.sources)
-
-        with self._files.syncing_in_background():
-            for entry in self._save_each(save, scan()):
-                note(entry)
-        for path in gone:
+        unseen = {path for path, entry in self.entries.items() if entry.role not in kept}
+        self._save_changed(disk, selection, scopes, roles, unseen, stopped=stopped)
+        for path in unseen:
             del self.entries[path]
             self._stamps.pop(path, None)
-        self._amended |= gone
+        self._amended |= unseen
         before = self.listing
         self.listing = self._listed(disk, scopes, passed)
         if self._has_new_copies:
@@ -134,6 +118,48 @@ class Saver:
         if self.listing != before:
             self._files.sync(self.directory)
         return self.listing != before
+
+    def _save_changed(
+        self,
+        disk: Disk,
+        selection: Selection,
+        scopes: tuple[Scope, ...],
+        roles: Collection[str] | None,
+        unseen: set[str],
+        *,
+        stopped: bool,
+    ) -> None:
+        """Save each path that has changed, and remove every path that still exists from `unseen`."""
+        logs = database.logs_of(selection.sqlite) if selection.sqlite else ()
+
+        def save(path_and_role: tuple[str, str]) -> Entry | None:
+            return self._save(disk, selection, *path_and_role, stopped=stopped)
+
+        def record(entry: Entry | None) -> None:
+            if entry is None:
+                return
+            unseen.discard(entry.path)
+            if entry != self.entries.get(entry.path):
+                self.entries[entry.path] = entry
+                self._amended.add(entry.path)
+
+        def scan() -> Iterator[tuple[str, str]]:
+            """Yield the changed paths, but save small files here, which is quicker than in a thread."""
+            for path, role, status in disk.walk(scopes, roles):
+                if self._stamps.get(path) == stamp_of(status):
+                    unseen.discard(path)
+                elif path in logs or path in selection.sources:
+                    continue
+                elif status.st_size < _SMALL:
+                    record(save((path, role)))
+                else:
+                    yield path, role
+            for path in selection.sources:  # These are saved even if the path itself is missing.
+                yield path, scopes[0].role
+
+        with self._files.syncing_in_background():
+            for entry in self._save_each(save, scan()):
+                record(entry)
 
     def commit(self) -> None:
         """Give the new copies their fixed names."""
@@ -169,32 +195,39 @@ class Saver:
         now = time.time_ns()
         source = selection.sources.get(path)
         status = disk.stat(path)
+        # The scan skips a path whose stamp is the same, so one that still has a stamp here is known to have changed.
         has_changed = self._stamps.pop(path, None) is not None
+        is_file = status is not None and stat.S_ISREG(status.st_mode)
         try:
-            if not source and not (status and stat.S_ISREG(status.st_mode)):
+            if not source and not is_file:
                 return self._entry_without_content(disk, path, role, status, now)
             # The owner and the content come from one descriptor, because the service can replace the path at any time.
-            descriptor = os.open(
-                source or disk.at(path), os.O_RDONLY | os.O_NONBLOCK | (0 if source else os.O_NOFOLLOW)
-            )
+            if source:
+                descriptor = os.open(source, os.O_RDONLY | os.O_NONBLOCK)
+            else:
+                descriptor = os.open(disk.at(path), os.O_RDONLY | os.O_NONBLOCK | os.O_NOFOLLOW)
         except FileNotFoundError:
             self._stamps.pop(path, None)
             return None
         try:
             status = _status_of_file(descriptor, path)
-            if not (source or _is_in_place(descriptor, disk.at(path), stopped=stopped)):
+            if not source and not _is_in_place(descriptor, disk.at(path), stopped=stopped):
                 return None
             entry = entry_of(path, role, status, attributes_of(descriptor))
             name = selection.names.get(path, "")
+            # The plain file of a database is complete only after its last writer has closed it.
             if path == selection.sqlite and (not stopped or database.has_log(disk.at(path))):
                 return self._store(entry, name, lambda to: database.write_copy(self._files, Path(disk.at(path)), to))
-            if _is_settled(disk, path, status, now) and not (stopped and has_changed):  # A flush adds to the downtime.
-                with contextlib.suppress(OSError):
+            would_add_downtime = stopped and has_changed
+            if _is_settled(disk, path, status, now) and not would_add_downtime:
+                with contextlib.suppress(OSError):  # Without a stamp, the file is only read again.
                     self._flush(descriptor, status, stopped=stopped)
                     self._stamps[path] = stamp_of(status)
             content = Path(f"/proc/self/fd/{descriptor}")
-            present = None if has_changed and not name else self._present(entry, name, content, status.st_size)
-            return present or self._store(entry, name, lambda to: self._files.copy(content, to))
+            is_worth_comparing = name or not has_changed
+            if is_worth_comparing and (present := self._present(entry, name, content, status.st_size)):
+                return present
+            return self._store(entry, name, lambda to: self._files.copy(content, to))
         finally:
             os.close(descriptor)
 
@@ -224,14 +257,23 @@ class Saver:
         return disk.entry(path, role, status)
 
     def _present(self, entry: Entry, name: str, content: Path, size: int) -> Entry | None:
-        """Return the entry with a copy that already has this content, if there is one."""
+        """Return the entry with a copy that already has this content, or None if there is no such copy.
+
+        `name` is the fixed name that the copy must have. If it is empty, the copy must be among the `COPIES`.
+        """
         old = self.entries.get(entry.path)
-        if old and old.copy and (old.copy == name if name else old.copy.startswith(f"{COPIES}/")):
+        if old and _is_acceptable_name(old.copy, name):
+            if old.size != size:
+                return None
             name = old.copy
-            digest = old.sha256 if old.size == size else ""
+            digest = old.sha256
+        elif name:  # The caller may have put the copy there itself, as for a program that is a directory.
+            digest = digest_of(self.directory / name)
         else:
-            digest = name and digest_of(self.directory / name)
-        return replace(entry, copy=name, size=size, sha256=digest) if digest and digest == digest_of(content) else None
+            return None
+        if digest and digest == digest_of(content):
+            return replace(entry, copy=name, size=size, sha256=digest)
+        return None
 
     def _store(self, entry: Entry, name: str, write: Callable[[Path], None]) -> Entry:
         """Write a copy and return its entry. If the name is taken, the copy stays pending until `commit`."""
@@ -281,6 +323,10 @@ class Saver:
             count=len(sizes),
             size=sum(sizes),
         )
+
+
+def _is_acceptable_name(copy: str, fixed_name: str) -> bool:
+    return copy == fixed_name if fixed_name else copy.startswith(f"{COPIES}/")
 
 
 def _status_of_file(descriptor: int, path: str) -> os.stat_result:

@@ -14,11 +14,17 @@ KEADM = f"{KUBEEDGE}/keadm/cmd/keadm"
 _MAGIC = b"\xff Go buildinf:"
 _ALIGNMENT = 16
 _HEADER_SIZE = 32
+_FLAGS_OFFSET = len(_MAGIC) + 1
+"""The header has the magic bytes, the size of a pointer, and then the flags."""
 _INLINE = 0x2
 """Flag of Go 1.18 and later: the strings follow the header. Earlier versions record no build settings."""
 _SENTINEL_SIZE = 16
 _MAX_READ = 1024 * 1024
 _MAX_HEADERS = 256
+_EI_CLASS = 4
+_EI_DATA = 5
+_ELFCLASS64 = 2
+_ELFDATA2LSB = 1
 _PT_LOAD = 1
 _PF_W = 0x2
 _SHT_PROGBITS = 1
@@ -64,27 +70,29 @@ def _candidates(descriptor: int) -> Iterator[int]:
     header = os.pread(descriptor, 64, 0)
     if header[:4] != b"\x7fELF":
         return
-    order = "<" if header[5] == 1 else ">"
-    wide = header[4] == 2
-    fields = struct.unpack_from(f"{order}32xQQ6xHHHH" if wide else f"{order}28xII6xHHHH", header)
-    segments, sections, segment_size, segment_count, section_size, section_count = fields
+    order = "<" if header[_EI_DATA] == _ELFDATA2LSB else ">"
+    is_64_bit = header[_EI_CLASS] == _ELFCLASS64
+    fields = struct.unpack_from(f"{order}32xQQ6xHHHH" if is_64_bit else f"{order}28xII6xHHHH", header)
+    segments_offset, sections_offset, segment_size, segment_count, section_size, section_count = fields
     for index in range(min(section_count, _MAX_HEADERS)):
-        entry = os.pread(descriptor, 64, sections + index * section_size)
-        kind, flags, offset = struct.unpack_from(f"{order}4xIQ8xQ" if wide else f"{order}4xII4xI", entry)
+        entry = os.pread(descriptor, 64, sections_offset + index * section_size)
+        kind, flags, offset = struct.unpack_from(f"{order}4xIQ8xQ" if is_64_bit else f"{order}4xII4xI", entry)
         if kind == _SHT_PROGBITS and flags & _SHF_WRITE:
             yield offset
     for index in range(min(segment_count, _MAX_HEADERS)):
-        entry = os.pread(descriptor, 64, segments + index * segment_size)
-        if wide:
+        entry = os.pread(descriptor, 64, segments_offset + index * segment_size)
+        if is_64_bit:
             kind, flags, offset = struct.unpack_from(f"{order}IIQ", entry)
         else:
             kind, offset, flags = struct.unpack_from(f"{order}II16xI", entry)
         if kind == _PT_LOAD and flags & _PF_W:
-            yield offset + -offset % _ALIGNMENT
+            padding = -offset % _ALIGNMENT
+            yield offset + padding
 
 
 def _parse(data: bytes) -> BuildInfo:
-    if not data[len(_MAGIC) + 1] & _INLINE:
+    """Parse the header and the two strings that follow it: Go's version, and the text of `go version -m`."""
+    if not data[_FLAGS_OFFSET] & _INLINE:
         return BuildInfo()
     _go_version, rest = _string(data[_HEADER_SIZE:])
     modules, _ = _string(rest)
@@ -100,9 +108,12 @@ def _parse(data: bytes) -> BuildInfo:
 def _string(data: bytes) -> tuple[bytes, bytes]:
     """Split off a string that is prefixed with its length as a varint. Raises IndexError if it is incomplete."""
     length = 0
-    for index in range(5):
-        length |= (data[index] & 0x7F) << 7 * index
-        end = index + 1 + length
-        if data[index] < 0x80 and end <= len(data):
-            return data[index + 1 : end], data[end:]
+    for index in range(5):  # Each byte holds seven bits, the lowest first. Its top bit says that another byte follows.
+        byte = data[index]
+        length |= (byte & 0x7F) << (7 * index)
+        is_last_byte = not byte & 0x80
+        start = index + 1
+        end = start + length
+        if is_last_byte and end <= len(data):
+            return data[start:end], data[end:]
     raise IndexError("incomplete string in the build information")

@@ -61,10 +61,18 @@ class Companions:
     def release(self) -> None:
         """Remove what `prepare` and `swap` have left."""
         self.is_prepared = False
-        for path in (_beside(place, suffix) for place in self._places.values() for suffix in ("new", "previous")):
-            if os.path.lexists(path):
-                (self._files.remove_tree if stat.S_ISDIR(path.lstat().st_mode) else self._files.remove)(path)
-                self._files.sync(path.parent)
+        for place in self._places.values():
+            self._remove(_beside(place, "new"))
+            self._remove(_beside(place, "previous"))
+
+    def _remove(self, path: Path) -> None:
+        if not os.path.lexists(path):
+            return
+        if stat.S_ISDIR(path.lstat().st_mode):
+            self._files.remove_tree(path)
+        else:
+            self._files.remove(path)
+        self._files.sync(path.parent)
 
 
 def _beside(place: Path, suffix: str) -> Path:

@@ -26,6 +26,7 @@ _MS_BIND = 0x1000
 _MS_REC = 0x4000
 _MS_PRIVATE = 0x40000
 _SCRATCH = Path("/dev/shm")  # noqa: S108 - a private file system is mounted there
+_READ_AND_RUN_BY_ALL = stat.S_IROTH | stat.S_IXOTH
 
 
 class Trial(Struct, frozen=True):
@@ -52,43 +53,47 @@ def _run(trial: Trial) -> Printed:
     _mount("none", Path("/"), _MS_REC | _MS_PRIVATE)
     _mount("tmpfs", _SCRATCH)
     os.umask(0o022)  # The thread has its own by now.
-    is_stranger = trial.launch.user == Launch().user
+    # A service that runs as root is tried with the sandbox's own user, who owns nothing.
+    is_sandbox_user = trial.launch.user == Launch().user
     for number, (place, source) in enumerate(trial.sources.items()):
-        if (usable := _usable(Path(source), _SCRATCH / str(number), is_stranger=is_stranger)) != Path(place):
+        usable = _usable(Path(source), _SCRATCH / str(number), is_sandbox_user=is_sandbox_user)
+        if usable != Path(place):
             _mount(str(usable), Path(place), _MS_BIND)
-    if is_stranger:
+    if is_sandbox_user:
         program = Path(next(iter(trial.sources)))
         directory = Path(trial.launch.directory).resolve()
-        _open_way(directory if directory in program.parents[:-2] else program.parent)
+        own_parents = program.parents[:-2]  # This leaves out the root and a top directory such as /opt.
+        _make_reachable(directory if directory in own_parents else program.parent)
     return printed_by(trial.launch, trial.timeout)
 
 
-def _usable(source: Path, copy: Path, *, is_stranger: bool) -> Path:
+def _usable(source: Path, copy: Path, *, is_sandbox_user: bool) -> Path:
     """Return the file, or a copy of it if it was deleted or the sandbox's own user may not run it.
 
-    `is_stranger` means that the sandbox's own user runs it. The service's user gains no access through a copy, because
-    that user may have chosen the file with a symlink.
+    The service's user gains no access through a copy, because that user may have chosen the file with a symlink.
     """
-    is_closed = is_stranger and source.stat().st_mode & 0o005 != 0o005
-    if not source.is_file() or not (is_closed or source.is_relative_to("/proc")):
+    is_forbidden = is_sandbox_user and source.stat().st_mode & _READ_AND_RUN_BY_ALL != _READ_AND_RUN_BY_ALL
+    is_deleted = source.is_relative_to("/proc")  # Only the process that still runs it leads to it.
+    needs_copy = source.is_file() and (is_forbidden or is_deleted)
+    if not needs_copy:
         return source
     with source.open("rb") as reader, copy.open("wb") as writer:
         shutil.copyfileobj(reader, writer)
         status = os.fstat(reader.fileno())
     os.chown(copy, status.st_uid, status.st_gid)
-    copy.chmod(0o755 if is_stranger else status.st_mode & 0o777)
+    copy.chmod(0o755 if is_sandbox_user else status.st_mode & 0o777)
     return copy
 
 
-def _open_way(directory: Path) -> None:
+def _make_reachable(directory: Path) -> None:
     """Let every user reach a directory below a private one, such as /root. The rest of the private one is hidden."""
-    closed = next(
-        (parent for parent in reversed(directory.parents[:-1]) if not parent.stat().st_mode & stat.S_IXOTH), None
-    )
-    if closed:
-        (kept := _SCRATCH / "kept").mkdir()
+    parents_from_top = reversed(directory.parents[:-1])
+    private = next((parent for parent in parents_from_top if not parent.stat().st_mode & stat.S_IXOTH), None)
+    if private:
+        kept = _SCRATCH / "kept"
+        kept.mkdir()
         _mount(str(directory), kept, _MS_BIND | _MS_REC)
-        _mount("tmpfs", closed)
+        _mount("tmpfs", private)
         directory.mkdir(parents=True)
         _mount(str(kept), directory, _MS_BIND | _MS_REC)
 

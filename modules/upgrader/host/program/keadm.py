@@ -65,4 +65,6 @@ def _machine(path: Path) -> bytes:
     """Return the word size, byte order and `e_machine` of an ELF file."""
     with path.open("rb") as file:
         header = file.read(20)
-    return header[4:6] + header[18:20]
+    word_size_and_byte_order = header[4:6]
+    e_machine = header[18:20]
+    return word_size_and_byte_order + e_machine

@@ -34,6 +34,8 @@ from modules.upgrader.redaction import describe_error, with_last_log_line
 _LOCATES_CODE = re.compile(r"[A-Z0-9_]{0,64}(?:PATH|HOME|LIB|_ROOT)|VIRTUAL_ENV")
 """The unit's variables that the program gets. The others may hold secrets."""
 _UNIT_START = 60.0
+_BEFORE_COMMAND = ("-c", "-ec", "-lc", "exec", "&&")
+"""The words of a shell's command line after which another command begins."""
 
 
 def ask_version(host: HostParts, program: Path, question: Question, staged: str = "") -> str:
@@ -70,14 +72,15 @@ def _first_answer(host: HostParts, program: Path, question: Question, staged: st
             if isinstance(error, NoVersionError) and error.timed_out:
                 break
     # The error of the last way is the most telling for a binary, and that of the first for anything else.
-    errors = errors[::-1] if _is_one_binary(host) else errors
+    if _is_one_binary(host):
+        errors.reverse()
     raise next((failure for failure in errors if isinstance(failure, NoVersionError)), errors[0])
 
 
 def _is_one_binary(host: HostParts) -> bool:
-    return host.config.target.format == "elf" and not (
-        host.layout.link or host.layout.companions or host.layout.directory
-    )
+    layout = host.layout
+    has_other_files = layout.link or layout.companions or layout.directory
+    return host.config.target.format == "elf" and not has_other_files
 
 
 def _ways(host: HostParts, program: Path, question: Question, staged: str) -> Iterator[Callable[[], str]]:
@@ -94,17 +97,29 @@ def _ways(host: HostParts, program: Path, question: Question, staged: str) -> It
     unit = Unit()
     with contextlib.suppress(UnavailableError):
         unit = host.services.unit(Service(layout.service))
-    answer = partial(question.answer, layout.executable.name, timeout)
+
+    def run_in_place() -> str:
+        printed = _in_place(host, _launch(host, unit, layout.executable, question), program, staged)
+        return question.answer(layout.executable.name, timeout, printed)
+
+    def run_as_unit_does() -> str:
+        """Run the program where it is. Only the staging directory has a companion that is new to this host."""
+        printed = printed_by(_launch(host, unit, program, question), timeout)
+        return question.answer(layout.executable.name, timeout, printed)
+
     is_root = os.geteuid() == 0 and not layout.is_simulated
     if is_root:
-        yield lambda: answer(_in_place(host, _launch(host, unit, layout.executable, question), program, staged))
-    # Only the staging directory has a companion that is new to this host.
-    run_as_unit_does = lambda: answer(printed_by(_launch(host, unit, program, question), timeout))  # noqa: E731
-    if not _is_one_binary(host):
-        yield from (run_as_unit_does, run_alone) if is_root else (run_alone, run_as_unit_does)
+        yield run_in_place
+    if _is_one_binary(host):
+        return
+    if is_root:
+        yield from (run_as_unit_does, run_alone)
+    else:
+        yield from (run_alone, run_as_unit_does)
 
 
 def _launch(host: HostParts, unit: Unit, program: Path, question: Question) -> Launch:
+    """Return how to ask the program for its version with the unit's interpreter, directory, variables and user."""
     layout = host.layout
     environment = {}
     directory = host.layout.below(directory_of(unit))
@@ -123,12 +138,13 @@ def _launch(host: HostParts, unit: Unit, program: Path, question: Question) -> L
 def _interpreter(words: Sequence[str], directory: Path, program: Path) -> Sequence[str]:
     """Return the words of the unit's command that precede the program, without a shell that only starts them."""
     wanted = view.real(program)
-    before = words[: next((at for at, argument in enumerate(words) if view.real(directory / argument) == wanted), 0)]
-    return before[
-        max(
-            (at for at, argument in enumerate(before, 1) if argument in ("-c", "-ec", "-lc", "exec", "&&")), default=0
-        ) :
-    ]
+    program_positions = (position for position, word in enumerate(words) if view.real(directory / word) == wanted)
+    end = next(program_positions, 0)
+    start = 0
+    for position, word in enumerate(words[:end]):
+        if word in _BEFORE_COMMAND:
+            start = position + 1
+    return words[start:end]
 
 
 def _as_user(launch: Launch, unit: Unit) -> Launch:
@@ -183,7 +199,9 @@ def _staged_entries(layout: Layout, staged: str) -> dict[Path, Path]:
         place = layout.directory / source.name
         installed = view.seen(place, follow=False)
         is_alike = installed.exists() and installed.is_dir() == source.is_dir()
-        if is_alike and not (source.is_symlink() or installed.is_symlink() or place in preserved):
+        if not is_alike or source.is_symlink() or installed.is_symlink():
+            continue
+        if place not in preserved:
             entries[place] = source
     return entries
 

@@ -26,7 +26,8 @@ def recorded_version(layout: Layout, program: Path) -> str:
         view.seen(program).stat()
         digest = _digest(layout, program)
         known = _load(layout).get(digest) or _version_of_package(layout, program)
-        return known or f"v0.0.0+{digest.partition(':')[2][:12]}"
+        short_digest = digest.removeprefix("sha256:")[:12]
+        return known or f"v0.0.0+{short_digest}"
     except OSError as error:
         raise RejectedError(f"the program cannot be read: {describe_error(error)}") from error
 
@@ -35,8 +36,11 @@ def record_version(files: Files, layout: Layout, version: str) -> None:
     """Note that the installed content has this version. Raises RejectedError or OSError."""
     if recorded_version(layout, layout.executable) != version:
         digest = _digest(layout, layout.executable)
-        others = [entry for entry in _load(layout).items() if entry[0] != digest]
-        files.replace(layout.recorded_versions, msgspec.json.encode(dict([*others[-_KEPT:], (digest, version)])))
+        others = _load(layout)
+        others.pop(digest, None)
+        versions = dict(list(others.items())[-_KEPT:])  # The newest come last.
+        versions[digest] = version
+        files.replace(layout.recorded_versions, msgspec.json.encode(versions))
 
 
 def _version_of_package(layout: Layout, program: Path) -> str | None:
@@ -49,9 +53,14 @@ def _version_of_package(layout: Layout, program: Path) -> str | None:
 
 
 def _digest(layout: Layout, program: Path) -> str:
-    main = program if program.is_relative_to("/proc") else view.real(layout.link or program)
-    digest = digest_of_all(map(view.seen, (main, *map(view.real, sorted(layout.companions)))))
-    return combined((digest, digest_of_code(view.seen(layout.directory)))) if layout.directory else digest
+    """Return one digest for the program, its companions and the code in the target's `directory`."""
+    is_of_process = program.is_relative_to("/proc")
+    main = program if is_of_process else view.real(layout.link or program)
+    companions = [view.real(companion) for companion in sorted(layout.companions)]
+    digest = digest_of_all(view.seen(path) for path in (main, *companions))
+    if layout.directory:
+        return combined((digest, digest_of_code(view.seen(layout.directory))))
+    return digest
 
 
 def _load(layout: Layout) -> dict[str, str]:

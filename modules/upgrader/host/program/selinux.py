@@ -12,6 +12,8 @@ from modules.upgrader.host.program.tree import walk
 PROGRAM_TYPE = "bin_t"
 ENFORCE = Path("/sys/fs/selinux/enforce")
 _ATTRIBUTE = "security.selinux"
+_TYPE_FIELD = 2
+"""A label has the fields `user:role:type:level`."""
 
 
 def is_enabled() -> bool:
@@ -21,7 +23,8 @@ def is_enabled() -> bool:
 
 def type_of(path: Path) -> str:
     """Return a file's type, or an empty string if it has no label."""
-    return "".join(_context(path)[2:3])
+    fields = _context(path)
+    return fields[_TYPE_FIELD] if len(fields) > _TYPE_FIELD else ""
 
 
 def label(tree: Path, program: Path) -> bool:
@@ -34,8 +37,9 @@ def label(tree: Path, program: Path) -> bool:
         return False
     for path in (tree, *walk(tree)):
         os.setxattr(path, _ATTRIBUTE, ":".join(inherited).encode(), follow_symlinks=False)
+    program_context = (*inherited[:_TYPE_FIELD], PROGRAM_TYPE, *inherited[_TYPE_FIELD + 1 :])
     with program.open("rb") as file:
-        os.setxattr(file.fileno(), _ATTRIBUTE, ":".join((*inherited[:2], PROGRAM_TYPE, *inherited[3:])).encode())
+        os.setxattr(file.fileno(), _ATTRIBUTE, ":".join(program_context).encode())
         os.fsync(file)
     return True
 

@@ -18,7 +18,7 @@ from modules.upgrader.host.program import selinux
 from modules.upgrader.host.program.tree import Account, copy_tree, digest_of_tree, give_tree, size_of_tree
 
 _DIGITS = 12
-_TREE = re.compile(r"(.{1,100})-([0-9a-f]{12})(?>(?:-again)*)")
+_TREE = re.compile(r"(?P<version>.{1,100})-(?P<digest>[0-9a-f]{12})(?>(?:-again)*)")
 _INSTALLERS_TREES = "/usr/local/lib/beehive"
 
 
@@ -66,7 +66,8 @@ def program_of(files: Files, layout: Layout, service: Callable[[], Account | Non
 
 def is_agent_tree(tree: Path) -> bool:
     """Return whether a directory among the agent's versions is one that the installer or a self-upgrade has made."""
-    name = match[1] if (match := _TREE.fullmatch(tree.name)) else tree.name
+    match = _TREE.fullmatch(tree.name)
+    name = match["version"] if match else tree.name
     return is_version(name) and not tree.is_symlink() and (tree / "beehive").is_file()
 
 
@@ -102,17 +103,23 @@ class FileProgram:
         return self._prepared.get(source, "") if self._copy.exists() else ""
 
     def swap(self, source: Path, version: str, *, like_installed: bool) -> str:
-        digest = self.prepared(source)
+        digest: str | None = self.prepared(source)
         self._prepared = {}
-        if digest:
-            self._files.rename(self._copy, self._place)
-        elif not like_installed and (digest := digest_of(self._previous)) and digest == digest_of(source):
-            self._files.rename(self._previous, self._place)
-        else:
+        ready_file = self._copy
+        if not digest and not like_installed:  # A rollback can use the hard link to the file that was replaced.
+            digest = self._digest_of_previous_if_same(source)
+            ready_file = self._previous
+        if not digest:
             self._files.install(source, self._place, self._place if like_installed else None)
             return self.digest()
+        self._files.rename(ready_file, self._place)
         self._files.sync(self._place.parent)
         return digest
+
+    def _digest_of_previous_if_same(self, source: Path) -> str | None:
+        """Return the digest of the replaced file if that has the content of `source`, or else None."""
+        digest = digest_of(self._previous)
+        return digest if digest and digest == digest_of(source) else None
 
     def release(self) -> None:
         self._prepared = {}
@@ -187,19 +194,22 @@ class TreeProgram:
         for left in self._trees.glob(".*.new"):
             name = left.name[1:].removesuffix(".new")
             if left.is_symlink():
-                if name in (self._link.name, self._tool and self._tool.name):
+                if self._is_own_link_name(name):
                     self._files.remove(left)
             elif left.is_dir() and (_TREE.fullmatch(name) or (self._is_agent and is_version(name))):
                 self._files.remove_tree(left)
 
     def prune_others(self, keep: int, newest_first: Sequence[str]) -> None:
-        needed = {tree for tree in (self._installed(), self._target_of(self._tool) if self._tool else None) if tree}
+        needed = set(self._linked_trees())
         others = sorted(tree for tree in self._own_trees() if tree not in needed)
         budget = max(0, keep - len(needed))
         if len(others) <= budget:
             return
-        position_by_digest = {digest: position for position, digest in reversed(list(enumerate(newest_first)))}
-        others.sort(key=lambda tree: position_by_digest.get(digest_of_tree(tree), len(newest_first)))
+        position_by_digest: dict[str, int] = {}
+        for position, digest in enumerate(newest_first):
+            position_by_digest.setdefault(digest, position)
+        never_used = len(newest_first)
+        others.sort(key=lambda tree: position_by_digest.get(digest_of_tree(tree), never_used))
         for tree in others[budget:]:
             with contextlib.suppress(OSError):  # The next attempt retries the removal.
                 self._files.discard_tree(tree)
@@ -207,6 +217,15 @@ class TreeProgram:
     def _installed(self) -> Path | None:
         """Return the directory that the symlink points to, or None if it does not exist."""
         return self._target_of(self._link)
+
+    def _linked_trees(self) -> list[Path]:
+        """Return the installed directory and the one from which keadm is started, as far as they exist."""
+        installed = self._installed()
+        of_tool = self._target_of(self._tool) if self._tool else None
+        return [tree for tree in (installed, of_tool) if tree]
+
+    def _is_own_link_name(self, name: str) -> bool:
+        return name == self._link.name or (self._tool is not None and name == self._tool.name)
 
     def _target_of(self, link: Path) -> Path | None:
         tree = view.seen(view.real(link))
@@ -217,16 +236,9 @@ class TreeProgram:
         digest = digest_of_tree(source)
         if not digest:
             raise RejectedError(f"There is no program at {source}")
-        linked = filter(None, (self._installed(), self._target_of(self._tool) if self._tool else None))
-        if identical := next(
-            (
-                candidate
-                for candidate in itertools.chain(linked, self._own_trees())
-                if digest_of_tree(candidate) == digest
-            ),
-            None,
-        ):
-            return identical
+        for candidate in itertools.chain(self._linked_trees(), self._own_trees()):
+            if digest_of_tree(candidate) == digest:
+                return candidate
         tree = self._trees / f"{version}-{_short(digest)}"
         while tree.exists() or tree.is_symlink():  # A changed directory may hold data, and processes may run from it.
             tree = tree.with_name(f"{tree.name}-again")
@@ -254,30 +266,27 @@ class TreeProgram:
         self._files.sync(link.parent)
 
     def _own_trees(self) -> Iterator[Path]:
-        """Yield the directories that Beehive has made, that nobody has changed, and that no other symlink uses.
-
-        A directory is unchanged if it matches the digest in its name. Python's caches do not count as a change.
-        """
+        """Yield the directories that Beehive has made, that nobody has changed, and that no other symlink uses."""
         entries = sorted(self._trees.iterdir()) if self._trees.is_dir() else []
-        own_links = (self._link.name, self._tool and self._tool.name)
-        used = [
+        used_by_others = [
             entry.resolve()
             for entry in entries
-            if entry.is_symlink() and entry.exists() and entry.name not in own_links
+            if entry.is_symlink() and entry.exists() and not self._is_own_link_name(entry.name)
         ]
         for tree in entries:
-            if (
-                tree.name.startswith(".")
-                or tree.is_symlink()
-                or any(destination.is_relative_to(tree) for destination in used)
-            ):
+            if tree.name.startswith(".") or tree.is_symlink():
                 continue
-            name = _TREE.fullmatch(tree.name)
-            digests = (_short(digest_of_tree(tree, without)) for without in ("", "__pycache__"))
-            if (self._is_agent and is_agent_tree(tree)) or (
-                name and (tree / self._executable).is_file() and name[2] in digests
-            ):
+            if any(destination.is_relative_to(tree) for destination in used_by_others):
+                continue
+            if (self._is_agent and is_agent_tree(tree)) or self._is_unchanged(tree):
                 yield tree
+
+    def _is_unchanged(self, tree: Path) -> bool:
+        """Return whether a directory matches the digest in its name. Python's caches do not count as a change."""
+        name = _TREE.fullmatch(tree.name)
+        if name is None or not (tree / self._executable).is_file():
+            return False
+        return any(_short(digest_of_tree(tree, without)) == name["digest"] for without in ("", "__pycache__"))
 
 
 def _short(digest: str) -> str:

@@ -106,7 +106,9 @@ def give_tree(files: Files, tree: Path, owner: Account | None, service: Account 
             is_private = stat.S_ISREG(status.st_mode) and not status.st_mode & stat.S_IROTH
             wanted = service if is_private and service else owner
             if wanted and wanted != (status.st_uid, status.st_gid):
-                files.give(Path(entry.path), (*wanted, stat.S_IMODE(status.st_mode)), (), None)
+                user, group = wanted
+                access = (user, group, stat.S_IMODE(status.st_mode))
+                files.give(Path(entry.path), access, (), None)  # It gets no attributes, and keeps its time.
 
 
 def walk(directory: Path) -> Iterator[Path]:

@@ -59,8 +59,10 @@ class NoVersionError(RejectedError):
 
     def __init__(self, command: str, timeout: float, printed: Printed) -> None:
         self.timed_out = printed.code is None
-        how = f"timed out after {timeout:g} s" if self.timed_out else f"exited with code {printed.code}"
-        message = f"{command} {how}" if self.timed_out else f"{command} {how} and printed no version"
+        if self.timed_out:
+            message = f"{command} timed out after {timeout:g} s"
+        else:
+            message = f"{command} exited with code {printed.code} and printed no version"
         super().__init__(with_last_log_line(message, up_to_complaint(printed.text)))
 
 
@@ -76,7 +78,11 @@ class Question(NamedTuple):
         text = printed.text
         failed = printed.code != 0
         if failed and self.is_guess:
-            text = text.partition("\n")[0] if printed.code and "version" in self.arguments[0] else ""
+            # Some programs exit with an error after `--version`. After a timeout or after `-v`, nothing is trusted.
+            has_exited = printed.code is not None
+            is_explicit = "version" in self.arguments[0]
+            first_line = text.partition("\n")[0]
+            text = first_line if has_exited and is_explicit else ""
         if version := any_version_in(text, failed=failed):
             return version
         raise NoVersionError(f"{name} {self.arguments[0]}", timeout, printed)
@@ -122,10 +128,15 @@ def guess_arguments(ask: Callable[[Question], str]) -> tuple[tuple[str, ...], st
     """
     errors: list[NoVersionError] = []
     for arguments in USUAL_ARGUMENTS:
+        question = Question(arguments, is_guess=True)
+        is_first_guess = not errors
         try:
-            version = ask(question := Question(arguments, is_guess=True))
+            version = ask(question)
+            if is_first_guess:
+                return arguments, version
             # Ask twice for any later guess, since `-v` may print a verbose log whose numbers vary.
-            if not errors or ask(question) == version:
+            second_answer = ask(question)
+            if second_answer == version:
                 return arguments, version
         except NoVersionError as error:
             errors.append(error)
@@ -160,17 +171,17 @@ def sandboxed_output(program: Path, arguments: Sequence[str], timeout: float, de
     """Run a program in the sandbox with these open files, and return all that it prints."""
     with program.open("rb") as file:
         query = _VERSION_FLAG._replace(arguments=tuple(arguments), descriptors=tuple(descriptors))
-        return _output(file.fileno(), program.name, query, timeout)[0]
+        return _output(file.fileno(), program.name, query, timeout).text
 
 
 def runs_from(pid: int, target: Target, executable: Path, copies: Sequence[str] = ()) -> bool:
     """Return whether the process runs the installed file, or a file whose path matches a pattern in `copies`."""
     try:
         running = Path(f"/proc/{pid}/exe")
-        is_elf = target.format == "elf"
-        is_same = (
-            running.samefile(view.seen(executable)) if is_elf else view.real(executable) in script.named_files(pid)
-        )
+        if target.format == "elf":
+            is_same = running.samefile(view.seen(executable))
+        else:
+            is_same = view.real(executable) in script.named_files(pid)
         return is_same or any(_matches(running, pattern) for pattern in copies)
     except OSError:
         return False
@@ -190,9 +201,9 @@ def _version(descriptor: int, name: str, timeout: float, question: Question | No
         if question and info.package not in _QUERIES:
             query = _VERSION_FLAG._replace(arguments=question.arguments)
             return question.answer(name, timeout, _output(descriptor, name, query, timeout))
-        return version_in(info.kubeedge_version()) or _query(
-            descriptor, name, _QUERIES.get(info.package, _VERSION_FLAG), timeout
-        )
+        if linked_version := version_in(info.kubeedge_version()):
+            return linked_version
+        return _query(descriptor, name, _QUERIES.get(info.package, _VERSION_FLAG), timeout)
     except OSError as error:
         raise RejectedError(f"{name} cannot be read: {error.strerror}") from error
     finally:
@@ -227,7 +238,8 @@ def printed_by(launch: Launch, timeout: float, descriptors: Sequence[int] = ()) 
     try:
         output, in_time = _read(child, time.monotonic() + timeout)
     finally:
-        _end(child, " ".join(launch.command[: 2 if descriptors else 1]), user)
+        named_words = 2 if descriptors else 1  # An error names a program that was opened with its first argument.
+        _end(child, " ".join(launch.command[:named_words]), user)
     return Printed(output, child.returncode if in_time else None)
 
 

@@ -83,32 +83,52 @@ def any_version_in(output: str, *, failed: bool = False) -> str:
 
 
 def _on_line(line: str, *, failed: bool) -> str:
-    """Return the likeliest version on a line, preferring one outside parentheses, or an empty string."""
-    matches = [match for match in _ANY.finditer(line) if _is_plausible(match, failed=failed)]
-    if not matches:
+    """Return the likeliest version on a line, or an empty string.
+
+    Those outside parentheses are preferred. The first counts if it has three numbers. Otherwise one that follows a
+    word such as `version` outranks it, unless that is in an aside such as `built with …`.
+    """
+    candidates = [match for match in _ANY.finditer(line) if _is_plausible(match, failed=failed)]
+    if not candidates:
         return ""
-    matches = [
-        match for match in matches if line.count("(", 0, match.start()) <= line.count(")", 0, match.start())
-    ] or matches
-    aside = _ASIDE.search(line, matches[0].end())
-    labelled = (match for match in matches if _is_labelled(match) and (aside is None or match.start() < aside.start()))
-    return normalised((matches[0] if version_in(matches[0][0]) else next(labelled, matches[0]))[0])
+    outside_parentheses = [match for match in candidates if not _is_in_parentheses(match)]
+    candidates = outside_parentheses or candidates
+    first = candidates[0]
+    if version_in(first.group()):
+        return normalised(first.group())
+    aside = _ASIDE.search(line, first.end())
+    for match in candidates:
+        is_before_aside = aside is None or match.start() < aside.start()
+        if is_before_aside and _is_labelled(match):
+            return normalised(match.group())
+    return normalised(first.group())
+
+
+def _is_in_parentheses(match: re.Match[str]) -> bool:
+    before = match.string[: match.start()]
+    return before.count("(") > before.count(")")
 
 
 def _is_plausible(match: re.Match[str], *, failed: bool) -> bool:
+    """Return whether numbers on a line may be the program's version. Those without a label must pass more tests."""
+    text = match.group()
     before = match.string[: match.start()]
-    if _COMPLAINT.search(before) or _LEGAL.search(before) or not is_any_version(match[0]):
+    if _COMPLAINT.search(before) or _LEGAL.search(before) or not is_any_version(text):
         return False
-    if _is_labelled(match) or _THREE_NUMBERS.fullmatch(match[0]):
+    if _is_labelled(match) or _THREE_NUMBERS.fullmatch(text):
         return True
-    parts = match[0].split(".")
-    is_address = len(parts) == 4 and all(part.isdecimal() and int(part) < 256 for part in parts)
-    is_time = before.strip() in ("(", "[")  # Logs begin their lines so.
-    return not (failed or is_time or _COMPLAINT.search(match.string) or (is_address and len(before.split()) > 1))
+    if failed or _COMPLAINT.search(match.string):
+        return False
+    if before.strip() in ("(", "["):  # Logs begin their lines with a time in brackets.
+        return False
+    parts = text.split(".")
+    may_be_address = len(parts) == 4 and all(part.isdecimal() and int(part) < 256 for part in parts)
+    is_in_sentence = len(before.split()) > 1  # A version would follow at most the program's name.
+    return not (may_be_address and is_in_sentence)
 
 
 def _is_labelled(match: re.Match[str]) -> bool:
-    return match[0].startswith("v") or bool(_LABEL.search(match.string, 0, match.start()))
+    return match.group().startswith("v") or bool(_LABEL.search(match.string, 0, match.start()))
 
 
 def up_to_complaint(output: str) -> list[str]:
@@ -116,4 +136,7 @@ def up_to_complaint(output: str) -> list[str]:
     lines = output.strip().splitlines()
     if any(line.startswith("Traceback") for line in lines):
         return lines
-    return lines[: next((at for at, line in enumerate(lines, 1) if _COMPLAINT.search(line)), 1)]
+    for count, line in enumerate(lines, 1):
+        if _COMPLAINT.search(line):
+            return lines[:count]
+    return lines[:1]

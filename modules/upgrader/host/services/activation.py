@@ -37,16 +37,26 @@ def allow_blocking(manager: ServiceManager, services: Sequence[Service]) -> None
     """Add a start condition to the services that D-Bus or another unit can start, so that `block` applies to them."""
     added = False
     for unit in systemd.show_units(map(systemd.unit_name, services), "BusName", "UpheldBy", *_PULLED_IN_BY):
-        is_pulled_in = any(not name.endswith(".target") for name in systemd.names_in(unit, *_PULLED_IN_BY))
-        if (is_pulled_in or unit.get("BusName") or unit.get("UpheldBy")) and not (
-            path := _drop_in(unit["Id"])
-        ).exists():
+        if not _may_be_started_by_others(unit):
+            continue
+        path = _drop_in(unit["Id"])
+        if not path.exists():
             path.parent.mkdir(parents=True, exist_ok=True)
             path.write_text(f"[Unit]\nConditionPathExists=!{_MARKER}\n")
             path.chmod(0o644)
             added = True
     if added:
         manager.reload()
+
+
+def _may_be_started_by_others(unit: dict[str, str]) -> bool:
+    """Return whether D-Bus or another unit may start this one at any time.
+
+    A target does not count, because it pulls its units in only when it is started itself, which is mostly at boot.
+    """
+    if unit.get("BusName") or unit.get("UpheldBy"):
+        return True
+    return any(not name.endswith(".target") for name in systemd.names_in(unit, *_PULLED_IN_BY))
 
 
 def block() -> None:

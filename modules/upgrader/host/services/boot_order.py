@@ -68,7 +68,8 @@ def remove_cycles(host: Host) -> list[str]:
         if not drop_ins:
             return []
         after_recovery = systemd.ordered_after([_RECOVER_UNIT])
-        if _RECOVER_UNIT not in after_recovery:
+        is_in_cycle = _RECOVER_UNIT in after_recovery
+        if not is_in_cycle:
             return []
         for drop_in in drop_ins:
             if drop_in.mounts & after_recovery or _RECOVER_UNIT in systemd.ordered_after([drop_in.unit]):
@@ -139,5 +140,10 @@ def _mount_units(host: Host) -> set[str]:
 
 def _mount_unit_name(mount_point: str) -> str:
     """Escape a mount point as `systemd-escape --path --suffix=mount` does."""
-    escaped = re.sub(rb"^\.|[^\w:./]", lambda match: b"\\x%02x" % match[0][0], os.fsencode(mount_point[1:]))
+
+    def as_hexadecimal(match: re.Match[bytes]) -> bytes:
+        return b"\\x%02x" % ord(match.group())
+
+    relative_path = os.fsencode(mount_point[1:])
+    escaped = re.sub(rb"^\.|[^\w:./]", as_hexadecimal, relative_path)
     return f"{escaped.decode().replace('/', '-')}.mount"

@@ -12,11 +12,15 @@ from modules.upgrader.host import view
 from modules.upgrader.host.layout import Layout
 from modules.upgrader.host.services.service import Unit
 
-_QUOTED = r"""'([^']*+)'?|"((?>(?:[^"\\]|\\.)*))"?"""
-_WORD_PART = re.compile(rf"{_QUOTED}|\\(.)", re.DOTALL)
+_QUOTED = r"""'(?P<single_quoted>[^']*+)'?|"(?P<double_quoted>(?>(?:[^"\\]|\\.)*))"?"""
+_WORD_PART = re.compile(rf"{_QUOTED}|\\(?P<escaped>.)", re.DOTALL)
 _WORD = re.compile(rf"""(?:{_QUOTED}|\\.|[^\s'"\\])+""", re.DOTALL)
-_VALUE_PART = re.compile(rf"[ \t]*+(?:{_QUOTED}|((?>(?:[^\r\n\\]|\\.)*)))", re.DOTALL)
-_LINE_START = re.compile(r"\s*+(?:[#;][^\r\n]*+|([^=\r\n]*+)(=?))")
+_VALUE_PART = re.compile(rf"[ \t]*+(?:{_QUOTED}|(?P<unquoted>(?>(?:[^\r\n\\]|\\.)*)))", re.DOTALL)
+_LINE_START = re.compile(r"\s*+(?:[#;][^\r\n]*+|(?P<name>[^=\r\n]*+)(?P<equals>=?))")
+"""A comment, or the text up to and with the equals sign."""
+_ESCAPE_IN_UNQUOTED = re.compile(r"\\(?:\n|(?P<character>.))")
+_ESCAPE_IN_DOUBLE_QUOTES = re.compile(r'\\(?:\n|(?P<character>["\\`$]))')
+_VARIABLE = re.compile(r"\$(?:(?P<dollar>\$)|\{(?P<name>\w+)\})")
 
 
 def directory_of(unit: Unit) -> str:
@@ -61,32 +65,44 @@ def environment_of(unit: Unit, files: Sequence[Path]) -> dict[str, str]:
 
 def _assignments(text: str) -> Iterator[tuple[str, str]]:
     """Parse an environment file as systemd does. Quotes count only until the first unquoted character of a value."""
-    at = 0
-    while at < len(text) and (line := _LINE_START.match(text, at)):
-        at = line.end()
+    position = 0
+    while position < len(text) and (line := _LINE_START.match(text, position)):
+        position = line.end()
+        if not line["equals"]:
+            continue
         value = ""
-        # `line[2]` is the equals sign. The groups of `part` are single-quoted, double-quoted and unquoted text.
-        while line[2] and (part := _VALUE_PART.match(text, at)):
-            at = part.end()
-            if part[3] is not None:
-                yield line[1].strip(), value + re.sub(r"\\(?:\n|(.))", r"\1", part[3].rstrip(" \t"))
+        while part := _VALUE_PART.match(text, position):
+            position = part.end()
+            if part["single_quoted"] is not None:
+                value += part["single_quoted"]
+            elif part["double_quoted"] is not None:
+                value += _ESCAPE_IN_DOUBLE_QUOTES.sub(r"\g<character>", part["double_quoted"])
+            else:  # The unquoted text, which may be empty, reaches to the end of the line.
+                value += _ESCAPE_IN_UNQUOTED.sub(r"\g<character>", part["unquoted"].rstrip(" \t"))
+                yield line["name"].strip(), value
                 break
-            value += part[1] or re.sub(r'\\(?:\n|(["\\`$]))', r"\1", part[2] or "")
 
 
 def expand(words: Sequence[str], environment: Mapping[str, str]) -> Iterator[str]:
     """Substitute variables as systemd does: `$NAME` as a whole word is split, and `${NAME}` is not."""
+
+    def value_of(variable: re.Match[str]) -> str:
+        return "$" if variable["dollar"] else environment.get(variable["name"], "")
+
     for word in words:
         if re.fullmatch(r"\$\w+", word):
-            yield from _split(environment.get(word[1:], ""))
+            yield from _split(environment.get(word.removeprefix("$"), ""))
         else:
-            yield re.sub(r"\$(?:(\$)|\{(\w+)\})", lambda match: match[1] or environment.get(match[2], ""), word)
+            yield _VARIABLE.sub(value_of, word)
 
 
 def _split(text: str) -> list[str]:
     """Split at white space outside quotes, and remove the quotes and escapes."""
 
     def unquoted(part: re.Match[str]) -> str:
-        return part[3] or re.sub(r"\\(.)", r"\1", part[1] or part[2] or "")
+        if part["escaped"]:
+            return part["escaped"]
+        quoted = part["single_quoted"] or part["double_quoted"] or ""
+        return re.sub(r"\\(.)", r"\1", quoted)
 
-    return [_WORD_PART.sub(unquoted, word[0]) for word in _WORD.finditer(text)]
+    return [_WORD_PART.sub(unquoted, word.group()) for word in _WORD.finditer(text)]

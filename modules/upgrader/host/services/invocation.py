@@ -62,7 +62,10 @@ def path_of(host: Host, given: str, directory: str = "/") -> Path:
 
 def _arguments_in(host: Host, words: Sequence[str]) -> tuple[str, ...] | None:
     """Return the words that follow the target's program in a command line, or None if it is not named there."""
-    return next((tuple(words[at + 1 :]) for at, argument in enumerate(words) if _is_program(host, argument)), None)
+    for position, word in enumerate(words):
+        if _is_program(host, word):
+            return tuple(words[position + 1 :])
+    return None
 
 
 def _is_program(host: Host, argument: str) -> bool:

@@ -11,7 +11,8 @@ _INHIBITOR = re.compile(rf" {_TEXT} {_TEXT} {_TEXT} {_TEXT} \d++ (\d++)")
 def read_blockers(reply: str) -> list[str]:
     """Describe the inhibitors that block a shutdown, from a reply to `ListInhibitors`. Raises UnavailableError."""
     inhibitors = _INHIBITOR.findall(reply)
-    if reply.split()[:2] != ["a(ssssuu)", str(len(inhibitors))]:
+    signature_and_count = reply.split()[:2]  # The reply begins with its D-Bus type and the length of the array.
+    if signature_and_count != ["a(ssssuu)", str(len(inhibitors))]:
         raise UnavailableError("logind's list of inhibitors cannot be read; see systemd-inhibit --list")
     return [
         f"{_unescaped(who)} (pid {pid}) inhibits a reboot: {_unescaped(why)}"

@@ -84,8 +84,11 @@ class ProcessServices:
         if state.supervisor and process_supervisor.start_ticks(state.supervisor) == state.supervisor_ticks:
             _signal(state.supervisor, signal.SIGTERM)  # Tell the supervisor not to restart the service.
         self._end(service, signal.SIGTERM)
-        usual = (self._stop_timeout, STOP_TIMEOUT)
-        limit, limit_name = stop_limit(service, self._stop_timeout) if service.may_finish else usual
+        if service.may_finish:
+            limit, limit_name = stop_limit(service, self._stop_timeout)
+        else:
+            limit = self._stop_timeout
+            limit_name = STOP_TIMEOUT
         if self._wait(service, limit):
             return self.status(service)
         self._end(service, signal.SIGKILL)
@@ -124,7 +127,9 @@ class ProcessServices:
             with self._log(service).open("rb") as file:
                 size = os.fstat(file.fileno()).st_size
                 start = self._load(service).offset
-                file.seek(max(start if start <= size else 0, size - _TAIL))
+                if start > size:  # The log has been truncated since the service started.
+                    start = 0
+                file.seek(max(start, size - _TAIL))
                 text = file.read(_TAIL).decode("utf-8", "replace")
         except FileNotFoundError:
             return []

@@ -13,6 +13,10 @@ _PROC = Path("/proc")
 _HIERARCHIES = ("name=systemd", "")
 """The controllers field of the hierarchy in which systemd tracks units: with cgroup v1, and with v2."""
 _DELETED = " (deleted)"
+_STATE = 0
+_PARENT = 1
+_START_TICKS = 19
+"""The positions of these fields of proc_pid_stat(5), counted from the one after the command's name."""
 
 
 class Process(Struct, frozen=True):
@@ -43,11 +47,11 @@ def read_process(pid: int) -> Process | None:
     except OSError:
         return None
     head, _, tail = text.rpartition(")")
-    fields = tail.split()  # They begin with the third field of proc_pid_stat(5).
-    if not fields or fields[0] in "ZX":
+    fields = tail.split()
+    if not fields or fields[_STATE] in "ZX":  # It is a zombie, or dead.
         return None
-    started = int(fields[19]) / os.sysconf("SC_CLK_TCK")
-    return Process(pid, parent=int(fields[1]), name=head.partition("(")[2], started=started)
+    started = int(fields[_START_TICKS]) / os.sysconf("SC_CLK_TCK")
+    return Process(pid, parent=int(fields[_PARENT]), name=head.partition("(")[2], started=started)
 
 
 def other_processes() -> list[Process]:
@@ -114,7 +118,8 @@ class FileSet:
         with contextlib.suppress(OSError):
             if not (directory / "root").samefile("/"):  # In a container, the same path is another file.
                 return False
-        return any(map(self._is_within, (*map(_link_text, links), *_named_paths(pid))))
+        paths = (*map(_link_text, links), *_named_paths(pid))
+        return any(self._is_within(path) for path in paths)
 
     def _is_link_to_member(self, link: Path) -> bool:
         return self._has(_link_text(link), link)
@@ -165,7 +170,8 @@ def _named_paths(pid: int) -> Iterator[str]:
 def _control_group(pid: int) -> str:
     groups = {}
     for line in _read(pid, "cgroup").splitlines():
-        controllers, _, path = line.partition(":")[2].partition(":")
+        _hierarchy_id, _, rest = line.partition(":")
+        controllers, _, path = rest.partition(":")
         groups[controllers] = path
     return next((groups[name] for name in _HIERARCHIES if name in groups), "")
 

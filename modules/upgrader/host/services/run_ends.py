@@ -13,7 +13,7 @@ from modules.upgrader.host.services.service import EndCause, RunEnd, Status
 
 FIELDS = "MESSAGE,INVOCATION_ID"
 """The fields of the journal that are needed. journalctl adds the timestamp by itself."""
-_EXIT = re.compile(r"Main process exited, code=(exited|killed|dumped), status=([0-9]{1,3})")
+_EXIT = re.compile(r"Main process exited, code=(?P<code>exited|killed|dumped), status=(?P<status>[0-9]{1,3})")
 _RESTART = "Scheduled restart job"
 _CAUSES = (
     ("Stopping ", EndCause.REQUESTED),
@@ -60,4 +60,5 @@ def _read_exit(message: str) -> Status | None:
     match = _EXIT.match(message)
     if match is None:
         return None
-    return Status(exit_code=int(match[2])) if match[1] == "exited" else Status(signal=int(match[2]))
+    number = int(match["status"])
+    return Status(exit_code=number) if match["code"] == "exited" else Status(signal=number)

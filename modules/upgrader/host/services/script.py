@@ -33,20 +33,22 @@ def replaced_file(pid: int, executable: Path) -> Path | None:
 def is_changed(layout: Layout, pid: int, age: float) -> bool:
     """Return whether the script, or a link to it, has changed since its process started `age` seconds ago.
 
-    A copy can keep its modification time, so the inode's change time counts, unless the process has this file open.
-    That errs on the safe side after a chmod. A time in the future shows only that the clock is wrong.
+    If the process has the script open, it is still the same file, so only its modification time matters. Otherwise
+    it may have been replaced by a copy with an old modification time, so the inode's change time is used. A chmod then
+    counts as a change too, which is the safe side. A time in the future shows only that the clock is wrong.
     """
     now = time.time()
     path = layout.executable
     started = now - age + 1 / os.sysconf("SC_CLK_TCK")  # The kernel rounds the start down to a tick.
+
+    def is_since_start(moment: float) -> bool:
+        return started < moment <= now
+
     with contextlib.suppress(OSError):
         if str(view.real(path)) in _open_files(pid):
-            return started < view.seen(path).stat().st_mtime <= now
-        changes = (
-            view.seen(candidate, follow=False).lstat().st_ctime
-            for candidate in (view.real(path), path, layout.link or path)
-        )
-        return any(started < change <= now for change in changes)
+            return is_since_start(view.seen(path).stat().st_mtime)
+        script_and_links = (view.real(path), path, layout.link or path)
+        return any(is_since_start(view.seen(file, follow=False).lstat().st_ctime) for file in script_and_links)
     return False
 
 

@@ -25,5 +25,6 @@ def _updated_values(records: Path) -> Iterator[str]:
     """Yield the values that configuration updates have set, from the records in the form that all releases store."""
     for path in records.glob("*.json"):
         with contextlib.suppress(OSError, msgspec.MsgspecError, LookupError, TypeError):
-            fields = msgspec.json.decode(path.read_bytes())["wrapped"]["order"]["config"]["fields"]
+            record = msgspec.json.decode(path.read_bytes())
+            fields = record["wrapped"]["order"]["config"]["fields"]
             yield from msgspec.convert(fields, dict[str, str]).values()

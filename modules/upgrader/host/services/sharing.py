@@ -23,7 +23,8 @@ def sharing_services(host: Host) -> list[str]:
     for pid, name in processes_of_services():
         if name != host.service.name and not programs.isdisjoint(_files_run_by(host, pid)):
             with contextlib.suppress(RejectedError):  # A name that Beehive cannot use is still reported.
-                if (status := host.services.status(Service(name))).pid != pid or status.starting:
+                status = host.services.status(Service(name))
+                if status.pid != pid or status.starting:
                     continue  # It is a client, or a task that will end.
             sharing.append(name)
     return sorted(set(sharing))
@@ -41,4 +42,5 @@ def _files_run_by(host: Host, pid: int) -> Iterator[Path]:
     with contextlib.suppress(OSError):
         if Path(f"/proc/{pid}/root").samefile("/"):  # In a container, the same path is another file.
             yield Path(str(Path(f"/proc/{pid}/exe").readlink()).removesuffix(" (deleted)"))
-            yield from script.named_files(pid) if host.config.target.format != "elf" else ()
+            if host.config.target.format != "elf":
+                yield from script.named_files(pid)

@@ -58,7 +58,8 @@ class SystemdServices:
     def __init__(self, *, start_timeout: float, stop_timeout: float, out_of_order: bool = False) -> None:
         self._start_timeout = start_timeout
         # A caller running in a unit that the service is ordered after would otherwise wait for itself.
-        self._start = ("systemctl", "start", *(("--job-mode=ignore-dependencies",) if out_of_order else ()))
+        job_mode = ("--job-mode=ignore-dependencies",) if out_of_order else ()
+        self._start = ("systemctl", "start", *job_mode)
         self._stop_timeout = stop_timeout
 
     def start(self, service: Service) -> None:
@@ -69,11 +70,13 @@ class SystemdServices:
         self.forget(service)
         before = self._last_run(service)
         began = time.monotonic()
+        start_limit, _ = self._start_limit(service)
         try:
-            _run(("systemctl", "restart", unit_name(service)), min(self._stop_timeout, self._start_limit(service)[0]))
+            _run(("systemctl", "restart", unit_name(service)), min(self._stop_timeout, start_limit))
         except UnavailableError as error:
             status = self.status(service)
-            if status.run in (before, ""):  # The old process is slow to stop, or systemd has lost the request.
+            has_new_run = status.run not in (before, "")
+            if not has_new_run:  # The old process is slow to stop, or systemd has lost the request.
                 self._stop(service, began)
                 self.start(service)
                 return
@@ -93,12 +96,14 @@ class SystemdServices:
             stop_microseconds = _number(shown, "InactiveEnterTimestampMonotonic") - began
             allowed_seconds = _seconds(shown.get("TimeoutStopUSec") or "infinity")
             # The timestamp is taken just after systemd's timer has started, so a kill can seem slightly early.
-            if not run or stop_microseconds / 1_000_000 < allowed_seconds - _POLL or shown.get("SendSIGKILL") == "no":
+            has_ended_in_time = stop_microseconds / 1_000_000 < allowed_seconds - _POLL
+            if not run or has_ended_in_time or shown.get("SendSIGKILL") == "no":
                 return
             messages = []
             with contextlib.suppress(UnavailableError):
                 messages = _journal(_HISTORY_LINES, ("_PID=1", f"INVOCATION_ID={run}"))
-            if not messages or any("timed out" in message for message in messages):  # A service can extend its limit.
+            # A service can extend its limit, so the journal decides. Without a journal, a kill is assumed.
+            if not messages or any("timed out" in message for message in messages):
                 service.on_kill(_describe_kill(unit_name(service), shown))
 
     def launch(self, service: Service) -> None:
@@ -112,13 +117,15 @@ class SystemdServices:
         """Stop the service, and kill it if systemd has not done so by its limit, which counts from `began`."""
         was_active = self.status(service).active  # Otherwise a `Result` of timeout is that of an earlier run.
         limit, limit_name = self._stop_limit(service)
-        if not self._request_stop(service, began + limit):
+        has_stopped = self._request_stop(service, began + limit)
+        if not has_stopped:
             service.on_kill(f"{service.name} after {time.monotonic() - began:.0f} s ({limit_name})")
             with contextlib.suppress(UnavailableError):
                 _run(("systemctl", "kill", "--signal=SIGKILL", unit_name(service)), _COMMAND_TIMEOUT)
         status = self._wait_until_stopped(service)
-        for description in killed_at_stop([unit_name(service)] if was_active else []):
-            service.on_kill(description)
+        if was_active:
+            for description in killed_at_stop([unit_name(service)]):
+                service.on_kill(description)
         return status
 
     def _request_stop(self, service: Service, deadline: float) -> bool:
@@ -139,10 +146,12 @@ class SystemdServices:
         if service.may_finish:
             return longest
         # A unit that raises TimeoutStopSec above systemd's default gets that time, up to the job's limit.
-        if longest[0] > self._stop_timeout:
-            allowed = _seconds(self._shown(service, "TimeoutStopUSec"))
-            if _DEFAULT_STOP_TIMEOUT < allowed < math.inf and allowed + _MARGIN > self._stop_timeout:
-                return min(longest, (allowed + _MARGIN, "TimeoutStopSec"))
+        longest_seconds, _ = longest
+        if longest_seconds > self._stop_timeout:
+            unit_timeout = _seconds(self._shown(service, "TimeoutStopUSec"))
+            is_raised = _DEFAULT_STOP_TIMEOUT < unit_timeout < math.inf
+            if is_raised and unit_timeout + _MARGIN > self._stop_timeout:
+                return min(longest, (unit_timeout + _MARGIN, "TimeoutStopSec"))
         return self._stop_timeout, STOP_TIMEOUT
 
     def _wait_until_stopped(self, service: Service) -> Status:
@@ -207,6 +216,7 @@ class SystemdServices:
         _run(("systemctl", "enable" if at_boot else "disable", "--quiet", unit_name(service)), _RELOAD_TIMEOUT)
 
     def starts_at_boot(self, service: Service) -> bool:
+        """Search upwards through the units that start the service, for one that the boot is sure to start."""
         default = _properties(_query(("systemctl", "show", "--property=Id", "default.target"))).get("Id")
         seen = {unit_name(service)}
         names = [unit_name(service)]
@@ -252,7 +262,8 @@ class SystemdServices:
         except UnavailableError as error:
             if self._shown(_LOGIND, "ActiveState") != "active":
                 return None
-            cause = error.reason.rpartition(_LOGIND_MANAGER[-1])[2].strip()
+            interface = _LOGIND_MANAGER[-1]
+            cause = error.reason.rpartition(interface)[2].strip()  # The reason begins with the whole command.
             raise UnavailableError(f"logind: {cause}; see systemctl status {_LOGIND.name}") from error
 
     def _run_with_retry(self, service: Service, command: Sequence[str], timeout: float) -> None:
@@ -341,7 +352,8 @@ def is_booted() -> bool:
 
 def show_units(names: Iterable[str], *properties: str) -> list[dict[str, str]]:
     """Return `Id`, `ActiveState` and these properties of each unit. Raises UnavailableError."""
-    if not (wanted := list(names)):
+    wanted = list(names)
+    if not wanted:
         return []
     text = _query(("systemctl", "show", f"--property={','.join(('Id', 'ActiveState', *properties))}", "--", *wanted))
     return [_properties(block) for block in text.split("\n\n")]
@@ -410,7 +422,8 @@ def _describe_kill(name: str, shown: dict[str, str]) -> str:
 def stop_units(names: Sequence[str], *, wait: bool) -> None:
     """Stop these units, if there are any. Raises UnavailableError."""
     if names:
-        _run(("systemctl", "stop", *(() if wait else ("--no-block",)), "--", *names), _DEFAULT_STOP_TIMEOUT + _MARGIN)
+        options = () if wait else ("--no-block",)
+        _run(("systemctl", "stop", *options, "--", *names), _DEFAULT_STOP_TIMEOUT + _MARGIN)
 
 
 def start_units(names: Sequence[str]) -> None:
@@ -430,7 +443,8 @@ def launch_transient(service: Service, properties: Sequence[str], argv: Sequence
             _COMMAND_TIMEOUT,
         )
     except UnavailableError as error:
-        raise UnavailableError(f"systemd-run {error.reason.rpartition(argv[-1])[2].strip()}") from error
+        cause = error.reason.rpartition(argv[-1])[2].strip()  # The reason begins with the whole command.
+        raise UnavailableError(f"systemd-run {cause}") from error
 
 
 def status_of(service: Service) -> Status:
@@ -471,6 +485,8 @@ def read_status(text: str) -> Status:
     # The last exit is also known during the delay before a restart, which has two substates since systemd 254.
     restarting = shown.get("SubState", "").startswith("auto-restart")
     ended = not active or restarting
+    job_id = shown.get("Job", "").partition(" ")[0]
+    has_job = job_id not in ("", "0")
     return Status(
         active=active,
         pid=_number(shown, "MainPID") if active else 0,
@@ -479,7 +495,7 @@ def read_status(text: str) -> Status:
         signal=status if ended and code in _KILLED else 0,
         lasted=(end - began) / 1_000_000 if 0 < began <= end else None,
         run=shown.get("InvocationID", ""),
-        starting=shown.get("Job", "").partition(" ")[0] not in ("", "0") and not restarting,
+        starting=has_job and not restarting,
         stopping=shown.get("ActiveState") == "deactivating",
     )
 
@@ -489,8 +505,9 @@ def read_unit(text: str) -> Unit:
     shown = _properties(text)
     files = [shown.get("FragmentPath", ""), *shown.get("DropInPaths", "").split()]
     # ExecStart={ path=/usr/bin/edgecore ; argv[]=/usr/bin/edgecore --config … ; … }
-    started = shown.get("ExecStart", "").partition("path=")[2].partition(" ;")[0]
-    words = shown.get("ExecStart", "").partition("argv[]=")[2].partition(" ; ignore_errors=")[0].split()
+    exec_start = shown.get("ExecStart", "")
+    started = _between(exec_start, "path=", " ;")
+    words = _between(exec_start, "argv[]=", " ; ignore_errors=").split()
     return Unit(
         files=tuple(file for file in files if file and not file.startswith("/run/")),
         enablement=shown.get("UnitFileState", ""),
@@ -506,6 +523,13 @@ def read_unit(text: str) -> Unit:
         group=shown.get("Group", ""),
         kind=shown.get("Type", ""),
     )
+
+
+def _between(text: str, opening: str, closing: str) -> str:
+    """Return the text after the first `opening`, up to the next `closing` or the end."""
+    _, _, rest = text.partition(opening)
+    inner, _, _ = rest.partition(closing)
+    return inner
 
 
 def _unit_problem(shown: dict[str, str]) -> str:
@@ -591,5 +615,6 @@ def _run(argv: Sequence[str], timeout: float) -> str:
         if not _BOOTED.is_dir():
             raise UnavailableError("This host was not booted with systemd; set upgrader.serviceManager to process")
         output = done.stderr.decode(errors="replace").strip().splitlines()
-        raise UnavailableError(f"{' '.join(argv)} failed: {output[0] if output else f'exit code {done.returncode}'}")
+        cause = output[0] if output else f"exit code {done.returncode}"
+        raise UnavailableError(f"{' '.join(argv)} failed: {cause}")
     return done.stdout.decode(errors="replace")

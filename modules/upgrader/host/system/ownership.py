@@ -18,8 +18,10 @@ def foreign_owner(host: Host) -> str:
 def ownership_note(host: Host) -> str:
     """Return the warning for a program that Beehive would replace without its package manager, or an empty string."""
     owner = foreign_owner(host)
+    if not owner:
+        return ""
     names = ", ".join(dict.fromkeys((owner, *host.config.target.packages)))
-    return owner and (
+    return (
         f"{host.layout.executable} belongs to the package {owner}, whose next version will overwrite it; set "
         f"`install: package` and `packages: [{names}]` in {host.layout.setting}"
     )

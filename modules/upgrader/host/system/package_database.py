@@ -35,10 +35,11 @@ def owners_of(path: Path) -> list[str]:
     # Where /bin is a link to /usr/bin, dpkg knows a file only by the path that its package used.
     alias = Path(str(path).removeprefix("/usr"))
     names = dict.fromkeys(str(name) for name in (path, alias) if name.resolve() == path)
-    patterns = [re.sub(r"[][*?\\]", r"\\\g<0>", name) for name in names]
+    patterns = [re.sub(r"[][*?\\]", r"\\\g<0>", name) for name in names]  # dpkg takes each name as a pattern.
     output = _query("dpkg-query", "--search", *patterns)
-    if line := re.search(r"^([^\s:,]+[:,].*?) ?/", output, re.MULTILINE):
-        return [owner.partition(":")[0] for owner in line[1].split(", ")]
+    # A line looks like `libc6:amd64, base-files: /usr/lib`. The lines about diversions do not match.
+    if line := re.search(r"^(?P<owners>[^\s:,]+[:,].*?) ?/", output, re.MULTILINE):
+        return [owner.partition(":")[0] for owner in line["owners"].split(", ")]
     output = _query("rpm", "--query", "--queryformat=owner %{NAME}\n", "--file", str(path))
     return re.findall(r"^owner (\S+)", output, re.MULTILINE)
 
@@ -47,12 +48,14 @@ def installed_packages(*names: str) -> dict[str, InstalledPackage]:
     """Return those of the named packages that are installed, or all packages if none is named."""
     output = _query("dpkg-query", "--show", f"--showformat={_DPKG_FORMAT}", "--", *names)
     if not output:
-        output = _query("rpm", "--query", f"--queryformat={_RPM_FORMAT}", *(("--", *names) if names else ("--all",)))
+        selection = ("--", *names) if names else ("--all",)
+        output = _query("rpm", "--query", f"--queryformat={_RPM_FORMAT}", *selection)
     packages = {}
     for line in output.splitlines():
         state, *fields = line.split("\t")
         if len(fields) == 4 and state not in ("not-installed", "config-files"):
-            packages[fields[0]] = InstalledPackage(*fields)
+            package = InstalledPackage(*fields)
+            packages[package.name] = package
     return packages
 
 

@@ -29,8 +29,9 @@ def busy_manager(layout: Layout) -> str:
     Do not call it within `excluding_managers`: closing a file releases this process's POSIX lock on it.
     """
     for place in (*_LOCKS, _UNATTENDED_UPGRADES, *_PID_FILES):
+        find_pid = _process_in if place in _PID_FILES else _holder_of
         try:
-            pid = (_process_in if place in _PID_FILES else _holder_of)(layout.below(place))
+            pid = find_pid(layout.below(place))
         except (FileNotFoundError, NotADirectoryError):
             continue
         except OSError as error:
@@ -49,7 +50,9 @@ def _holder_of(lock: Path) -> int | None:
 
 def _process_in(pid_file: Path) -> int | None:
     with contextlib.suppress(ValueError):
-        if _name_of(pid := int(pid_file.read_bytes())):
+        pid = int(pid_file.read_bytes())
+        is_running = bool(_name_of(pid))
+        if is_running:
             return pid
     return None
 
@@ -73,7 +76,8 @@ def excluding_managers(layout: Layout) -> Iterator[str]:
 
 def _describe(pid: int, place: str) -> str:
     name = _name_of(pid)
-    return f"a package manager is at work: {f'{name} (pid {pid})' if name else 'it'} holds {place}"
+    holder = f"{name} (pid {pid})" if name else "it"
+    return f"a package manager is at work: {holder} holds {place}"
 
 
 def _name_of(pid: int) -> str:

@@ -42,7 +42,8 @@ class ArchiveFiles:
             raise UnavailableError(f"{file} cannot be read: {error.strerror}.") from error
         with open_extent(whole) as read:
             self._gzipped = read(2) == b"\x1f\x8b"
-        with open_extent(Extent(file, 0, _MAX_UNCOMPRESSED, gzipped=True) if self._gzipped else whole) as read:
+        content = Extent(file, 0, _MAX_UNCOMPRESSED, gzipped=True) if self._gzipped else whole
+        with open_extent(content) as read:
             self._scan(read)
 
     def find(self, name: str) -> Extent:

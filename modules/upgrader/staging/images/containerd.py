@@ -40,8 +40,11 @@ def stores(root: Path, data_dir: str = "") -> Iterator[StoreSource]:
 
 def ctr_at(root: Path, socket: Path, data_dir: str = "") -> tuple[str, ...]:
     """Return the command that runs `ctr` for the containerd at this socket. Blocks."""
-    fitting = (store.ctr for store in stores(root, data_dir) if Path(store.ctr[-1]).resolve() == socket.resolve())
-    return next(fitting, ("ctr", "--address", str(socket)))
+    for store in stores(root, data_dir):
+        address = Path(store.ctr[-1])  # The command ends in `--address SOCKET`.
+        if address.resolve() == socket.resolve():
+            return store.ctr
+    return "ctr", "--address", str(socket)
 
 
 def has_image(store: StoreSource, image: Tagged) -> bool:
@@ -60,7 +63,10 @@ def _listed(ctr: tuple[str, ...], name: str) -> tuple[str, str] | None:
     except (OSError, subprocess.SubprocessError):
         raise ImageNotFoundError(f"containerd's store cannot be listed with {ctr[0]}.") from None
     for line in done.stdout.splitlines():
-        listed, media_type, digest, *_ = (*line.split(), "", "", "")
+        columns = line.split()
+        if len(columns) < 3:
+            continue
+        listed, media_type, digest = columns[:3]
         if listed == name and digest.startswith("sha256:"):
             return media_type, digest
     return None

@@ -60,9 +60,16 @@ def unpacked(read: Read, *, padded: bool = False) -> Read:
     rest = _Pushback(head, read)
     if head.startswith(_GZIP):
         return _Gzip(rest, padded).read
-    if head.startswith(_ZSTD) or (head[1:4] == _ZSTD_SKIPPABLE and head[0] & 0xF0 == 0x50):
+    if _is_zstd(head):
         return _zstd(rest)
     return rest.read
+
+
+def _is_zstd(head: bytes) -> bool:
+    """Return whether a stream begins with an ordinary or a skippable zstd frame."""
+    if head.startswith(_ZSTD):
+        return True
+    return head[1:4] == _ZSTD_SKIPPABLE and 0x50 <= head[0] <= 0x5F
 
 
 def buffered(read: Read) -> Read:
@@ -107,7 +114,8 @@ class _Gzip:
         while True:
             data = self._pending or self._source.read()
             if self._member.eof:
-                if not data or (self._padded and not any(data)):
+                is_padding = self._padded and not any(data)
+                if not data or is_padding:
                     return b""
                 self._member = zlib.decompressobj(wbits=31)
             elif not data:

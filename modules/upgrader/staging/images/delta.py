@@ -116,6 +116,5 @@ def write_delta(delta: Delta, config: Descriptor) -> bytes:
 def best_patch(patches: Sequence[Patch], diff_id: str, layer: Descriptor, present: set[str]) -> Patch | None:
     """Return the smallest patch for a layer whose base files are all present, unless the layer itself is smaller."""
     usable = (patch for patch in patches if patch.diff_id == diff_id and present.issuperset(patch.bases))
-    return min(
-        (patch for patch in usable if patch.blob.size < layer.size), key=lambda patch: patch.blob.size, default=None
-    )
+    smaller = (patch for patch in usable if patch.blob.size < layer.size)
+    return min(smaller, key=lambda patch: patch.blob.size, default=None)

@@ -6,7 +6,7 @@ Tags that point to the wrong architecture have taken down real nodes, so this is
 import contextlib
 import platform
 from pathlib import Path
-from typing import Final, NamedTuple
+from typing import Final, Literal, NamedTuple
 
 from beehive.errors import RejectedError
 from modules.clients.oci.manifest import architecture_of
@@ -14,6 +14,13 @@ from modules.clients.oci.manifest import architecture_of
 HEADER_SIZE: Final = 20
 _MAGIC: Final = b"\x7fELF"
 _PROGRAM_TYPES: Final = (2, 3)  # ET_EXEC, ET_DYN (position independent)
+_BITS: Final = {1: 32, 2: 64}
+_ORDERS: Final[dict[int, Literal["little", "big"]]] = {1: "little", 2: "big"}
+# The positions of these fields in the header.
+_EI_CLASS: Final = 4
+_EI_DATA: Final = 5
+_E_TYPE: Final = slice(16, 18)
+_E_MACHINE: Final = slice(18, 20)
 
 
 class Machine(NamedTuple):
@@ -39,19 +46,21 @@ _MACHINES: Final[dict[str, Machine]] = {
 
 def machine(header: bytes) -> Machine | None:
     """Return the architecture from a file's first 20 bytes, or None if it is not an ELF executable."""
-    bits = {1: 32, 2: 64}.get(header[4] if len(header) >= HEADER_SIZE else 0)
-    order = {1: "little", 2: "big"}.get(header[5] if len(header) >= HEADER_SIZE else 0)
-    if bits is None or order is None or not header.startswith(_MAGIC):
+    if len(header) < HEADER_SIZE or not header.startswith(_MAGIC):
         return None
-    kind = int.from_bytes(header[16:18], "little" if order == "little" else "big")
-    number = int.from_bytes(header[18:20], "little" if order == "little" else "big")
+    bits = _BITS.get(header[_EI_CLASS])
+    order = _ORDERS.get(header[_EI_DATA])
+    if bits is None or order is None:
+        return None
+    kind = int.from_bytes(header[_E_TYPE], order)
+    number = int.from_bytes(header[_E_MACHINE], order)
     return Machine(bits, order, number) if kind in _PROGRAM_TYPES else None
 
 
 def architecture_in(header: bytes) -> str | None:
     """Return the OCI architecture, without a variant, or None if the file is not an ELF executable."""
     built_for = machine(header)
-    return built_for and _name(built_for)
+    return None if built_for is None else _name(built_for)
 
 
 def check_elf(header: bytes, path: str, architecture: str) -> None:

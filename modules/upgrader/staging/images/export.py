@@ -30,7 +30,8 @@ def write_archive(
 ) -> None:
     """Write and sync the image. `documents` are any indexes, its manifest and its configuration, as received."""
     top, *between, config = documents
-    media_type = read_document(top).media_type or (oci.INDEX if between else oci.MANIFEST)
+    has_index = bool(between)  # Without an index, the top document is the manifest.
+    media_type = read_document(top).media_type or (oci.INDEX if has_index else oci.MANIFEST)
     entry = {"mediaType": media_type, "digest": content_digest(top), "size": len(top)}
     entries = [entry | {"annotations": dict.fromkeys(NAMES, name)} for name in dict.fromkeys(names)]
     docker_manifest = {

@@ -160,7 +160,9 @@ async def save(
 
     async def use(images: Images) -> Resolved:
         accepted = await _accepted(images, request, limits, signers)
-        documents = *(accepted.indexes if names else ()), accepted.body, await images.small(accepted.manifest.config)
+        indexes = accepted.indexes if names else ()
+        config = await images.small(accepted.manifest.config)
+        documents = (*indexes, accepted.body, config)
         layers = await LayerSource(images, accepted, work, stores, access, limits).layers((), whole=True)
         named = names or [accepted.image.reference]
         cancelled = anyio.from_thread.check_cancelled
@@ -186,11 +188,13 @@ async def _download_and_place(
     try:
         return first, await place(first)
     except RejectedError as error:
-        if len(first.layers) == first.found.image.layers:
+        has_all_layers = len(first.layers) == first.found.image.layers
+        if has_all_layers:
             raise
         delta = fallback(f"The layers that it names are not enough: {error.reason}")
     again = await download(())
-    return replace(again, received=first.received + again.received, delta=delta), await place(again)
+    both = replace(again, received=first.received + again.received, delta=delta)
+    return both, await place(again)
 
 
 async def _accepted(images: Images, request: ImageRequest, limits: Limits, signers: Sequence[Signers]) -> Found:
@@ -198,7 +202,8 @@ async def _accepted(images: Images, request: ImageRequest, limits: Limits, signe
     resolved = await resolve_image(images, request, limits)
     if not signers:
         return resolved
-    return replace(resolved, image=replace(resolved.image, evidence=await verified(images, request, resolved, signers)))
+    evidence = await verified(images, request, resolved, signers)
+    return replace(resolved, image=replace(resolved.image, evidence=evidence))
 
 
 async def _try_sources(
@@ -210,27 +215,27 @@ async def _try_sources(
 ) -> _T:
     """Return the result of `use` for the first source that succeeds, or raise the combined errors of all."""
     repository = parse_repository(request.image)
-    request.wanted_tag()
+    request.wanted_tag()  # This raises if the request has no valid tag.
     if request.pin:
         check_digest(request.pin)
     problems: list[RejectedError | UnavailableError] = []
-    refusal: RejectedError | None = None
+    hub_refusal: RejectedError | None = None
     for source in sources:
-        if isinstance(source, UnusableSource) or (
-            isinstance(source, RegistrySource) and not _serves(source, repository, request, access)
-        ):
+        if isinstance(source, UnusableSource):
+            continue
+        if isinstance(source, RegistrySource) and not _serves(source, repository, request, access):
             continue
         try:
             async with _opened(source, repository, access, limits) as images:
                 result = await use(images)
         except (RejectedError, UnavailableError) as problem:
-            # containerd's store rarely has the image, so its error counts only if it is the first or concerns a
-            # signature.
-            if not (isinstance(source, StoreSource) and problems) or isinstance(problem, SignatureError):
+            if _is_worth_reporting(problem, source, is_first=not problems):
                 problems.append(problem)
-            if isinstance(problem, RejectedError) and isinstance(source, RegistrySource) and source.is_hub:
-                refusal = problem
-            if isinstance(problem, UnavailableError) and not isinstance(problem, RegistryUnreachableError):
+            is_hub = isinstance(source, RegistrySource) and source.is_hub
+            if isinstance(problem, RejectedError):
+                if is_hub:
+                    hub_refusal = problem
+            elif not isinstance(problem, RegistryUnreachableError):
                 _note_reached(source, repository, access)
         except OSError as error:
             problems.append(_of_disk(error))
@@ -238,11 +243,19 @@ async def _try_sources(
             _note_reached(source, repository, access)
             return result
     ignored = [RejectedError(source.reason) for source in sources if isinstance(source, UnusableSource)]
-    has_bad_image = _has_bad_image(problems, refusal)
+    has_bad_image = _has_bad_image(problems, hub_refusal)
     problems = [*ignored, *problems]
-    raise _reason_to_give_up(refusal, problems, access) or _combine_errors(
-        problems, repository, has_bad_image=has_bad_image
-    )
+    if final_error := _reason_to_give_up(hub_refusal, problems, access):
+        raise final_error
+    raise _combine_errors(problems, repository, has_bad_image=has_bad_image)
+
+
+def _is_worth_reporting(problem: RejectedError | UnavailableError, source: Source, *, is_first: bool) -> bool:
+    """Return whether a source's error belongs in the message.
+
+    containerd's store rarely has the image, so its error counts only if it is the first or concerns a signature.
+    """
+    return not isinstance(source, StoreSource) or is_first or isinstance(problem, SignatureError)
 
 
 def _has_bad_image(problems: Sequence[RejectedError | UnavailableError], refusal: RejectedError | None) -> bool:
@@ -263,11 +276,16 @@ def _reason_to_give_up(
 
     Otherwise return None. Retrying in that situation would only hold one of the job's slots.
     """
-    if refusal is None or isinstance(refusal, SignatureError):  # For a signature, the hub has asked the registry.
-        return refusal
-    if access.reached or not all(isinstance(problem, RejectedError | RegistryUnreachableError) for problem in problems):
+    if refusal is None:
         return None
-    if all(isinstance(problem, RejectedError) for problem in problems):
+    if isinstance(refusal, SignatureError):  # For a signature, the hub has asked the registry.
+        return refusal
+    if access.reached:
+        return None
+    transient = [problem for problem in problems if not isinstance(problem, RejectedError)]
+    if not transient:  # The combined error is final anyway.
+        return None
+    if not all(isinstance(problem, RegistryUnreachableError) for problem in transient):
         return None
     reasons = dict.fromkeys(problem.reason for problem in (refusal, *problems))
     return HubRefusedError(" ".join(reasons))
@@ -294,10 +312,15 @@ def _combine_errors(
     if not transient:
         return problems[0] if len(problems) == 1 else RejectedError(text)
     waits = [problem.retry_after for problem in transient if problem.retry_after is not None]
-    remote = any(isinstance(problem, RegistryUnavailableError) for problem in transient)
+    retry_after = min(waits, default=None)
+    is_registry_down = any(isinstance(problem, RegistryUnavailableError) for problem in transient)
+    if has_bad_image and is_registry_down:
+        return _PartlyRejectedRegistryError(text, retry_after)
     if has_bad_image:
-        return (_PartlyRejectedRegistryError if remote else PartlyRejectedError)(text, min(waits, default=None))
-    return (RegistryUnavailableError if remote else UnavailableError)(text, min(waits, default=None))
+        return PartlyRejectedError(text, retry_after)
+    if is_registry_down:
+        return RegistryUnavailableError(text, retry_after)
+    return UnavailableError(text, retry_after)
 
 
 @asynccontextmanager

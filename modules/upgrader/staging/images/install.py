@@ -35,7 +35,8 @@ class Staged:
         self._open()
         rest = memoryview(data)
         while rest:
-            rest = rest[os.write(self._handle, rest) :]
+            written = os.write(self._handle, rest)
+            rest = rest[written:]
 
     def complete(self) -> None:
         """Set the file's mode, and sync and close it."""

@@ -41,7 +41,11 @@ class LayerSource:
         self._blobs = list(zip(found.manifest.layers, found.config.rootfs.diff_ids, strict=True))
         self._bases: dict[str, Path] = {}
         """The files of this host that a patch may start from, by digest."""
-        self._done = self._total = self._rebuilt = 0
+        self._done = 0
+        """The bytes of the layers and patches that are complete."""
+        self._total = 0
+        self._rebuilt = 0
+        """The size of the layers that patches have rebuilt."""
         self.delta: DeltaUse | None = None
         """What became of the image's delta, if it has one."""
         if isinstance(images, RegistryImages) and (report := access.on_progress):
@@ -53,7 +57,7 @@ class LayerSource:
         The layers above a file are never omitted, because only their content proves that they do not replace it.
         """
         lowest, patches = await self._plan(bases)
-        needed = self._blobs[0 if whole else lowest :]
+        needed = self._blobs if whole else self._blobs[lowest:]
         transfers = [patches[diff_id].blob if diff_id in patches else blob for blob, diff_id in needed]
         self._total = sum(blob.size for blob in transfers)
         await anyio.to_thread.run_sync(partial.sweep, self._work, (*self._found.manifest.layers, *transfers))
@@ -95,6 +99,7 @@ class LayerSource:
         return read_delta(body)
 
     async def _layer(self, blob: Descriptor, diff_id: str, patch: Patch | None) -> Layer:
+        """Return one layer from the cheapest place: containerd's store, the patch, or else the source itself."""
         for store in self._stores:
             with contextlib.suppress(RejectedError, UnavailableError, OSError):
                 extent = await store.layer(blob, self._work)

@@ -20,6 +20,7 @@ Place = tuple[int, int]
 """The index of a layer and the index of a member within it."""
 _WHITEOUT: Final = ".wh."
 _OPAQUE: Final = ".wh..wh..opq"
+_AUFS_METADATA: Final = ".wh..wh."
 _MAX_LINKS: Final = 40
 _MAX_PATH: Final = 4096
 _STEPS_PER_ENTRY: Final = 32
@@ -40,6 +41,7 @@ class Node:
         self.unreadable_for = 0
         self.target = ""
         self.contested = ""
+        """Why unpackers disagree about this path, or empty if they do not."""
         self.children: dict[str, Node] = {}
 
     def twin(self, layer: int) -> "Node":
@@ -67,7 +69,7 @@ class Tree:
         self._steps = 0
 
     def apply(self, members: Iterable[Member]) -> None:
-        """Apply a layer on top of the previous ones."""
+        """Apply a layer on top of the previous ones. Its whiteouts come first, as they hide only lower layers."""
         layer = self._layers
         entries = []
         self._layers += 1
@@ -77,7 +79,7 @@ class Tree:
                 entries.append((parts, number, member))
                 continue
             *above, last = parts or [""]
-            if parts and parts[0].startswith(".wh..wh.") and parts != [_OPAQUE]:
+            if parts and parts[0].startswith(_AUFS_METADATA) and parts != [_OPAQUE]:
                 continue  # Metadata that the old AUFS storage driver left at the top of a layer.
             if any(part.startswith(_WHITEOUT) for part in above):
                 raise RejectedError(f"The image has an entry below a whiteout entry: {_shown(member.name)}.")
@@ -112,7 +114,10 @@ class Tree:
     def has(self, path: str, *, directory: bool | None = None) -> bool:
         """Return whether an entry exists at `path`. `directory` says whether it must be one, or must not."""
         node = self._walk(self._root, _split(path), "")
-        return node is not None and directory in (None, node.kind == "directory")
+        if node is None:
+            return False
+        is_directory = node.kind == "directory"
+        return directory is None or directory == is_directory
 
     def below(self, path: str) -> list[str]:
         """Return the relative paths of all non-directory entries below a directory, to be resolved with `find`."""
@@ -166,13 +171,15 @@ class Tree:
         directory: Node | None = self._root
         for part in above:
             directory = directory.children.get(part) if directory else None
-        if directory is not None and directory.kind != "directory":
+        if directory is None:
+            return
+        if directory.kind != "directory":
             directory.contested = (
                 f"the image removes something below {_shown('/'.join(above))}, which is not a directory"
             )
-        elif directory is not None and mark == _OPAQUE:
+        elif mark == _OPAQUE:
             directory.children.clear()
-        elif directory is not None:
+        else:
             directory.children.pop(mark.removeprefix(_WHITEOUT), None)
 
     def _add(self, layer: int, parts: list[str], number: int, member: Member) -> None:
@@ -195,7 +202,7 @@ class Tree:
 
     def _node(self, layer: int, number: int, member: Member) -> Node:
         if member.kind == "link":
-            link_target = self._walk(self._root, _split(member.target), "", last=False)
+            link_target = self._walk(self._root, _split(member.target), "", follow_last=False)
             if link_target is not None and link_target.kind != "directory":
                 return link_target.twin(layer)
             node = Node("missing", layer)
@@ -229,21 +236,22 @@ class Tree:
         while (below := node.children.get(parts[depth])) and below.kind == "directory":
             node = below
             depth += 1
-        link = node.children[parts[depth]]
+        non_directory = node.children[parts[depth]]
         parent = _shown("/".join(parts[: depth + 1]))
-        link.contested = f"the image puts {_shown('/'.join(parts))} below {parent}, which is not a directory"
+        non_directory.contested = f"the image puts {_shown('/'.join(parts))} below {parent}, which is not a directory"
+        # An unpacker that follows a symlink writes the entry where that leads, so that path is contested too.
         followed = self._walk(self._root, parts[:-1], "")
         if followed is not None and followed.kind == "directory":
             self._count()
             implicit = Node("missing", layer)
-            implicit.contested = link.contested
+            implicit.contested = non_directory.contested
             followed.children[parts[-1]] = implicit
 
-    def _walk(self, start: Node, parts: list[str], subject: str, *, last: bool = True) -> Node | None:
+    def _walk(self, start: Node, parts: list[str], subject: str, *, follow_last: bool = True) -> Node | None:
         """Resolve a path as the kernel would with the image as root, or return None if it does not exist.
 
         `subject` names the path in errors. If it is empty, a contested path or a bad link is not an error. Without
-        `last`, a symlink in the last component is not followed.
+        `follow_last`, a symlink in the last component is not followed.
         """
         stack = [start]
         todo = deque(parts)
@@ -256,14 +264,16 @@ class Tree:
             if stack[-1].kind != "directory":
                 return None
             if part == "..":
-                del stack[max(1, len(stack) - 1) :]
+                if len(stack) > 1:  # The root is its own parent.
+                    stack.pop()
                 continue
             node = stack[-1].children.get(part)
             if node is None:
                 return None
             if node.contested and subject:
                 raise RejectedError(f"{subject} is ambiguous: {node.contested}.")
-            if node.kind != "symlink" or (not todo and not last):
+            is_followed = node.kind == "symlink" and (follow_last or len(todo) > 0)
+            if not is_followed:
                 stack.append(node)
                 continue
             links += 1
@@ -271,7 +281,8 @@ class Tree:
                 if not subject:
                     return None
                 raise RejectedError(f"{subject} leads through too many links, or an empty one.")
-            stack = [start] if node.target.startswith("/") else stack
+            if node.target.startswith("/"):
+                stack = [start]
             todo.extendleft(reversed(_split(node.target)))
         return stack[-1]
 

@@ -39,7 +39,8 @@ class Partial:
         self.size += len(data)
         rest = memoryview(data)
         while rest:
-            rest = rest[os.write(self._handle, rest) :]
+            written = os.write(self._handle, rest)
+            rest = rest[written:]
 
     def restart(self) -> None:
         """Discard the downloaded data."""

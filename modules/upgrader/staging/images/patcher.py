@@ -25,12 +25,16 @@ _CHILD: Final = "modules.upgrader.host.patch_child"
 _TIMEOUT: Final = 120
 _WORKING_MEMORY: Final = 96 * MIB
 """What the library needs for decompressing a patch, besides its input and output."""
+_MAX_ERROR: Final = 200
+_POLL: Final = 0.2
 
 
 def memory_needed(patch: Patch, bases: Sequence[Path]) -> int:
     """Return the child's memory limit. The library holds the base, the patch and two copies of the result."""
     base = sum(file.stat().st_size for file in bases)
-    return max(2 * base * (len(bases) > 1), base + 2 * patch.size) + patch.blob.size + _WORKING_MEMORY
+    while_joining = 2 * base if len(bases) > 1 else 0  # Several files exist both singly and joined for a moment.
+    while_patching = base + 2 * patch.size
+    return max(while_joining, while_patching) + patch.blob.size + _WORKING_MEMORY
 
 
 def check_room(patch: Patch, bases: Sequence[Path], work: Path, pending: int, limits: Limits) -> None:
@@ -40,7 +44,8 @@ def check_room(patch: Patch, bases: Sequence[Path], work: Path, pending: int, li
         raise RejectedError(
             f"Applying it needs {needed // MIB} MiB of memory, more than upgrader.images.deltaMemoryBytes allows."
         )
-    if needed > (available := resources.mem_available()):
+    available = resources.mem_available()
+    if needed > available:
         raise RejectedError(f"Applying it needs {needed // MIB} MiB of memory, and {available // MIB} MiB are free.")
     space = 2 * (patch.blob.size + patch.size) + pending
     free = resources.disk_free(work) - limits.reserve
@@ -102,27 +107,36 @@ def _run(memory: int, inputs: Sequence[IO[bytes]], output: IO[bytes], size: int,
         if child.returncode < 0:
             raise RejectedError(f"The process that applies the patch was killed by {signal_name(-child.returncode)}.")
         if child.returncode:
-            errors.seek(max(0, errors.seek(0, os.SEEK_END) - 200))
-            last = errors.read(200).decode(errors="replace").strip().rpartition("\n")[2]
-            raise RejectedError(f"The patch cannot be applied: {last.rstrip('.') or f'exit code {child.returncode}'}.")
+            cause = _last_line(errors).rstrip(".") or f"exit code {child.returncode}"
+            raise RejectedError(f"The patch cannot be applied: {cause}.")
     return digest
 
 
+def _last_line(file: IO[bytes]) -> str:
+    size = file.seek(0, os.SEEK_END)
+    file.seek(max(0, size - _MAX_ERROR))
+    return file.read(_MAX_ERROR).decode(errors="replace").strip().rpartition("\n")[2]
+
+
 def _receive(pipe: IO[bytes], output: IO[bytes], size: int, checkpoint: Checkpoint) -> str:
+    """Copy at most `size` bytes from the pipe to `output` within the timeout, and return their digest."""
+    received = 0
     digest = hashlib.sha256()
     deadline = time.monotonic() + _TIMEOUT
     checked_at = 0.0
     with selectors.DefaultSelector() as selector:
         selector.register(pipe, selectors.EVENT_READ)
         while (now := time.monotonic()) < deadline:
-            if now > checked_at + 0.2:
+            if now > checked_at + _POLL:
                 checkpoint()
                 checked_at = now
-            if not selector.select(0.2):
+            if not selector.select(_POLL):
                 continue
-            if not (data := os.read(pipe.fileno(), MIB)):
+            data = os.read(pipe.fileno(), MIB)
+            if not data:
                 return f"sha256:{digest.hexdigest()}"
-            if (size := size - len(data)) < 0:
+            received += len(data)
+            if received > size:
                 raise RejectedError("The patch gives a larger layer than the delta announces.")
             digest.update(data)
             output.write(data)

@@ -28,7 +28,7 @@ if TYPE_CHECKING:
 
 _MAX_BACKOFF: Final = 30.0
 _LOOKUP_ATTEMPTS: Final = 3
-_CONTENT_RANGE: Final = re.compile(r"bytes ([0-9]+)-[0-9]+/(?:[0-9]+|\*)")
+_CONTENT_RANGE: Final = re.compile(r"bytes (?P<start>[0-9]+)-[0-9]+/(?:[0-9]+|\*)")
 
 
 _T = TypeVar("_T")
@@ -60,8 +60,10 @@ class RegistryImages:
     async def small(self, blob: Descriptor) -> bytes:
         key = (self.name, self._path, "blob", blob.digest, str(blob.size))
         if key not in self._cache:
-            self._cache[key] = await self._with_retries(lambda: self._small(blob)), ""
-        return self._cache[key][0]
+            body = await self._with_retries(lambda: self._small(blob))
+            self._cache[key] = (body, "")  # The cache also holds documents, which have a media type.
+        body, _ = self._cache[key]
+        return body
 
     async def referrers(self, digest: str) -> tuple[Descriptor, ...]:
         try:
@@ -163,7 +165,7 @@ def _continues(response: "httpx.Response", offset: int) -> bool:
     if response.status_code != 206:
         return False
     content_range = _CONTENT_RANGE.fullmatch(response.headers.get("content-range", ""))
-    if not content_range or int(content_range[1]) != offset:
+    if not content_range or int(content_range["start"]) != offset:
         raise RegistryUnavailableError("The registry returned a different range of a layer than was requested.")
     return True
 
@@ -202,19 +204,23 @@ async def opened(
     def login() -> Credentials | None:
         return credentials_for(address, file, path) or source.login
 
+    plain_http = (*access.plain_http, address) if source.plain_http else tuple(access.plain_http)
+    ca_files = (*source.tls.ca_files, access.ca_file) if access.ca_file else tuple(source.tls.ca_files)
+    if file:
+        missing_login = f"add a login for it to {file}"
+    else:
+        missing_login = "name a file with a login for it in upgrader.images.authFile"
     endpoint = Endpoint(
         address=address,
-        plain_http=(*access.plain_http, *([address] if source.plain_http else [])),
+        plain_http=plain_http,
         http_fallback=source.http_fallback,
         api_path=source.api_path,
         namespace=source.namespace,
         headers=source.headers,
-        tls=replace(source.tls, ca_files=(*source.tls.ca_files, *([access.ca_file] if access.ca_file else []))),
+        tls=replace(source.tls, ca_files=ca_files),
         proxy=access.proxy,
         login=login,
-        missing_login=f"add a login for it to {file}"
-        if file
-        else "name a file with a login for it in upgrader.images.authFile",
+        missing_login=missing_login,
         denied_login="check its login in upgrader.images.authFile",
         missing_tls="list it in upgrader.images.insecureHosts if that is intended",
         connect_timeout=access.connect_timeout,
@@ -224,5 +230,12 @@ async def opened(
         endpoint = replace(endpoint, is_hub=True, plain_http=(), tls=source.tls, login=None)
     async with registry.opened(endpoint, path) as client:
         images = RegistryImages(endpoint.name, path, access, limits, client)
-        images.kind = "hub" if source.is_hub else "mirror" if source.host else "registry"
+        images.kind = _kind_of(source)
         yield images
+
+
+def _kind_of(source: RegistrySource) -> str:
+    """Return the kind of source under which the metrics count its bytes."""
+    if source.is_hub:
+        return "hub"
+    return "mirror" if source.host else "registry"

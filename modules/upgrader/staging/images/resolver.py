@@ -31,8 +31,12 @@ async def resolve_image(images: Images, request: ImageRequest, limits: Limits) -
     """Resolve the request at one source, verifying every document on the way to the platform's manifest."""
     tag = request.wanted_tag()
     pin = check_digest(request.pin) if request.pin else ""
-    body, declared = await _pinned(images, pin, tag) if pin else await images.document(tag)
-    top = digest = content_digest(body)
+    if pin:
+        body, declared = await _pinned(images, pin, tag)
+    else:
+        body, declared = await images.document(tag)
+    top_digest = content_digest(body)
+    digest = top_digest
     document = read_document(body, declared)
     indexes = []
     for _ in range(_NESTED):
@@ -50,7 +54,7 @@ async def resolve_image(images: Images, request: ImageRequest, limits: Limits) -
     image = Resolved(
         reference=f"{parse_repository(request.image).name}:{tag}",
         source=images.name,
-        index_digest=top if top != digest else None,
+        index_digest=top_digest if top_digest != digest else None,
         manifest_digest=digest if images.keeps_digests else None,
         architecture=request.architecture,
         layers=len(document.layers),

@@ -106,7 +106,10 @@ class _Search:
         for reference in (tag, f"{tag}.sig"):
             with self._noting():
                 document = read_document(*await self._images.document(reference))
-                await (self._listed(document.manifests) if isinstance(document, Index) else self._add(document.layers))
+                if isinstance(document, Index):
+                    await self._listed(document.manifests)
+                else:
+                    await self._add(document.layers)
         with self._noting():
             await self._listed(await self._images.referrers(digest))
 
@@ -114,11 +117,13 @@ class _Search:
         """Add the signatures in those of an index's entries that may hold some."""
         # cosign 3.0 lists its bundles under a wrong artifact type, so only the manifest itself tells what it is.
         likely = [entry for entry in entries if entry.media_type in MANIFEST_TYPES and not _is_attestation(entry)]
-        likely.sort(key=_looks_like_signature)  # Other attachments must not crowd a signature out.
+        # The likeliest entries come last and only the last are read, so other attachments cannot crowd a signature out.
+        likely.sort(key=_looks_like_signature)
         for entry in likely[-_MAX_REFERRERS:]:
             with self._noting():
                 manifest = read_document(*await self._images.document(check_digest(entry.digest)))
-                await self._add(() if isinstance(manifest, Index) else manifest.layers)
+                if not isinstance(manifest, Index):
+                    await self._add(manifest.layers)
 
     async def _add(self, layers: Sequence[Descriptor]) -> None:
         for layer in layers[-_MAX_SIGNATURES:]:
@@ -148,7 +153,9 @@ def _looks_like_signature(entry: Descriptor) -> bool:
 
 
 def _is_attestation(entry: Descriptor) -> bool:
-    return (entry.annotations or {}).get(_PREDICATE, SIGN_PREDICATE) != SIGN_PREDICATE
+    """Return whether the entry declares another predicate than that of a signature, such as an SBOM's."""
+    predicate = (entry.annotations or {}).get(_PREDICATE)
+    return predicate is not None and predicate != SIGN_PREDICATE
 
 
 def _signatures(layer: Descriptor, body: bytes) -> list[Signature]:

@@ -61,7 +61,10 @@ def read_keys(text: str) -> list["PublicKeyTypes"]:
 
 
 def check_signed(evidence: Evidence, manifest_digest: str, required: Sequence[Signers]) -> None:
-    """Require a signature for this manifest from each set of keys. Raises SignatureError, which holds a clause."""
+    """Require a signature for this manifest from each set of keys.
+
+    Raises SignatureError. Its reason is a clause, which the caller makes into a sentence.
+    """
     covering = _covering(evidence.indexes, manifest_digest)
     for signers in required:
         trusted = [

@@ -5,6 +5,7 @@ as the end of the archive. This reader holds one member at a time and limits hea
 archives, so a file cannot mean one thing to Beehive and another to a container runtime.
 """
 
+import stat
 from collections.abc import Callable, Iterator
 from typing import Final, Literal
 
@@ -33,6 +34,30 @@ _KINDS: Final[dict[bytes, Kind]] = {
     b"S": "sparse",
 }
 _WITHOUT_DATA: Final = (b"1", b"2", b"3", b"4", b"5", b"6")
+_PAX: Final = b"x"
+_GLOBAL_PAX: Final = b"g"
+_LONG_NAME: Final = b"L"
+_LONG_LINK: Final = b"K"
+_EXTENSIONS: Final = (_PAX, _GLOBAL_PAX, _LONG_NAME, _LONG_LINK)
+"""The types of the headers that extend the next member."""
+_OLD_FILE: Final = b"\0"
+"""The type of a file before ustar, when a name that ends in a slash marked a directory."""
+_GNU_SPARSE: Final = b"S"
+
+# The fields of a header block.
+_NAME: Final = slice(0, 100)
+_MODE: Final = slice(100, 108)
+_SIZE: Final = slice(124, 136)
+_CHECKSUM: Final = slice(148, 156)
+_TYPE: Final = slice(156, 157)
+_LINK_NAME: Final = slice(157, 257)
+_MAGIC: Final = slice(257, 263)
+_PREFIX: Final = slice(345, 500)
+_STAR_PREFIX: Final = slice(345, 476)
+_STAR_TRAILER: Final = slice(508, 512)
+_SPARSE_MAP_CONTINUES: Final = slice(482, 483)
+_SPARSE_BLOCK_CONTINUES: Final = slice(504, 505)
+"""The same flag in each further block of a sparse file's map."""
 
 
 class Member(msgspec.Struct, frozen=True):
@@ -47,7 +72,7 @@ class Member(msgspec.Struct, frozen=True):
     executable: bool = False
     """Whether the owner's execute bit is set."""
     unreadable_for: int = 0
-    """The permission bits of the group and of others, for each of the two that may not read it."""
+    """A mask with 0o070 set if the group may not read the entry, and 0o007 set if other users may not."""
 
 
 class _Extras(msgspec.Struct):
@@ -69,8 +94,7 @@ class TarReader:
     def __iter__(self) -> Iterator[Member]:
         while (block := self._next_header()) is not None:
             extras = _Extras()
-            # These types extend the next member: a PAX header, a global one, a GNU long name and a GNU long link.
-            while (flag := block[156:157]) in (b"x", b"g", b"L", b"K"):
+            while (flag := block[_TYPE]) in _EXTENSIONS:
                 self._take_extra(flag, self._whole_data(block), extras)
                 following = self._next_header()
                 if following is None:
@@ -87,28 +111,37 @@ class TarReader:
         return data
 
     def _member(self, block: bytes, extras: _Extras) -> Member:
-        flag = block[156:157]
+        """Return the member that a header and its extensions describe, and prepare to read its data."""
+        flag = block[_TYPE]
         kind = _KINDS.get(flag, "special")
         name = extras.name or extras.pax.get("GNU.sparse.name") or extras.pax.get("path") or _name(block)
-        if flag == b"\0" and name.endswith("/"):
+        if flag == _OLD_FILE and name.endswith("/"):
             kind = "directory"
         if kind == "file" and any(key.startswith("GNU.sparse.") for key in extras.pax):
             kind = "sparse"
-        size = 0 if flag in _WITHOUT_DATA or kind == "directory" else _size(block, extras.pax)
-        if flag == b"S":
+        has_data = flag not in _WITHOUT_DATA and kind != "directory"
+        size = _size(block, extras.pax) if has_data else 0
+        if flag == _GNU_SPARSE:
             self._skip_sparse_map(block)
         self._begin(size)
-        target = extras.target or extras.pax.get("linkpath") or _text(block[157:257])
-        mode = _number(block[100:108])
-        unreadable_for = (0 if mode & 0o040 else 0o070) | (0 if mode & 0o004 else 0o007)
-        target = target if kind in ("link", "symlink") else ""
-        return Member(name, kind, target, size, bool(mode & 0o100), unreadable_for)
+        target = ""
+        if kind in ("link", "symlink"):
+            target = extras.target or extras.pax.get("linkpath") or _text(block[_LINK_NAME])
+        mode = _number(block[_MODE])
+        unreadable_for = 0
+        if not mode & stat.S_IRGRP:
+            unreadable_for |= stat.S_IRWXG
+        if not mode & stat.S_IROTH:
+            unreadable_for |= stat.S_IRWXO
+        is_executable = bool(mode & stat.S_IXUSR)
+        return Member(name, kind, target, size, is_executable, unreadable_for)
 
     def _begin(self, size: int) -> None:
         self._left = size
         self._padding = -size % BLOCK
 
     def _next_header(self) -> bytes | None:
+        """Skip the rest of the current member, and return the next header block, or None at the end of the archive."""
         while self.read():
             pass
         self._exactly(self._padding)
@@ -129,17 +162,22 @@ class TarReader:
         first = self._source(count) if count else b""
         if len(first) == count:
             return first
+        if not first:
+            if may_end:
+                return b""
+            raise RejectedError("A layer of the image is truncated.")
         pieces = [first]
         left = count - len(first)
-        while first and left and (piece := self._source(left)):
+        while left:
+            piece = self._source(left)
+            if not piece:
+                raise RejectedError("A layer of the image is truncated.")
             pieces.append(piece)
             left -= len(piece)
-        if left and not (may_end and left == count):
-            raise RejectedError("A layer of the image is truncated.")
         return b"".join(pieces)
 
     def _whole_data(self, block: bytes) -> bytes:
-        size = _number(block[124:136])
+        size = _number(block[_SIZE])
         if size > _MAX_HEADER:
             raise RejectedError(f"A layer of the image has a header of {size:,} bytes.")
         self._begin(size)
@@ -149,24 +187,28 @@ class TarReader:
         return b"".join(pieces)
 
     def _take_extra(self, flag: bytes, data: bytes, extras: _Extras) -> None:
-        if flag in (b"x", b"g"):
-            records = _records(data)
-            if flag == b"g" and {"path", "linkpath", "size"} & records.keys():
+        """Add the data of an extension header to `extras`. Raises RejectedError if the entry becomes ambiguous."""
+        if flag == _GLOBAL_PAX:  # Its other records, such as comments, are ignored.
+            if {"path", "linkpath", "size"} & _records(data).keys():
                 raise RejectedError("A layer of the image gives all its entries one name or size.")
-            if flag == b"x" and extras.pax:
+        elif flag == _PAX:
+            records = _records(data)
+            if extras.pax:
                 raise RejectedError("A layer of the image has two headers for one entry.")
-            extras.pax = records if flag == b"x" else extras.pax
-        elif flag == b"L":
+            extras.pax = records
+        elif flag == _LONG_NAME:
             extras.name = _once(extras.name, data)
         else:
             extras.target = _once(extras.target, data)
-        if (extras.name and "path" in extras.pax) or (extras.target and "linkpath" in extras.pax):
+        has_two_names = extras.name and "path" in extras.pax
+        has_two_targets = extras.target and "linkpath" in extras.pax
+        if has_two_names or has_two_targets:
             raise RejectedError("A layer of the image has two names for one entry.")
 
     def _skip_sparse_map(self, block: bytes) -> None:
-        more = block[482:483] not in (b"\0", b"0")
-        while more:
-            more = self._exactly(BLOCK)[504:505] not in (b"\0", b"0")
+        continues = block[_SPARSE_MAP_CONTINUES]
+        while continues not in (b"\0", b"0"):
+            continues = self._exactly(BLOCK)[_SPARSE_BLOCK_CONTINUES]
 
 
 def _once(before: str | None, data: bytes) -> str:
@@ -177,17 +219,19 @@ def _once(before: str | None, data: bytes) -> str:
 
 
 def _name(block: bytes) -> str:
-    name = _text(block[:100])
-    if block[257:263] != b"ustar\0":  # GNU tar stores timestamps where ustar stores the prefix.
+    """Return the name in a header block. ustar splits a long one into a prefix and the rest."""
+    name = _text(block[_NAME])
+    if block[_MAGIC] != b"ustar\0":  # GNU tar stores timestamps where ustar stores the prefix.
         return name
-    prefix = _text(block[345:476] if block[508:512] == b"tar\0" else block[345:500])
+    is_star = block[_STAR_TRAILER] == b"tar\0"  # The program star ends the prefix early, to store timestamps there.
+    prefix = _text(block[_STAR_PREFIX] if is_star else block[_PREFIX])
     return f"{prefix}/{name}" if prefix else name
 
 
 def _size(block: bytes, pax: dict[str, str]) -> int:
     size = pax.get("size")
     if size is None:
-        return _number(block[124:136])
+        return _number(block[_SIZE])
     if not (size.isascii() and size.isdigit()) or len(size) > 19:
         raise RejectedError("A layer of the image has an entry of impossible size.")
     return int(size)
@@ -197,7 +241,8 @@ def _number(field: bytes) -> int:
     """Parse a numeric header field. It is octal text, or GNU's base-256 form if the top bit is set."""
     if field[0] & 0x80:
         value = int.from_bytes(bytes([field[0] & 0x7F]) + field[1:], "big")
-        if field[0] & 0x40 or value >= 1 << 63:
+        is_negative = field[0] & 0x40
+        if is_negative or value >= 1 << 63:
             raise RejectedError("A layer of the image has an entry of impossible size.")
         return value
     digits = field.strip(b" \0")
@@ -211,8 +256,9 @@ def _text(field: bytes) -> str:
 
 
 def _check_sum(block: bytes) -> None:
-    stated = _number(block[148:156])
-    rest = block[:148] + b" " * 8 + block[156:]
+    """Raise RejectedError unless the header's checksum is the sum of its bytes, with spaces in the checksum's place."""
+    stated = _number(block[_CHECKSUM])
+    rest = block[: _CHECKSUM.start] + b" " * 8 + block[_CHECKSUM.stop :]
     if stated == sum(rest.translate(None, b"\0")):  # Most bytes are zeros, and leaving them out is quicker.
         return
     signed = sum(byte - 256 if byte > 127 else byte for byte in rest)  # Some old writers sum signed bytes.
@@ -223,15 +269,18 @@ def _check_sum(block: bytes) -> None:
 def _records(data: bytes) -> dict[str, str]:
     """Parse PAX records of the form `length key=value\\n`. An empty value deletes the key."""
     records: dict[str, str] = {}
-    at = 0
-    while at < len(data):
-        head, space, _ = data[at : at + 20].partition(b" ")
-        length = int(head) if head.isdigit() else 0
-        key, equals, value = data[at + len(head) + 1 : at + length - 1].partition(b"=")
-        if not space or not equals or not key or data[at + length - 1 : at + length] != b"\n":
+    start = 0
+    while start < len(data):
+        digits, space, _ = data[start : start + 20].partition(b" ")
+        length = int(digits) if digits.isdigit() else 0  # It counts the whole record, including its own digits.
+        end = start + length
+        key_start = start + len(digits) + 1
+        key, equals, value = data[key_start : end - 1].partition(b"=")
+        ends_in_newline = data[end - 1 : end] == b"\n"
+        if not (space and key and equals and ends_in_newline):
             raise RejectedError("A layer of the image has a corrupt extended header.")
-        records[key.decode("utf-8", "surrogateescape")] = _pax_text(value)
-        at += length
+        records[_pax_text(key)] = _pax_text(value)
+        start = end
     return {key: value for key, value in records.items() if value}
 
 

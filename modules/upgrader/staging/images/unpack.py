@@ -121,8 +121,12 @@ def _check_space(directory: Path, size: int, limits: Limits) -> None:
 
 def _located(tree: Tree, file: WantedFile) -> WantedFile:
     """Return the request with the first of its alternative paths that the image has."""
-    paths = (path for path in (file.path, *file.alternatives) if tree.has(path, directory=file.directory))
-    return msgspec.structs.replace(file, path=next(paths, file.path)) if file.alternatives else file
+    if not file.alternatives:
+        return file
+    for path in (file.path, *file.alternatives):
+        if tree.has(path, directory=file.directory):
+            return msgspec.structs.replace(file, path=path)
+    return file
 
 
 def _is_needed(tree: Tree, file: WantedFile) -> bool:
@@ -149,7 +153,9 @@ def _add_contents(directory: StagedDirectory, contents: dict[str, Node], outputs
             directory.add_link(name, node.target)
             continue
         mode = 0o755 if node.executable else 0o644
-        outputs[node.place].append((directory, name, mode & ~node.unreadable_for if keeps_private else mode))
+        if keeps_private:
+            mode &= ~node.unreadable_for
+        outputs[node.place].append((directory, name, mode))
 
 
 def _redirected(file: WantedFile, directories: Iterable[StagedDirectory]) -> WantedFile:
@@ -198,8 +204,11 @@ def _commit(
 
 def _left_out(tree: Tree, files: Sequence[WantedFile], taken: set[Place]) -> tuple[str, ...]:
     """Return the files of the release that were not taken, if the image has a layout of `beehive image build`."""
-    top = RELEASE_IN_IMAGE if tree.has(RELEASE_IN_IMAGE, directory=True) else PROGRAMS_IN_IMAGE
-    if top == PROGRAMS_IN_IMAGE and not files[0].path.startswith(f"{top}/"):
+    if tree.has(RELEASE_IN_IMAGE, directory=True):
+        top = RELEASE_IN_IMAGE
+    elif files[0].path.startswith(f"{PROGRAMS_IN_IMAGE}/"):  # The first file is the program.
+        top = PROGRAMS_IN_IMAGE
+    else:
         return ()
     try:
         entries = tree.entries_below(top)

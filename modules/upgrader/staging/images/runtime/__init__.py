@@ -20,14 +20,16 @@ def registry_sources(
     The runtimes do not share their settings, so each adds its own. `data_dir` is that of the target, if it has one.
     """
     files = RuntimeFiles(root)
-    routes = [route for program in rancher.PROGRAMS if (route := rancher.route(files, program, repository, data_dir))]
-    if own := containerd_config.route(files, files.below(containerd_config.CONFIG), repository):
-        routes.append(own)
-    mirrors = _distinct([mirror for route in routes for mirror in route.mirrors])
-    return [*map(UnusableSource, files.problems), *mirrors], _origins(routes, repository, files)
+    routes = [rancher.route(files, program, repository, data_dir) for program in rancher.PROGRAMS]
+    routes.append(containerd_config.route(files, files.below(containerd_config.CONFIG), repository))
+    configured = [route for route in routes if route is not None]
+    mirrors = _distinct([mirror for route in configured for mirror in route.mirrors])
+    unusable = [UnusableSource(problem) for problem in files.problems]
+    return [*unusable, *mirrors], _origins(configured, repository, files)
 
 
 def _origins(routes: list[Route], repository: Repository, files: RuntimeFiles) -> list[RegistrySource]:
+    """Return the ways to reach the repository's own registry. containerd's defaults apply only if it is installed."""
     if routes:
         return _distinct([origin for route in routes for origin in route.origins])
     return [origin_of(repository) if files.found_any else RegistrySource()]

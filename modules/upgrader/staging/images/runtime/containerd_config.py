@@ -63,7 +63,7 @@ def load(files: RuntimeFiles, main: Path) -> Settings:
     socket = "/run/containerd/containerd.sock"
     registry: dict[str, Any] = {}
     queue = [main]
-    for path in queue:
+    for path in queue:  # The list grows, so the imports of imported files are read too.
         if parsed := files.read(path, _parse):
             root = parsed.root or root
             socket = parsed.socket() or socket
@@ -106,17 +106,23 @@ def route(files: RuntimeFiles, main: Path, repository: Repository) -> Route | No
         roots = [files.below(path) for path in (settings.config_path or _DEFAULT_PATH).split(":") if path]
         if from_directory := hosts_directory.route(files, roots, repository, settings):
             return from_directory
-    mirror = settings.mirrors.get(repository.host) or settings.mirrors.get("*") or Mirror()
-    mirrors = [_mirror(url, repository, settings) for url in mirror.endpoint]
-    own = settings.config_of(repository.address)
-    if not mirrors and own == HostConfig() and not settings.headers:
+    entry = settings.mirrors.get(repository.host) or settings.mirrors.get("*") or Mirror()
+    mirrors = [_mirror(url, repository, settings) for url in entry.endpoint]
+    registry_config = settings.config_of(repository.address)
+    if not mirrors and registry_config == HostConfig() and not settings.headers:
         return None
-    is_listed = any(not mirror.host for mirror in mirrors)
-    return Route(mirrors, [] if is_listed else [origin_of(repository, settings, (own.tls or TlsFiles()).tls())])
+    # containerd tries the registry itself last, unless an endpoint names it. Such a source has an empty `host`.
+    is_registry_among_mirrors = any(source.host == "" for source in mirrors)
+    if is_registry_among_mirrors:
+        return Route(mirrors, origins=[])
+    tls = (registry_config.tls or TlsFiles()).tls()
+    return Route(mirrors, origins=[origin_of(repository, settings, tls)])
 
 
 def _mirror(url: str, repository: Repository, settings: Registries) -> RegistrySource:
     """Return an endpoint of the table `mirrors`, which came before `hosts.toml`."""
-    parts = split(url, "http" if is_localhost(split(url, "https")) else "https")
-    source = source_at(parts, parts.path.rstrip("/") if parts.path else "/v2", repository, settings)
+    default_scheme = "http" if is_localhost(split(url, "https")) else "https"
+    parts = split(url, default_scheme)
+    api_path = parts.path.rstrip("/") if parts.path else "/v2"
+    source = source_at(parts, api_path, repository, settings)
     return replace(source, tls=(settings.config_of(parts.netloc).tls or TlsFiles()).tls())

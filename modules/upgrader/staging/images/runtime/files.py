@@ -60,8 +60,9 @@ def _cause(error: Exception) -> str:
     if isinstance(error, yaml.MarkedYAMLError) and error.problem_mark:
         return f"line {error.problem_mark.line + 1} is not valid YAML"
     if isinstance(error, tomllib.TOMLDecodeError):
-        line = re.search(r"\(at (line \d+)", str(error))
-        return f"{line[1] if line else 'its end'} is not valid TOML"
+        position = re.search(r"\(at (?P<line>line \d+)", str(error))
+        where = position["line"] if position else "its end"
+        return f"{where} is not valid TOML"
     return "it is not in the expected format"
 
 

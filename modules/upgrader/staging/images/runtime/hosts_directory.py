@@ -45,7 +45,8 @@ class _Host(Struct):
 
 def route(files: RuntimeFiles, roots: Sequence[Path], repository: Repository, settings: Registries) -> Route | None:
     """Return the route that the first of the roots has for the repository, or None if none has one."""
-    names = (re.sub(r":(\d+)$", r"_\1_", repository.host), repository.host, "_default")
+    escaped_host = re.sub(r":(\d+)$", r"_\1_", repository.host)  # containerd also looks for `host_5000_`.
+    names = (escaped_host, repository.host, "_default")
     candidates = (root / name for root in roots for name in names)
     directory = next((candidate for candidate in candidates if os.path.isdir(candidate)), None)  # noqa: PTH112 - it never raises
     if directory is None:
@@ -54,14 +55,13 @@ def route(files: RuntimeFiles, roots: Sequence[Path], repository: Repository, se
 
     def sources(url: str, host: _Host) -> list[RegistrySource]:
         path = rewritten(repository.path, host.rewrite, files.note)
-        candidates = (_source(url, host, tls, repository, settings) for tls in _tls_choices(host, directory))
-        return [
-            replace(source, path=path) if host.rewrite else source
-            for source in candidates
-            if "pull" in host.capabilities
-        ]
+        candidates = [_source(url, host, tls, repository, settings) for tls in _tls_choices(host, directory)]
+        if "pull" not in host.capabilities:
+            return []
+        return [replace(source, path=path) for source in candidates] if host.rewrite else candidates
 
-    return Route([source for url, host in top.host.items() for source in sources(url, host)], sources(top.server, top))
+    mirrors = [source for url, host in top.host.items() for source in sources(url, host)]
+    return Route(mirrors, origins=sources(top.server, top))
 
 
 def _parse(data: bytes) -> _Host | None:
@@ -84,11 +84,14 @@ def _tls_choices(host: _Host, directory: Path) -> list[Tls]:
     for pair in _as_tuple(host.client):
         paths = [directory / name for name in _as_tuple(pair) if name]
         if paths:
-            choices.append(replace(tls, certificate=paths[0], key=paths[1] if len(paths) > 1 else None))
+            certificate = paths[0]
+            key = paths[1] if len(paths) > 1 else None  # One file may hold both.
+            choices.append(replace(tls, certificate=certificate, key=key))
     return choices or [tls]
 
 
 def _source(url: str, host: _Host, tls: Tls, repository: Repository, settings: Registries) -> RegistrySource:
+    """Return the source that a table of `hosts.toml` describes. An empty `url` stands for the registry itself."""
     if url:
         parts = split(url, "https")
         path = posixpath.normpath(parts.path).rstrip("/") if parts.path else ""

@@ -31,7 +31,9 @@ def data_directories(files: RuntimeFiles, program: str, of_target: str) -> list[
     """Return where the program may keep its data. Only the target's directory is known from its unit."""
     configured = _options(files, program).get("data-dir") or f"/var/lib/rancher/{program}"
     is_installed = files.below(f"/etc/rancher/{program}").is_dir()
-    return list(dict.fromkeys([of_target, configured] if of_target and is_installed else [configured]))
+    if of_target and is_installed and of_target != configured:
+        return [of_target, configured]
+    return [configured]
 
 
 def route(files: RuntimeFiles, program: str, repository: Repository, data_dir: str) -> Route | None:
@@ -42,10 +44,9 @@ def route(files: RuntimeFiles, program: str, repository: Repository, data_dir: s
     settings.tidy(files, path)
     for name in (repository.host, "*"):
         if configured := _route(files, settings, name, repository):
-            has_no_default_endpoint = name in settings.mirrors and is_true(
-                options.get("disable-default-registry-endpoint")
-            )
-            return replace(configured, origins=[]) if has_no_default_endpoint else configured
+            if name in settings.mirrors and is_true(options.get("disable-default-registry-endpoint")):
+                return replace(configured, origins=[])
+            return configured
     # The generated files also have what was given by a flag, by a template or by hand.
     generated = (
         f"{directory}/agent/etc/containerd/config.toml" for directory in data_directories(files, program, data_dir)
@@ -67,17 +68,21 @@ def _route(files: RuntimeFiles, settings: Registries, name: str, repository: Rep
     path = rewritten(repository.path, mirror.rewrite, files.note)
     tls = (config.tls or TlsFiles()).tls()
     mirrors = [_endpoint(url, repository, settings) for url in mirror.endpoint]
-    origin = (
-        origin_of(repository, settings, tls) if name == "*" else _endpoint(repository.address, repository, settings)
-    )
-    is_listed = bool(mirrors) and mirrors[-1] == origin
-    mirrors = [replace(source, path=path) if mirror.rewrite else source for source in mirrors]
-    return Route(mirrors, [] if is_listed else [origin])
+    if name == "*":
+        origin = origin_of(repository, settings, tls)
+    else:
+        origin = _endpoint(repository.address, repository, settings)
+    is_origin_last_mirror = bool(mirrors) and mirrors[-1] == origin  # It is then not tried a second time.
+    if mirror.rewrite:
+        mirrors = [replace(source, path=path) for source in mirrors]
+    return Route(mirrors, origins=[] if is_origin_last_mirror else [origin])
 
 
 def _endpoint(url: str, repository: Repository, settings: Registries) -> RegistrySource:
+    """Return the source at an endpoint. Without a scheme, K3s uses plain HTTP only for other ports on loopback."""
     parts = split(url, "https")
-    parts = split(url, "http" if is_localhost(parts) and parts.port not in (None, 443) else "https")
+    if is_localhost(parts) and parts.port not in (None, 443):
+        parts = split(url, "http")
     tls = settings.config_of(parts.netloc).tls
     source = source_at(parts, parts.path.rstrip("/") or "/v2", repository, settings)
     source = replace(source, tls=(tls or TlsFiles()).tls())

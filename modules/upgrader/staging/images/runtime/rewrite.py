@@ -12,8 +12,14 @@ _CLASSES = {
     "word": r"\w",
     "xdigit": "0-9A-Fa-f",
 }
-_GO_ONLY = re.compile(rf"\\Q(.*?)(?:\\E|$)|\\.|\(\?<(?=\w)|\[:({'|'.join(_CLASSES)}):\]")
-_REFERENCE = re.compile(r"\$(?:(\$)|(\w+)|\{(\w+)\})", re.ASCII)
+_GO_ONLY = re.compile(
+    r"\\Q(?P<literal>.*?)(?:\\E|$)"
+    r"|\\."  # Every escape is matched, so that its second character is not taken for syntax.
+    r"|\(\?<(?=\w)"
+    rf"|\[:(?P<posix_class>{'|'.join(_CLASSES)}):\]"
+)
+_SPELLINGS = {r"\z": r"\Z", "(?<": "(?P<"}
+_REFERENCE = re.compile(r"\$(?:(?P<dollar>\$)|(?P<name>\w+)|\{(?P<braced_name>\w+)\})", re.ASCII)
 
 
 def rewritten(path: str, rules: Mapping[str, str], note: Callable[[str], None]) -> str:
@@ -37,7 +43,8 @@ def replace_all(pattern: str, text: str, replacement: str) -> str:
     position = 0
     while position <= len(text) and (match := compiled.search(text, position)):
         result += text[copied : match.start()]
-        if match.end() > copied or match.start() == 0:
+        is_empty_after_match = match.end() <= copied and match.start() != 0
+        if not is_empty_after_match:
             result += _expanded(replacement, match)
         copied = match.end()
         position = max(match.end(), position + 1)
@@ -46,12 +53,20 @@ def replace_all(pattern: str, text: str, replacement: str) -> str:
 
 def _translated(match: re.Match[str]) -> str:
     """Return Python's spelling of a piece of Go's regular expression syntax."""
-    if match[1] is not None:
-        return re.escape(match[1])
-    return _CLASSES[match[2]] if match[2] else {r"\z": r"\Z", "(?<": "(?P<"}.get(match[0], match[0])
+    if match["literal"] is not None:
+        return re.escape(match["literal"])
+    if match["posix_class"]:
+        return _CLASSES[match["posix_class"]]
+    return _SPELLINGS.get(match.group(), match.group())
 
 
 def _expanded(replacement: str, match: re.Match[str]) -> str:
     """Fill in `$1`, `${1}` and `$name`. A name is as long as possible, and an unknown one stands for nothing."""
     groups = {str(number): match[number] for number in range(match.re.groups + 1)} | match.groupdict()
-    return _REFERENCE.sub(lambda reference: reference[1] or groups.get(reference[2] or reference[3]) or "", replacement)
+
+    def value_of(reference: re.Match[str]) -> str:
+        if reference["dollar"]:
+            return "$"
+        return groups.get(reference["name"] or reference["braced_name"]) or ""
+
+    return _REFERENCE.sub(value_of, replacement)
