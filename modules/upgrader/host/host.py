@@ -127,9 +127,9 @@ class Host:
         Raises RejectedError if it cannot be determined.
         """
         arguments = self.config.target.version_args
-        if arguments == ():
+        if arguments == ():  # The program cannot be asked. None would stand for the default arguments.
             return staged or recorded_version(self.layout, program)
-        if not (self.layout.is_own or arguments):
+        if not self.layout.is_own and not arguments:
             return version_of(view.seen(program), self.config.version_timeout)
         try:
             return ask_version(self, program, Question(arguments) if arguments else Question(), staged)
@@ -143,8 +143,10 @@ class Host:
         program = self.config.tool or module_command("modules.upgrader.tool")
         argv = (*program, "upgrade", "edge", "--force", "--request", str(self.layout.request(key)))
         import_root = str(Path(modules.__file__).parents[1])  # Let the child import the same code as this process.
-        path = os.pathsep.join((import_root, *filter(None, (os.environ.get("PYTHONPATH"),))))
-        return Service(f"beehive-tool@{key}", argv, _TOOL_RESTARTS, () if self.config.tool else (("PYTHONPATH", path),))
+        inherited_path = os.environ.get("PYTHONPATH")
+        path = f"{import_root}{os.pathsep}{inherited_path}" if inherited_path else import_root
+        environment = () if self.config.tool else (("PYTHONPATH", path),)
+        return Service(f"beehive-tool@{key}", argv, _TOOL_RESTARTS, environment)
 
     def back_up(self, version: str, *, healthy: bool | None = None, attempt: str = "") -> Backup:
         """Back up the current version and its unit files. Raises RejectedError, UnavailableError or OSError.
@@ -183,11 +185,13 @@ class Host:
         installed = self.installed()
         if not (status.active and self.runs_program(status)):
             return Current(installed, running=False)
-        if self.layout.runs_from and not same(running := self.running(status), installed):
-            raise RejectedError(
-                f"{self.service.name} runs {running}, but {self.layout.executable} is {installed}; restart the service "
-                "or put the running version back"
-            )
+        if self.layout.runs_from:  # The process runs an unpacked copy, which may be of another version than the file.
+            running = self.running(status)
+            if not same(running, installed):
+                raise RejectedError(
+                    f"{self.service.name} runs {running}, but {self.layout.executable} is {installed}; restart the "
+                    "service or put the running version back"
+                )
         crash_loop = status.restarts > 0 and self.age(status) < self.config.soak
         return Current(installed, running=not (crash_loop or self.is_script_changed(status)))
 
@@ -271,8 +275,11 @@ class Host:
         program = self.replaced_executable(status) or self.layout.executable
         target = self.config.target
         if self.layout.is_own or target.version_args is not None:
-            is_copy = self.layout.runs_from and target.format == "elf" and target.version_args != ()
-            return self.version_of(Path(f"/proc/{status.pid}/exe") if is_copy else program)
+            runs_unpacked_copy = self.layout.runs_from and target.format == "elf"
+            can_be_asked = target.version_args != ()
+            if runs_unpacked_copy and can_be_asked:
+                return self.version_of(Path(f"/proc/{status.pid}/exe"))
+            return self.version_of(program)
         return version_of_running(status.pid, target, view.seen(program), self.config.version_timeout)
 
     def running_or_none(self) -> str:

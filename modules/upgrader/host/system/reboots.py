@@ -35,7 +35,8 @@ def is_pending(host: Host) -> bool:
     """
     if any(host.layout.below(flag).exists() for flag in FLAGS):
         return True
-    if not (argv := _needs_restarting(host.layout)):
+    argv = _needs_restarting(host.layout)
+    if not argv:
         return False
     unknown = "it is unknown whether a reboot is pending: needs-restarting -r"
     try:  # It writes dnf's log and cache, which the agent's sandbox forbids.
@@ -44,8 +45,10 @@ def is_pending(host: Host) -> bool:
         )
     except OSError as error:
         raise UnavailableError(f"{unknown} cannot be run: {error.strerror}") from error
-    if finished.code == 0 or (finished.code == 1 and "Reboot is required" in finished.text):  # Errors also give 1.
-        return finished.code == 1
+    if finished.code == 0:
+        return False
+    if finished.code == 1 and "Reboot is required" in finished.text:  # Errors also give 1.
+        return True
     ended = describe_end(finished, argv, _TIMEOUT)
     raise UnavailableError(with_last_log_line(f"{unknown} {ended.failure}", ended.output))
 
@@ -59,7 +62,10 @@ def _needs_restarting(layout: Layout) -> tuple[str, ...]:
         return ()
     if program := shutil.which("dnf", path=path):
         return program, "needs-restarting", "-r"
-    return () if shutil.which("dpkg", path=path) else (str(layout.below("/usr/bin/needs-restarting")), "-r")
+    if shutil.which("dpkg", path=path):  # It is a Debian host on which rpm is only a tool.
+        return ()
+    # The command is missing, so running it fails and the state is reported as unknown.
+    return str(layout.below("/usr/bin/needs-restarting")), "-r"
 
 
 def is_wanted(host: Host) -> bool:
@@ -123,7 +129,8 @@ def reboot(host: Host, wait: float = 0.0, before: Callable[[], None] = lambda: N
     limit = host.config.reboot_timeout
     host.files.sync_all()
     while True:
-        if not (blocker := obstacle(host)):
+        blocker = obstacle(host)
+        if not blocker:
             with excluding_managers(host.layout) as blocker:  # logind may delay the shutdown for minutes.
                 if not blocker:
                     before()
@@ -134,7 +141,8 @@ def reboot(host: Host, wait: float = 0.0, before: Callable[[], None] = lambda: N
         if time.monotonic() >= deadline:
             raise BlockedError(f"not rebooted within {wait:.0f} s: {blocker}" if wait else blocker)
         if blocker != reported:
-            keadm_log.info("waiting to reboot: %s", reported := blocker)
+            reported = blocker
+            keadm_log.info("waiting to reboot: %s", blocker)
         time.sleep(min(_POLL, wait))
 
 
