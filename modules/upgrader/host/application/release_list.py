@@ -12,7 +12,10 @@ from pathlib import Path
 from typing import NamedTuple
 
 NAME = ".beehive-release"
-CODE_SUFFIXES = (".py", ".js", ".mjs", ".cjs", ".rb", ".pl", ".pm", ".php", ".lua", ".sh", ".jar", ".dll", ".so")
+CODE_SUFFIXES = (
+    *(".py", ".js", ".mjs", ".cjs", ".rb", ".pl", ".pm", ".php", ".lua", ".sh"),
+    *(".jar", ".beam", ".dll", ".so"),
+)
 PROJECT_FILES = ("package.json", "pyproject.toml", "requirements.txt", "setup.py", "Gemfile", "composer.json")
 """The files that mark the top directory of an application."""
 
@@ -34,18 +37,34 @@ def encode(digest: str, paths: Iterable[str]) -> bytes:
 
 def read(file: Path | str) -> ReleaseList | None:
     """Return the list in this file, or None if it is missing or damaged. Raises OSError if it cannot be read."""
+    stored = _load(file)
+    if stored is None:
+        return None
+    content, written_ns = stored
+    digest, *paths = os.fsdecode(content).removesuffix("\0").split("\0")
+    return ReleaseList(digest, frozenset(paths), written_ns)
+
+
+def read_digest(file: Path) -> str | None:
+    """Return only the digest that `read` would. That is quick enough for the time in which the service is down."""
+    stored = _load(file)
+    if stored is None:
+        return None
+    content, _ = stored
+    return os.fsdecode(content[: content.index(b"\0")])
+
+
+def _load(file: Path | str) -> tuple[bytes, int] | None:
+    """Return the file's content and modification time, or None if it is missing or damaged."""
     try:
         status = os.lstat(file)
     except (FileNotFoundError, NotADirectoryError):
         return None
     if not stat.S_ISREG(status.st_mode):
         return None
-    with open(file, "rb") as opened:
-        digest, *paths = os.fsdecode(opened.read()).split("\0")
-    is_complete = paths[-1:] == [""]  # Nothing follows the NUL that ends the last field.
-    if not digest.startswith("sha256:") or not is_complete:
-        return None
-    return ReleaseList(digest, frozenset(paths[:-1]), status.st_mtime_ns)
+    content = Path(file).read_bytes()
+    is_complete = content.startswith(b"sha256:") and content.endswith(b"\0")
+    return (content, status.st_mtime_ns) if is_complete else None
 
 
 def digest_of_code(directory: Path) -> str:

@@ -58,8 +58,7 @@ class Replacement:
         """Return the digest of the release that is installed, or a word if none is known or the swap is incomplete."""
         if self._recorded_renames():
             return _MIXTURE
-        release = release_list.read(self._top / release_list.NAME)
-        return release.digest if release else _NO_RELEASE
+        return release_list.read_digest(self._top / release_list.NAME) or _NO_RELEASE
 
     # ---- While the service runs -------------------------------------------------------------------------------------
 

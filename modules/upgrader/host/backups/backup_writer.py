@@ -270,7 +270,7 @@ class BackupWriter:
                     further.append(file)
             elif file.name or role != "tool":  # That a file is absent is recorded too, unless it is keadm.
                 files.append(file)
-        named = (entry for entry in self.saver.entries.values() if entry.role in covered.NAMED and not entry.link)
+        named = (entry for entry in self.saver.by_role.of(covered.NAMED) if not entry.link)
         if any(entry.copy not in listed_names for entry in named):
             files.append(NEEDS_NEWER)
         return replace(

@@ -21,6 +21,7 @@ from beehive.errors import UnavailableError
 from modules.upgrader.host.execution import syscalls
 from modules.upgrader.host.files import Files, attributes_of, digest_of
 from modules.upgrader.host.pathset import database
+from modules.upgrader.host.pathset.by_role import EntriesByRole
 from modules.upgrader.host.pathset.disk import Disk, ancestors, stamp_of
 from modules.upgrader.host.pathset.model import (
     COPIES,
@@ -68,6 +69,7 @@ class Saver:
         self.directory = directory
         self.listing = listing or Listing(())
         self.entries = {entry.path: entry for entry in entries_of(directory, self.listing)}
+        self.by_role = EntriesByRole(self.entries.values())
         self._files = files
         self._stamps: dict[str, int] = {}
         """The `stamp_of` each path that need not be read again as long as its stamp is the same."""
@@ -104,10 +106,10 @@ class Saver:
         # The scopes of the other roles stay as they were resolved when they were saved.
         kept = {scope.role: scope for scope in self.listing.scopes if roles is not None and scope.role not in roles}
         scopes = tuple(kept.get(scope.role) or disk.resolve(scope, passed) for scope in selection.scopes)
-        unseen = {path for path, entry in self.entries.items() if entry.role not in kept}
+        unseen = self.by_role.paths_except(kept)
         self._save_changed(disk, selection, scopes, roles, unseen, stopped=stopped)
         for path in unseen:
-            del self.entries[path]
+            self.by_role.remove(self.entries.pop(path))
             self._stamps.pop(path, None)
         self._amended |= unseen
         before = self.listing
@@ -139,9 +141,14 @@ class Saver:
             if entry is None:
                 return
             unseen.discard(entry.path)
-            if entry != self.entries.get(entry.path):
-                self.entries[entry.path] = entry
-                self._amended.add(entry.path)
+            old = self.entries.get(entry.path)
+            if entry == old:
+                return
+            if old:
+                self.by_role.remove(old)
+            self.by_role.add(entry)
+            self.entries[entry.path] = entry
+            self._amended.add(entry.path)
 
         def scan() -> Iterator[tuple[str, str]]:
             """Yield the changed paths, but save small files here, which is quicker than in a thread."""
@@ -294,7 +301,8 @@ class Saver:
 
     def _above(self) -> set[str]:
         """Return the directories above the set, and the symlinks that earlier updates have passed."""
-        holders = {path.rpartition("/")[0] for path in self.entries} - self.entries.keys()
+        all_holders = (holder for summary in self.by_role.summaries() for holder in summary.holders)
+        holders = {holder for holder in all_holders if holder not in self.entries}
         links = {parent.path for parent in self.listing.parents if parent.link}
         return links | {ancestor for holder in holders for ancestor in ancestors(f"{holder}/")}
 
@@ -309,7 +317,7 @@ class Saver:
             self._amended = set()
         above = passed | self._above()
         parent_statuses = ((path, disk.stat(path)) for path in sorted(above) if path not in entries)
-        sizes = [entry.size for entry in entries.values() if entry.copy]
+        summaries = self.by_role.summaries()
         return replace(
             listing,
             scopes=scopes,
@@ -320,8 +328,8 @@ class Saver:
             ),
             mounts=tuple(sorted(path for path in disk.mounts if path in above or path in entries)),
             volumes=tuple((path, disk.identity(path)) for path in sorted(disk.volumes_of(scopes))),
-            count=len(sizes),
-            size=sum(sizes),
+            count=sum(summary.copies for summary in summaries),
+            size=sum(summary.size for summary in summaries),
         )
 
 
