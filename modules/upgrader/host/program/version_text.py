@@ -23,7 +23,10 @@ _COMPLAINT = re.compile(
 )
 _LEGAL = re.compile(r"(?i)copyright|licen[cs]e")
 _MAX_LINE = 500
-INTERPRETER = re.compile(r"(?:(?:ba|da|a|k|z)?sh|python|pypy|perl|ruby|php|lua|node|nodejs|java|dotnet|mono)[0-9.]*+")
+INTERPRETER = re.compile(
+    r"(?:(?:ba|da|a|k|z)?sh|python|pypy|perl|ruby|php|lua|luajit|node|nodejs|deno|bun|java|dotnet|mono|beam|beam\.smp)"
+    r"[0-9.]*+"
+)
 """The file names of interpreters."""
 APPLICATION_SERVERS = (
     "gunicorn",

@@ -20,6 +20,8 @@ from modules.upgrader.keadm.adding.running import RunningService
 CONFIG_SUFFIXES = (".conf", ".cfg", ".cnf", ".ini", ".json", ".properties", ".toml", ".xml", ".yaml", ".yml")
 _PYTHON_OBJECT = re.compile(r"([A-Za-z_][\w.]*):[A-Za-z_].*")
 """How an application server's command names the application, as in `shop.wsgi:application`."""
+_ERLANG = ("beam", "beam.smp")
+"""The file names of Erlang's virtual machine."""
 _MAX_EXAMINED = 2000
 _MAX_LAUNCHER_SIZE = 64 * 1024
 
@@ -29,6 +31,11 @@ def find_application(service: RunningService, report: Report) -> NamedTarget:
     entry, evidence = _program(service)
     executable = Path(entry.executable or "")
     report.state(Finding(executable, evidence), "the program")
+    if entry.format != "any" and (application := _application_of_launcher(service)):
+        report.doubts.append(
+            f"{executable} may be an interpreter, because the unit starts it from {application}. If that is the "
+            "application, name it as `directory`, its launcher as `executable`, and the interpreter in `runsFrom`."
+        )
     if link := _version_link(executable):
         report.state(Finding(link, "the unit starts the program through it"), "a symlink to the installed release")
         return replace(entry, link=str(link))
@@ -54,6 +61,10 @@ def _program(service: RunningService) -> tuple[NamedTarget, str]:
     if not _is_interpreted(service):
         return NamedTarget(executable=str(_as_unit_names(service, service.binary))), "the main process runs it"
     interpreter = (str(service.binary),)
+    if service.binary.name in _ERLANG and (launcher := _started_script(service)):
+        # Erlang's command names no code, and the launcher would start a second server if it were asked for a version.
+        entry = NamedTarget(executable=str(launcher), format="any", runs_from=interpreter, version_args=())
+        return entry, "the unit starts it"
     if server := _application_server(service):
         module = _served_module(service, server)
         # Run by itself, the module would start a development server or print nothing.
@@ -79,6 +90,18 @@ def _program(service: RunningService) -> tuple[NamedTarget, str]:
 def _is_interpreted(service: RunningService) -> bool:
     first = service.find(service.process_command[1]) if len(service.process_command) > 1 else None
     return bool(INTERPRETER.fullmatch(service.binary.name) or (first and _is_script(first)))
+
+
+def _application_of_launcher(service: RunningService) -> Path | None:
+    """Return the directory whose `bin` has the script that the unit starts, if the process runs a file outside it."""
+    launcher = service.started()
+    if launcher is None or not _is_script(launcher):
+        return None
+    programs = launcher.resolve().parent
+    application = programs.parent
+    if programs.name not in ("bin", "sbin") or is_common_directory(application):
+        return None
+    return None if service.binary.is_relative_to(application) else application
 
 
 def _is_script(path: Path) -> bool:

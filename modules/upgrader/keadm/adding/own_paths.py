@@ -20,7 +20,7 @@ _NOT_DATA = (
     *("/tmp", "/var/cache", "/var/log", "/var/tmp"),  # noqa: S108 - nothing is written there
 )
 _TRANSIENT_SUFFIXES = (".log", ".pid", ".lock", ".out")
-_TRANSIENT_DIRECTORIES = ("log", "logs", "cache", "tmp")
+_TRANSIENT_DIRECTORIES = ("log", "logs", "cache", "tmp", "temp")
 _SQLITE_SUFFIXES = ("-wal", "-shm", "-journal")
 _SETTINGS_NAME = re.compile(r"\.env|.*\.env|(?:local_)?(?:conf|config|settings|etc)(?:\..*)?")
 _STORE_SETTING = re.compile(
@@ -184,9 +184,13 @@ class OwnPaths:
         return False
 
     def _may_be_data(self, path: Path, configuration: Sequence[Path]) -> bool:
-        return self._is_apart(path) and not any(
-            map(path.resolve().is_relative_to, (*map(Path, _NOT_DATA), *configuration))
-        )
+        """Return False for the release's files, the configuration, and places for logs, caches or temporary files."""
+        real = path.resolve()
+        entry = self._entry_of_application(real)
+        if entry and entry.name in _TRANSIENT_DIRECTORIES:
+            return False
+        is_elsewhere = any(map(real.is_relative_to, (*map(Path, _NOT_DATA), *configuration)))
+        return self._is_apart(path) and not is_elsewhere
 
     def _holds_code(self, path: Path) -> bool:
         """Return whether a directory of the application has its code, so that a release must replace it."""

@@ -229,6 +229,30 @@ def test_file_named_like_settings_is_code_in_a_package_of_npm(top, parent, doubt
     assert len(report.doubts) == doubts
 
 
+def test_erlangs_virtual_machine_is_not_the_program(top):
+    launcher = put(top / "queue/sbin/queue-server", "#!/bin/sh\nexec erl -s queue boot\n")
+    put(top / "queue/plugins/queue-1.0/ebin/queue.beam")
+    put(top / "vm.args")
+    machine = put(top / "erlang/bin/beam.smp")
+    entry, _, report = propose(service(top, str(launcher), f"{machine} -args_file vm.args", binary=machine))
+    assert (entry.directory, entry.executable) == (f"{top}/queue", str(launcher))
+    assert (entry.runs_from, entry.version_args) == ((str(machine),), ())
+    assert report.doubts == []
+
+
+@pytest.mark.parametrize(("program", "doubts"), [("other/bin/machine", 1), ("queue/libexec/queue", 0)])
+def test_program_outside_its_launchers_application_may_be_an_unknown_interpreter(top, program, doubts):
+    launcher = put(top / "queue/bin/start", "#!/bin/sh\n")
+    binary = put(top / program)
+    assert len(propose(service(top, str(launcher), str(binary), binary=binary))[2].doubts) == doubts
+
+
+def test_temporary_directory_of_an_application_is_not_its_data(top):
+    for name in ("shop/package.json", "shop/index.js", "shop/temp/upload", "shop/store/orders"):
+        put(top / name)
+    assert propose(service(top, "node shop/index.js --tmp=shop/temp --store=shop/store"))[1] == [top / "shop/store"]
+
+
 def test_data_is_in_the_users_home_under_the_name_of_the_application(top, monkeypatch):
     for name in ("node-red/package.json", "node-red/red.js", "pi/.node-red/flows.json", "pi/.ssh/config"):
         put(top / name)
