@@ -6,8 +6,8 @@ NATS server. Each rollout begins half done, with the finished jobs for that half
 
 The fleets run side by side, in waves. A started host waits until every fleet has started a full wave, and then all of
 them upgrade at once. So the leaders do the same work in the same seconds, and a change in the machine's speed affects
-them alike. All of a leader's CPU time counts, also while it waits for another fleet. Only the first two waves are left
-out, because they include the first pass over the fleet, which a leader makes once.
+them alike. All of a leader's CPU time counts, also while it waits for another fleet. The measurement begins
+after the first wave, so it leaves out the first pass over the fleet, which a leader makes once.
 
 Afterwards, in one fleet at a time, the leader is killed and its successor upgrades a few more nodes. The results are
 written to `.bench/controller.json`.
@@ -26,7 +26,8 @@ from msgspec.structs import replace
 
 from beehive.api import noderollout as api
 from beehive.api.noderollout import NodeRollout, RolloutStatus
-from beehive.api.nodeupgradejob import COMPLETED, SUCCESSFUL, JobStatus
+from beehive.api.nodeupgradejob import COMPLETED, FAILURE, SUCCESSFUL, JobStatus, NodeEntry
+from beehive.api.reasons import ReasonCode
 from beehive.api.rollout_records import JobRelease
 from beehive.environment import rfc3339
 from beehive_cli.demo.children import wait_until
@@ -41,16 +42,14 @@ from modules.rollout.plan.jobs import JOB_SIZE, build_job
 from tests.support.fakes.edges import names
 from tests.support.fakes.jobs import NEW, an_entry
 from tests.support.noderollouts import REST, ROLLOUTS, decoded, manifest
-from tests.support.rollout import JOBS
+from tests.support.rollout import JOBS, LEASE
 from tests.support.servers.apiserver import ApiServer
 from tests.support.servers.nats import nats_cluster
 
 _CONCURRENCY = int(os.environ.get("CONCURRENCY", "250"))
 _TEMPLATE = {**fleet.TEMPLATE, "concurrency": _CONCURRENCY, "timeoutSeconds": 1800, "onOffline": "Skip"}
-_FIRST_WAVES = 2
-"""The waves before the measurement."""
-_LAST_WAVES = 4
-"""The waves that a fleet needs after it, for the change of leader."""
+_SPARE_WAVES = 6
+"""The waves that a fleet needs before the measurement, and after it for the change of leader."""
 _FULL_WAVE = math.ceil(0.98 * _CONCURRENCY)
 """How many hosts must wait. A host that has just lost its connection keeps its slot, and joins a later wave."""
 _WAVE_TIMEOUT = 600.0
@@ -73,6 +72,7 @@ class _Cluster:
         self._stack = stack
         self._nodes = names(count)
         self._upgraded = fleet.with_fate(self._nodes[::2], fleet.HEALTHY)
+        self._finished = fleet.with_fate(self._nodes[::2], fleet.HEALTHY, fleet.FAILING)
         self._offline = set(fleet.with_fate(self._nodes, fleet.OFFLINE))
         self._field = large_run.new_cluster(stack)
         self._server = self._field.server
@@ -80,13 +80,14 @@ class _Cluster:
         self.gate = WaveGate(self._field.directory / "gate")
         self.gate.close()
         fleet.create_nodes(self._field, self._nodes, set(self._upgraded))
-        _create_half_done_rollout(self._server, self._upgraded)
+        _create_half_done_rollout(self._server, self._finished)
         note(f"{count:,} Nodes exist")
         self._list_seconds = large_run.time_to_list_nodes(self._server)
 
     def start_controllers(self) -> None:
         large_run.start_like_the_chart(self._field, self._nats)
         self.leader = self._field.wait_for_leader()
+        self._acquired_at = self._server.get(LEASE)["spec"]["acquireTime"]
         note(f"the leader of {self.count:,} nodes is process {self.leader.process.pid}")
 
     def start_hosts(self) -> None:
@@ -103,6 +104,13 @@ class _Cluster:
     def resume(self) -> None:
         _patch(self._server, f"{ROLLOUTS}/north", {"spec": {"suspend": False}})
 
+    def require_same_term(self) -> None:
+        """Fail if the leader has lost its Lease, even for a moment, because it has then listed everything again."""
+        lease = self._server.get(LEASE)["spec"]
+        assert lease["acquireTime"] == self._acquired_at, (
+            f"the leader has lost its Lease, so the figures are void: {lease}"
+        )
+
     def change_leader(self) -> None:
         """Kill the leader in the middle of the rollout, let its successor upgrade some nodes, and check the results."""
         self.gate.open()
@@ -115,7 +123,7 @@ class _Cluster:
         large_run.until_quiet(self._server)
         records = [process.saw() for process in self._hosts]
         ran = [node for record in records for node, _, _ in record.runs]
-        assert len(set(ran).difference(self._upgraded)) == len(ran), "no node ran twice"
+        assert len(set(ran).difference(self._finished)) == len(ran), "no node ran twice"
         self.figures |= {
             large_run.RSS: max(peak, peak_of(successor)) / 1e6,
             "Normal Events that were summed up": summed_up + large_run.summed_up(successor),
@@ -133,7 +141,7 @@ class _Cluster:
                 job = kinds.JOBS.read(kinds.line_of(line).object)
                 assert job.status.phase != "Failure", job.status.conditions
                 ended_by_job[job.metadata.name] = job.status.successful + job.status.failed
-                ended = sum(ended_by_job.values()) - len(self._upgraded)
+                ended = sum(ended_by_job.values()) - len(self._finished)
                 if ended >= count:
                     return ended
         raise AssertionError("the watch of the jobs ended early")
@@ -142,7 +150,7 @@ class _Cluster:
 def main(counts: Sequence[int], upgrades: int) -> None:
     """Run the benchmark, print the results and write them to a file."""
     waves = math.ceil(upgrades / _CONCURRENCY)
-    least = 2 * _CONCURRENCY * (_FIRST_WAVES + waves + _LAST_WAVES + 1)
+    least = 2 * _CONCURRENCY * (waves + _SPARE_WAVES)
     if min(counts) < least:
         sys.exit(f"NODES must be at least {least}; raise it, or lower UPGRADES or CONCURRENCY")
     with ExitStack() as stack:
@@ -166,13 +174,14 @@ def main(counts: Sequence[int], upgrades: int) -> None:
 def _measure(clusters: Sequence[_Cluster], waves: int) -> None:
     """Run the waves, and add each leader's CPU time per node to its cluster's figures."""
     _wait_for_full_waves(clusters)
-    for _ in range(_FIRST_WAVES):
-        _run_wave(clusters)
+    _run_wave(clusters)
     note("the measurement begins")
     began = time.monotonic()
     costs = [_run_wave(clusters) for _ in range(waves)]
     seconds = time.monotonic() - began
     note("the measurement has ended")
+    for cluster in clusters:
+        cluster.require_same_term()
     for cluster in clusters:
         nodes = sum(wave[cluster].nodes for wave in costs)
         cluster.figures |= {
@@ -199,15 +208,16 @@ def _wait_for_full_waves(clusters: Sequence[_Cluster]) -> None:
     wait_until(are_full, _WAVE_TIMEOUT, "every fleet has started a full wave")
 
 
-def _create_half_done_rollout(server: ApiServer, upgraded: Sequence[str]) -> None:
+def _create_half_done_rollout(server: ApiServer, finished: Sequence[str]) -> None:
     created = server.request("POST", ROLLOUTS, manifest(template=_TEMPLATE, stages=[REST], suspend=True))
     assert created.status == 201, created
-    for earlier, at in enumerate(range(0, len(upgraded), JOB_SIZE)):
-        _create_finished_job(server, decoded(created.json()), earlier, tuple(upgraded[at : at + JOB_SIZE]))
+    for earlier, at in enumerate(range(0, len(finished), JOB_SIZE)):
+        _create_finished_job(server, decoded(created.json()), earlier, tuple(finished[at : at + JOB_SIZE]))
 
 
 def _create_finished_job(server: ApiServer, rollout: NodeRollout, earlier: int, nodes: tuple[str, ...]) -> None:
-    spec, now = replace(rollout.spec.template, node_names=nodes), rfc3339(time.time())
+    spec = replace(rollout.spec.template, node_names=nodes)
+    now = rfc3339(time.time())
     release = JobRelease(id=api.release_id(rollout.spec.template), version=NEW)
     annotations = {api.RELEASE_ANNOTATION: msgspec.json.encode(release).decode()}
     job = build_job(
@@ -215,21 +225,25 @@ def _create_finished_job(server: ApiServer, rollout: NodeRollout, earlier: int, 
     )
     created = server.request("POST", JOBS, msgspec.to_builtins(job))
     assert created.status == 201, created
-    entries = tuple(
-        an_entry(
-            name, SUCCESSFUL, since=now, revision=4, historic_version=fleet.host(name).version, current_version=NEW
-        )
-        for name in nodes
-    )
+    entries = tuple(_finished_entry(fleet.host_named(name), now) for name in nodes)
+    successful = sum(entry.phase == SUCCESSFUL for entry in entries)
     status = JobStatus(
         phase=COMPLETED,
         observed_generation=1,
         total=len(nodes),
-        successful=len(nodes),
+        successful=successful,
+        failed=len(nodes) - successful,
         completion_time=now,
         node_status=entries,
     )
     _patch(server, f"{JOBS}/{job.metadata.name}/status", {"status": msgspec.to_builtins(status)})
+
+
+def _finished_entry(host: fleet.Host, now: str) -> NodeEntry:
+    entry = an_entry(host.name, SUCCESSFUL, since=now, revision=4, historic_version=host.version, current_version=NEW)
+    if host.fate == fleet.FAILING:
+        return replace(entry, phase=FAILURE, reason_code=ReasonCode.ROLLED_BACK, current_version=host.version)
+    return entry
 
 
 def _patch(server: ApiServer, path: str, patch: object) -> None:

@@ -8,6 +8,7 @@ import hashlib
 import json
 import uuid
 from collections.abc import Container, Sequence
+from functools import cache
 from typing import Any, NamedTuple
 
 import msgspec
@@ -45,7 +46,7 @@ class Host(NamedTuple):
     fate: str
 
 
-def host(name: str) -> Host:
+def host_named(name: str) -> Host:
     """Return the host with a name like `edge-0042`."""
     number, chance = int(name.rpartition("-")[2]), hashlib.sha256(name.encode()).digest()
     fate = _FATES[int.from_bytes(chance[:4]) % len(_FATES)]
@@ -53,15 +54,15 @@ def host(name: str) -> Host:
 
 
 def with_fate(names: Sequence[str], *fates: str) -> tuple[str, ...]:
-    return tuple(name for name in names if host(name).fate in fates)
+    return tuple(name for name in names if host_named(name).fate in fates)
 
 
-def inventory(one: Host, version: str, installation: Installation | None = None) -> Inventory:
-    """Return what the host's agent reports while the host runs this version."""
-    backups = ("v1.20.0",) if version == one.version else (one.version, "v1.20.0")
+def inventory(host: Host, version: str, ca_digest: str, installation: Installation | None = None) -> Inventory:
+    """Return what the host's agent reports while the host runs this version and trusts this CA."""
+    backups = ("v1.20.0",) if version == host.version else (host.version, "v1.20.0")
     return Inventory(
         agent_version="v0.4.0",
-        architecture=one.architecture,
+        architecture=host.architecture,
         os="Debian GNU/Linux 12 (bookworm)",
         capabilities=FEATURES,
         targets=(
@@ -71,10 +72,15 @@ def inventory(one: Host, version: str, installation: Installation | None = None)
             TargetInfo(name=AGENT_TARGET, version="v0.4.0", agent=True, backups=("v0.3.0",)),
         ),
         default_target="edgecore",
-        trusted_cas=(_digest("ca"),),
-        certificate_ends=f"2030-01-01T{one.number // 3600 % 24:02}:{one.number // 60 % 60:02}:{one.number % 60:02}Z",
-        kernel=f"6.1.0-28-{one.architecture}",
+        trusted_cas=(ca_digest,),
+        certificate_ends=f"2030-01-01T{host.number // 3600 % 24:02}:{host.number // 60 % 60:02}:{host.number % 60:02}Z",
+        kernel=f"6.1.0-28-{host.architecture}",
     )
+
+
+def digest_of_ca(field: RolloutEnvironment) -> str:
+    """Return the digest by which an inventory names the hubs' CA. With any other, the host counts as locked out."""
+    return hashlib.sha256(field.ca.certificate).hexdigest()
 
 
 def create_nodes(field: RolloutEnvironment, names: Sequence[str], upgraded: Container[str] = ()) -> None:
@@ -83,9 +89,11 @@ def create_nodes(field: RolloutEnvironment, names: Sequence[str], upgraded: Cont
     They are written to etcd, which is several times faster than creating them. The API server is asked what it would
     add to one of them, and must then serve that one alike.
     """
+    ca_digest = digest_of_ca(field)
 
     def node(name: str) -> dict[str, Any]:
-        return _node(one := host(name), NEW if name in upgraded else one.version)
+        host = host_named(name)
+        return _node(host, NEW if name in upgraded else host.version, ca_digest)
 
     def stored(name: str) -> bytes:
         made = node(name)
@@ -103,26 +111,29 @@ def create_nodes(field: RolloutEnvironment, names: Sequence[str], upgraded: Cont
     assert (served["spec"], served["status"]) == (sample["spec"], sample["status"])
 
 
-def _node(one: Host, version: str) -> dict[str, Any]:
-    site, subnet = one.number // _SITE_SIZE, f"{10 + one.number // 65536}.{one.number // 256 % 256}.{one.number % 256}"
+def _node(host: Host, version: str, ca_digest: str) -> dict[str, Any]:
+    site, subnet = (
+        host.number // _SITE_SIZE,
+        f"{10 + host.number // 65536}.{host.number // 256 % 256}.{host.number % 256}",
+    )
     labels = {
         EDGE_LABEL: "",
         "node-role.kubernetes.io/agent": "",
-        "kubernetes.io/hostname": one.name,
-        "kubernetes.io/arch": one.architecture,
+        "kubernetes.io/hostname": host.name,
+        "kubernetes.io/arch": host.architecture,
         "kubernetes.io/os": "linux",
-        "beta.kubernetes.io/arch": one.architecture,
+        "beta.kubernetes.io/arch": host.architecture,
         "beta.kubernetes.io/os": "linux",
-        "node.kubernetes.io/instance-type": f"gateway-{one.architecture}",
+        "node.kubernetes.io/instance-type": f"gateway-{host.architecture}",
         "topology.kubernetes.io/region": f"region-{site % 12}",
         SITE: f"site-{site}",
     }
     annotations = {
         "node.alpha.kubernetes.io/ttl": "60",
         "volumes.kubernetes.io/controller-managed-attach-detach": "true",
-        "csi.volume.kubernetes.io/nodeid": json.dumps({"local.csi.example": one.name}),
-        INVENTORY: encoded(inventory(one, version)),
-        HISTORY: f"v1.20.0->{one.version}" + ("" if version == one.version else f";{one.version}->{version}"),
+        "csi.volume.kubernetes.io/nodeid": json.dumps({"local.csi.example": host.name}),
+        INVENTORY: encoded(inventory(host, version, ca_digest)),
+        HISTORY: f"v1.20.0->{host.version}" + ("" if version == host.version else f";{host.version}->{version}"),
     }
     resources = {
         "cpu": "4",
@@ -134,36 +145,36 @@ def _node(one: Host, version: str) -> dict[str, Any]:
     return {
         "apiVersion": "v1",
         "kind": "Node",
-        "metadata": {"name": one.name, "labels": labels, "annotations": annotations},
+        "metadata": {"name": host.name, "labels": labels, "annotations": annotations},
         "spec": {"podCIDR": f"{subnet}.0/24", "podCIDRs": [f"{subnet}.0/24"]},
         "status": {
-            "addresses": [{"type": "InternalIP", "address": f"{subnet}.1"}, {"type": "Hostname", "address": one.name}],
+            "addresses": [{"type": "InternalIP", "address": f"{subnet}.1"}, {"type": "Hostname", "address": host.name}],
             "capacity": resources,
             "allocatable": resources,
-            "conditions": _conditions(one),
+            "conditions": _conditions(host),
             "daemonEndpoints": {"kubeletEndpoint": {"Port": 10350}},
             "images": [_image(f"registry.example/shop/service-{number}") for number in range(_IMAGES)],
-            "nodeInfo": _node_info(one, version),
+            "nodeInfo": _node_info(host, version),
         },
     }
 
 
-def _conditions(one: Host) -> list[dict[str, str]]:
+def _conditions(host: Host) -> list[dict[str, str]]:
     rows = [*KUBELET_CONDITIONS, (AGENT_CONNECTED, "True", "Connected", "Beehive's agent has a session with the hub")]
-    if one.fate == OFFLINE:
+    if host.fate == OFFLINE:
         rows = [(row[0], "Unknown", "NodeStatusUnknown", "Kubelet stopped posting node status.") for row in rows[:-1]]
         rows.append((AGENT_CONNECTED, "False", "NotConnected", "Beehive's agent has no session with the hub"))
     keys = ("type", "status", "reason", "message", "lastHeartbeatTime", "lastTransitionTime")
     return [dict(zip(keys, (*row, _LONG_AGO, _LONG_AGO), strict=True)) for row in rows]
 
 
-def _node_info(one: Host, version: str) -> dict[str, str]:
-    identity = uuid.uuid5(uuid.NAMESPACE_DNS, one.name)
+def _node_info(host: Host, version: str) -> dict[str, str]:
+    identity = uuid.uuid5(uuid.NAMESPACE_DNS, host.name)
     return {
-        "architecture": one.architecture,
+        "architecture": host.architecture,
         "bootID": str(uuid.uuid5(identity, "boot")),
         "containerRuntimeVersion": "containerd://1.7.24",
-        "kernelVersion": f"6.1.0-28-{one.architecture}",
+        "kernelVersion": f"6.1.0-28-{host.architecture}",
         "kubeProxyVersion": "",
         "kubeletVersion": f"v1.30.7-kubeedge-{version}",
         "machineID": identity.hex,
@@ -173,6 +184,7 @@ def _node_info(one: Host, version: str) -> dict[str, str]:
     }
 
 
+@cache
 def _image(repository: str) -> dict[str, Any]:
     return {"names": [f"{repository}@sha256:{_digest(repository)}", f"{repository}:v2.4.1"], "sizeBytes": 48_213_977}
 

@@ -41,9 +41,10 @@ class Hosts(Edges):
     def __init__(self, settings: Settings) -> None:
         super().__init__(replace(settings, failing=fleet.with_fate(settings.nodes, fleet.FAILING)))
         upgraded = set(settings.upgraded)
-        hosts = map(fleet.host, settings.nodes)
+        hosts = map(fleet.host_named, settings.nodes)
         self._inventories = {
-            host.name: fleet.inventory(host, NEW if host.name in upgraded else host.version) for host in hosts
+            host.name: fleet.inventory(host, NEW if host.name in upgraded else host.version, settings.ca_digest)
+            for host in hosts
         }
         self._away: set[str] = set()
         self._gate = WaveGate(Path(settings.gate)) if settings.gate else None
@@ -91,23 +92,25 @@ class Hosts(Edges):
         await super()._speak(node, link)
 
     async def _take_steps(self, node: str, about: dict[str, Any], version: str) -> None:
-        await super()._take_steps(node, about, fleet.host(node).version if node in self.settings.failing else version)
+        await super()._take_steps(
+            node, about, fleet.host_named(node).version if node in self.settings.failing else version
+        )
 
     async def _work(self, key: tuple[str, str, int], order: StartTask) -> None:
-        host = fleet.host(key[0])
+        host = fleet.host_named(key[0])
         version = order.spec.version
         if self._gate:
             await self._gate.wait(host.name)
         await super()._work(key, order)
         if host.fate != fleet.FAILING:
             record = replace(order.spec.origin, from_version=host.version, result=SUCCEEDED, runs=version)
-            self._inventories[host.name] = fleet.inventory(host, version, record)
+            self._inventories[host.name] = fleet.inventory(host, version, self.settings.ca_digest, record)
             await self._send_inventory(host.name)
 
     async def _send_report(self, node: str, report: TaskReport) -> None:
         """Send the report with the host's own former version, instead of the one that all scripted nodes share."""
         fields = (field for field in ("from_version", "to_version") if getattr(report, field) == OLD)
-        await self._transmit(node, replace(report, **dict.fromkeys(fields, fleet.host(node).version)))
+        await self._transmit(node, replace(report, **dict.fromkeys(fields, fleet.host_named(node).version)))
 
     async def _transmit(self, node: str, report: TaskReport) -> None:
         await super()._send_report(node, report)

@@ -16,6 +16,7 @@ from urllib.parse import urlencode
 from beehive.api.nodeupgradejob import FAILURE, UNKNOWN
 from beehive.api.reasons import ReasonCode
 from beehive_cli.demo.cloud import Cloud, reserved_port
+from benchmarks import fleet
 from benchmarks.measure import table
 from benchmarks.wave import WORK, outcome, requests
 from modules.clients.kube import kinds
@@ -81,6 +82,7 @@ def start_hosts(
     processes, module = [], "benchmarks.hosts" if realistic else "tests.support.fakes.edges"
     if realistic:
         settings["api_server"] = field.server.url, str(field.server.ca_file), str(field.directory / "admin-token")
+        settings["ca_digest"] = fleet.digest_of_ca(field)
     for at in range(0, len(nodes), PER_HUB):
         directory, share = Path(tempfile.mkdtemp(dir=field.directory)), tuple(nodes[at : at + PER_HUB])
         own = {

@@ -74,6 +74,8 @@ class Settings(Struct, frozen=True):
     """For `benchmarks/hosts.py`, how many kubelets renew their Lease and write their status each second."""
     bridge: dict[str, Any] | None = None
     """For `benchmarks/hosts.py`, the `bridge` settings with which the process stands in for a hub too."""
+    ca_digest: str = ""
+    """For `benchmarks/hosts.py`, the digest of the CA that the hosts report as trusted."""
     gate: str | None = None
     """For `benchmarks/hosts.py`, the directory of the `WaveGate` at which each host waits before its upgrade."""
 
