@@ -4,6 +4,7 @@ In each process it stands in for the modules of the other one. `docs/design/hub.
 
 * `hub_side` and `controller_side` are the two modules. `config` and `metrics` define settings and metrics.
 * `connection` is the NATS client. `link` runs one `stream` of messages in each direction, which `codec` encodes.
+  `pacer` lets the leader's links send together.
 * `directory` knows which hub has each node, and `roster` which hubs exist. `access` limits what a hub may request.
 """
 

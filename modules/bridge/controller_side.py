@@ -41,6 +41,7 @@ from modules.bridge.config import Config
 from modules.bridge.connection import Connection
 from modules.bridge.directory import Directory
 from modules.bridge.link import MAX_BACKLOG, SUSPECT_AFTER, TICK, Link, Side, deliver
+from modules.bridge.pacer import Pacer
 from modules.bridge.roster import Roster
 from modules.clients.net.fleet_return import FleetReturn
 
@@ -149,7 +150,7 @@ class _Term:
         self._group = bridge._group
         self._counters = bridge.counters
         self._leads: Callable[[], bool] = bridge._leadership.is_held
-        self._side = Side(self._group, self._counters, self._publish, codec.from_hub, self._handle_remote)
+        self._side = Side(self._group, self._counters, self._publish, codec.from_hub, self._handle_remote, Pacer())
         self._directory = Directory(bridge._epochs.__next__, bridge._clock, self._endpoint.publish, self._send)
         self._roster = Roster()
         self._links: dict[str, Link] = {}

@@ -16,7 +16,8 @@ from beehive.message import Command
 from beehive.module import Endpoint
 from modules.bridge import codec
 from modules.bridge.codec import Header
-from modules.bridge.stream import RESEND, Stream
+from modules.bridge.pacer import Pacer
+from modules.bridge.stream import MAX_BATCH, RESEND, Stream
 
 log = logging.getLogger(__name__)
 
@@ -39,6 +40,8 @@ class Side(Struct, frozen=True):
     decode: Callable[[bytes], Any]
     handle: Callable[["Link", Any], Awaitable[None] | None]
     """Handles a received message. The next one waits for the awaitable, if there is one."""
+    pacer: Pacer | None = None
+    """The pacer of the leader. A hub has only one link, and needs none."""
 
 
 class Link:
@@ -49,9 +52,11 @@ class Link:
         self.number = number
         self.token = token
         self.silence = 0.0
-        self.stream = Stream()
+        self.stream = Stream(aligns_heartbeats=side.pacer is not None)
         self._side = side
         self._closed = False
+        self._is_peer_behind = False
+        """Whether the last received batch was full, so that the other side is waiting to send more."""
         self._wake = asyncio.Event()
         self._batches: asyncio.Queue[list[bytes]] = asyncio.Queue()
         self._tasks = side.group.create_task(self._transmit()), side.group.create_task(self._handle_batches())
@@ -71,7 +76,7 @@ class Link:
             self._count_invalid(f"a {type(message).__name__} cannot be encoded")
             return
         self._side.counters["sent"] += 1
-        self._wake.set()
+        self._wake_sender(at_once=urgent)
 
     def receive(self, header: Header, data: bytes) -> None:
         """Take a NATS message that belongs to this link."""
@@ -82,12 +87,20 @@ class Link:
         try:
             lines = self.stream.receive(header.batch, data)
             if lines is not None:
+                self._is_peer_behind = len(data) >= MAX_BATCH
                 self._batches.put_nowait(lines)
         except ValueError as error:
             self._count_invalid(str(error))
             self.close()
         if self.stream.backlog:
+            self._wake_sender(at_once=self.stream.backlog >= MAX_BATCH)
+
+    def _wake_sender(self, *, at_once: bool) -> None:
+        """Have `_transmit` send what is due, either at once or in the pacer's next round."""
+        if at_once or self._side.pacer is None:
             self._wake.set()
+        else:
+            self._side.pacer.wake(self._wake)
 
     @property
     def is_dead(self) -> bool:
@@ -129,7 +142,7 @@ class Link:
                 if nth % _YIELD_EVERY == 0:
                     await asyncio.sleep(0)
             self.stream.done()
-            self._wake.set()
+            self._wake_sender(at_once=self._is_peer_behind)
 
     def _count_invalid(self, why: str) -> None:
         """Count an invalid message. Only the 1st, 2nd, 4th, 8th and so on are logged."""

@@ -19,7 +19,9 @@ MAX_RESEND = 8.0
 class Stream:
     """One side's state. Times are in seconds on any monotonic clock."""
 
-    def __init__(self) -> None:
+    def __init__(self, *, aligns_heartbeats: bool = False) -> None:
+        """With `aligns_heartbeats`, heartbeats are due at multiples of their interval, so that streams share them."""
+        self._aligns_heartbeats = aligns_heartbeats
         self.backlog = 0
         """The number of bytes that the other side has not acknowledged."""
         self.handled = 0
@@ -63,13 +65,18 @@ class Stream:
             self._batch += 1
             self._backoff = RESEND
         elif now >= self._heartbeat_at:
-            self._heartbeat_at = now + HEARTBEAT
+            self._heartbeat_at = self._next_heartbeat(now)
             return 0, b""
         else:
             return None
         self._resend_at = now + self._backoff
-        self._heartbeat_at = now + HEARTBEAT
+        self._heartbeat_at = self._next_heartbeat(now)
         return self._batch, self._data
+
+    def _next_heartbeat(self, now: float) -> float:
+        if self._aligns_heartbeats:
+            return (now // HEARTBEAT + 1) * HEARTBEAT
+        return now + HEARTBEAT
 
     def reset_backoff(self) -> None:
         """Repeat the batch soon, because the other side is back after a silence in which it may have been lost."""
