@@ -18,6 +18,7 @@ from beehive.api.nodeupgradejob import (
 )
 from beehive.messages.fleet import NodeMessage
 from beehive.messages.tasks import TaskReport
+from modules.taskmanager.cloud.rules.entries import find_left_broken
 from modules.taskmanager.cloud.rules.jobs import begins, is_retried
 from modules.taskmanager.cloud.write_state import WritePhase, WriteState
 from modules.taskmanager.codes import AFTER_SUCCESS, VERIFYING
@@ -64,6 +65,7 @@ class JobState:
         self._reported = 0
         """How many of the first InProgress entries are known to have a final report."""
         self._after_success: list[NodeEntry] | None = None
+        self._left_broken: list[NodeEntry] | None = None
 
     @property
     def uid(self) -> str:
@@ -162,12 +164,18 @@ class JobState:
             self._after_success = [entry for entry in entries if entry.reason_code in AFTER_SUCCESS]
         return self._after_success
 
+    def left_broken(self) -> list[NodeEntry]:
+        """Return the stored entries of the nodes that have failed and may still be out of service."""
+        if self._left_broken is None:
+            self._left_broken = find_left_broken(self.job.status)
+        return self._left_broken
+
     def adopt(self, job: NodeUpgradeJob) -> None:
         """Replace the cached job unless the given one is older."""
         if is_older(job, self.job):
             return
         if job.status.node_status is not self.job.status.node_status:
-            self._indexes = self._in_flight = self._after_success = None
+            self._indexes = self._in_flight = self._after_success = self._left_broken = None
             self._reported = 0
         self.job = job
 

@@ -92,6 +92,7 @@ class Reconciler:
             preparation=self._assignments.progress(),
             facts=tuple(filter(None, facts)),
             index=self._cache.index,
+            left_broken={uid: state.left_broken() for uid, state in self._cache.states.items()},
             skips_init=self._term.lasting.has_cloudcore if init_phase == "auto" else init_phase == "never",
         )
 

@@ -10,10 +10,9 @@ from beehive.api.inventory import HEALTHY, Health, Inventory
 from beehive.api.kinds import kind_of
 from beehive.api.node import Node, is_ready
 from beehive.api.nodeupgradejob import DisruptionBudget, NodeEntry, NodeUpgradeJob
-from beehive.api.reasons import ReasonCode
 from beehive.text import some
 from modules.taskmanager import codes
-from modules.taskmanager.cloud.rules.entries import entries_of
+from modules.taskmanager.cloud.rules.entries import find_left_broken
 from modules.taskmanager.cloud.rules.jobs import rollout_of
 from modules.taskmanager.cloud.rules.model import ALLOW, Decision, PlanContext, Wait
 from modules.taskmanager.cloud.rules.node_index import Group, group_of
@@ -21,7 +20,6 @@ from modules.taskmanager.cloud.rules.ownership import is_cordoned_by_others
 
 _OUT = "out"
 _IN_DOUBT = "in doubt"
-_LEFT_BROKEN = (ReasonCode.ROLLBACK_FAILED, ReasonCode.NODE_UNHEALTHY, ReasonCode.REBOOT_FAILED)
 
 
 class _Cause(NamedTuple):
@@ -121,11 +119,10 @@ def _find_unreported(job: NodeUpgradeJob, context: PlanContext) -> Iterator[tupl
     if job.spec.is_rollback:
         return
     for sibling in context.by_rollout.get(rollout_of(job), (job,)):
-        if not sibling.status.failed:
-            continue
-        for entry in entries_of(sibling.status):
-            if entry.reason_code not in _LEFT_BROKEN:
-                continue
+        entries = context.updates.left_broken.get(sibling.metadata.uid)
+        if entries is None:
+            entries = find_left_broken(sibling.status)
+        for entry in entries:
             node = context.nodes.get(entry.node_name)
             if node and not context.fleet.reported(entry.node_name) and _list_health(job, node, context):
                 yield entry.node_name, _Cause(_OUT, f"{entry.reason_code}, and its agent has not reported since")

@@ -15,11 +15,13 @@ from beehive.api.nodeupgradejob import (
     NodeEntry,
     NodeUpgradeJobSpec,
 )
+from beehive.api.reasons import ReasonCode
 from beehive.api.tolerance import tolerance
 from beehive.environment import from_rfc3339, rfc3339
 from modules.taskmanager import codes
 
 OPEN = (PENDING, IN_PROGRESS)
+_LEFT_BROKEN = (ReasonCode.ROLLBACK_FAILED, ReasonCode.NODE_UNHEALTHY, ReasonCode.REBOOT_FAILED)
 DEFAULT_CONFIRMATION_SECONDS = 3600
 """Seconds that a node is assumed to wait for its administrator's confirmation if it reported no limit."""
 
@@ -63,6 +65,13 @@ def attempt_of(entry: NodeEntry, status: JobStatus) -> int:
 
 def entries_of(status: JobStatus) -> tuple[NodeEntry, ...]:
     return status.node_status or ()
+
+
+def find_left_broken(status: JobStatus) -> list[NodeEntry]:
+    """Return the entries of the nodes that have failed and may still be out of service."""
+    if not status.failed:
+        return []
+    return [entry for entry in entries_of(status) if entry.reason_code in _LEFT_BROKEN]
 
 
 class Budget:

@@ -136,6 +136,8 @@ class PendingUpdates(Struct, frozen=True):
     """What the features have observed. Each has a type of its own, which its rules pass to `PlanContext.facts`."""
     index: NodeIndex | None = None
     """The index of the Nodes, or None if the planner must build one."""
+    left_broken: Mapping[str, Sequence[NodeEntry]] = {}
+    """By job UID, the result of `find_left_broken`, so that a plan need not visit all entries of a large rollout."""
     skips_init: bool = False
     """Whether a new job is stored as InProgress at once, because CloudCore queues each job that it sees in Init."""
 

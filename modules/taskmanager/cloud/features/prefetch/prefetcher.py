@@ -121,7 +121,7 @@ class Prefetcher(Feature):
 
     def _jobs(self) -> list[JobState]:
         """Return the jobs whose nodes prefetch now, oldest first."""
-        prefetching = (state for state in self._cache.states.values() if prefetches(state.job) and state.open)
+        prefetching = (state for state in self._cache.unsettled.values() if prefetches(state.job) and state.open)
         now = self._term.environment.now()
         running = (
             state
