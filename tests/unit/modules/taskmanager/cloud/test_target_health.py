@@ -62,6 +62,18 @@ async def test_host_whose_rollback_failed_uses_the_budget_until_it_is_healthy(en
         assert site.started() == ["a#1", "b#1"]
 
 
+async def test_host_whose_rollback_failed_uses_the_budget_while_its_agent_is_gone(environment):
+    async with changing(environment, concurrency=2, disruption_budget=DisruptionBudget()) as site:
+        site.change_node("a", annotations=site.store.nodes["a"].metadata.annotations | {INVENTORY: inventory()})
+        await site.deliver("a", replace(rolled_back(uid=UID), code="RollbackFailed"))
+        site.disconnect("a")
+        await site.advance(10)
+        assert "a (RollbackFailed, and its agent has not reported since)" in site.status().waiting
+        site.connect("a", features=FEATURES)
+        await site.report(WELL)
+        assert site.started() == ["a#1", "b#1"]
+
+
 async def test_crash_within_min_ready_seconds_is_rolled_back(environment):
     async with changing(environment, verify=Verification(min_ready_seconds=60)) as site:
         await site.report(WELL)
