@@ -1,4 +1,4 @@
-"""`make bench NAME=controller [NODES=10000,100000] [UPGRADES=3000] [CONCURRENCY=250]`: equal work in several fleets.
+"""`make bench NAME=controller [NODES=10000,100000] [UPGRADES=2000] [CONCURRENCY=250]`: equal work in several fleets.
 
 This is the short form of `scale.py`. Each fleet has two real controllers and a real kube-apiserver with the Nodes of
 `fleet.py`. The hosts have no connections: their processes stand in for the hubs too, behind real bridges and a real
@@ -53,6 +53,10 @@ _SPARE_WAVES = 6
 _FULL_WAVE = math.ceil(0.98 * _CONCURRENCY)
 """How many hosts must wait. A host that has just lost its connection keeps its slot, and joins a later wave."""
 _WAVE_TIMEOUT = 600.0
+_AGE_OF_FINISHED_JOBS = 7200.0
+"""Seconds since the first half of the fleet was upgraded. A rollout looks at a node again five minutes after an upgrade
+that its inventory does not mention, and that must not happen to half of the fleet in the middle of the measurement.
+"""
 
 
 class _Cost(NamedTuple):
@@ -85,7 +89,8 @@ class _Cluster:
         self._list_seconds = large_run.time_to_list_nodes(self._server)
 
     def start_controllers(self) -> None:
-        large_run.start_like_the_chart(self._field, self._nats)
+        # Several API servers on a small machine are slow. A write that timed out would be work for one fleet only.
+        large_run.start_like_the_chart(self._field, self._nats, requestTimeout="25s")
         self.leader = self._field.wait_for_leader()
         self._acquired_at = self._server.get(LEASE)["spec"]["acquireTime"]
         note(f"the leader of {self.count:,} nodes is process {self.leader.process.pid}")
@@ -114,22 +119,23 @@ class _Cluster:
     def change_leader(self) -> None:
         """Kill the leader in the middle of the rollout, let its successor upgrade some nodes, and check the results."""
         self.gate.open()
-        ended = self._wait_until_ended(self.gate.released + _CONCURRENCY // 2)
+        ended = self._wait_until_ended(self.gate.released + _CONCURRENCY // 5)
         peak = peak_of(self.leader)
         summed_up = large_run.summed_up(self.leader)
         successor, leased_at = large_run.kill_leader(self._field, self.leader)
-        self._wait_until_ended(ended + 2 * _CONCURRENCY)
+        self._wait_until_ended(ended + _CONCURRENCY + _CONCURRENCY // 5)  # more than the first leader has started
         _patch(self._server, f"{ROLLOUTS}/north", {"spec": {"suspend": True}})
         large_run.until_quiet(self._server)
         records = [process.saw() for process in self._hosts]
         ran = [node for record in records for node, _, _ in record.runs]
         assert len(set(ran).difference(self._finished)) == len(ran), "no node ran twice"
+        warned = large_run.warned_nodes(self._server).union(self._finished)  # The first half's Events have expired.
         self.figures |= {
             large_run.RSS: max(peak, peak_of(successor)) / 1e6,
             "Normal Events that were summed up": summed_up + large_run.summed_up(successor),
             large_run.RESUMED: large_run.resumed_after(leased_at, records),
             large_run.LISTED: self._list_seconds,
-            **large_run.count_mistakes(self._server, self._offline, large_run.warned_nodes(self._server)),
+            **large_run.count_mistakes(self._server, self._offline, warned),
         }
         note(f"{self.count:,} nodes: {self.figures}")
 
@@ -217,7 +223,7 @@ def _create_half_done_rollout(server: ApiServer, finished: Sequence[str]) -> Non
 
 def _create_finished_job(server: ApiServer, rollout: NodeRollout, earlier: int, nodes: tuple[str, ...]) -> None:
     spec = replace(rollout.spec.template, node_names=nodes)
-    now = rfc3339(time.time())
+    ended_at = rfc3339(time.time() - _AGE_OF_FINISHED_JOBS)
     release = JobRelease(id=api.release_id(rollout.spec.template), version=NEW)
     annotations = {api.RELEASE_ANNOTATION: msgspec.json.encode(release).decode()}
     job = build_job(
@@ -225,7 +231,7 @@ def _create_finished_job(server: ApiServer, rollout: NodeRollout, earlier: int, 
     )
     created = server.request("POST", JOBS, msgspec.to_builtins(job))
     assert created.status == 201, created
-    entries = tuple(_finished_entry(fleet.host_named(name), now) for name in nodes)
+    entries = tuple(_finished_entry(fleet.host_named(name), ended_at) for name in nodes)
     successful = sum(entry.phase == SUCCESSFUL for entry in entries)
     status = JobStatus(
         phase=COMPLETED,
@@ -233,14 +239,16 @@ def _create_finished_job(server: ApiServer, rollout: NodeRollout, earlier: int, 
         total=len(nodes),
         successful=successful,
         failed=len(nodes) - successful,
-        completion_time=now,
+        completion_time=ended_at,
         node_status=entries,
     )
     _patch(server, f"{JOBS}/{job.metadata.name}/status", {"status": msgspec.to_builtins(status)})
 
 
-def _finished_entry(host: fleet.Host, now: str) -> NodeEntry:
-    entry = an_entry(host.name, SUCCESSFUL, since=now, revision=4, historic_version=host.version, current_version=NEW)
+def _finished_entry(host: fleet.Host, ended_at: str) -> NodeEntry:
+    entry = an_entry(
+        host.name, SUCCESSFUL, since=ended_at, revision=4, historic_version=host.version, current_version=NEW
+    )
     if host.fate == fleet.FAILING:
         return replace(entry, phase=FAILURE, reason_code=ReasonCode.ROLLED_BACK, current_version=host.version)
     return entry
@@ -254,5 +262,5 @@ def _patch(server: ApiServer, path: str, patch: object) -> None:
 if __name__ == "__main__":
     main(
         [int(count) for count in os.environ.get("NODES", "10000,100000").split(",")],
-        int(os.environ.get("UPGRADES", "3000")),
+        int(os.environ.get("UPGRADES", "2000")),
     )

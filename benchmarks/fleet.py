@@ -97,7 +97,9 @@ def create_nodes(field: RolloutEnvironment, names: Sequence[str], upgraded: Cont
 
     def stored(name: str) -> bytes:
         made = node(name)
-        made["metadata"] = sample["metadata"] | made["metadata"] | {"uid": str(uuid.uuid4())}
+        made["metadata"] = (
+            sample["metadata"] | made["metadata"] | {"uid": str(uuid.uuid4()), "creationTimestamp": _LONG_AGO}
+        )
         made["spec"] = sample["spec"] | made["spec"]
         return msgspec.json.encode(made)
 

@@ -56,15 +56,17 @@ def start(*processes: Cloud) -> None:
         process.wait_until_ready(900)
 
 
-def start_like_the_chart(field: RolloutEnvironment, nats: NatsCluster) -> None:
+def start_like_the_chart(field: RolloutEnvironment, nats: NatsCluster, **informer: object) -> None:
     """Start two controllers with the default Lease, JSON logs, the admission policies and the webhooks.
 
     There is no Service, so the API server calls the webhooks of the standby, which outlives the first leader.
+    `informer` are further settings of that module.
     """
     leader, standby = (add_controller(field, nats, lease={}, taskmanager={}) for _ in range(2))
     for cloud in (leader, standby):
         settings = json.loads(cloud.config.read_text())
         settings["runtime"]["logFormat"] = "json"
+        settings["informer"] |= informer
         if cloud is standby:
             port = reserved_port(cloud)
             settings["admission"] = {"port": port, "register": {"url": f"https://127.0.0.1:{port}"}}
