@@ -41,7 +41,8 @@ def main() -> None:
     if name == "kubectl-nuj":
         arguments = ["job", *arguments]
     atexit.register(gc.freeze)  # The collection at exit would only delay it.
-    if arguments and not arguments[0].startswith(("-", "keadm")):
+    is_operator_command = bool(arguments) and not arguments[0].startswith(("-", "keadm"))
+    if is_operator_command:
         gc.set_threshold(200_000)  # An operator's command spent a quarter of its time collecting during its imports.
     from beehive_cli.root import run  # noqa: PLC0415
 
@@ -70,6 +71,7 @@ def started_as_python() -> bool:
     requested = frozen.requested_module(sys.argv[1:])
     if requested is None:
         return False
-    sys.argv[1:] = requested[1]
-    frozen.run_module(requested[0])
+    module, arguments = requested
+    sys.argv[1:] = arguments
+    frozen.run_module(module)
     return True

@@ -40,7 +40,8 @@ def rotate(where: Cluster, yes: bool, dry: bool) -> int:
     Connected hosts get a certificate from the new CA within ten minutes, and the others when they reconnect.
     Existing join tokens become invalid. It asks for confirmation only on a terminal.
     """
-    if dry or (not yes and sys.stdin.isatty()):
+    must_confirm = not yes and sys.stdin.isatty()
+    if dry or must_confirm:
         unexpired = sum(token.expires > now() for token in with_pki_admin(where, lambda admin: admin.all()))
         effect = f"A new CA would sign all certificates. Join tokens that would become invalid: {unexpired}."
         click.echo(effect, err=not dry)

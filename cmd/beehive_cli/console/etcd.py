@@ -128,7 +128,8 @@ def _since(timestamp: str, now: float) -> float:
 
 def stale(report: Report, now: float) -> str:
     """Return a warning if the report is too old to be trusted, otherwise an empty string."""
-    limit = report.heartbeat + 3 * report.period if report.nodes is None else lifetime(report)
+    is_of_first_release = report.nodes is None  # 0.1.0 wrote an unchanged report only at each heartbeat.
+    limit = report.heartbeat + 3 * report.period if is_of_first_release else lifetime(report)
     if age(report, now) <= limit:
         return ""
     return (

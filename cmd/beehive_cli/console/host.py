@@ -86,7 +86,8 @@ def _cloud(link: Link, now: float) -> tuple[str, str]:
 def _targets(node: HostState) -> Iterator[str]:
     """Yield a row for the default target, unless the host has only others, and one for each further target."""
     others = [target for target in node.targets if target.service != node.service]
-    if not others or len(others) < len(node.targets):
+    has_only_others = bool(others) and len(others) == len(node.targets)
+    if not has_only_others:
         yield _row("version", node.version or "no answer", _service(node))
     for target in others:
         runs = f"active, pid {target.pid}" if target.active else "not active"
@@ -136,12 +137,12 @@ def _named(target: str) -> str:
 
 
 def _last(last: LastAttempt) -> str:
-    when = rfc3339(last.at)
+    date, _, time_of_day = rfc3339(last.at).partition("T")
+    hours_and_minutes = time_of_day[:5]
     reason = f": {last.reason}" if last.reason else ""
-    change = {"ConfigUpdate": "configuration", "Reboot": "reboot"}.get(
-        last.event, f"{last.from_version} → {last.to_version}"
-    )
+    without_versions = {"ConfigUpdate": "configuration", "Reboot": "reboot"}
+    change = without_versions.get(last.event, f"{last.from_version} → {last.to_version}")
     return (
-        f"{_named(last.target)}{change}, {last.result}, {when[:10]} {when[11:16]} UTC, "
+        f"{_named(last.target)}{change}, {last.result}, {date} {hours_and_minutes} UTC, "
         f"{format_duration(last.seconds)}{reason}"
     )

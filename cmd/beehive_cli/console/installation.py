@@ -16,7 +16,7 @@ from modules.cloudhub.config import Secrets
 from modules.etcdmanager.config import Config as EtcdConfig
 
 _SETTINGS = "beehive-config"
-_REFERENCE = re.compile(r"\$\((\w++)\)")
+_REFERENCE = re.compile(r"\$\((?P<name>\w++)\)")
 _FORBIDDEN = 403
 _NOT_FOUND = 404
 
@@ -63,9 +63,10 @@ async def locate(client: Client, settings: dict[str, Any], *, search: bool) -> d
     namespace = settings["informer"].namespace
     hub = settings["cloudhub"]
     etcd = settings["etcdmanager"]
-    markers = await _find(client, "/api/v1", "configmaps", _SETTINGS, namespace, search) or await _find(
-        client, "/apis/coordination.k8s.io/v1", "leases", settings["informer"].lease.name, namespace, search
-    )
+    markers = await _find(client, "/api/v1", "configmaps", _SETTINGS, namespace, search)
+    if not markers:
+        lease = settings["informer"].lease.name
+        markers = await _find(client, "/apis/coordination.k8s.io/v1", "leases", lease, namespace, search)
     if len(markers) > 1:
         namespaces = " and ".join(sorted(marker.metadata.namespace for marker in markers))
         raise RejectedError(f"Beehive's objects are in the namespaces {namespaces}. Choose one with --namespace NAME.")
@@ -82,6 +83,7 @@ async def locate(client: Client, settings: dict[str, Any], *, search: bool) -> d
     names = _names_in(markers[0])
     reply = await _get(client, f"/apis/apps/v1/namespaces/{namespace}/deployments/beehive")
     variables = variables_of(msgspec.json.decode(reply.body) if succeeded(reply) else None)
+    # The installation's names replace only those that the user has left at their defaults.
     if hub.secrets == Secrets():
         secrets = asdict(names.cloudhub.secrets)
         renamed = {key: variables.get(f"BEEHIVE_CLOUDHUB_SECRETS_{key.upper()}", secrets[key]) for key in secrets}
@@ -97,8 +99,10 @@ async def _find(client: Client, group: str, plural: str, name: str, namespace: s
     """Return the objects of this name: in all namespaces if `search` is set and allowed, or else in `namespace`."""
     name = quote(name, safe="")
     try:
-        if search and succeeded(reply := await _get(client, f"{group}/{plural}?fieldSelector=metadata.name%3D{name}")):
-            return msgspec.json.decode(reply.body, type=_List).items or []
+        if search:
+            reply = await _get(client, f"{group}/{plural}?fieldSelector=metadata.name%3D{name}")
+            if succeeded(reply):
+                return msgspec.json.decode(reply.body, type=_List).items or []
         reply = await _get(client, f"{group}/namespaces/{namespace}/{plural}/{name}")
         return [msgspec.json.decode(reply.body, type=_Object)] if succeeded(reply) else []
     except msgspec.MsgspecError as error:
@@ -115,18 +119,25 @@ def variables_of(deployment: dict[str, Any] | None) -> dict[str, str]:
             continue
         for entry in container.get("env", ()):
             if "value" in entry:
-                variables[entry["name"]] = _REFERENCE.sub(lambda name: variables.get(name[1], name[0]), entry["value"])
+                variables[entry["name"]] = _expanded(entry["value"], variables)
             elif entry.get("valueFrom", {}).get("fieldRef", {}).get("fieldPath") == "metadata.namespace":
                 variables[entry["name"]] = deployment["metadata"]["namespace"]
     return variables
 
 
+def _expanded(value: str, variables: dict[str, str]) -> str:
+    """Replace each `$(NAME)` with that earlier variable, as the kubelet does. An unknown one stays as it is."""
+    return _REFERENCE.sub(lambda reference: variables.get(reference["name"], reference.group()), value)
+
+
 async def _get(client: Client, path: str) -> Reply:
     """Read a path. A 403 or a 404 is returned like a success, and any other error is raised."""
     reply = await client.get(path)
-    if not succeeded(reply) and reply.status not in (_FORBIDDEN, _NOT_FOUND):
-        raise (RejectedError if reply.status == 401 else UnavailableError)(error_message(reply))
-    return reply
+    if succeeded(reply) or reply.status in (_FORBIDDEN, _NOT_FOUND):
+        return reply
+    if reply.status == 401:
+        raise RejectedError(error_message(reply))
+    raise UnavailableError(error_message(reply))
 
 
 def _names_in(config_map: _Object) -> _Names:

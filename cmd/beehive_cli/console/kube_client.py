@@ -17,7 +17,9 @@ async def reached(api: Config) -> AsyncIterator[Client]:
         try:
             yield client
         except UnavailableError as error:
-            if {code for _, code in client.calls} != {"none"}:
+            status_codes = {code for _, code in client.calls}
+            has_never_responded = status_codes == {"none"}
+            if not has_never_responded:
                 raise
             text = f"{error.reason[:1].upper()}{error.reason[1:]}"
             hint = "Check that it is running, and that the kubeconfig or --config FILE names the right server."

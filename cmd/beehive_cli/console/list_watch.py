@@ -95,7 +95,7 @@ class _Collection:
             if stream.rejection and stream.rejection.status == 410:
                 return
             if stream.rejection:
-                raise kind.error_for(stream.rejection, "watch", kind.path.rpartition("/")[2], self._client.where)
+                raise kind.error_for(stream.rejection, "watch", kind.plural, self._client.where)
             async for lines in stream.lines():
                 events = [decoded(line, WatchLine, kind) for line in lines]
                 on_updates([self._apply(event) for event in events if event.type in ("ADDED", "MODIFIED", "DELETED")])

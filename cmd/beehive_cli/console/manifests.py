@@ -87,7 +87,7 @@ class Validation(NamedTuple):
 
 def validate_text(text: str) -> Validation:
     """Validate a YAML or JSON text, which may contain jobs, rollouts and policies in several documents and Lists."""
-    of_jobs = read(text)[0]
+    of_jobs, _ = read(text)
     try:
         items = [item for document in documents.parse(text) for item in _items(document)]
     except documents.DocumentError:
@@ -97,14 +97,19 @@ def validate_text(text: str) -> Validation:
         return of_jobs._replace(problems=(Problem(0, "", "it contains no job or rollout"),))
     if not owners:
         return of_jobs
-    results = [_validate_owner(item) for item in owners]
-    problems = [problem for of_owner, _ in results for problem in of_owner]
+    problems: list[Problem] = []
+    warnings = list(of_jobs.warnings)
+    for owner in owners:
+        own_problems, own_warnings = _validate_owner(owner)
+        problems += own_problems
+        warnings += own_warnings
+    job_problems = of_jobs.problems if of_jobs.jobs else ()  # Otherwise its only problem is that it has no job.
     kinds = [_other_kind(item) for item in owners]
     return Validation(
-        of_jobs.jobs,
-        (*(of_jobs.problems if of_jobs.jobs else ()), *_with_paste_advice(problems, text)),
-        _list_skipped([item for item in items if item not in owners]),
-        (*of_jobs.warnings, *(warning for _, warnings in results for warning in warnings)),
+        jobs=of_jobs.jobs,
+        problems=(*job_problems, *_with_paste_advice(problems, text)),
+        skipped=_list_skipped([item for item in items if item not in owners]),
+        warnings=tuple(warnings),
         rollouts=kinds.count(noderollout.KIND),
         policies=kinds.count(noderebootpolicy.KIND),
     )
@@ -251,7 +256,9 @@ def _validate_item(node: Node) -> Iterator[Problem]:
         return
     shape = list(_shape(children["spec"], shapes.type_info(kind), "spec"))
     yield from shape
-    if not (shape and KINDS[name].work):
+    # An upgrade's rules can be applied without its malformed fields. Those of the other kinds cannot.
+    is_upgrade = not KINDS[name].work
+    if is_upgrade or not shape:
         yield from _rule_problems(node, KINDS[name], version, frozenset(_field_of(problem.path) for problem in shape))
 
 
@@ -284,10 +291,7 @@ def _shape(node: Node, kind: shapes.Type, path: str) -> Iterator[Problem]:
     if isinstance(kind, shapes.UnionType):
         if _is_null(node):
             return
-        members = [member for member in kind.types if not isinstance(member, shapes.NoneType)]
-        kind = next(
-            (member for member in members if _TYPE_NAMES[type(member)][0] == documents.type_of(node)), members[0]
-        )
+        kind = _matching_member(kind, node)
     if isinstance(kind, shapes.StructType) and isinstance(node, yaml.MappingNode):
         yield from _struct_shape(node, kind, path)
     elif isinstance(kind, shapes.VarTupleType) and isinstance(node, yaml.SequenceNode):
@@ -299,6 +303,16 @@ def _shape(node: Node, kind: shapes.Type, path: str) -> Iterator[Problem]:
             yield from _shape(child, kind.value_type, f"{path}.{name}")
     else:
         yield from _leaf(node, kind, path)
+
+
+def _matching_member(union: shapes.UnionType, node: Node) -> shapes.Type:
+    """Return the type in a union that the YAML value has, or else the first one, for which an error is reported."""
+    members = [member for member in union.types if not isinstance(member, shapes.NoneType)]
+    for member in members:
+        tag, _ = _TYPE_NAMES[type(member)]
+        if tag == documents.type_of(node):
+            return member
+    return members[0]
 
 
 def _struct_shape(node: yaml.MappingNode, kind: shapes.StructType, path: str) -> Iterator[Problem]:
@@ -327,7 +341,8 @@ def _leaf(node: Node, kind: shapes.Type, path: str) -> Iterator[Problem]:
     """Yield a problem unless the YAML value has the expected type. A number must also not be too long."""
     tag, wanted = _TYPE_NAMES[type(kind)]
     actual = documents.type_of(node)
-    if actual == tag or (actual == "float" and type(_plain(node)).__name__ == tag):
+    is_whole_float = actual == "float" and type(_plain(node)).__name__ == tag  # 300.0 counts as 300, as in JSON.
+    if actual == tag or is_whole_float:
         if tag == "int" and len(node.value) > _MAX_DIGITS:
             yield Problem(_line(node), path, f"a number of {len(node.value):,} digits is too large")
         return
@@ -349,13 +364,16 @@ def _hint(node: Node, tag: str, path: str, written: str) -> str:
         return f'; write it in quotes: "{written}"'
     if tag == "seq":
         return f"; write [{written}]"
-    unquoted = r"-?[0-9]+" if tag == "int" else "true|false"
-    return "; remove the quotes" if node.style and tag in ("int", "bool") and re.fullmatch(unquoted, written) else ""
+    unquoted = {"int": r"-?[0-9]+", "bool": "true|false"}.get(tag)
+    is_quoted = bool(node.style)
+    return "; remove the quotes" if is_quoted and unquoted and re.fullmatch(unquoted, written) else ""
 
 
 def _version_hint(written: str) -> str:
-    match = re.fullmatch(r"[vV]?([0-9]+\.[0-9]+)(\.[0-9]+)?", written)
-    return f"; write one like v{match[1]}{match[2] or '.0'}" if match else "; write one like v1.23.0"
+    match = re.fullmatch(r"[vV]?(?P<minor>[0-9]+\.[0-9]+)(?P<patch>\.[0-9]+)?", written)
+    if match is None:
+        return "; write one like v1.23.0"
+    return f"; write one like v{match['minor']}{match['patch'] or '.0'}"
 
 
 def _unknown(node: Node, known: tuple[str, ...], path: str) -> Iterator[Problem]:

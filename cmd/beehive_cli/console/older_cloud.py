@@ -35,9 +35,15 @@ def older_replicas(pods: Iterable[Any]) -> list[str]:
     for pod in pods:
         version = (pod["metadata"].get("labels") or {}).get("app.kubernetes.io/version", "")
         has_ended = (pod.get("status") or {}).get("phase") in ("Succeeded", "Failed")
-        if not has_ended and (release := numbers(version)) and release < (numbers(FIRST_RELEASE) or ()):
+        if not has_ended and _is_older(version):
             older.append(f"{pod['metadata']['name']} ({version})")
     return older
+
+
+def _is_older(version: str) -> bool:
+    release = numbers(version)
+    first = numbers(FIRST_RELEASE)
+    return bool(release and first and release < first)
 
 
 async def refuse_for_older_cloud(client: Client, manifest: dict[str, Any]) -> None:
@@ -49,7 +55,9 @@ async def refuse_for_older_cloud(client: Client, manifest: dict[str, Any]) -> No
     if field is None:
         return
     reply = await client.get(f"/api/v1/pods?{urlencode(_REPLICAS)}")
-    pods = msgspec.json.decode(reply.body).get("items") or () if succeeded(reply) else ()
+    if not succeeded(reply):
+        return
+    pods = msgspec.json.decode(reply.body).get("items") or ()
     if older := older_replicas(pods):
         raise RejectedError(
             f"The replica {older[0]} would ignore {field}. Upgrade the cloud side to {FIRST_RELEASE} or later first."

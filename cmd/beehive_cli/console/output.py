@@ -1,5 +1,6 @@
 """Format tables, wrapped text, times, JSON and YAML for a terminal or a pipe."""
 
+import itertools
 import re
 import shutil
 import sys
@@ -76,9 +77,7 @@ def aligned(rows: Sequence[Sequence[str]], screen: int | None, gap: int, margin:
     rows = [list(map(escaped_line, row)) for row in rows]
     widths = [column_width(rows, column) + gap for column in range(len(rows[0]) - 1)]
     if screen and widths:
-        last = min(_MIN_WIDTH, max(len(row[-1]) for row in rows))
-        room = max(screen - len(margin) - sum(widths[1:]) - last, len(rows[0][0]) + gap, _SHORT_NAME)
-        widths[0] = max(size for row in rows if (size := len(row[0]) + gap) <= room)
+        widths[0] = _width_of_names(rows, screen - len(margin) - sum(widths[1:]), gap)
     drawn = []
     for row in rows:
         own_line = [margin + row[0]] if widths and len(row[0]) + gap > widths[0] else []
@@ -87,6 +86,15 @@ def aligned(rows: Sequence[Sequence[str]], screen: int | None, gap: int, margin:
         last_lines = hanging_indent(start, row[-1], screen) if screen else [f"{start}{row[-1]}".rstrip()]
         drawn.append([*own_line, *(line.rstrip() for line in full_lines if line.strip()), *last_lines])
     return drawn
+
+
+def _width_of_names(rows: Sequence[Sequence[str]], available: int, gap: int) -> int:
+    """Return the width of the first column, which shares `available` with the last. Longer names get their own line."""
+    needed_by_last_column = min(_MIN_WIDTH, column_width(rows, -1))
+    name_widths = [len(row[0]) + gap for row in rows]
+    heading_width = name_widths[0]
+    room = max(available - needed_by_last_column, heading_width, _SHORT_NAME)
+    return max(width for width in name_widths if width <= room)
 
 
 def _leading_columns(
@@ -107,7 +115,8 @@ def hanging_indent(start: str, text: str, width: int) -> list[str]:
     if len(text) <= available or not text.strip():
         return [f"{start}{text}".rstrip()]
     longest_word = max(map(len, text.split()))
-    if available < _MIN_WIDTH or available < longest_word <= width - len(_BELOW):
+    word_fits_only_below = available < longest_word <= width - len(_BELOW)
+    if available < _MIN_WIDTH or word_fits_only_below:
         below = textwrap.wrap(text, max(width - len(_BELOW), _MIN_WIDTH), break_on_hyphens=False)
         return [start.rstrip(), *(f"{_BELOW}{line}" for line in below)]
     first, *more = textwrap.wrap(text, available, break_on_hyphens=False)
@@ -141,16 +150,13 @@ _UNITS = ((86400, "d"), (3600, "h"), (60, "m"), (1, "s"))
 def format_duration(seconds: float) -> str:
     """Format a duration as in `40s`, `4m30s` or `12h`. A second unit is added while the first is below ten."""
     rest = max(0, int(seconds))
-    for index, (size, unit) in enumerate(_UNITS):
-        if rest >= size:
-            count, remainder = divmod(rest, size)
-            count_of_smaller_unit = remainder // _UNITS[index + 1][0] if count < 10 and index + 1 < len(_UNITS) else 0
-            return (
-                f"{count}{unit}{count_of_smaller_unit}{_UNITS[index + 1][1]}"
-                if count_of_smaller_unit
-                else f"{count}{unit}"
-            )
-    return "0s"
+    for (size, unit), (smaller_size, smaller_unit) in itertools.pairwise(_UNITS):
+        count, remainder = divmod(rest, size)
+        if not count:
+            continue
+        smaller_count = remainder // smaller_size
+        return f"{count}{unit}{smaller_count}{smaller_unit}" if smaller_count and count < 10 else f"{count}{unit}"
+    return f"{rest}s"
 
 
 def parse_time(text: str | None) -> float | None:

@@ -17,11 +17,20 @@ def metric_names(query: str) -> list[str]:
     for index, word in enumerate(words):
         following = words[index + 1].lower() if index + 1 < len(words) else ""
         if closing_bracket:  # inside a list of labels or of matchers
-            if word == "__name__" and following == "=":
-                names += [quoted[1:-1] for quoted in words[index + 2 : index + 3] if re.fullmatch(_NAME, quoted[1:-1])]
-            closing_bracket = "" if word == closing_bracket else closing_bracket
+            if word == "__name__" and following == "=" and index + 2 < len(words):
+                unquoted = words[index + 2][1:-1]
+                if re.fullmatch(_NAME, unquoted):
+                    names.append(unquoted)
+            if word == closing_bracket:
+                closing_bracket = ""
         elif word == "{" or (word.lower() in _BEFORE_LABELS and following == "("):
             closing_bracket = ")" if following == "(" else "}"
-        elif re.fullmatch(_NAME, word) and word.lower() not in _KEYWORDS and following not in ("(", "by", "without"):
+        elif _is_metric(word, following):
             names.append(word)
     return list(dict.fromkeys(names))
+
+
+def _is_metric(word: str, following: str) -> bool:
+    """Return whether a word outside brackets names a metric. The word that follows reveals a function."""
+    is_function = following in ("(", "by", "without")
+    return bool(re.fullmatch(_NAME, word)) and word.lower() not in _KEYWORDS and not is_function

@@ -2,7 +2,9 @@
 
 import asyncio
 from collections.abc import AsyncGenerator, AsyncIterator, Callable
+from pathlib import PurePosixPath
 from typing import Any, Generic, NamedTuple, Protocol, TypeVar
+from urllib.parse import urlsplit
 
 import msgspec
 from msgspec import Struct
@@ -44,6 +46,11 @@ class Kind(NamedTuple):
     """The command that prints its CRD, or an empty string for a built-in kind."""
     error_for: Callable[[Reply, str, str, str], BeehiveError]
     """Explains a failure from the reply, the verb, the name or plural, and the API server's description."""
+
+    @property
+    def plural(self) -> str:
+        """The last part of the path, such as `nodes`."""
+        return PurePosixPath(urlsplit(self.path).path).name
 
 
 class Stored(NamedTuple, Generic[Object]):
@@ -147,7 +154,7 @@ class Resource(Generic[Object]):
         """Yield the object's updates until the watch ends, which the server does after a minute."""
         async with self._client.watch(self._kind.path, meta.resource_version, _WATCH, name=meta.name) as stream:
             if stream.rejection:
-                if stream.rejection.status != 410:
+                if stream.rejection.status != 410:  # With 410, the version is too old, and the caller reads again.
                     self._checked(stream.rejection, "watch", meta.name)
                 return
             async for lines in stream.lines():
@@ -191,10 +198,11 @@ async def list_with_version(
     while True:
         reply = await client.list(kind.path, page_size, token, selector)
         if not succeeded(reply):
-            raise kind.error_for(reply, "list", kind.path.partition("?")[0].rpartition("/")[2], client.where)
+            raise kind.error_for(reply, "list", kind.plural, client.where)
         page = decoded(reply.body, _Page[item], kind)  # type: ignore[valid-type]
         items += page.items or ()
-        if not (token := page.metadata.continue_):
+        token = page.metadata.continue_
+        if not token:
             return items, page.metadata.resource_version
 
 

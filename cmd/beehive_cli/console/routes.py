@@ -36,7 +36,7 @@ def table(registry: Sequence[ModuleSpec], mode: str) -> str:
     """Format the routing table as text."""
     rows = [("KIND", "MESSAGE", "FROM", "TO"), *lines(registry, mode)]
     widths = [column_width(rows, column) for column in range(3)]
-    body = [f"{a:<{widths[0]}}  {b:<{widths[1]}}  {c:<{widths[2]}}  {d}".rstrip() for a, b, c, d in rows]
+    body = ["  ".join((*map(str.ljust, row, widths), row[-1])).rstrip() for row in rows]
     return "\n".join((f"mode {mode}: {', '.join(module.name for module in declared(registry, mode))}", *body, ""))
 
 
@@ -51,11 +51,13 @@ def mermaid(registry: Sequence[ModuleSpec], mode: str) -> str:
     for kind, message, senders, receivers in lines(registry, mode):
         for sender in senders.split(", "):
             for receiver in receivers.split(", "):
-                if "-" not in (receiver, sender) and sender not in ("kernel", receiver):
+                is_between_modules = sender not in ("-", "kernel") and receiver != "-"  # `-` stands for nobody.
+                if is_between_modules and sender != receiver:
                     arrows.setdefault((sender, receiver), []).append(f"{_SIGNS[kind]} {message}")
-    body = [
-        f'  {a} --- {a}_{b}["{"<br>".join(sorted(names))}"]:::words --> {b}' for (a, b), names in sorted(arrows.items())
-    ]
+    body = []
+    for (sender, receiver), names in sorted(arrows.items()):
+        label = "<br>".join(sorted(names))
+        body.append(f'  {sender} --- {sender}_{receiver}["{label}"]:::words --> {receiver}')
     return "\n".join((f"%% mode {mode}: - command, ~ event, = request", "flowchart LR", *body, _LABEL_STYLE, ""))
 
 

@@ -56,14 +56,8 @@ class PkiAdmin:
 
     async def all(self) -> tuple[Token, ...]:
         """Return the metadata of all tokens. The tokens themselves are not included."""
-        collected: list[Token] = []
-
-        def collect(data: Mapping[str, bytes]) -> None:
-            token_list = tokens.read(data)
-            collected[:] = token_list.tokens if token_list else ()
-
-        await self._store.update(self._store.names.tokens, collect)
-        return tuple(collected)
+        token_list = tokens.read(await self._store.read(self._store.names.tokens))
+        return token_list.tokens if token_list else ()
 
     async def revoke(self, token_id: str) -> None:
         """Revoke a token. Raise RejectedError if there is no token with this ID."""
@@ -131,9 +125,9 @@ class PkiAdmin:
 
         def change(data: Mapping[str, bytes]) -> dict[str, bytes] | None:
             current = read_authority(data, names.ca)
-            if current is None or current.ca.certificate in saved.trusted:
+            if current is None or current.ca.certificate in saved.trusted:  # The saved CA is the newer one.
                 return {**data, **write_authority(saved)}
-            if saved.ca.certificate in (current.ca.certificate, *current.trusted):
+            if saved.ca.certificate in (current.ca.certificate, *current.trusted):  # It is trusted already.
                 return None
             return {**data, **write_authority(pki.with_predecessor(current, saved, self._environment.now()))}
 

@@ -236,13 +236,13 @@ def _verification_warnings(entries: Sequence[NodeEntry]) -> list[str]:
     """Return lines that name the probes or targets that were not verified, and their nodes."""
     remarks = {entry.node_name: find_unverified(entry.reason) for entry in entries}
     lines = []
-    for prefix, explanation in (
-        (IGNORED_PROBES, "probes that already failed were left out"),
-        (UNVERIFIED_TARGETS, "targets that were not healthy before were not verified"),
-    ):
-        if names_by_node := {
-            node: text.removeprefix(prefix) for node, text in remarks.items() if text.startswith(prefix)
-        }:
+    explanations = {
+        IGNORED_PROBES: "probes that already failed were left out",
+        UNVERIFIED_TARGETS: "targets that were not healthy before were not verified",
+    }
+    for prefix, explanation in explanations.items():
+        names_by_node = {node: text.removeprefix(prefix) for node, text in remarks.items() if text.startswith(prefix)}
+        if names_by_node:
             names = sorted({name for text in names_by_node.values() for name in text.split(", ")})
             lines.append(f"Warning: {explanation} on {some(list(names_by_node))}: {some(names)}.")
     return lines

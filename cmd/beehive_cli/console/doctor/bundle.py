@@ -25,7 +25,7 @@ _DROPPED = ("managedFields", "kubectl.kubernetes.io/last-applied-configuration")
 _PEM = re.compile(r"-----BEGIN [A-Z ]+-----.*?(-----END [A-Z ]+-----|\Z)", re.DOTALL)
 _LOGIN = re.compile(r"""(?<![^\s/"'])(?:(?<=://)|(?=[^\s/"':@]*+:))[^\s/"']+@(?!sha256:)""")
 """The login in a URL, or in a proxy's address, which may lack a scheme."""
-_URL = re.compile(r"""(://[^\s"'?]*+)(\?[^\s"']+)?""")
+_URL = re.compile(r"""(?P<address>://[^\s"'?]*+)(?P<query>\?[^\s"']+)?""")
 
 
 def redacted(value: Any, arguments: Collection[str] = ()) -> Any:
@@ -35,16 +35,28 @@ def redacted(value: Any, arguments: Collection[str] = ()) -> Any:
     if isinstance(value, list | tuple):
         return [redacted(inner, arguments) for inner in value]
     if isinstance(value, str):
-        text = _LOGIN.sub(f"{_HIDDEN}@", _PEM.sub(_HIDDEN, without_values(value, arguments)))
-        return without_secrets(_URL.sub(lambda url: f"{url[1]}?{_HIDDEN}" if url[2] else url[1], text))
+        return _redacted_text(value, arguments)
     return value
+
+
+def _redacted_text(text: str, arguments: Collection[str]) -> str:
+    text = without_values(text, arguments)
+    text = _PEM.sub(_HIDDEN, text)
+    text = _LOGIN.sub(f"{_HIDDEN}@", text)
+    text = _URL.sub(_without_query, text)
+    return without_secrets(text)
+
+
+def _without_query(url: re.Match[str]) -> str:
+    return f"{url['address']}?{_HIDDEN}" if url["query"] else url["address"]
 
 
 def _member(key: str, value: Any, arguments: Collection[str]) -> Any:
     """Return the redacted value of one key of a JSON object."""
     # `start` is usually a command line, but in a maintenance window it is a time of day, which may stay.
     is_window = key == "start" and isinstance(value, str) and re.fullmatch(CLOCK, value)
-    if value and (_SECRET_NAME.search(key) or (key in _COMMANDS and not is_window)):
+    is_command = key in _COMMANDS and not is_window
+    if value and (is_command or _SECRET_NAME.search(key)):
         return _HIDDEN
     if key == "annotations" and isinstance(value, dict):
         value = {name: text if _KEPT_ANNOTATION.match(name) else _HIDDEN for name, text in value.items()}

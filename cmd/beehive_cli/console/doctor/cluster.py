@@ -72,10 +72,12 @@ class Cluster:
         metadata = at(self._objects.get(self.path("deployments", "beehive", _APPS)), "metadata")
         release = at(metadata, "annotations", "meta.helm.sh/release-name") if metadata else "beehive"
         subchart = at(metadata, "annotations", "beehive/subchart")
-        if subchart or not release or at(metadata, "labels", "helm.toolkit.fluxcd.io/name"):
+        is_managed_by_flux = at(metadata, "labels", "helm.toolkit.fluxcd.io/name")
+        if subchart or is_managed_by_flux or not release:
             below = f" below {subchart}" if subchart else ""
             change = f"set the chart values {' and '.join(values)}{below}, and " if values else ""
-            return f"{change}apply or sync {f'the release {release}' if release else 'the manifests'} again"
+            installed_from = f"the release {release}" if release else "the manifests"
+            return f"{change}apply or sync {installed_from} again"
         changed = "".join(f" --set {value}" for value in values)
         return f"helm upgrade {shlex.quote(release)} {CHART} -n {self.namespace} --reset-then-reuse-values{changed}"
 

@@ -28,7 +28,8 @@ async def pods(cluster: Cluster, check: Check) -> list[Finding]:
     findings = []
     admitted = []
     for plural, name in _WORKLOADS:
-        if not (workload := await cluster.workload(plural, name)):
+        workload = await cluster.workload(plural, name)
+        if not workload:
             continue
         template = workload["spec"]["template"]
         pod = {"metadata": {**template["metadata"], "generateName": f"{name}-"}, "spec": template["spec"]}
@@ -59,10 +60,13 @@ async def try_limits(cluster: Cluster, user: str) -> dict[str, bool]:
     """
     refused = {}
     async for policy, reply in _forbidden_changes(cluster, user):
-        why = "" if succeeded(reply) else error_message(reply)
-        if why and (reply.status not in (400, 403, 422) or "cannot impersonate" in why):
-            raise RejectedError(why)
-        refused[policy] = bool(why)
+        if not succeeded(reply):
+            why = error_message(reply)
+            # A policy refuses with one of these statuses. Any other failure shows nothing about the policy.
+            is_from_policy = reply.status in (400, 403, 422) and "cannot impersonate" not in why
+            if not is_from_policy:
+                raise RejectedError(why)
+        refused[policy] = not succeeded(reply)
     return refused
 
 
@@ -80,5 +84,8 @@ async def _forbidden_changes(cluster: Cluster, user: str) -> AsyncIterator[tuple
         "beehive-crds": f"{DEFINITIONS}/{crd.NAME}",
     }
     for policy, path in paths.items():
-        if path and (reply := await client.patch(path, _LABEL, MERGE_PATCH, query={"dryRun": "All"})).status != 404:
+        if not path:
+            continue
+        reply = await client.patch(path, _LABEL, MERGE_PATCH, query={"dryRun": "All"})
+        if reply.status != 404:
             yield policy, reply

@@ -126,7 +126,8 @@ async def _pods(cluster: Cluster, parts: dict[str, object]) -> list[Object]:
     chosen: list[Object] = []
     for component in ("cloud", "hub", "nats", "etcd", "agent"):
         chosen += sorted(await cluster.pods(component), key=lambda pod: not installation.why_not_ready(pod))[:_MAX_PODS]
-    for name in (pod["metadata"]["name"] for pod in chosen):
+    for pod in chosen:
+        name = pod["metadata"]["name"]
         text = "the API server did not respond\n"
         with contextlib.suppress(BeehiveError):
             reply = await cluster.client.get(f"{cluster.path('pods', name)}/log?tailLines={_LOG_LINES}", timeout=5)

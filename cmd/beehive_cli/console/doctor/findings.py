@@ -68,7 +68,10 @@ def lines(findings: Sequence[Finding], screen: int | None) -> Iterator[str]:
     for finding in findings:
         level = finding.level.upper() if finding.level in ("warning", "error") else finding.level
         start = f"{level:<9}{finding.check:<{width}}"
-        yield from hanging_indent(start, finding.message, screen) if screen else [start + finding.message]
+        if screen:
+            yield from hanging_indent(start, finding.message, screen)
+        else:
+            yield start + finding.message
         if finding.fix:
             yield f"{'':<{len(start)}}-> {finding.fix}"
     counts = Counter(finding.level for finding in findings)

@@ -2,6 +2,7 @@
 
 import re
 from collections.abc import Iterator
+from typing import NamedTuple
 
 import msgspec
 
@@ -101,17 +102,13 @@ async def installer(cluster: Cluster, check: Check) -> list[Finding]:
     level = at(await cluster.get(f"/api/v1/namespaces/{cluster.namespace}"), "metadata", "labels", key)
     if level in ("baseline", "restricted"):
         text = f"the namespace enforces the {level} Pod Security Standard, which rejects the Pods of agent.enabled"
-        return [
-            (check.error if daemon_set else check.warning)(
-                text, f"kubectl label --overwrite namespace {cluster.namespace} {key}=privileged"
-            )
-        ]
+        fix = f"kubectl label --overwrite namespace {cluster.namespace} {key}=privileged"
+        return [check.error(text, fix) if daemon_set else check.warning(text, fix)]
     if daemon_set is None:
         return []
     findings = list(_unready(cluster, check, await cluster.pods("agent")))
-    wanted, started = (
-        at(daemon_set, "status", key) or 0 for key in ("desiredNumberScheduled", "updatedNumberScheduled")
-    )
+    wanted = at(daemon_set, "status", "desiredNumberScheduled") or 0
+    started = at(daemon_set, "status", "updatedNumberScheduled") or 0
     if started < wanted:
         text = (
             f"{started} of {wanted} hosts have a Pod with the current values; Pods that are not Ready hold up the rest"
@@ -120,25 +117,39 @@ async def installer(cluster: Cluster, check: Check) -> list[Finding]:
     return check.or_ok(findings, f"the installer's Pods are Ready on all {wanted} selected Nodes")
 
 
+class _Reason(NamedTuple):
+    """Why a Pod is not Ready, in a form that is equal on all nodes."""
+
+    is_from_installer: bool
+    text: str
+
+
+def _general_reason(why: str, node: str) -> _Reason:
+    """Return a Pod's reason with `NODE` in place of its node's name. The installer's messages begin with a prefix."""
+    _, prefix, message = why.rpartition("beehive: ")
+    text = re.sub(rf"(?<![\w.-]){re.escape(node)}(?![\w-])", "NODE", message)
+    return _Reason(bool(prefix), shortened(text, 500))
+
+
+def _node_of(pod: Object) -> str:
+    return pod["spec"].get("nodeName") or "NODE"
+
+
 def _unready(cluster: Cluster, check: Check, pods: Iterator[Object]) -> Iterator[Finding]:
     """Group the installer's Pods that are not Ready by their reason, and yield a finding for each of a few groups.
 
     Failures of the installer itself come first, and larger groups before smaller ones.
     """
-    by_reason: dict[tuple[bool, str], list[Object]] = {}
+    by_reason: dict[_Reason, list[Object]] = {}
     for pod in pods:
         if why := why_not_ready(pod):
-            name = pod["metadata"]["name"]
-            node = pod["spec"].get("nodeName") or "NODE"
-            # Replacing the node's name makes the same reason on different nodes equal.
-            general_reason = re.sub(rf"(?<![\w.-]){re.escape(node)}(?![\w-])", "NODE", why.rpartition("beehive: ")[2])
-            has_failed = "beehive: " in why  # The installer wrote it.
-            by_reason.setdefault((has_failed, shortened(general_reason, 500)), []).append({"name": name, "node": node})
-    failures_first = sorted(by_reason.items(), key=lambda group: (not group[0][0], -len(group[1])))
-    for (has_failed, why), affected_pods in failures_first[:_MAX_REASONS]:
-        where = some([pod["node"] for pod in affected_pods])
-        pod_name = affected_pods[0]["name"]
-        if has_failed:
+            by_reason.setdefault(_general_reason(why, _node_of(pod)), []).append(pod)
+    reasons = sorted(by_reason, key=lambda reason: (not reason.is_from_installer, -len(by_reason[reason])))
+    for reason in reasons[:_MAX_REASONS]:
+        where = some([_node_of(pod) for pod in by_reason[reason]])
+        pod_name = by_reason[reason][0]["metadata"]["name"]
+        why = reason.text
+        if reason.is_from_installer:
             yield check.error(f"the installer failed on {where}: {why}", cluster.kubectl(f"logs {pod_name}"))
         else:
             yield check.warning(f"the Pod is not Ready on {where}: {why}", cluster.kubectl(f"describe pod {pod_name}"))
@@ -170,7 +181,8 @@ def _of_job(check: Check, job: NodeUpgradeJob, now: float) -> Finding | None:
     name = job.metadata.name
     status = job.status
     times = (job.metadata.creation_timestamp, *(entry.since for entry in status.node_status or ()))
-    idle = now - (parse_time(max(filter(None, times), default=None)) or now)
+    last_change = parse_time(max(filter(None, times), default=None))
+    idle = now - last_change if last_change else 0.0
     if status.phase in (COMPLETED, FAILURE):
         return None
     if is_auto_suspended(job):
@@ -209,7 +221,8 @@ async def etcd(cluster: Cluster, check: Check) -> list[Finding]:
     try:
         report = etcd_report.read(msgspec.json.encode(stored or {}), config.report)
     except RejectedError as error:
-        if isinstance(error, etcd_report.NoObserverError) and not (has_pods or config.endpoints):
+        expects_observers = has_pods or config.endpoints
+        if isinstance(error, etcd_report.NoObserverError) and not expects_observers:
             return [await _without_observers(cluster, check)]
         return [*findings, check.error(error.reason, fix)]
     if stale := etcd_report.stale(report, cluster.now):

@@ -49,6 +49,7 @@ class HostDoctor:
         self._about = identity.read_or_none(Path(self._uplink.identity))
         self._urls = list(filter(None, renewal.places(self._uplink.cloud or self._about.cloud, self._uplink.servers)))
         self._skew: float | None = None
+        """The seconds by which this host's clock is ahead of the hub's. The check of the hub finds it out."""
 
     def examine(self) -> list[Finding]:
         """Run all checks."""
@@ -118,9 +119,8 @@ class HostDoctor:
         for proxy in proxies.values():
             address = urlsplit(proxy.url)
             try:
-                socket.create_connection(
-                    (address.hostname, address.port or socket.getservbyname(address.scheme)), 5
-                ).close()
+                port = address.port or socket.getservbyname(address.scheme)
+                socket.create_connection((address.hostname, port), timeout=5).close()
             except OSError as error:
                 yield check.error(
                     f"the proxy {proxy} cannot be reached: {error}", "correct edgehub.proxy or HTTPS_PROXY"
@@ -174,13 +174,15 @@ class HostDoctor:
         for name, host in self._hosts.installed().items():
             # The next image is taken to be as large as the installed program.
             for space in disk_space(host, "v0.0.0", host.program.size()):
-                if space.free < (needed := sum(space.needs.values())):
+                needed = sum(space.needs.values())
+                if space.free < needed:
                     text = f"an upgrade of {name} needs about {needed // 10**6} MB in {space.path}"
                     findings.append(
                         check.error(f"{text}, and {space.free // 10**6} MB are free", f"du -xh -d1 {space.path}")
                     )
         for path in map(layout.below, config.limits.disk_paths):
-            if (used := disk_percent(path)) > config.limits.disk_percent:
+            used = disk_percent(path)
+            if used > config.limits.disk_percent:
                 text = f"{path} is {used:.0f}% full, so a job that checks the disk fails"
                 findings.append(check.warning(text, f"du -xh -d1 {path}"))
         yield from check.or_ok(findings, f"{disk_free(layout.etc) // 10**6:,} MB are free for {layout.etc}")
@@ -194,8 +196,11 @@ class HostDoctor:
             try:
                 current = preflight.check_target(host)
             except RejectedError as error:
-                problem, _, remedy = error.reason.rpartition("; ")
-                yield check.error(f"{name}: {problem or remedy}", remedy if problem else f"systemctl status {unit}")
+                problem, _, remedy = error.reason.rpartition("; ")  # A remedy, if there is one, comes last.
+                if problem:
+                    yield check.error(f"{name}: {problem}", remedy)
+                else:
+                    yield check.error(f"{name}: {error.reason}", f"systemctl status {unit}")
                 continue
             if not current.running:
                 yield check.warning(

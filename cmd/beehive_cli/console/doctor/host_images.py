@@ -38,13 +38,14 @@ def _of_image(check: Check, config: Config, image: str) -> Finding:
     """Return whether any of the host's sources can provide this repository, as a finding."""
     repository = parse_repository(image)
     problems = []
-    is_offered = False
+    is_offered = False  # Whether there is a source that cannot be asked now, but may have the image.
     for source in sources_of(config, ImageRequest(image=image, version="v0.0.0", architecture="")):
         if not isinstance(source, RegistrySource):
-            is_offered |= bool(config.images.layout or config.images.archive)
+            if config.images.layout or config.images.archive:
+                is_offered = True
         elif source.is_hub:  # It serves an image only while a job names it.
             is_offered = True
-        elif source.mirrors in ("", repository.host):
+        elif source.mirrors in ("", repository.host):  # It serves every registry, or this one.
             try:
                 return check.ok(f"{asyncio.run(_ask(config, source, image))} responds for {image}")
             except BeehiveError as error:

@@ -12,7 +12,7 @@ from modules.upgrader.host.program import selinux
 _TAIL = 8 * 1024 * 1024
 _RECENT = 3600
 _MAX_NAMED = 5
-_TIME = re.compile(r"audit\(([0-9]{1,12})")
+_TIME = re.compile(r"audit\((?P<seconds>[0-9]{1,12})")
 _JOURNAL = ("journalctl", "--no-pager", "--output=cat", "--since=-1h", "_TRANSPORT=audit", "_TRANSPORT=kernel")
 
 
@@ -46,12 +46,22 @@ def _audit_log(root: Path) -> str:
 
 def _denial(line: str, now: float) -> str | None:
     """Describe the line if it is a recent, enforced denial that concerns Beehive."""
-    access, _, rest = line.partition(" denied  { ")[2].partition(" }")
-    if "beehive" not in rest or "permissive=1" in rest or ((at := _TIME.search(line)) and int(at[1]) < now - _RECENT):
+    _, _, denied = line.partition(" denied  { ")
+    access, _, rest = denied.partition(" }")
+    if "beehive" not in rest or "permissive=1" in rest:
+        return None
+    logged_at = _TIME.search(line)
+    if logged_at and int(logged_at["seconds"]) < now - _RECENT:
         return None
     assignments = (word.partition("=") for word in rest.split())
     fields = {key: value.strip('"') for key, _, value in assignments}
-    # A context has the form user:role:type:level, of which only the type is shown.
-    source, target = ("".join(fields.get(key, "").split(":")[2:3]) for key in ("scontext", "tcontext"))
+    source = _type_in(fields.get("scontext", ""))
+    target = _type_in(fields.get("tcontext", ""))
     resource = " ".join(fields[key] for key in ("tclass", "path", "name", "dest") if key in fields)
     return f"SELinux denied {fields.get('comm', 'a process')} ({source}) the access {access} to {resource} ({target})"
+
+
+def _type_in(context: str) -> str:
+    """Return the type in an SELinux context, which has the form user:role:type:level."""
+    parts = context.split(":")
+    return parts[2] if len(parts) > 2 else ""

@@ -53,7 +53,7 @@ async def hub(cluster: Cluster, check: Check) -> list[Finding]:
             f"hosts connect to {name}, but the hub's certificate is for {some(certified)}", _advertise(cluster, name)
         )
         for name in names
-        if not {name, re.sub(r"^[^.]+", "*", name)} & certified_names
+        if name not in certified_names and _wildcard_for(name) not in certified_names
     ]
     if at(service, "spec", "type") == "LoadBalancer" and not at(service, "status", "loadBalancer", "ingress"):
         findings.append(
@@ -65,6 +65,11 @@ async def hub(cluster: Cluster, check: Check) -> list[Finding]:
         *(_https(cluster, check, url, ca) for url in urls), *(_port(cluster, check, address, ca) for address in servers)
     )
     return [*findings, *tried]
+
+
+def _wildcard_for(name: str) -> str:
+    """Return the wildcard that covers a DNS name, such as `*.example.org` for `hub.example.org`."""
+    return re.sub(r"^[^.]+", "*", name)
 
 
 async def _host_addresses(cluster: Cluster, service: object) -> tuple[list[str], list[str]]:
@@ -81,9 +86,9 @@ async def _host_addresses(cluster: Cluster, service: object) -> tuple[list[str],
 
 def _advertise(cluster: Cluster, name: str) -> str:
     """Return the remedy that adds this name to the chart value `hub.advertise`."""
-    return cluster.helm(
-        f"'hub.advertise={{{','.join(dict.fromkeys((*cluster.settings['cloudhub'].advertise, name)))}}}'"
-    )
+    names = dict.fromkeys((*cluster.settings["cloudhub"].advertise, name))
+    helm_list = "{" + ",".join(names) + "}"
+    return cluster.helm(f"'hub.advertise={helm_list}'")
 
 
 def _trusting(ca: bytes) -> ssl.SSLContext:

@@ -36,9 +36,10 @@ _NEWEST_TESTED = (1, 37)
 async def kubernetes(cluster: Cluster, check: Check) -> list[Finding]:
     """Check the API server's version."""
     version = at(await cluster.get("/version"), "gitVersion") or ""
-    if (numbers(version) or _OLDEST) < _OLDEST:
+    version_numbers = numbers(version) or _OLDEST  # A version that cannot be parsed is not reported.
+    if version_numbers < _OLDEST:
         return [check.error(f"Kubernetes {version} is too old", "upgrade the control plane to 1.27 or later")]
-    if (numbers(version) or _OLDEST)[:2] > _NEWEST_TESTED:
+    if version_numbers[:2] > _NEWEST_TESTED:
         text = f"Kubernetes {version} is newer than 1.{_NEWEST_TESTED[1]}, the newest that this release was run with"
         return [check.warning(text, "upgrade Beehive, or try each kind of job on one node first")]
     return [check.ok(f"Kubernetes {version}")]
@@ -46,29 +47,33 @@ async def kubernetes(cluster: Cluster, check: Check) -> list[Finding]:
 
 async def crds(cluster: Cluster, check: Check) -> list[Finding]:
     """Check that the CRDs have all the versions and fields of this program's."""
-    findings = []
-    shipped: tuple[tuple[Any, str], ...] = ((crd.crd(), ""), (noderollout_crd.rollout_crd(), " noderollouts"))
-    for wanted, argument in shipped:
-        name = wanted["metadata"]["name"]
-        fix = f"beehive crd{argument} | kubectl apply --server-side --force-conflicts -f -"
-        installed = await cluster.get(f"{DEFINITIONS}/{name}")
-        if installed is None and await _is_built_in(cluster, wanted):
-            findings += [check.ok(f"{name} is built into this API server")]
-        elif installed is None:
-            is_needed = await cluster.is_installed()
-            findings += [
-                check.error(f"the CRD {name} is missing", fix) if is_needed else check.ok(f"Helm will install {name}")
-            ]
-        elif missing := sorted(_fields(wanted) - _fields(installed), key=lambda field: (field.count("."), field)):
-            findings += [check.error(f"the CRD {name} is KubeEdge's or an older one: it lacks {missing[0]}", fix)]
-        elif not has_condition(installed, "Established"):
-            findings += [check.error(f"the CRD {name} is not established", f"kubectl describe crd {name}")]
-        else:
-            served = " and ".join(version["name"] for version in installed["spec"]["versions"] if version["served"])
-            findings += [check.ok(f"{name} serves {served}")]
+    findings = [
+        await _required_crd(cluster, check, crd.crd(), "beehive crd"),
+        await _required_crd(cluster, check, noderollout_crd.rollout_crd(), "beehive crd noderollouts"),
+    ]
     for optional in (*map(kind_crd, OPTIONAL_KINDS), policy_crd()):
         findings += await _optional_crd(cluster, check, optional)
     return findings
+
+
+async def _required_crd(cluster: Cluster, check: Check, wanted: Object, print_command: str) -> Finding:
+    """Compare an installed CRD with the `wanted` one, which `print_command` prints."""
+    name = wanted["metadata"]["name"]
+    fix = f"{print_command} | kubectl apply --server-side --force-conflicts -f -"
+    installed = await cluster.get(f"{DEFINITIONS}/{name}")
+    if installed is None:
+        if await _is_built_in(cluster, wanted):
+            return check.ok(f"{name} is built into this API server")
+        if await cluster.is_installed():
+            return check.error(f"the CRD {name} is missing", fix)
+        return check.ok(f"Helm will install {name}")
+    if missing := _fields(wanted) - _fields(installed):
+        outermost = min(missing, key=lambda field: (field.count("."), field))
+        return check.error(f"the CRD {name} is KubeEdge's or an older one: it lacks {outermost}", fix)
+    if not has_condition(installed, "Established"):
+        return check.error(f"the CRD {name} is not established", f"kubectl describe crd {name}")
+    served = " and ".join(version["name"] for version in installed["spec"]["versions"] if version["served"])
+    return check.ok(f"{name} serves {served}")
 
 
 async def _is_built_in(cluster: Cluster, definition: Object) -> bool:
@@ -98,7 +103,8 @@ def _fields(definition: Object) -> set[str]:
 
     def below(schema: Any, path: str) -> Iterator[str]:
         yield path
-        for name, inner in (at(schema, "properties") or at(schema, "items", "properties") or {}).items():
+        properties = at(schema, "properties") or at(schema, "items", "properties") or {}
+        for name, inner in properties.items():
             yield from below(inner, f"{path}.{name}")
 
     served = (version for version in definition["spec"]["versions"] if version["served"])
@@ -218,24 +224,31 @@ async def webhooks(cluster: Cluster, check: Check) -> list[Finding]:
             findings.append(check.error(f"{name} is missing", cluster.helm()))
         elif not all(at(hook, "clientConfig", "caBundle") for hook in registered.get("webhooks") or [{}]):
             findings.append(check.error(f"{name} has no CA, which a running replica fills in", logs))
-        elif missing := sorted(
-            _resources(registration.webhooks(registered["kind"], {})) - _resources(registered["webhooks"])
-        ):
-            findings.append(check.warning(f"{name} is outdated, and omits {', '.join(missing)}", cluster.helm()))
+        else:
+            wanted = _resources(registration.webhooks(registered["kind"], {}))
+            if missing := sorted(wanted - _resources(registered["webhooks"])):
+                findings.append(check.warning(f"{name} is outdated, and omits {', '.join(missing)}", cluster.helm()))
     reply = await _create_through_webhook(cluster)
     if reply.status >= 500:
-        why = error_message(reply)
-        port = cluster.settings["admission"].port
-        fix = cluster.kubectl(f"describe service {register.service}") if register.service else logs
-        if register.service and (reply.status == 504 or re.search(r"(?<!\?)timeout|deadline exceeded", why.lower())):
-            why += f". A firewall must let the control plane reach port {port} of the Pods"
-            if port != _KUBELET_PORT:
-                why += f"; most allow {_KUBELET_PORT}"
-                fix = cluster.helm(f"webhook.securePort={_KUBELET_PORT}")
-        findings.append(check.error(f"the API server cannot call the webhook: {why}", fix))
+        findings.append(_unreachable_webhook(cluster, check, reply, register.service))
     elif not (succeeded(reply) or findings):
         raise RejectedError(error_message(reply))
     return check.or_ok(findings, "the API server reaches the webhook")
+
+
+def _unreachable_webhook(cluster: Cluster, check: Check, reply: Reply, service: str) -> Finding:
+    """Explain why the API server cannot call the webhook. A timeout on the way to a Service points to a firewall."""
+    why = error_message(reply)
+    fix = cluster.kubectl(f"describe service {service}" if service else "logs deploy/beehive")
+    # The webhook's URL in the message ends with `?timeout=`, which says nothing about the failure.
+    has_timed_out = reply.status == 504 or re.search(r"(?<!\?)timeout|deadline exceeded", why.lower())
+    if service and has_timed_out:
+        port = cluster.settings["admission"].port
+        why += f". A firewall must let the control plane reach port {port} of the Pods"
+        if port != _KUBELET_PORT:
+            why += f"; most allow {_KUBELET_PORT}"
+            fix = cluster.helm(f"webhook.securePort={_KUBELET_PORT}")
+    return check.error(f"the API server cannot call the webhook: {why}", fix)
 
 
 async def _create_through_webhook(cluster: Cluster) -> Reply:

@@ -60,6 +60,7 @@ async def _writers(cluster: Cluster, check: Check) -> list[Finding]:
     """Report it if another controller has recently written the status of a job."""
     recent = {}
     for raw in await cluster.items(JOBS, msgspec.Raw):
-        if (writer := foreign(raw)) and cluster.now - writer.at < RECENT:
+        writer = foreign(raw)
+        if writer and cluster.now - writer.at < RECENT:
             recent[msgspec.json.decode(raw, type=NodeUpgradeJob).metadata.name] = writer.manager
     return [check.error(warning(recent), f"beehive job describe {min(recent)}")] if recent else []

@@ -112,8 +112,10 @@ async def limits(cluster: Cluster, check: Check) -> list[Finding]:
         findings.append(check.error("without the admission policy beehive-holds, beehive-operator can edit Nodes", fix))
     account = at(await cluster.workload("deployments", "beehive"), "spec", "template", "spec", "serviceAccountName")
     user = f"system:serviceaccount:{cluster.namespace}:{account or 'beehive'}"
-    # Fewer than two denials means that at least one of the two verbs is allowed.
-    if len(await _denied(cluster, user, (Need("get list", "secrets", namespaced=True),))) < 2:
+    read_secrets = Need("get list", "secrets", namespaced=True)
+    denied = await _denied(cluster, user, (read_secrets,))
+    may_read_secrets = len(denied) < len(read_secrets.verbs.split())  # Either verb is enough.
+    if may_read_secrets:
         fix = f"take {cluster.namespace} out of pullSecrets.namespaces, and remove other roles that grant this"
         findings.append(check.warning(f"the cloud side can read every Secret in {cluster.namespace}", fix))
     if findings:

@@ -30,11 +30,13 @@ def unpack(archive: Path, directory: Path) -> Path:
     links = {}
     total = 0
     directory.mkdir()
+    members = _zip_members(archive) if archive.suffix.lower() == ".zip" else _tar_members(archive)
     try:
-        for name, mode, size, content in (_zip_members if archive.suffix.lower() == ".zip" else _tar_members)(archive):
+        for name, mode, size, content in members:
             if name.startswith("/") or ".." in PurePosixPath(name).parts:
                 raise RejectedError(f"{archive} has an entry that leads out of it: {name!r}.")
-            if (total := total + size) > Limits().unpacked:
+            total += size
+            if total > Limits().unpacked:
                 raise RejectedError(f"{archive} holds more than the {Limits().unpacked:,} bytes that a host accepts.")
             _make_directories(directory / name if content is None else (directory / name).parent)
             if content is None:
@@ -48,10 +50,17 @@ def unpack(archive: Path, directory: Path) -> Path:
     except _ERRORS as error:
         cause = str(error).partition("\n")[0].rstrip(":")
         raise RejectedError(f"{archive} cannot be read: {cause}. Download it again, or unpack it first.") from error
-    # `directory` is appended so that `first` exists even for an empty archive. One item in `more` means one entry.
-    first, *more = [*directory.iterdir(), directory]
-    is_wrapped = len(more) == 1 and first.is_dir() and not first.is_symlink() and first.name not in ("bin", "usr")
-    return first if is_wrapped else directory
+    return _wrapping_directory(directory) or directory
+
+
+def _wrapping_directory(directory: Path) -> Path | None:
+    """Return the directory's only entry if that is a directory, unless its name shows that it is part of a release."""
+    entries = list(directory.iterdir())
+    if len(entries) != 1:
+        return None
+    (entry,) = entries
+    is_wrapper = entry.is_dir() and not entry.is_symlink() and entry.name not in ("bin", "usr")
+    return entry if is_wrapper else None
 
 
 def _make_directories(directory: Path) -> None:
@@ -67,7 +76,9 @@ def _tar_members(archive: Path) -> Iterator[_Member]:
         for member in opened:
             if member.isdir():
                 yield member.name, member.mode, 0, None
-            elif content := member.linkname if member.issym() else opened.extractfile(member):
+                continue
+            content = member.linkname if member.issym() else opened.extractfile(member)
+            if content:  # Devices and pipes have none.
                 yield member.name, member.mode, member.size, content
 
 
@@ -82,17 +93,16 @@ def _zip_members(archive: Path) -> Iterator[_Member]:
                 yield name, mode, 0, None
             else:
                 with opened.open(member) as content:
-                    yield (
-                        name,
-                        mode,
-                        member.file_size,
-                        os.fsdecode(content.read(4096)) if stat.S_ISLNK(mode) else content,
-                    )
+                    if stat.S_ISLNK(mode):  # A zip file stores a symlink's text as its content.
+                        yield name, mode, member.file_size, os.fsdecode(content.read(4096))
+                    else:
+                        yield name, mode, member.file_size, content
 
 
 def _write(path: Path, mode: int, content: IO[bytes]) -> None:
     with path.open("wb") as file:
-        file.write(head := content.read(4))
+        head = content.read(4)
+        file.write(head)
         shutil.copyfileobj(content, file)
     is_program = mode & 0o111 or head.startswith((b"\x7fELF", b"#!"))
     path.chmod(_mode_for(mode or 0o644, is_program=bool(is_program)))  # A zip may have no modes.
@@ -100,8 +110,12 @@ def _write(path: Path, mode: int, content: IO[bytes]) -> None:
 
 def _mode_for(mode: int, *, is_program: bool) -> int:
     """Return 0755 or 0644, without the access of the group or of others if `mode` does not let them read."""
-    hidden = (0 if mode & stat.S_IRGRP else stat.S_IRWXG) | (0 if mode & stat.S_IROTH else stat.S_IRWXO)
-    return (0o755 if is_program else 0o644) & ~hidden
+    result = 0o755 if is_program else 0o644
+    if not mode & stat.S_IRGRP:
+        result &= ~stat.S_IRWXG
+    if not mode & stat.S_IROTH:
+        result &= ~stat.S_IRWXO
+    return result
 
 
 def modes_in(top: Path) -> dict[Path, int]:
@@ -124,9 +138,13 @@ def modes_in(top: Path) -> dict[Path, int]:
 
 def is_link_of_environment(path: Path) -> bool:
     """Return whether this is a symlink by which a Python virtual environment reaches the host's Python or itself."""
-    is_python = path.parent.name == "bin" and path.name.startswith(("python", "pypy", "𝜋thon"))
-    environment = path.parent.parent if is_python else path.parent
-    return (is_python or path.name == "lib64") and path.is_symlink() and (environment / "pyvenv.cfg").is_file()
+    if path.parent.name == "bin" and path.name.startswith(("python", "pypy", "𝜋thon")):
+        environment = path.parent.parent
+    elif path.name == "lib64":
+        environment = path.parent
+    else:
+        return False
+    return path.is_symlink() and (environment / "pyvenv.cfg").is_file()
 
 
 def links_of_environments(top: Path) -> list[Path]:
@@ -142,12 +160,14 @@ def files_in(top: Path, directory: Path | None = None, above: tuple[Path, ...] =
     Raises RejectedError for a symlink that is broken or leads out of `top`. `directory` and `above` are for the
     recursion: `above` has the directories being visited, so that a loop of links ends.
     """
-    above = (*above, (directory or top).resolve())
-    for path in sorted((directory or top).iterdir()):
+    directory = directory or top
+    above = (*above, directory.resolve())
+    real_top = above[0]
+    for path in sorted(directory.iterdir()):
         if is_link_of_environment(path):
             continue
         real = Path(os.path.realpath(path))
-        if not (real.is_relative_to(above[0]) and real.exists()):
+        if not (real.is_relative_to(real_top) and real.exists()):
             raise RejectedError(
                 f"{path.relative_to(top)} is a link to {path.readlink()}, which is not in the release. "
                 "Give a directory without that link."

@@ -32,19 +32,23 @@ async def publish(
     architecture, unless `replace` is set, because some hosts may have installed it.
     """
     name, _, variant = architecture.partition("/")
-    platform = {"architecture": name, "os": "linux", **({"variant": variant} if variant else {})}
+    platform = {"architecture": name, "os": "linux"}
+    if variant:
+        platform["variant"] = variant
+
     layers = await anyio.to_thread.run_sync(_accepted_layers, files)
-    config = msgspec.json.encode(
-        {**platform, "rootfs": {"type": "layers", "diff_ids": [diff_id for _, diff_id in layers]}}
-    )
+    rootfs = {"type": "layers", "diff_ids": [diff_id for _, diff_id in layers]}
+    config = msgspec.json.encode({**platform, "rootfs": rootfs})
     blobs = [(describe(oci.CONFIG, config), config), *((describe(oci.GZIP_LAYER, data), data) for data, _ in layers)]
-    parts = [_reference(blob) for blob, _ in blobs]
-    manifest = _document(oci.MANIFEST, config=parts[0], layers=parts[1:])
+    config_reference, *layer_references = [_reference(blob) for blob, _ in blobs]
+    manifest = _document(oci.MANIFEST, config=config_reference, layers=layer_references)
+
     entry = {**_reference(describe(oci.MANIFEST, manifest)), "platform": platform}
     entries = await _read_entries(images, tag, replace=replace)
     if architecture in entries and entries[architecture]["digest"] != entry["digest"] and not replace:
         raise RejectedError(f"The tag {tag} already has another image for {architecture}. {_REPLACE}")
     entries = dict(sorted({**entries, architecture: entry}.items()))
+
     for blob, data in blobs:
         await writer.put_blob(blob, data)
     await writer.put_manifest("", manifest)
@@ -68,7 +72,8 @@ async def _read_entries(images: Images, tag: str, *, replace: bool) -> dict[str,
         raise RejectedError(f"The tag {tag} already has an image that was built in another way. {_REPLACE}")
     entries: dict[str, Json] = {}
     for entry in document.manifests:
-        if (built_for := entry.platform) and built_for.os == "linux":
+        built_for = entry.platform
+        if built_for and built_for.os == "linux":
             platform = {key: value for key, value in msgspec.to_builtins(built_for).items() if value}
             name = f"{built_for.architecture}/{built_for.variant}".rstrip("/").replace("arm64/v8", "arm64")
             entries[name] = {**_reference(entry), "platform": platform}
@@ -84,9 +89,13 @@ def _accepted_layers(placed: Mapping[str, Path]) -> list[tuple[bytes, str]]:
     layers = []
     image_paths: list[str] = []
     for path, source in sorted(placed.items()):
-        modes = modes_in(source) if path in directories else {source: _mode_of(source, beside_tree=bool(directories))}
+        if path in directories:
+            modes = modes_in(source)
+            links = links_of_environments(source)
+        else:
+            modes = {source: _mode_of(source, beside_tree=bool(directories))}
+            links = []
         members = {Path(path, file.relative_to(source)): (file.resolve(), mode) for file, mode in modes.items()}
-        links = links_of_environments(source) if path in directories else []
         texts = {Path(path, link.relative_to(source)): str(link.readlink()) for link in links}
         layers.append(_layer(members, texts, directories))
         image_paths += map(str, members)
@@ -100,8 +109,9 @@ def _mode_of(file: Path, *, beside_tree: bool) -> int:
     A file from a release's directory keeps its executable bit. Any other is made executable unless it is a package,
     because a downloaded program lacks that bit.
     """
-    is_plain = not file.stat().st_mode & 0o111 if beside_tree else file.suffix in (".deb", ".rpm")
-    return 0o644 if is_plain else 0o755
+    if beside_tree:
+        return 0o755 if file.stat().st_mode & 0o111 else 0o644
+    return 0o644 if file.suffix in (".deb", ".rpm") else 0o755
 
 
 def _layer(
@@ -116,8 +126,8 @@ def _layer(
         for name, (real, mode) in members.items():
             member = tarfile.TarInfo(str(name).lstrip("/"))
             member.mode = mode
-            within = (Path(at, real.relative_to(top)) for at, top in directories.items() if real.is_relative_to(top))
-            if (original := next(within, name)) != name:
+            original = _path_in_image(real, directories) or name
+            if original != name:
                 member.type = tarfile.SYMTYPE
                 member.linkname = str(original)
             else:
@@ -130,6 +140,14 @@ def _layer(
             member.linkname = text
             archive.addfile(member)
     return gzip.compress(plain.getvalue(), compresslevel=6, mtime=0), content_digest(plain.getvalue())
+
+
+def _path_in_image(real: Path, directories: Mapping[str, Path]) -> Path | None:
+    """Return the path that a file has in the image as part of one of the `directories`, if it is in one."""
+    for image_path, directory in directories.items():
+        if real.is_relative_to(directory):
+            return Path(image_path, real.relative_to(directory))
+    return None
 
 
 def _reference(blob: Descriptor) -> Json:

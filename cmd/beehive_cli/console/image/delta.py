@@ -111,8 +111,10 @@ class DeltaMaker:
         places = _programs(old.tree, new.tree, paths)
         files = [WantedFile(path=path, to=self._work / f"base-{n}", policy="any") for n, path in enumerate(places)]
         bases = {file.path: file for file in extract(old.layers, files, architecture, _LIMITS, _never_cancelled).files}
-        keadm = [new.tree.find(KEADM_IN_IMAGE).place[0]] if _is_file(new.tree, KEADM_IN_IMAGE) else []
-        lowest = min([*places.values(), *keadm])
+        needed_layers = list(places.values())
+        if _is_file(new.tree, KEADM_IN_IMAGE):
+            needed_layers.append(_layer_of(new.tree, KEADM_IN_IMAGE))
+        lowest = min(needed_layers)  # A host with the delta downloads no layer below this one.
         tag = artifact.tag_for(digest)
         patches = []
         stored = []
@@ -167,7 +169,13 @@ def _programs(old: Tree, new: Tree, paths: Sequence[str]) -> dict[str, int]:
         )
     if _is_file(old, KEADM_IN_IMAGE) and _is_file(new, KEADM_IN_IMAGE):
         programs.append(KEADM_IN_IMAGE)
-    return {path: new.find(path).place[0] for path in programs}
+    return {path: _layer_of(new, path) for path in programs}
+
+
+def _layer_of(tree: Tree, path: str) -> int:
+    """Return the index of the layer that has this file."""
+    layer, _ = tree.find(path).place
+    return layer
 
 
 def _is_file(tree: Tree, path: str) -> bool:
@@ -189,7 +197,9 @@ def _pairs(new: _Image, places: dict[str, int], lowest: int) -> Iterator[tuple[i
     for number in range(lowest, len(new.layers)):
         files_of_layer = tuple(path for path, place in places.items() if place == number)
         if files_of_layer or new.resolved.manifest.layers[number].size > _SMALL_LAYER:
-            yield from ((number, names) for names in dict.fromkeys([files_of_layer, *single_programs]) if names)
+            for names in dict.fromkeys([files_of_layer, *single_programs]):
+                if names:
+                    yield number, names
 
 
 def _diff(bases: Sequence[Path], content: bytes) -> bytes:

@@ -3,11 +3,13 @@
 import contextlib
 import mmap
 import shutil
+import stat
 import sys
 import zipfile
 import zlib
 from collections.abc import Callable, Sequence
 from pathlib import Path
+from typing import NamedTuple
 
 from msgspec import Struct
 
@@ -39,7 +41,9 @@ class Release(Struct, frozen=True, kw_only=True):
 
     def check_architecture(self, file: Path) -> None:
         """Raise RejectedError if the file is a binary for another architecture."""
-        if (built_for := architecture_in(header_of(file))) not in (None, self.architecture.partition("/")[0]):
+        built_for = architecture_in(header_of(file))
+        wanted, _, _variant = self.architecture.partition("/")
+        if built_for not in (None, wanted):
             raise RejectedError(
                 f"{self.shown(file)} is built for {built_for}, not for {self.architecture}. "
                 "Correct --arch, or the file."
@@ -80,7 +84,8 @@ def header_of(file: Path) -> bytes:
 
 def is_executable(file: Path) -> bool:
     """Return whether Linux runs this file itself."""
-    return bool(architecture_in(header := header_of(file))) or header.startswith(b"#!")
+    header = header_of(file)
+    return bool(architecture_in(header)) or header.startswith(b"#!")
 
 
 def runs_here(file: Path) -> bool:
@@ -102,7 +107,7 @@ def place_files(files: Sequence[Path], release: Release) -> dict[str, Path]:
     _check_main(main, files, release)
     for file in others:
         if architecture_in(header_of(file)) and not release.is_unversioned:
-            release.check_reported(file, _ask(file, release)[1])
+            release.check_reported(file, _ask(file, release).version)
     _advise_companions(others, release)
     return {f"{PROGRAMS_IN_IMAGE}/{file.name if others else release.target}": file for file in files}
 
@@ -123,9 +128,12 @@ def place_directory(top: Path, release: Release) -> dict[str, Path]:
     _check_main(main, _own_files(top, files) if is_project else files, release)
     if not is_project:
         _advise_companions([file for file in programs if file != main], release)
-    _say_what_installs(has_environment, is_project or any(file.parent != top for file in files), release)
-    # The program can then have another name on the hosts, as when the makers put the architecture into it.
-    return {RELEASE_IN_IMAGE: top} | ({f"{PROGRAMS_IN_IMAGE}/{release.target}": main} if main else {})
+    is_tree = is_project or any(file.parent != top for file in files)
+    _say_what_installs(has_environment, is_tree, release)
+    placed = {RELEASE_IN_IMAGE: top}
+    if main:  # The program can then have another name on the hosts, as when the makers put the architecture into it.
+        placed[f"{PROGRAMS_IN_IMAGE}/{release.target}"] = main
+    return placed
 
 
 def _say_what_installs(has_environment: bool, is_tree: bool, release: Release) -> None:
@@ -157,7 +165,9 @@ def _own_files(top: Path, files: Sequence[Path]) -> list[Path]:
 def _main_of(programs: Sequence[Path], target: str) -> Path | None:
     """Return the program that is named like the target, or else the only one."""
     named = [file for file in programs if target in (valid_name(file.name), valid_name(file.stem))]
-    return named[0] if named else programs[0] if len(programs) == 1 else None
+    if named:
+        return named[0]
+    return programs[0] if len(programs) == 1 else None
 
 
 def _check_main(main: Path | None, files: Sequence[Path], release: Release) -> None:
@@ -170,10 +180,12 @@ def _check_main(main: Path | None, files: Sequence[Path], release: Release) -> N
     if release.is_unversioned:
         needs.append("`versionArgs: []`")
     else:
-        arguments, reported, why = _ask(main, release) if main else ((), "", "no program is named like the target")
-        if main and reported:
-            release.check_reported(main, reported)
-            needs += [f"`versionArgs: [{arguments[0]}]`"] if arguments != USUAL_ARGUMENTS[0] else []
+        answer = _ask(main, release) if main else _Answer(problem="no program is named like the target")
+        why = answer.problem
+        if main and answer.version:
+            release.check_reported(main, answer.version)
+            if answer.arguments != USUAL_ARGUMENTS[0]:
+                needs.append(f"`versionArgs: [{answer.arguments[0]}]`")
         elif any(map(release.is_named_in, files)):
             release.say(f"The release contains the text {release.version}, which is all that was checked: {why}.")
         else:
@@ -185,17 +197,28 @@ def _check_main(main: Path | None, files: Sequence[Path], release: Release) -> N
         release.say(f"The target {release.target} needs {' and '.join(needs)}.")
 
 
-def _ask(file: Path, release: Release) -> tuple[tuple[str, ...], str, str]:
-    """Ask the program for its version. Return the arguments that worked, the version, and the error if none did."""
+class _Answer(NamedTuple):
+    """The version that a program has printed and the arguments that made it do so, or else why there is none."""
+
+    arguments: tuple[str, ...] = ()
+    version: str = ""
+    problem: str = ""
+
+
+def _ask(file: Path, release: Release) -> _Answer:
+    """Ask the program for its version, with each of the usual arguments."""
     if not (is_executable(file) and runs_here(file)):
-        return (), "", f"this machine cannot run {file.name} as its hosts do"
-    if file.stat().st_mode & 0o005 != 0o005:  # A download is not executable.
+        return _Answer(problem=f"this machine cannot run {file.name} as its hosts do")
+    needed_mode = stat.S_IROTH | stat.S_IXOTH
+    if file.stat().st_mode & needed_mode != needed_mode:  # A download is not executable, so a copy is asked.
         (release.work / "copies").mkdir(exist_ok=True)
-        (file := shutil.copyfile(file, release.work / "copies" / file.name)).chmod(0o755)
+        file = shutil.copyfile(file, release.work / "copies" / file.name)
+        file.chmod(0o755)
     try:
-        return *guess_arguments(lambda question: version_of(file.absolute(), TIMEOUT, question)), ""
+        arguments, version = guess_arguments(lambda question: version_of(file.absolute(), TIMEOUT, question))
     except RejectedError as error:
-        return (), "", error.reason.rstrip(".")
+        return _Answer(problem=error.reason.rstrip("."))
+    return _Answer(arguments, version)
 
 
 def _advise_companions(others: Sequence[Path], release: Release) -> None:

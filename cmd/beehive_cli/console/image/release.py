@@ -43,9 +43,11 @@ def place(files: Sequence[Path], release: Release) -> dict[str, Path]:
 def _directory_of(files: Sequence[Path], release: Release) -> Path | None:
     """Return the directory with the release, if that is given as an archive or a directory."""
     whole = next((file for file in files if file.is_dir() or archives.is_archive(file)), None)
-    if whole and len(files) > 1:
+    if whole is None:
+        return None
+    if len(files) > 1:
         raise RejectedError(f"{whole} must be the whole release. Put everything into one directory, and give that.")
-    return whole and (whole.resolve() if whole.is_dir() else archives.unpack(whole, release.work / "unpacked"))
+    return whole.resolve() if whole.is_dir() else archives.unpack(whole, release.work / "unpacked")
 
 
 def _place_programs(files: Sequence[Path], top: Path | None, target: str) -> dict[str, Path]:

@@ -124,14 +124,21 @@ class _LayoutWriter:
         file = self._directory / "index.json"
         index = msgspec.json.decode(file.read_bytes())
         names = [name for entry in index["manifests"] for name in _names(entry)]
-        prefix = next((existing.rpartition(":")[0] for existing in names if self._is_own(existing)), "")
-        if not prefix and tag not in names and self._names_in_full:
-            prefix = self._repository.name
-        name = f"{prefix}:{tag}" if prefix else tag
+        name = self._name_for(tag, names)
         entry = {"mediaType": manifest.media_type, "digest": manifest.digest, "size": manifest.size}
         others = [listed for listed in index["manifests"] if not {name, tag} & set(_names(listed))]
         index["manifests"] = [*others, {**entry, "annotations": {_REF_NAME: name}}]
         self._replace(file, msgspec.json.encode(index))
+
+    def _name_for(self, tag: str, names: list[str]) -> str:
+        """Return the name of a tag in a layout that already has these names."""
+        own_name = next(filter(self._is_own, names), "")
+        spelling_of_repository, _, _ = own_name.rpartition(":")
+        if spelling_of_repository:
+            return f"{spelling_of_repository}:{tag}"
+        if self._names_in_full and tag not in names:
+            return f"{self._repository.name}:{tag}"
+        return tag
 
     def _is_own(self, name: str) -> bool:
         """Return whether a name in the layout's index is a full name in this repository, with any tag."""
@@ -152,4 +159,5 @@ class _LayoutWriter:
 
 
 def _names(entry: dict[str, Any]) -> list[str]:
-    return [name for key in NAMES if (name := (entry.get("annotations") or {}).get(key))]
+    annotations = entry.get("annotations") or {}
+    return [annotations[key] for key in NAMES if annotations.get(key)]

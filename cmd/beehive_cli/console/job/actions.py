@@ -66,7 +66,7 @@ def resume(job: NodeUpgradeJob) -> Change:
             if retryable(job)
             else ""
         )
-        raise RejectedError(f"{_has_ended(job)}; there is nothing to resume.{left}")
+        raise RejectedError(f"{_describe_end(job)}; there is nothing to resume.{left}")
     return {"suspend": False} if job.spec.suspend else {}
 
 
@@ -114,9 +114,9 @@ def would_abort(job: NodeUpgradeJob) -> list[str]:
 def would_delete(job: NodeUpgradeJob) -> str:
     """Describe the effect of deleting the job."""
     if ended(job) and (rollout := owner_of(job.metadata)):
-        return f"{_has_ended(job)}. Rollout {rollout} does not need it, and can still be retried and undone."
+        return f"{_describe_end(job)}. Rollout {rollout} does not need it, and can still be retried and undone."
     if ended(job):
-        return f"{_has_ended(job)}. Once it is deleted, it cannot be retried or rolled back."
+        return f"{_describe_end(job)}. Once it is deleted, it cannot be retried or rolled back."
     return (
         f"Job {job.metadata.name} has not ended. {nodes(job.status.pending)} will not be started, and "
         f"{nodes(job.status.in_progress)} in progress will stop{_unless(job)}."
@@ -126,7 +126,10 @@ def would_delete(job: NodeUpgradeJob) -> str:
 def _unless(job: NodeUpgradeJob) -> str:
     """Return the clause that says which nodes in progress can no longer be stopped, or an empty string."""
     kind = kind_of(job)
-    return f", unless they have begun to {kind.verb if kind.work else 'replace their program'}" if kind.disrupts else ""
+    if not kind.disrupts:
+        return ""
+    change = kind.verb if kind.work else "replace their program"
+    return f", unless they have begun to {change}"
 
 
 def would_retry(job: NodeUpgradeJob) -> list[str]:
@@ -140,10 +143,10 @@ def would_retry(job: NodeUpgradeJob) -> list[str]:
 
 def _must_be_open(job: NodeUpgradeJob, verb: str) -> None:
     if ended(job):
-        raise RejectedError(f"{_has_ended(job)}; there is nothing to {verb}.")
+        raise RejectedError(f"{_describe_end(job)}; there is nothing to {verb}.")
 
 
-def _has_ended(job: NodeUpgradeJob) -> str:
+def _describe_end(job: NodeUpgradeJob) -> str:
     """Return the sentence that says that the job has ended, without its full stop."""
     phase = "Completed" if job.status.phase == COMPLETED else FAILURE
     return f"Job {job.metadata.name} has ended ({phase})"
@@ -168,10 +171,9 @@ async def preview(
         plan.preview(job, [existing.job for existing in others], known, now, api_server), known, quorum, now
     )
     names = [name for group in expected.groups if group.phase in (IN_PROGRESS, PENDING) for name in group.nodes]
-    drained = {
-        name for name in names if (node := known.get(name)) and disrupts(job.spec, node) and drain_of(job.spec, node)
-    }
-    waits = await jobs.try_wait_for(prometheus, job.spec, [name for name in names if name in known], known)
+    existing = [name for name in names if name in known]
+    drained = {name for name in existing if disrupts(job.spec, known[name]) and drain_of(job.spec, known[name])}
+    waits = await jobs.try_wait_for(prometheus, job.spec, existing, known)
     remarks = (*expected.remarks, *await jobs.budget_warnings(drained), *waits)
     return replace(expected, remarks=remarks, image=await check_image(job.spec))
 

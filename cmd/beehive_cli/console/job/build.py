@@ -36,10 +36,14 @@ def manifest(name: str, spec: dict[str, Any], kind: JobKind = UPGRADES) -> Manif
 
     Raise RejectedError for a field that the kind does not have.
     """
-    if kind.work and (unknown := [field for field in spec if field not in (*kind.shared, *own_fields(kind))]):
-        raise RejectedError(f"{kind.name} has no field {' or '.join(unknown)}; leave out the option that sets it.")
-    version = re.sub(r"[^a-z0-9.-]", "-", image_tag(str(spec.get("version", ""))).lower())[:_MAX_STEM_LENGTH]
-    named = {"name": name} if name else {"generateName": f"{kind.verb}-" if kind.work else f"to-{version}-"}
+    if kind.work:  # It is not an upgrade, and has only some of the fields.
+        if unknown := [field for field in spec if field not in (*kind.shared, *own_fields(kind))]:
+            raise RejectedError(f"{kind.name} has no field {' or '.join(unknown)}; leave out the option that sets it.")
+        stem = f"{kind.verb}-"
+    else:
+        tag = image_tag(str(spec.get("version", ""))).lower()
+        stem = f"to-{re.sub(r'[^a-z0-9.-]', '-', tag)[:_MAX_STEM_LENGTH]}-"
+    named = {"name": name} if name else {"generateName": stem}
     return {"apiVersion": kind.api_version, "kind": kind.name, "metadata": named, "spec": nest_spec(kind, spec)}
 
 
@@ -86,13 +90,16 @@ def selector(text: str) -> dict[str, Any]:
             )
         key = match["key"]
         # An equality becomes a label. A second, different value for the same key can only be an expression.
-        if match["op"] in ("=", "==") and labels.setdefault(key, match["value"]) == match["value"]:
-            continue
-        expressions.append({"key": key, **_expression(match, negated)})
+        is_equality = match["op"] in ("=", "==")
+        has_other_value = key in labels and labels[key] != match["value"]
+        if is_equality and not has_other_value:
+            labels[key] = match["value"]
+        else:
+            expressions.append({"key": key, **_expression(match, negated)})
     result: dict[str, Any] = {"matchLabels": labels} if labels else {}
     if expressions:
         result["matchExpressions"] = expressions
-    msgspec.convert(result, LabelSelector)
+    msgspec.convert(result, LabelSelector)  # This only validates it.
     return result
 
 
@@ -119,7 +126,8 @@ def window(text: str) -> dict[str, Any]:
     if not match:
         example = "Sat,Sun 22:00-04:00 Europe/Berlin"
         raise ValueError(f'"{text}" is not a window, because it has no start and end; write one like "{example}"')
-    days = re.sub(r" ?[–-] ?", "-", " ".join(match["days"].split())).replace(",", " ").split()
+    with_tight_ranges = re.sub(r"\s*[–-]\s*", "-", match["days"])  # `Mon - Fri` becomes one word.
+    days = with_tight_ranges.replace(",", " ").split()
     result = {"days": days, "start": match["start"], "end": match["end"], "timeZone": match["zone"]}
     return window_spelling.in_window({key: value for key, value in result.items() if value})
 
@@ -188,8 +196,10 @@ def fields(flags: dict[str, Any]) -> dict[str, Any]:
 
 def field_of(flag: str) -> str:
     """Return the top-level spec field that an option sets, or an empty string."""
-    nested = _NESTED[flag][0] if flag in _NESTED else ""
-    return nested or {**_FIELDS, **_LISTS, "drain": "drain"}.get(flag, "")
+    if flag in _NESTED:
+        parent, _ = _NESTED[flag]
+        return parent
+    return {**_FIELDS, **_LISTS, "drain": "drain"}.get(flag, "")
 
 
 def split_list(text: str) -> list[str]:

@@ -93,7 +93,9 @@ class Jobs:
         if len(kinds) > 1:
             choices = " or ".join(f"{kind.short_name}/{printable(name)}" for kind in kinds)
             raise RejectedError(f"Jobs of several kinds have this name; write {choices}.")
-        return self._kinds[kinds[0].name] if kinds else upgrades, name
+        if not kinds:  # Reading it as an upgrade reports that there is no such job.
+            return upgrades, name
+        return self._kinds[kinds[0].name], name
 
     async def nodes(self) -> dict[str, Node]:
         """Return all Nodes, keyed by name."""

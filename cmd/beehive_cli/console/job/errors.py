@@ -15,6 +15,7 @@ def error_for(reply: Reply, verb: str, subject: str, where: str, kind: JobKind =
             f"{_capital(error_message(reply))}. Ask the cluster administrator for this permission, "
             "or try --context NAME."
         )
+    # For a missing object, the reason is NotFound. Any other 404, or one for a new object, means a missing CRD.
     if reply.status == 404 and (status.reason != "NotFound" or verb == "create"):
         return RejectedError(
             f"{where} has no {kind.name}s{'' if kind.work else ': Beehive is not installed there'}. "

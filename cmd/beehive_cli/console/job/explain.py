@@ -51,7 +51,7 @@ def _versions(job: NodeUpgradeJob) -> str:
     if work_of(job.spec):
         return summary_of(job.spec) + (" (rollback)" if job.spec.is_rollback else "")
     olds = {entry.historic_version for entry in job.status.node_status or () if entry.historic_version}
-    before = olds.pop() if len(olds) == 1 else f"{len(olds)} versions" if olds else ""
+    before = f"{len(olds)} versions" if len(olds) > 1 else next(iter(olds), "")
     if not job.spec.is_rollback:
         return f"{before} → {job.spec.version}".strip()
     has_several_versions = job.spec.rollback and job.spec.rollback.node_versions
@@ -98,7 +98,8 @@ def remaining(job: NodeUpgradeJob, now: float) -> float | None:
     start = parse_time(job.status.start_time)
     tried = status.successful + status.failed + status.unknown
     open_ = status.pending + status.in_progress
-    if start is None or not tried or not open_ or ended(job) or not status.in_progress:
+    is_running = status.in_progress and not ended(job)
+    if start is None or not tried or not is_running:
         return None
     return max(1.0, (now - start) / tried * open_)
 
@@ -114,7 +115,9 @@ def reasons(job: NodeUpgradeJob, now: float) -> list[str]:
             f"It is {suspension_message(job)}",
             f"If it is no longer wanted, run: beehive job abort {reference(job)}",
         ]
-    return [*_waiting(job, now), budget(job), *_remedies(job)] if job.status.phase else list(_unreconciled(job, now))
+    if not job.status.phase:
+        return list(_unreconciled(job, now))
+    return [*_waiting(job, now), budget(job), *_remedies(job)]
 
 
 def state(job: NodeUpgradeJob, now: float) -> list[str]:

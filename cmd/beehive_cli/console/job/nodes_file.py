@@ -16,6 +16,9 @@ _HEADING = re.compile(r"names?|(node|host)(s|[ _-]?names?)?", re.IGNORECASE)
 _NOT_A_NAME = re.compile(rf"{_HEADING.pattern}|(server|device|machine|computer|system|total)s?|sum|id|fqdn")
 """Words that could name a node, but are more probably a heading or the last row of a spreadsheet."""
 _NODE_STATUS = re.compile(r"(Ready|NotReady|Unknown)(,SchedulingDisabled)?")
+_WITHOUT_CONTENT = re.compile(r"\s*(#.*)?|sep=.")
+"""A blank line, a comment, or the line in which Excel names its delimiter."""
+_DOS_END_OF_FILE = "\x1a"
 _DELIMITERS = ",;\t"
 _SPACES = " "
 """Stands for the delimiter of columns that are aligned with spaces."""
@@ -39,14 +42,16 @@ class _Line(NamedTuple):
 
 def read(text: str) -> NodeNames:
     """Return the names in a file's text. Raise DocumentError if they are unclear or invalid."""
-    everything = [_Line(*numbered) for numbered in enumerate(re.split(r"\r\n|\r|\n", text.rstrip("\x1a")), 1)]
-    lines = [line for line in everything if not re.fullmatch(r"\s*(#.*)?|sep=.", line.text)]
+    texts = re.split(r"\r\n|\r|\n", text.rstrip(_DOS_END_OF_FILE))
+    everything = [_Line(number, line_text) for number, line_text in enumerate(texts, 1)]
+    lines = [line for line in everything if not _WITHOUT_CONTENT.fullmatch(line.text)]
     for index, line in enumerate(lines):
         if delimiter := _delimiter_of_heading(line.text):
             above = [earlier for earlier in lines[:index] if _words(earlier.text)]
             comments = [later for later in everything[line.number :] if later.text.lstrip().startswith("#")]
             return _table(lines[index:], delimiter, above, comments)
-        if (words := _words(line.text)) and all(_is_name(_unqualified(word)) for word in words):
+        words = _words(line.text)
+        if words and all(_is_name(_unqualified(word)) for word in words):
             break  # The names have begun, so a later line is no heading.
     return _list([line for line in lines if _words(line.text)])
 
@@ -58,17 +63,21 @@ def _delimiter_of_heading(text: str) -> str | None:
     """Return the delimiter with which the line has a heading for nodes, or None."""
     for delimiter in _DELIMITERS:
         try:
-            if any(_HEADING.fullmatch(cell) for cell in next(_rows([_Line(0, text)], delimiter))[1]):
-                return delimiter
+            _, cells = next(_rows([_Line(0, text)], delimiter))
         except DocumentError:
             continue
+        if any(map(_HEADING.fullmatch, cells)):
+            return delimiter
     return _SPACES if any(map(_HEADING.fullmatch, _aligned_cells(text))) else None
 
 
 def _aligned_cells(text: str) -> list[str]:
     """Split at runs of spaces. A title such as `Node list` is one cell, but `name site` and `NAME STATUS` are two."""
     text = text.partition("#")[0].strip()
-    return re.split(r"\s{2,}", text) if "  " in text or not (text.islower() or text.isupper()) else text.split()
+    has_mixed_case = not (text.islower() or text.isupper())
+    if "  " in text or has_mixed_case:
+        return re.split(r"\s{2,}", text)
+    return text.split()
 
 
 def _rows(lines: Sequence[_Line], delimiter: str) -> Iterator[tuple[int, list[str]]]:
@@ -77,7 +86,8 @@ def _rows(lines: Sequence[_Line], delimiter: str) -> Iterator[tuple[int, list[st
         yield from ((line.number, _aligned_cells(line.text)) for line in lines)
         return
     reader = csv.reader((f"{line.text}\n" for line in lines), delimiter=delimiter, skipinitialspace=True, strict=True)
-    while (index := reader.line_num) < len(lines):
+    while reader.line_num < len(lines):
+        index = reader.line_num  # A quoted value can span several lines.
         try:
             yield lines[index].number, [cell.strip() for cell in next(reader)]
         except csv.Error:
@@ -110,7 +120,10 @@ def _table(lines: Sequence[_Line], delimiter: str, above: Sequence[_Line], comme
 
 def _name_in_row(cells: Sequence[str], number: int, heading: Sequence[str], first: int, columns: list[int]) -> str:
     """Return the node that line `number` names in `columns`. The heading is in line `first`."""
-    if any(cells[len(heading) :]) or (len(cells) < len(heading) and columns != [0]):
+    has_extra_values = any(cells[len(heading) :])
+    # If the name comes first, missing cells after it cannot shift it.
+    may_be_shifted = len(cells) < len(heading) and columns != [0]
+    if has_extra_values or may_be_shifted:
         counts = f"the heading in line {first} has {len(heading)} columns, but this line has {len(cells)}"
         raise DocumentError(f"{counts}; give it one value for each column", number)
     name, *others = (cells[column].partition("#")[0].strip() for column in columns)
@@ -128,11 +141,17 @@ def _name_in_row(cells: Sequence[str], number: int, heading: Sequence[str], firs
 def _list(lines: Sequence[_Line]) -> NodeNames:
     """Return the names in a file without a heading, where each word is a name."""
     rows = [(line.number, _words(line.text)) for line in lines]
-    if all(len(parts := line.text.split()) > 1 and _NODE_STATUS.fullmatch(parts[1]) for line in lines):
-        rows = [(number, words[:1]) for number, words in rows]  # kubectl get nodes --no-headers
+    if all(_is_row_of_kubectl(line.text) for line in lines):
+        rows = [(number, words[:1]) for number, words in rows]
     advice = f". {_ADD_HEADING}" if any(len(words) > 1 for _, words in rows) else ""
     numbered_names = [(number, _checked(word, number, advice)) for number, words in rows for word in words]
     return NodeNames(tuple(name for _, name in numbered_names), doubt=_unlikely_name(numbered_names) or _columns(rows))
+
+
+def _is_row_of_kubectl(text: str) -> bool:
+    """Return whether a line is like those of `kubectl get nodes --no-headers`, whose second column is the status."""
+    cells = text.split()
+    return len(cells) > 1 and bool(_NODE_STATUS.fullmatch(cells[1]))
 
 
 def _words(text: str) -> list[str]:

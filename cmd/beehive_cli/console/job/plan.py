@@ -124,6 +124,7 @@ def _all_at_once(
     fleet = fleet_of(nodes)
     updates = PendingUpdates(facts=[DigestFacts({_UID: Ok({})})])  # lookups succeed
     nodes = {name: _without_order(node) for name, node in nodes.items()}
+    # Each pass plans one step, and the planner returns no status once nothing changes.
     while status := plan(jobs, nodes, fleet, updates, now).statuses.get(_UID):
         # The selector may use the etcd label, so both are removed once Init has selected the nodes.
         unselective = msgspec.structs.replace(spec, label_selector=None)
@@ -173,10 +174,11 @@ def _grouped(
     before = _owners([other for other in others if kind_of(other).disrupts], nodes)
     groups: dict[tuple[str, str], list[str]] = defaultdict(list)
     for entry in status.node_status or ():
-        groups[entry.phase, _ABSENT_SINCE.sub("", _why(entry, job, before, nodes))].append(entry.node_name)
+        why = _ABSENT_SINCE.sub("", _why(entry, job, before, nodes))
+        groups[entry.phase, why].append(entry.node_name)
     order = (IN_PROGRESS, PENDING, SKIPPED, FAILURE)
-    listed = sorted(groups.items(), key=lambda item: order.index(item[0][0]))
-    return tuple(Group(phase, why, tuple(names)) for (phase, why), names in listed)
+    unordered = (Group(phase, why, tuple(names)) for (phase, why), names in groups.items())
+    return tuple(sorted(unordered, key=lambda group: order.index(group.phase)))
 
 
 def _owners(others: Sequence[NodeUpgradeJob], nodes: Mapping[str, Node]) -> dict[str, str]:
@@ -200,12 +202,14 @@ def _why(entry: NodeEntry, job: NodeUpgradeJob, before: Mapping[str, str], nodes
     name = entry.node_name
     if name in before:
         return f"job {before[name]} comes first"
-    if name in nodes and (absent := absence(nodes[name])):
+    node = nodes.get(name)
+    if node is None:
+        return entry.reason
+    if absent := absence(node):
         return f"{absent} (onOffline: {job.spec.on_offline})"
-    if name in nodes and job.spec.target and inventory_of(nodes[name]) is None:
+    if job.spec.target and inventory_of(node) is None:
         return "no agent has reported an inventory for it"
-    ready = name not in nodes or is_ready(nodes[name])
-    return entry.reason if ready else f"NotReady (onOffline: {job.spec.on_offline})"
+    return entry.reason if is_ready(node) else f"NotReady (onOffline: {job.spec.on_offline})"
 
 
 def _outcome(group: Group, expected: Preview) -> str:

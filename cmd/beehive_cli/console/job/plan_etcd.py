@@ -7,7 +7,7 @@ import msgspec
 
 from beehive.api.kinds import disrupts
 from beehive.api.node import Node
-from beehive.api.nodeupgradejob import IN_PROGRESS, PENDING
+from beehive.api.nodeupgradejob import IN_PROGRESS, PENDING, NodeUpgradeJobSpec
 from beehive.messages.etcd import QuorumEvaluated
 from beehive_cli.console.job.plan import Group, Preview
 from modules.taskmanager.cloud.features.etcd.rules import objection, runs_etcd
@@ -18,15 +18,28 @@ from modules.taskmanager.cloud.rules.model import End
 def with_verdict(expected: Preview, nodes: Mapping[str, Node], verdict: QuorumEvaluated, now: float) -> Preview:
     """Return the preview, in which the etcd Nodes that the verdict holds back wait instead of being upgraded."""
     spec = expected.job.spec
-    pace = "one at a time, " + ("even if etcd loses its quorum" if spec.allow_quorum_loss else "when etcd can spare it")
     regrouped: dict[tuple[str, str], list[str]] = defaultdict(list)
     for group in expected.groups:
         for name in group.nodes:
             outcome = group.phase, group.why
-            if group.phase == IN_PROGRESS and runs_etcd(nodes[name], verdict) and disrupts(spec, nodes[name]):
-                held = version_objection(spec, nodes[name], verdict) or objection(name, spec, verdict, now)
-                phase = held.phase if isinstance(held, End) else PENDING
-                outcome = (phase, held.reason) if held else (IN_PROGRESS, pace)
+            if group.phase == IN_PROGRESS:
+                outcome = _outcome_for_etcd(spec, nodes[name], verdict, now) or outcome
             regrouped[outcome].append(name)
-    ordered = sorted(regrouped.items(), key=lambda item: item[0][0] != IN_PROGRESS)
-    return msgspec.structs.replace(expected, groups=tuple(Group(*key, tuple(names)) for key, names in ordered))
+    groups = [Group(phase, why, tuple(names)) for (phase, why), names in regrouped.items()]
+    groups.sort(key=lambda group: group.phase != IN_PROGRESS)
+    return msgspec.structs.replace(expected, groups=tuple(groups))
+
+
+def _outcome_for_etcd(
+    spec: NodeUpgradeJobSpec, node: Node, verdict: QuorumEvaluated, now: float
+) -> tuple[str, str] | None:
+    """Return the phase and its reason for a Node that would start, or None if the job does not affect etcd there."""
+    if not runs_etcd(node, verdict) or not disrupts(spec, node):
+        return None
+    held = version_objection(spec, node, verdict) or objection(node.metadata.name, spec, verdict, now)
+    if isinstance(held, End):
+        return held.phase, held.reason
+    if held:
+        return PENDING, held.reason
+    condition = "even if etcd loses its quorum" if spec.allow_quorum_loss else "when etcd can spare it"
+    return IN_PROGRESS, f"one at a time, {condition}"

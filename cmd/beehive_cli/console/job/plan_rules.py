@@ -55,13 +55,15 @@ def with_rules(
     started = {entry.node_name: entry for entry in entries_of(status) if entry.phase == IN_PROGRESS}
     for name in sorted(started, key=lambda name: not is_control_plane(nodes[name])):
         entry = started[name]
-        if isinstance(skew := check_skew(job.spec, nodes[name], servers, api_server), Failed):
+        skew = check_skew(job.spec, nodes[name], servers, api_server)
+        if isinstance(skew, Failed):
             started[name] = replace(entry, phase=SKIPPED, reason=skew.reason)
             continue
         # The nodes that follow are checked for version skew as if this server had been upgraded.
         if name in servers and step_of(job.spec, nodes[name]):
             servers[name] = job.spec.version_for(name)
-            api_server = servers[name] if upgrades_control_plane(job.spec, nodes[name]) else api_server
+            if upgrades_control_plane(job.spec, nodes[name]):
+                api_server = servers[name]
         decisions = (gate(job, entry, context) for gate in (in_window, within_disruption_budget))
         if wait := next((decision for decision in decisions if isinstance(decision, Wait)), None):
             started[name] = replace(entry, phase=PENDING, reason=wait.reason)
@@ -72,12 +74,16 @@ def window_preview(job: NodeUpgradeJob, nodes: Sequence[Node | None], now: float
     """Return the state of the job's windows for these nodes."""
     states = {window_of(job, node, now): node for node in nodes or (None,)}
     closings = [state.changes_at for state in states if state.is_open]
-    openings = [
-        window_of(job, node, state.changes_at).changes_at if state.is_open else state.changes_at
-        for state, node in states.items()
-        if state.changes_at < math.inf
-    ]
-    return WindowPreview(bool(closings), _time(min(openings, default=math.inf)), _time(max(closings, default=math.inf)))
+    openings = []
+    for state, node in states.items():
+        if state.changes_at == math.inf:
+            continue
+        # An open window first closes. The change after that is the next opening.
+        closed = window_of(job, node, state.changes_at) if state.is_open else state
+        openings.append(closed.changes_at)
+    return WindowPreview(
+        open=bool(closings), next=_time(min(openings, default=math.inf)), closes=_time(max(closings, default=math.inf))
+    )
 
 
 def rule_remarks(job: NodeUpgradeJob, status: JobStatus, nodes: Mapping[str, Node], window: WindowPreview) -> list[str]:
@@ -108,11 +114,17 @@ def _control_plane_order(job: NodeUpgradeJob, started: list[Node]) -> list[str]:
     """Say when the control-plane nodes have their turn, if the job has such nodes and the order matters."""
     if servers := [node.metadata.name for node in started if upgrades_control_plane(job.spec, node)]:
         return [*kubeadm_order(servers)]
-    # One version step for a control-plane node (True) and one for a worker (False). Order matters only with both.
-    steps = {is_control_plane(node): step for node in started if (step := step_of(job.spec, node))}
-    if len(steps) < 2:
+    server_step = None
+    has_worker = False
+    for node in started:
+        step = step_of(job.spec, node)
+        if step and is_control_plane(node):
+            server_step = step
+        elif step:
+            has_worker = True
+    if server_step is None or not has_worker:  # The order matters only with both.
         return []
-    is_downgrade = steps[True].new < steps[True].old
+    is_downgrade = server_step.new < server_step.old
     return [f"The control-plane nodes go {'last' if is_downgrade else 'first'}."]
 
 

@@ -67,7 +67,8 @@ def list_rows(jobs: Sequence[NodeUpgradeJob], now: float, *, wide: bool, screen:
         ]
         rows.append(line + ([status.reason or "-", relative(status.waiting, now) or "-"] if wide else []))
     if screen and screen < _NARROW:
-        rows = [row[:5] + row[7:] for row in rows]
+        omitted = (header.index("UPGRADED"), header.index("SKIPPED"))
+        rows = [[cell for column, cell in enumerate(cells) if column not in omitted] for cells in rows]
     return rows
 
 
@@ -79,13 +80,13 @@ def _successes(job: NodeUpgradeJob) -> str:
 
 def _phase(job: NodeUpgradeJob) -> str:
     phase = job.status.phase or "new"
-    open_ = phase not in ("Completed", FAILURE)
-    states = (
-        ("deleting", job.metadata.deletion_timestamp),
-        ("aborting", job.spec.abort),
-        ("suspended", job.spec.suspend),
-    )
-    return next((f"{phase}, {state}" for state, is_so in states if is_so and open_), phase)
+    if phase in ("Completed", FAILURE):
+        return phase
+    if job.metadata.deletion_timestamp:
+        return f"{phase}, deleting"
+    if job.spec.abort:
+        return f"{phase}, aborting"
+    return f"{phase}, suspended" if job.spec.suspend else phase
 
 
 def described(job: NodeUpgradeJob, now: float, *, everything: bool = False, screen: int | None = None) -> list[str]:
@@ -135,6 +136,7 @@ def chosen(entries: Sequence[NodeEntry], limit: int) -> list[NodeEntry]:
         groups.get(entry.phase, groups[PENDING]).append(entry)
     failed = sorted((*groups[FAILURE], *groups[UNKNOWN]), key=lambda entry: entry.since, reverse=True)
     running = sorted(groups[IN_PROGRESS], key=lambda entry: entry.since)
+    # Failures may take the room that the running nodes leave, and at least half of all.
     failed = failed[: max(limit - len(running), limit // 2)]
     waiting = sorted(groups[PENDING], key=lambda entry: not entry.reason_code)
     successful = sorted(groups[SUCCESSFUL], key=lambda entry: entry.since, reverse=True)

@@ -1,6 +1,7 @@
 """`beehive job rollback`: build the job that undoes another job. No I/O is performed."""
 
-from collections import Counter, defaultdict
+import statistics
+from collections import defaultdict
 from collections.abc import Mapping, Sequence
 from typing import Any, NamedTuple
 
@@ -63,15 +64,20 @@ def select(job: NodeUpgradeJob, nodes: Mapping[str, Node], names: Sequence[str] 
     if work and job.spec.rollback:
         raise RejectedError(f"Job {job_name} is a rollback itself. To set its fields again, create a new job.")
     if not (ended(job) or job.spec.suspend or job.spec.abort):
-        stop = f"rollout suspend {rollout}" if (rollout := owner_of(job.metadata)) else f"job abort {job_name}"
+        rollout = owner_of(job.metadata)
+        stop = f"rollout suspend {rollout}" if rollout else f"job abort {job_name}"
         raise RejectedError(f"Job {job_name} is still changing nodes. Stop it first: beehive {stop}")
     entries = {entry.node_name: entry for entry in job.status.node_status or ()}
     selection = Selection({}, {})
-    for name in names or [name for name, entry in entries.items() if _was_upgraded(entry)]:
+    upgraded = [name for name, entry in entries.items() if _was_upgraded(entry)]
+    for name in names or upgraded:
         version, problem = _previous_version(job, entries.get(name), nodes.get(name))
-        if problem and names:
+        if not problem:
+            selection.versions[name] = version
+        elif names:
             raise RejectedError(f"Node {printable(name)} cannot be rolled back: {problem}.")
-        (selection.omitted if problem else selection.versions)[name] = problem or version
+        else:
+            selection.omitted[name] = problem
     if not selection.versions:
         raise RejectedError("\n".join((f"Job {job_name} has no node to roll back.", *_omissions(selection))))
     return selection
@@ -99,8 +105,10 @@ def _previous_version(job: NodeUpgradeJob, entry: NodeEntry | None, node: Node |
     installed = job.spec.version_for(entry.node_name)
     history = history_of(node, job.spec.target)
     replaced = [old for old, new in history if same(new, installed)]
-    if replaced and entry.phase == SUCCESSFUL and not same(history[-1][1], installed):
-        return "", f"it has changed to {codes.clean_version(history[-1][1])} since"
+    if replaced and entry.phase == SUCCESSFUL:
+        _, latest = history[-1]
+        if not same(latest, installed):
+            return "", f"it has changed to {codes.clean_version(latest)} since"
     version = entry.historic_version or (replaced[-1] if replaced else "")  # a very large job may lack the field
     return (version, "") if is_version_for(version, job.spec.target) else ("", "its previous version is not known")
 
@@ -119,8 +127,9 @@ def manifest(job: NodeUpgradeJob, selection: Selection, name: str, overrides: Ma
     if isinstance(work, ConfigUpdate):
         change = {"updateFields": work.update_fields}
     else:
-        change = {"version": Counter(selection.versions.values()).most_common(1)[0][0]}
-        if others := {node: version for node, version in selection.versions.items() if version != change["version"]}:
+        most_common = statistics.mode(selection.versions.values())
+        change = {"version": most_common}
+        if others := {node: version for node, version in selection.versions.items() if version != most_common}:
             rollback["nodeVersions"] = others
     spec = {**change, "nodeNames": list(selection.versions), **inherited, **overrides, "rollback": rollback}
     stem = job.metadata.name[: MAX_JOB_NAME_LENGTH - len(_SUFFIX) - _GENERATED_LENGTH].rstrip(".")

@@ -112,11 +112,10 @@ def progress(job: NodeUpgradeJob, now: float, width: int = 120) -> str:
     seconds = max(0.0, end - start)
     left = remaining(job, now)
     rate = (status.successful + status.failed + status.unknown) / max(1.0, now - start) * 60
-    suffixes = (
-        ["", f"   about {format_duration(left)} to go", f"   {rate:.1f} a minute, about {format_duration(left)} to go"]
-        if left
-        else [""]
-    )
+    suffixes = [""]  # From the shortest to the longest.
+    if left:
+        estimate = f"about {format_duration(left)} to go"
+        suffixes += [f"   {estimate}", f"   {rate:.1f} a minute, {estimate}"]
     width_without_bar = len(bar(status, tolerated, seconds, 0))
     fitting = [part for part in suffixes if width_without_bar + len(part) + MIN_BAR_WIDTH <= width]
     return fitted(status, tolerated, seconds, width, fitting[-1] if fitting else "")
@@ -145,8 +144,8 @@ class Lines:
             line = "  ".join(
                 part for part in (row.node, row.phase, step, message_of(entry, job)) if part and part != "-"
             )
-            # A node is printed when its line changes. One that is Pending when it is first seen is not printed.
-            if self._printed.get(entry.node_name, "" if entry.phase != PENDING else line) != line:
+            is_new_and_pending = entry.node_name not in self._printed and entry.phase == PENDING
+            if line != self._printed.get(entry.node_name, "") and not is_new_and_pending:
                 self._print(line)
             self._printed[entry.node_name] = line
         if phase != self._job_line:

@@ -20,7 +20,8 @@ def check_reason(reason: str) -> str:
 def hold(node: Node, reason: str) -> Patch:
     """Return the patch that holds the node. A held node keeps its reason unless a new one is given."""
     current = hold_of(node)
-    return {} if current is not None and reason in ("", current) else {"metadata": {"annotations": {HOLD: reason}}}
+    is_unchanged = current is not None and reason in ("", current)
+    return {} if is_unchanged else {"metadata": {"annotations": {HOLD: reason}}}
 
 
 def release(node: Node) -> Patch:

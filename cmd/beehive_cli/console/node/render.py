@@ -71,23 +71,22 @@ def described(
 
 
 def _fact_rows(summary: NodeSummary, inventory: Inventory | None, now: float) -> list[list[str]]:
-    unknown = "unknown; the agent is too old to report it" if summary.connected is not None and not inventory else _NONE
-    return [
-        ["Name:", summary.name],
-        ["Connected:", _connection(summary, now)],
-        ["Ready:", _readiness(summary)],
-        *([] if summary.hold is None else [["Held:", _hold(summary)]]),
-        *(["Health:", f"{name} is {_health_text(health)}"] for name, health in summary.health.items()),
-        ["Agent:", summary.agent_version or unknown],
-        ["Platform:", ", ".join(filter(None, (summary.os, summary.architecture))) or _NONE],
-        *([["Kernel:", summary.kernel]] if summary.kernel else []),
-        *(["Warning:", one_line(ownership_warning(target.name, target.package))] for target in _packaged(inventory)),
-        [
-            "Certificate ends:",
-            f"{summary.certificate_ends} ({_expiry(summary, now)})" if summary.certificate_ends else _NONE,
-        ],
-        *(["Trusted CA:", one_line(digest)] for digest in (inventory.trusted_cas if inventory else ())),
-    ]
+    rows = [["Name:", summary.name], ["Connected:", _connection(summary, now)], ["Ready:", _readiness(summary)]]
+    if summary.hold is not None:
+        rows.append(["Held:", _hold(summary)])
+    rows += [["Health:", f"{name} is {_health_text(health)}"] for name, health in summary.health.items()]
+    has_old_agent = summary.connected is not None and not inventory
+    unknown = "unknown; the agent is too old to report it" if has_old_agent else _NONE
+    rows.append(["Agent:", summary.agent_version or unknown])
+    rows.append(["Platform:", ", ".join(filter(None, (summary.os, summary.architecture))) or _NONE])
+    if summary.kernel:
+        rows.append(["Kernel:", summary.kernel])
+    rows += [["Warning:", one_line(ownership_warning(target.name, target.package))] for target in _packaged(inventory)]
+    ends = f"{summary.certificate_ends} ({_expiry(summary, now)})" if summary.certificate_ends else _NONE
+    rows.append(["Certificate ends:", ends])
+    if inventory:
+        rows += [["Trusted CA:", one_line(digest)] for digest in inventory.trusted_cas]
+    return rows
 
 
 def _health_mark(summary: NodeSummary, name: str) -> str:
@@ -98,7 +97,9 @@ def _health_mark(summary: NodeSummary, name: str) -> str:
     health = summary.health.get(name)
     if health is None or (health.state == UNKNOWN_HEALTH and not summary.connected):
         return ""
-    return f"({health.state})" if health.state != HEALTHY else "(Recovered)" if health.failure else ""
+    if health.state != HEALTHY:
+        return f"({health.state})"
+    return "(Recovered)" if health.failure else ""
 
 
 def _health_text(health: HealthSummary) -> str:
@@ -137,7 +138,7 @@ def backups(target: TargetInfo) -> list[str]:
     """
     record = target.installation
     withdrawn = [target.withdrawn]
-    if record and (record.rollback or is_newer(record.from_version, record.runs)):
+    if record and (record.rollback or is_newer(record.from_version, record.runs)):  # Its last change went back.
         withdrawn.append(record.from_version)
     withdrawn = [version for version in withdrawn if not same(version, target.version)]
     versions = []
@@ -150,11 +151,16 @@ def backups(target: TargetInfo) -> list[str]:
 def _way_back_row(target: TargetInfo) -> list[str]:
     """Return the rollout that installed the running version and the backups, or nothing if the host has neither."""
     record = target.installation
-    is_current = record is not None and same(record.runs, target.version)
-    origin = f"rollout {record.rollout}, revision {record.revision}" if record and is_current else _NONE
-    origin += " (rollback)" if record and is_current and record.rollback else ""
+    if record and same(record.runs, target.version):
+        origin = f"rollout {record.rollout}, revision {record.revision}"
+        if record.rollback:
+            origin += " (rollback)"
+    elif target.backups:
+        origin = _NONE
+    else:
+        return []
     cells = (target.name, origin, ", ".join(backups(target)) or _NONE)
-    return list(map(one_line, cells)) if is_current or target.backups else []
+    return list(map(one_line, cells))
 
 
 def _hold(summary: NodeSummary) -> str:
@@ -168,8 +174,14 @@ def _connection(summary: NodeSummary, now: float) -> str:
 
 
 def _readiness(summary: NodeSummary) -> str:
-    reboot = ", reboot pending" * summary.reboot_pending + ", reboot unknown" * summary.reboot_unknown
-    return ("yes" if summary.ready else "no") + ", cordoned" * summary.cordoned + reboot
+    parts = ["yes" if summary.ready else "no"]
+    if summary.cordoned:
+        parts.append("cordoned")
+    if summary.reboot_pending:
+        parts.append("reboot pending")
+    if summary.reboot_unknown:
+        parts.append("reboot unknown")
+    return ", ".join(parts)
 
 
 def _expiry(summary: NodeSummary, now: float) -> str:

@@ -74,7 +74,9 @@ def entries_by_node(jobs: Iterable[NodeUpgradeJob], names: Container[str] | None
     for job in sorted(jobs, key=lambda job: job.metadata.creation_timestamp or ""):
         ended = job.status.phase in (COMPLETED, FAILURE)
         for entry in job.status.node_status or ():
-            if (names is None or entry.node_name in names) and not (ended and entry.phase in (PENDING, IN_PROGRESS)):
+            is_wanted = names is None or entry.node_name in names
+            was_left_open = ended and entry.phase in (PENDING, IN_PROGRESS)
+            if is_wanted and not was_left_open:
                 by_node[entry.node_name].append(
                     JobEntry(
                         job=reference(job),
@@ -97,6 +99,7 @@ def summary(node: Node, entries: Mapping[str, list[JobEntry]]) -> NodeSummary:
     own = entries.get(node.metadata.name, ())
     current = (entry for phase in (IN_PROGRESS, PENDING) for entry in own if entry.phase == phase)
     finished = (entry for entry in reversed(own) if entry.phase not in (IN_PROGRESS, PENDING))
+    hold_reason = hold_of(node)
     return NodeSummary(
         name=node.metadata.name,
         connected=connection.status == "True" if connection else None,
@@ -117,7 +120,7 @@ def summary(node: Node, entries: Mapping[str, list[JobEntry]]) -> NodeSummary:
         reboot_pending=inventory.reboot_pending,
         reboot_unknown=inventory.reboot_unknown,
         health=_health_by_target(node, inventory),
-        hold=None if (reason := hold_of(node)) is None else one_line(reason),
+        hold=None if hold_reason is None else one_line(hold_reason),
     )
 
 

@@ -33,7 +33,8 @@ def suspend(rollout: NodeRollout) -> Patch:
 
 def resume(rollout: NodeRollout) -> Patch:
     """Return the patch that resumes the rollout, and releases it if it is held."""
-    return ({"spec": {"suspend": False}} if rollout.spec.suspend else {}) | _annotated(rollout, {}, release=True)
+    patch: Patch = {"spec": {"suspend": False}} if rollout.spec.suspend else {}
+    return patch | _annotated(rollout, {}, release=True)
 
 
 def set_release(rollout: NodeRollout, version: str, image: str | None, *, allow_downgrade: bool) -> Patch:
@@ -46,13 +47,15 @@ def set_release(rollout: NodeRollout, version: str, image: str | None, *, allow_
             f"To go back, run `beehive rollout undo {name}`, or remove spec.follow first."
         )
     changes: Patch = {} if same(version, template.version) else {"version": normalised(version)}
-    changes |= {"image": image} if image and image != template.image else {}
+    if image and image != template.image:
+        changes["image"] = image
     if changes and template.image_digest_gatter and template.image_digest_gatter.by_architecture():
         raise RejectedError(
             f"Rollout {name} pins the digests of {template.version}, which no other release has. "
             f"Change them together with the version: kubectl edit noderollout {name}"
         )
-    changes |= {"allowDowngrade": True} if allow_downgrade and not template.allow_downgrade else {}
+    if allow_downgrade and not template.allow_downgrade:
+        changes["allowDowngrade"] = True
     return {"spec": {"template": changes}} if changes else {}
 
 
@@ -136,21 +139,25 @@ def retry(rollout: NodeRollout, revision: int | None = None) -> Patch:
     status = rollout.status
     if status.phase == api.ROLLING_BACK:
         raise RejectedError(f"Rollout {name} is rolling back. Wait for that with: beehive rollout watch {name}")
-    if status.failure is None and not status.failed and not status.skipped and status.reason != NO_NODE_UPGRADED:
+    has_nodes_left = status.failed or status.skipped or status.reason == NO_NODE_UPGRADED
+    if status.failure is None and not has_nodes_left:
         raise RejectedError(f"Rollout {name} has nothing to retry: it has not failed, and neither has any node.")
     return _annotated(rollout, {api.RETRY: api.request_value(status)}, release=True)
 
 
 def undo(rollout: NodeRollout, revision: int | None = None, *, keeps_data: bool = False) -> Patch:
     """Return the patch that stops the revision and rolls its nodes back, or repeats a rollback that left some."""
+    # A stage without a limit makes a rollout invalid, but the controller can still roll its nodes back.
     is_plannable = bool(unlimited_stages(rollout.spec)) and not stored_problems(rollout.metadata.name, rollout.spec)
     _must_be_current(rollout, revision, may_be_invalid=is_plannable)
     name = rollout.metadata.name
     status = rollout.status
     failure = status.failure
     is_repeated = failure is not None and failure.returns_nodes
+    # After an automatic rollback, an undo still returns the nodes of an earlier revision that was abandoned.
     reaches_further = failure is not None and not failure.undone and status.abandoned is not None
-    if is_repeated and (status.phase == api.ROLLING_BACK or (status.phase == api.ROLLED_BACK and not reaches_further)):
+    has_nothing_left = status.phase == api.ROLLED_BACK and not reaches_further
+    if is_repeated and (status.phase == api.ROLLING_BACK or has_nothing_left):
         raise RejectedError(
             f"Rollout {name} is {status.phase} already. To inspect it, run: beehive rollout describe {name}"
         )
@@ -191,7 +198,10 @@ def would_undo(snapshot: Snapshot, *, keeps_data: bool = False) -> list[str]:
     left_out: dict[str, list[str]] = defaultdict(list)
     for node, version in find_returning(snapshot, is_undo=True).items():
         obstacle = find_lasting_obstacle(snapshot, node, version)
-        (left_out if obstacle else returning)[one_line(obstacle) or clean_version(version)].append(node)
+        if obstacle:
+            left_out[one_line(obstacle)].append(node)
+        else:
+            returning[clean_version(version)].append(node)
     count = len({*snapshot.find(IN_PROGRESS), *(node for names in returning.values() for node in names)})
     return [
         f"Revision {rollout.status.revision} of rollout {rollout.metadata.name} will stop. Once the nodes in progress "
@@ -243,5 +253,6 @@ def _must_be_current(rollout: NodeRollout, revision: int | None, *, may_be_inval
 
 def _annotated(rollout: NodeRollout, annotations: dict[str, str], *, release: bool = False) -> Patch:
     """Return the patch that sets these annotations. With `release`, it also ends the hold of a restored copy."""
-    annotations |= {api.RESUMED: rollout.metadata.uid} if release and rollout.status.held else {}
+    if release and rollout.status.held:
+        annotations = {**annotations, api.RESUMED: rollout.metadata.uid}
     return {"metadata": {"annotations": annotations}} if annotations else {}

@@ -63,7 +63,8 @@ def from_text(text: str, source: str) -> Manifest:
     rollouts = [value for value in values if isinstance(value, dict) and value.get("kind") == KIND]
     if len(rollouts) != 1:
         raise RejectedError(f"{source} has {len(rollouts)} objects of kind {KIND}; give a file with exactly one.")
-    if isinstance(spec := rollouts[0].get("spec"), dict) and isinstance(spec.get("template"), dict):
+    spec = rollouts[0].get("spec")
+    if isinstance(spec, dict) and isinstance(spec.get("template"), dict):
         spec["template"] = window_spelling.in_spec(spec["template"])
     return rollouts[0]
 
@@ -98,7 +99,8 @@ def rollout_of(item: Manifest) -> NodeRollout:
     except msgspec.ValidationError as error:
         text, _, place = str(error).partition(" - at `$")
         raise invalid(printable(name), [*problems, f"{place.strip('`.') or 'spec'}: {text}"]) from None
-    if problems := problems or rollout_problems(name, rollout.spec):
+    problems = problems or rollout_problems(name, rollout.spec)
+    if problems:
         raise invalid(printable(name), problems)
     return rollout
 

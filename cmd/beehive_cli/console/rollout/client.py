@@ -93,7 +93,8 @@ def invalid(name: str, problems: list[str]) -> RejectedError:
 
 def _error_for(reply: Reply, verb: str, subject: str, where: str) -> BeehiveError:
     status = status_of(reply.body)
-    if reply.status == 404 and not (status.details and status.details.name):
+    names_an_object = status.details and status.details.name
+    if reply.status == 404 and not names_an_object:
         return RejectedError(
             f"No NodeRollouts are served by {where}. To install their CRD, run: "
             "beehive crd noderollouts | kubectl apply -f -"

@@ -59,11 +59,12 @@ def snapshot_of(rollout: NodeRollout, cluster: Cluster, now: float) -> Snapshot:
 def preview(rollout: NodeRollout, cluster: Cluster, now: float) -> Preview:
     """Preview a new rollout, or an edit if one of this name exists."""
     stored = next((existing for existing in cluster.rollouts if existing.metadata.name == rollout.metadata.name), None)
-    new = msgspec.structs.replace(rollout.metadata, uid="new", creation_timestamp=rfc3339(now + 1))
-    whole = (
-        msgspec.structs.replace(stored, spec=rollout.spec) if stored else NodeRollout(metadata=new, spec=rollout.spec)
-    )
-    snapshot = snapshot_of(whole, cluster, now)
+    if stored:
+        previewed = msgspec.structs.replace(stored, spec=rollout.spec)
+    else:  # It is younger than all others, so it loses the nodes that they select too.
+        metadata = msgspec.structs.replace(rollout.metadata, uid="new", creation_timestamp=rfc3339(now + 1))
+        previewed = NodeRollout(metadata=metadata, spec=rollout.spec)
+    snapshot = snapshot_of(previewed, cluster, now)
     rows = zip(snapshot.status.stages or (), allocate(snapshot, exact=True), strict=True)
     return Preview(snapshot, [(share, choose(snapshot, share)) for row, share in rows if row.phase != api.PASSED])
 
@@ -185,10 +186,11 @@ def _stage_warnings(expected: Preview) -> list[str]:
         name = share.stage.name
         if share.members or share.queued:
             continue
-        if names and not any(is_ready(snapshot.selected[node]) for node in names):
-            texts.append(f"stage {name} has no Ready node, and will wait for one")
-        elif not names and has_due and share.stage.selector is not None:
+        if names:
+            if not any(is_ready(snapshot.selected[node]) for node in names):
+                texts.append(f"stage {name} has no Ready node, and will wait for one")
+        elif has_due and share.stage.selector is not None:
             texts.append(f"stage {name} has no node to upgrade, and will wait unless one runs the version already")
-        elif not names and has_due and any(later for _, later in expected.stages[index + 1 :]):
+        elif has_due and any(later_names for _, later_names in expected.stages[index + 1 :]):
             texts.append(f"stage {name} will wait, because the selectors of later stages take all nodes")
     return texts

@@ -134,10 +134,13 @@ def _stage_table(rollout: NodeRollout, now: float, screen: int | None) -> list[s
         ]
         for stage, row in pairs
     ]
-    width = min(_BAR_WIDTH, screen - max(map(len, table(rows, gap=2))) - 2) if screen else 0
-    if width >= _MIN_BAR_WIDTH:
-        for cells, bar in zip(rows, ["", *(_bar(row, width) for _, row in pairs)], strict=True):
-            cells.insert(2, bar)
+    table_width = max(map(len, table(rows, gap=2)))
+    width = min(_BAR_WIDTH, screen - table_width - 2) if screen else 0
+    if width >= _MIN_BAR_WIDTH:  # There is room for a column of bars, which has no heading.
+        bar_column = rows[0].index("DONE")
+        bars = ["", *(_bar(row, width) for _, row in pairs)]
+        for cells, bar in zip(rows, bars, strict=True):
+            cells.insert(bar_column, bar)
     return table(rows, screen=screen, gap=2 if screen else 3)
 
 
@@ -146,7 +149,8 @@ def _done(row: StageStatus) -> int:
 
 
 def _bar(row: StageStatus, width: int) -> str:
-    full = width if row.phase == api.PASSED and not row.total else min(width, width * _done(row) // max(1, row.total))
+    has_passed_without_nodes = row.phase == api.PASSED and not row.total
+    full = width if has_passed_without_nodes else min(width, width * _done(row) // max(1, row.total))
     return "█" * full + "░" * (width - full)
 
 

@@ -25,14 +25,19 @@ Show = Callable[[NodeRollout], None]
 def has_settled(rollout: NodeRollout) -> bool:
     """Return whether the rollout has ended, and no edit or request is about to change that."""
     status = rollout.status
-    undone = status.failure is not None and status.failure.returns_nodes
-    requested = (
-        api.is_requested(rollout, status, api.RETRY)
-        or api.requested_undo(rollout, status, api.AGAIN) is not None
-        or (api.requested_undo(rollout, status) is not None and not undone)
-    )
     is_current = status.observed_generation >= rollout.metadata.generation
-    return is_current and status.phase in _FINAL and (status.phase == api.INVALID or not requested)
+    if not is_current or status.phase not in _FINAL:
+        return False
+    return status.phase == api.INVALID or not _has_open_request(rollout)
+
+
+def _has_open_request(rollout: NodeRollout) -> bool:
+    """Return whether a retry or an undo has been requested, and the controller has yet to act on it."""
+    status = rollout.status
+    if api.is_requested(rollout, status, api.RETRY) or api.requested_undo(rollout, status, api.AGAIN) is not None:
+        return True
+    is_undone = status.failure is not None and status.failure.returns_nodes
+    return api.requested_undo(rollout, status) is not None and not is_undone
 
 
 async def watch(rollouts: Rollouts, name: str, timeout: float | None) -> bool:
@@ -75,14 +80,15 @@ def _redrawn(console: Console) -> Iterator[Show]:
 
 @contextlib.contextmanager
 def _lines(console: Console) -> Iterator[Show]:
-    printed = [""]
+    printed = ""
 
     def show(rollout: NodeRollout) -> None:
+        nonlocal printed
         status = rollout.status
         parts = (rollout.metadata.name, status.phase or "new", status.done, render.waiting(rollout, time.time()))
         line = "  ".join(filter(None, parts))
-        if line != printed[0]:
-            printed[0] = line
+        if line != printed:
+            printed = line
             console.print(line, soft_wrap=True, markup=False, emoji=False)
 
     yield show
