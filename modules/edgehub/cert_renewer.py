@@ -77,6 +77,7 @@ class CertificateRenewer:
             await self._sleep(pause)
 
     def _until_due(self) -> float:
+        """Return the seconds until the next check, which is sooner than usual if the renewal is due before it."""
         about = identity.read(self._directory)
         left = renewal.due(about, self._draw, self._other_ca) - self._now()
         return min(_CHECK_INTERVAL, max(0.05, left)) if about.ends else _CHECK_INTERVAL
@@ -97,10 +98,8 @@ class CertificateRenewer:
     async def _obtain_certificate(self, action: Action, about: About) -> None:
         """Renew or rejoin at each address of the hub until one succeeds. Raises UnavailableError if none does."""
         errors = []
-        methods = [action]
-        if action is Action.EITHER:
-            methods = [Action.RENEW, Action.JOIN] if self._config.token_file else [Action.RENEW]
-        for method, url in product(methods, renewal.places(self._config.cloud or about.cloud, self._config.servers)):
+        urls = renewal.places(self._config.cloud or about.cloud, self._config.servers)
+        for method, url in product(self._methods_for(action), urls):
             try:
                 await self._ask(method, url, about)
             except (RejectedError, UnavailableError) as problem:
@@ -111,6 +110,14 @@ class CertificateRenewer:
         await self._check_clock(about)
         why = "; ".join(dict.fromkeys(errors))
         raise UnavailableError(f"its certificate expires at {rfc3339(about.ends)} and cannot be renewed: {why}")
+
+    def _methods_for(self, action: Action) -> list[Action]:
+        """Return the ways of obtaining a certificate that the action stands for, in the order in which to try them."""
+        if action is not Action.EITHER:
+            return [action]
+        if self._config.token_file:
+            return [Action.RENEW, Action.JOIN]
+        return [Action.RENEW]
 
     async def _check_clock(self, about: About) -> None:
         """Raise UnavailableError if the certificates look old because this host's clock is ahead."""

@@ -26,6 +26,8 @@ from modules.clients.net import transports, trust
 from modules.clients.net.proxy import for_hub
 from modules.edgehub import untrusted
 
+_SERVICE_RESTART = 1012
+"""The websocket close code with which a server says that it restarts."""
 _QUIET = logging.Logger("websockets.edge", level=logging.CRITICAL)
 """A silent logger for the websockets library. Failures are raised as UnavailableError and logged by the caller."""
 
@@ -166,7 +168,8 @@ class Uplink:
 
     async def alive(self) -> bool:
         try:
-            await (await self._websocket.ping())
+            pong = await self._websocket.ping()
+            await pong
         except ConnectionClosed:
             return False
         return True
@@ -179,12 +182,14 @@ class Uplink:
 
     def why(self) -> tuple[str, float | None]:
         received = self._end.rcvd if self._end else None
-        if received is None:
-            sent = self._end.sent if self._end else None
-            return (f"closed by this agent ({sent.code} {sent.reason})" if sent else "the connection broke"), None
-        # 1012 is the websocket close code for a service restart.
-        spread = wire.spread_of(received.reason) if received.code == 1012 else None
-        return f"the cloud closed it ({received.code} {received.reason})".replace(" )", ")"), spread
+        if received is not None:
+            spread = wire.spread_of(received.reason) if received.code == _SERVICE_RESTART else None
+            text = f"the cloud closed it ({received.code} {received.reason})"
+            return text.replace(" )", ")"), spread  # The reason may be empty.
+        sent = self._end.sent if self._end else None
+        if sent:
+            return f"closed by this agent ({sent.code} {sent.reason})", None
+        return "the connection broke", None
 
 
 def _phrase(error: Exception) -> str:

@@ -46,7 +46,9 @@ async def hub_time(url: str, context: ssl.SSLContext, proxy_setting: str = "") -
             date = response.headers.get("date", "")
     except (httpx.HTTPError, httpx.InvalidURL) as error:
         text = http.explain(error, proxy) + await untrusted.explanation(error, url, proxy_setting)
-        raise (RejectedError if "CERTIFICATE_VERIFY_FAILED" in text else UnavailableError)(text) from None
+        if "CERTIFICATE_VERIFY_FAILED" in text:
+            raise RejectedError(text) from None
+        raise UnavailableError(text) from None
     if status != 200:
         raise UnavailableError(f"it responded with {status}")
     try:

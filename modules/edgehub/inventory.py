@@ -15,6 +15,7 @@ from beehive.messages.tasks import FEATURES
 from modules.edgehub import identity
 from modules.edgehub.config import Config
 
+_MAX_REPORTED_CAS = 16
 _CERTIFICATE = re.compile(r"-----BEGIN CERTIFICATE-----[^-]*-----END CERTIFICATE-----")
 
 
@@ -22,7 +23,10 @@ def inventory_of(host: HostDescribed, config: Config) -> Inventory:
     """Return the inventory. The identity is read from disk, since a renewal replaces it."""
     directory = Path(config.identity)
     ends = identity.read_or_none(directory).ends
-    trusted = (directory / identity.CA, *([Path(config.ca_file)] if config.ca_file else ()))
+    ca_files = [directory / identity.CA]
+    if config.ca_file:
+        ca_files.append(Path(config.ca_file))
+    distinct_digests = dict.fromkeys(digest for path in ca_files for digest in _digests(path))
     return Inventory(
         agent_version=_agent_version(),
         architecture=host.architecture,
@@ -34,7 +38,7 @@ def inventory_of(host: HostDescribed, config: Config) -> Inventory:
         reboot_pending=host.reboot_pending,
         reboot_unknown=host.reboot_unknown,
         allows_reboot=host.allows_reboot,
-        trusted_cas=tuple(dict.fromkeys(digest for path in trusted for digest in _digests(path)))[:16],
+        trusted_cas=tuple(distinct_digests)[:_MAX_REPORTED_CAS],
         certificate_ends=rfc3339(ends) if ends else "",
     )
 

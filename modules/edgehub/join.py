@@ -40,6 +40,9 @@ _PENDING_KEY = "node.key.pending"
 _UNREADABLE = (ValueError, TypeError, KeyError, UnsupportedAlgorithm, InvalidSignature, x509.InvalidVersion)
 """The exceptions that `cryptography` raises for malformed input, some only when an attribute is accessed."""
 _MAX_BYTES = 1 << 16
+_PERMANENT_STATUSES = (400, 401, 403, 404, 413)
+"""The HTTP statuses after which the same request would fail again."""
+_SHA256_HEX_LENGTH = 64
 
 
 class Through(Struct, frozen=True):
@@ -154,10 +157,12 @@ def _checked(cloud_url: str, node_name: str) -> str:
 
 def _split(token: str) -> tuple[str, str]:
     """Return the CA's digest and the bearer token. Ignore the white space, quotes and marks that editors add."""
-    parts = re.sub(r"[\s\ufeff\u200b\"']|\\$", "", token, flags=re.MULTILINE).split(".")
-    if len(parts) != 4 or len(parts[0]) != 64 or not re.fullmatch(r"[A-Za-z0-9_=-]+", "".join(parts)):
+    cleaned = re.sub(r"[\s\ufeff\u200b\"']|\\$", "", token, flags=re.MULTILINE)
+    ca_digest, *jwt_parts = cleaned.split(".")
+    has_valid_shape = len(ca_digest) == _SHA256_HEX_LENGTH and len(jwt_parts) == 3
+    if not has_valid_shape or not re.fullmatch(r"[A-Za-z0-9_=.-]+", cleaned):
         raise RejectedError("the token is in the wrong format: it has four parts; `beehive token create` makes one")
-    return parts[0].lower(), ".".join(parts[1:])
+    return ca_digest.lower(), ".".join(jwt_parts)
 
 
 def _key(directory: Path) -> Key:
@@ -211,12 +216,12 @@ async def _get(url: str, through: Through, headers: dict[str, str] | None = None
     except (httpx.HTTPError, httpx.InvalidURL, ValueError, TimeoutError) as error:
         whose = await untrusted.explanation(error, url, through.proxy)
         raise UnavailableError(f"{url} is unreachable: {http.explain(error, proxy)}{whose}") from None
-    text = shortened(content.decode(errors="replace").strip(), 300) if answer.status_code != 200 else ""
-    if answer.status_code != 200 and through.context.verify_mode == ssl.CERT_NONE:
-        text += await untrusted.other_server(url, through.proxy)
-    if answer.status_code in (400, 401, 403, 404, 413):
-        raise RejectedError(f"the cloud rejected the request: {text or answer.status_code}")
     if answer.status_code != 200:
+        text = shortened(content.decode(errors="replace").strip(), 300)
+        if through.context.verify_mode == ssl.CERT_NONE:  # The server was not verified, so it may not be a hub.
+            text += await untrusted.other_server(url, through.proxy)
+        if answer.status_code in _PERMANENT_STATUSES:
+            raise RejectedError(f"the cloud rejected the request: {text or answer.status_code}")
         raise UnavailableError(f"{url} responded with {answer.status_code}: {text}")
     if len(content) > _MAX_BYTES:
         raise RejectedError(f"{url} responded with more than {_MAX_BYTES} bytes, which is too large for a certificate")

@@ -31,9 +31,13 @@ def addresses(cloud: str, server: str, servers: tuple[str, ...]) -> tuple[str, .
     """
     if not cloud:
         return (_host(server) + _DEFAULT_PORT,)
-    known = urlsplit(cloud).netloc
-    leader = _host(server) + known.removeprefix(_host(known))
-    return (leader,) if _host(known) in map(_host, servers) else (known, leader)
+    cloud_address = urlsplit(cloud).netloc
+    cloud_host = _host(cloud_address)
+    port_suffix = cloud_address.removeprefix(cloud_host)
+    leader = _host(server) + port_suffix
+    if cloud_host in map(_host, servers):
+        return (leader,)
+    return (cloud_address, leader)
 
 
 def _host(address: str) -> str:

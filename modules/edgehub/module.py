@@ -181,16 +181,18 @@ class EdgeHub:
         state: reconnect.State = reconnect.begin(clock())
         while True:
             event = await self._wait(state, clock())
-            state, dials = reconnect.step(state, event, clock(), delays)
-            if not dials:
+            state, should_dial = reconnect.step(state, event, clock(), delays)
+            if not should_dial:
                 continue
             connection = await self._dial(endpoint)
-            state, _ = reconnect.step(state, reconnect.Opened() if connection else reconnect.Failed(), clock(), delays)
+            outcome = reconnect.Opened() if connection else reconnect.Failed()
+            state, _ = reconnect.step(state, outcome, clock(), delays)
             if connection is not None:
                 spread = await self._run_session(endpoint, connection)
                 state, _ = reconnect.step(state, reconnect.Lost(spread), clock(), delays)
 
     async def _wait(self, state: reconnect.State, now: float) -> reconnect.Input:
+        """Wait until the next connection attempt is due or `nudge` is called, and return which of them happened."""
         due = state.until - now if isinstance(state, reconnect.Waiting) else 0.0
         try:
             with anyio.fail_after(max(0.0, due)):

@@ -5,7 +5,6 @@ its revision or a later one.
 """
 
 from collections.abc import Iterable
-from itertools import takewhile
 
 from msgspec import Struct, field
 from msgspec.structs import replace
@@ -32,7 +31,8 @@ def key(message: TaskReport | ReportAck) -> Key:
 
 def record(of: Key) -> str:
     """Return the name of a report's journal record."""
-    return f"report-{of[0]}-{of[1]}"
+    uid, attempt = of
+    return f"report-{uid}-{attempt}"
 
 
 class Outbox:
@@ -70,8 +70,10 @@ class Outbox:
     def unsent(self, of: Key) -> tuple[TaskReport, ActionResult] | None:
         """Return the newest report and its first unsent result, or None if all results were sent."""
         kept = self._kept.get(of)
-        remaining = wire.legacy_results(kept.report)[kept.sent :] if kept else ()
-        return (kept.report, remaining[0]) if kept and remaining else None
+        if kept is None:
+            return None
+        remaining = wire.legacy_results(kept.report)[kept.sent :]
+        return (kept.report, remaining[0]) if remaining else None
 
     def mark_sent(self, of: Key) -> Kept:
         """Count one more result as sent, and return the record to persist."""
@@ -82,9 +84,12 @@ class Outbox:
     def over(self, of: Key) -> ReportAck | None:
         """Return a synthetic acknowledgement once all results were sent and the attempt is no longer running."""
         kept = self._kept.get(of)
-        if kept is None or self.unsent(of) or not (kept.report.final or not kept.report.action):
+        if kept is None or self.unsent(of):
             return None
         report = kept.report
+        is_running = bool(report.action) and not report.final
+        if is_running:
+            return None
         return ReportAck(job=report.job, uid=report.uid, attempt=report.attempt, revision=report.revision)
 
 
@@ -93,5 +98,9 @@ def _already_sent(former: Kept | None, report: TaskReport) -> int:
     if former is None:
         return 0
     sent_results = wire.legacy_results(former.report)[: former.sent]
-    pairs = zip(sent_results, wire.legacy_results(report), strict=False)
-    return sum(1 for _ in takewhile(lambda pair: pair[0] == pair[1], pairs))
+    count = 0
+    for sent, current in zip(sent_results, wire.legacy_results(report), strict=False):
+        if sent != current:
+            break
+        count += 1
+    return count

@@ -11,9 +11,11 @@ from typing import TypeAlias
 
 from msgspec import Struct
 
-_SHORT_CUT = 10.0
-_WAIT_IN_SHORT_CUT = 2.5
+_FAST_RETRY_PERIOD = 10.0
+"""For so many seconds after a connection is lost, no delay exceeds `_MAX_FAST_RETRY_DELAY`."""
+_MAX_FAST_RETRY_DELAY = 2.5
 _NO_LINK = 5.0
+"""A connection that ends within so many seconds does not start a period of fast retries."""
 
 
 class Delays(Struct, frozen=True):
@@ -24,6 +26,7 @@ class Delays(Struct, frozen=True):
     first: float = 0.5
     cap: float = 30.0
     quiet: float = 60.0
+    """How long a connection must last to reset the backoff."""
 
 
 # ---- States ---------------------------------------------------------------------------------------------------------
@@ -124,6 +127,6 @@ def _after(link: Connected, spread: float | None, now: float, delays: Delays) ->
 def _delay(failures: int, lost_at: float | None, now: float, delays: Delays) -> float:
     """Return a random delay with exponential backoff. It stays short just after a connection was lost."""
     ceiling = min(delays.cap, delays.first * 2.0 ** min(failures, 30))
-    if lost_at is not None and now - lost_at < _SHORT_CUT:
-        ceiling = min(ceiling, _WAIT_IN_SHORT_CUT)
+    if lost_at is not None and now - lost_at < _FAST_RETRY_PERIOD:
+        ceiling = min(ceiling, _MAX_FAST_RETRY_DELAY)
     return ceiling * delays.random()

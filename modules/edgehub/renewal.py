@@ -56,14 +56,18 @@ def made_at(about: About) -> float:
 
 def is_wrong(now: float, new: About) -> bool:
     """Return whether `now` is too far from a just-issued certificate's issue time to schedule renewals by."""
-    return now < new.begins or now - made_at(new) > 2.0 + (new.ends - new.begins) / 20
+    lifetime = new.ends - new.begins
+    tolerance = 2.0 + lifetime / 20
+    is_behind = now < new.begins
+    is_ahead = now - made_at(new) > tolerance
+    return is_behind or is_ahead
 
 
 def decide(about: About, now: float, draw: float, other_ca: OtherCa | None = None, running: float = 0.0) -> Action:
     """Return the action to take at `now`, when the agent has been running for `running` seconds."""
     if not about.ends:
         return Action.WAIT
-    if now < about.begins:
+    if now < about.begins:  # The clock is behind. It is given some time to be set.
         return Action.EITHER if running > TO_BE_SET * (1 + draw) else Action.WAIT
     if now >= about.ends:
         return Action.JOIN
@@ -73,6 +77,9 @@ def decide(about: About, now: float, draw: float, other_ca: OtherCa | None = Non
 def places(cloud: str, servers: Sequence[str]) -> list[str]:
     """Return the URLs to try: `cloud`, then the same port on each of `servers`, since only the leader responds."""
     cloud = cloud.rstrip("/")
+    if not cloud:
+        return [cloud]
     port = _PORT.search(cloud)
-    others = (f"https://{_PORT.sub('', server)}{port[0] if port else ''}" for server in servers)
-    return list(dict.fromkeys((cloud, *others))) if cloud else [cloud]
+    port_suffix = port.group() if port else ""
+    others = (f"https://{_PORT.sub('', server)}{port_suffix}" for server in servers)
+    return list(dict.fromkeys((cloud, *others)))

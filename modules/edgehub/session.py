@@ -101,15 +101,13 @@ class Session:
     # ---- To the cloud -----------------------------------------------------------------------------------------------
 
     async def send_message(self, body: Upstream) -> None:
-        """Send a message once; `_repeat` resends reports. For a CloudCore, only wake `_send_to_cloudcore` to send them.
+        """Send a message once, and wake the loop that sends the outbox's reports. Only that loop sends to a CloudCore.
 
         Send errors are ignored, because the read loop detects a broken connection.
         """
-        if self._connection.legacy:
-            self._more.set()
-            return
         self._more.set()
-        await self._send(wire.to_cloud(body, self._node, self._environment.new_id(), self._environment.now()))
+        if not self._connection.legacy:
+            await self._send(wire.to_cloud(body, self._node, self._environment.new_id(), self._environment.now()))
 
     async def send_inventory(self, inventory: Inventory) -> None:
         """Send the inventory, if the cloud understands it."""
@@ -127,7 +125,7 @@ class Session:
     async def _repeat(self, endpoint: Endpoint, config: Config) -> None:
         """Send all unacknowledged reports now and every `resend_interval`. Sleep while the outbox is empty."""
         if self._connection.legacy:
-            await self._send_to_cloudcore(endpoint)
+            await self._send_to_cloudcore(endpoint)  # This never returns.
         while True:
             for report in self._outbox.all():
                 await self.send_message(report)
@@ -145,8 +143,10 @@ class Session:
             self._more.clear()
 
     async def _send_results(self, endpoint: Endpoint, of: outbox.Key) -> None:
+        """Send one attempt's unsent results to a CloudCore, and acknowledge in its place once the attempt is over."""
         while unsent := self._outbox.unsent(of):
-            data = wire.to_legacy_cloud(*unsent, self._node, self._environment.new_id(), self._environment.now())
+            report, result = unsent
+            data = wire.to_legacy_cloud(report, result, self._node, self._environment.new_id(), self._environment.now())
             if not await self._send(data):
                 return
             self._store.save(self._outbox.mark_sent(of))
@@ -244,6 +244,7 @@ class Session:
     async def _handle_non_task(
         self, endpoint: Endpoint, data: bytes, read: wire.FromCloud, message: wire.Other
     ) -> None:
+        """Handle a message that is no command for taskmanager: a reply, a notice, or an unsupported task."""
         message_id = self._environment.new_id()
         now = self._environment.now()
         if message.operation in (wire.ERROR, wire.RESPONSE):  # Replying could start an endless exchange.

@@ -44,12 +44,13 @@ class _TaskResponse(Struct, frozen=True, rename="pascal"):
 
 def answer(message: wire.Other, node: str, message_id: str, now: float) -> bytes | None:
     """Return the failure report for an unsupported task, or None if the message is not a task for this node."""
-    parts = message.resource.split("/")
-    is_v1alpha2 = len(parts) == 6 and parts[0] == "operations.kubeedge.io" and parts[2] in _V2 and parts[5] == node
-    if is_v1alpha2 and message.operation in _ACTIONS:
-        return wire.legacy_status(message.resource, message.operation, REASON, message_id, now)
-    if len(parts) == 4 and parts[0] in _V1 and parts[3] == node and message.operation in _V1:
-        return _first_generation(message, parts[1], node, message_id, now)
+    match message.resource.split("/"):
+        case ["operations.kubeedge.io", _, kind, _, _, addressee]:  # v1alpha2
+            if kind in _V2 and addressee == node and message.operation in _ACTIONS:
+                return wire.legacy_status(message.resource, message.operation, REASON, message_id, now)
+        case [kind, task, _, addressee]:  # v1alpha1
+            if kind in _V1 and addressee == node and message.operation in _V1:
+                return _first_generation(message, task, node, message_id, now)
     return None
 
 

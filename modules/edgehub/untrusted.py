@@ -33,9 +33,14 @@ async def explanation(error: BaseException, url: str, proxy_setting: str) -> str
     """Return what to append to the error of a connection to `url`. It is empty unless the issuer was unknown."""
     if not has_unknown_issuer(error):
         return ""
-    if url not in _known or _known[url][0] < time.monotonic():
-        _known[url] = time.monotonic() + _KEPT_FOR, _describe(await _certificate_at(url, proxy_setting))
-    return _known[url][1]
+    if url in _known:
+        expires, text = _known[url]
+        if time.monotonic() <= expires:
+            return text
+    expires = time.monotonic() + _KEPT_FOR
+    text = _describe(await _certificate_at(url, proxy_setting))
+    _known[url] = expires, text
+    return text
 
 
 async def other_server(url: str, proxy_setting: str) -> str:
@@ -70,6 +75,7 @@ async def _certificate_at(url: str, proxy_setting: str) -> bytes:
 
 
 def _describe(der: bytes) -> str:
+    """Return the end of an error message, which names the certificate's subject and issuer and says what to do."""
     from cryptography import x509  # noqa: PLC0415 - a connected agent does not need it
 
     try:
