@@ -25,8 +25,8 @@ def without_unencodable(before: Record, decision: Decision, problem: str, now: M
     that cannot be encoded are dropped.
     """
     attempt = before.attempt
-    following = decision.record.attempt
-    if attempt is None or (attempt.step in REPLACING_STEPS and attempt.begun and following is not None):
+    goes_on = decision.record.attempt is not None
+    if attempt is None or (attempt.may_have_changed_host and goes_on):
         record = before if encoding_problem(decision.record) else decision.record
         effects = tuple(effect for effect in decision.effects if not encoding_problem(effect))
         # A new attempt that cannot be saved must not begin.
@@ -43,7 +43,7 @@ def without_journal(before: Record, decision: Decision, problem: str, now: Momen
     holds the result of an upgrade or rollback, and a rollback must never wait for free space.
     """
     attempt = decision.record.attempt
-    changed = before.attempt is not None and before.attempt.step in REPLACING_STEPS and before.attempt.begun
+    changed = before.attempt is not None and before.attempt.may_have_changed_host
     if attempt is None or attempt.step == ROLL_BACK or changed:
         return decision
     reason = f"{problem}; nothing was changed"

@@ -140,6 +140,7 @@ def _cancel_running(record: Record, attempt: Attempt, policy: Policy) -> Decisio
     if attempt.step not in REPLACING_STEPS:
         attempt = _replace(attempt, cancelled=True, revision=attempt.revision + 1)
         return Decision(_replace(record, attempt=attempt), (stop(attempt), snapshot(attempt, policy)))
+    # The cloud responds to the report with another cancel, so each revision is reported only once.
     if attempt.cancel_answered == attempt.revision:
         return Decision(record)
     attempt = _replace(attempt, cancel_answered=attempt.revision)
@@ -147,6 +148,7 @@ def _cancel_running(record: Record, attempt: Attempt, policy: Policy) -> Decisio
 
 
 def _roll_back(record: Record, task: RollBackTask, now: Moment, policy: Policy) -> Decision:
+    """Roll back an attempt that has succeeded. For one that is running or has failed, only repeat its report."""
     attempt = record.attempt
     if attempt is not None and attempt.is_of(task.uid, task.attempt):
         return Decision(record, (snapshot(attempt, policy),))
@@ -189,16 +191,23 @@ def _ack(record: Record, seen: ReportAck, now: Moment, policy: Policy) -> Decisi
     """Handle an acknowledgement: renew the running attempt's lease, or stop repeating an earlier attempt's report."""
     attempt = record.attempt
     if attempt is not None and attempt.is_of(seen.uid, seen.attempt):
-        if seen.lease_seconds <= 0 or attempt.lease is None:
-            return Decision(record)
-        attempt = _replace(attempt, lease=lease_of(attempt.attempt, seen.lease_seconds, now))
-        record = _replace(record, attempt=attempt)
-        if not attempt.begun and attempt.awaits_build:  # Its report is stored, so the job is bound by now.
-            return Decision(record, (lease_request(attempt),))
-        return Decision(record) if attempt.begun else request_lease(record, attempt, now, policy)
+        return _ack_running(record, attempt, seen, now, policy)
     return Decision(
         _replace(record, finished=_acknowledged(record.finished, seen), refused=_acknowledged(record.refused, seen))
     )
+
+
+def _ack_running(record: Record, attempt: Attempt, seen: ReportAck, now: Moment, policy: Policy) -> Decision:
+    """Take the new lease that an acknowledgement may grant, and continue an attempt that waits before `Upgrade`."""
+    if seen.lease_seconds <= 0 or attempt.lease is None:
+        return Decision(record)
+    attempt = _replace(attempt, lease=lease_of(attempt.attempt, seen.lease_seconds, now))
+    record = _replace(record, attempt=attempt)
+    if attempt.begun:
+        return Decision(record)
+    if attempt.awaits_build:  # The cloud has stored the report of the staged build, so it can name the job's build now.
+        return Decision(record, (lease_request(attempt),))
+    return request_lease(record, attempt, now, policy)
 
 
 def _acknowledged(history: tuple[Kept, ...], seen: ReportAck) -> tuple[Kept, ...]:
@@ -232,13 +241,16 @@ def _progressed(record: Record, progress: StepProgress, now: Moment, policy: Pol
 
 def _confirmation(record: Record, decision: ConfirmationGiven, now: Moment, policy: Policy) -> Decision:
     """End the wait with the administrator's decision. Ignore a second decision, or one for another attempt."""
+    reason = decision.reason
+    if not decision.confirmed and not reason:
+        reason = "the host administrator rejected the job"
     done = StepDone(
         uid=decision.uid,
         attempt=decision.attempt,
         step=WAITING_CONFIRMATION,
         ok=decision.confirmed,
         code="" if decision.confirmed else codes.REJECTED,
-        reason=decision.reason if decision.confirmed else decision.reason or "the host administrator rejected the job",
+        reason=reason,
     )
     return finished(record, done, now, policy)
 

@@ -38,7 +38,6 @@ from modules.taskmanager.edge.handlers import pause, step
 from modules.taskmanager.edge.recovery import resume
 from modules.taskmanager.edge.reports import summarize
 from modules.taskmanager.edge.state import Decision, Moment, Policy, Record, stamped
-from modules.taskmanager.edge.state_machine import REPLACING_STEPS
 
 RECORD = "attempt"
 """The key of the record in the journal."""
@@ -140,18 +139,19 @@ class EdgeTaskManager:
 
     async def _apply(self, endpoint: Endpoint, decision: Decision) -> None:
         """Save the decision's record, then send its commands, and set the timer."""
-        if problem := encoding_problem(decision):
-            _log.error("a report or the journal record cannot be encoded: %s", problem)
-            decision = without_unencodable(self._record, decision, problem, self._now())
-        if problem := self._save(decision.record):
-            decision = without_journal(self._record, decision, problem, self._now())
+        if encoding_error := encoding_problem(decision):
+            _log.error("a report or the journal record cannot be encoded: %s", encoding_error)
+            decision = without_unencodable(self._record, decision, encoding_error, self._now())
+        save_error = self._save(decision.record)
+        if save_error:
+            decision = without_journal(self._record, decision, save_error, self._now())
             self._discard_stale(decision.record)
         _log_transition(self._record, decision)
         self._record = decision.record
         for effect in decision.effects:
             await endpoint.send(effect)
         seconds = pause(self._record, self._now(), self._policy)
-        if problem:
+        if save_error:  # The timer must fire in time to try saving again.
             seconds = min(self._config.save_retry_interval, seconds if seconds is not None else math.inf)
         self._timer_at = None if seconds is None else self._now().uptime + seconds
 
@@ -174,7 +174,7 @@ class EdgeTaskManager:
     def _discard_stale(self, record: Record) -> None:
         """Delete a saved record whose attempt has ended early, so that a restart does not go on to upgrade the host."""
         saved = self._saved.attempt if self._saved else None
-        if saved and record.attempt is None and not (saved.step in REPLACING_STEPS and saved.begun):
+        if saved and record.attempt is None and not saved.may_have_changed_host:
             with contextlib.suppress(OSError):
                 self._journal.forget(RECORD)
                 self._saved = None
@@ -196,14 +196,10 @@ def _log_transition(before: Record, decision: Decision) -> None:
     new = decision.record.attempt
     if new is not None and (old is None or not old.is_of(new.uid, new.attempt)):
         _log.info("upgrade started", extra={"job": new.job, "attempt": new.attempt, "version": new.spec.version})
+    if old is None or new is not None:
+        return
     for effect in decision.effects:
         outcome = effect.body if isinstance(effect, SendToCloud) else None
-        if (
-            old is not None
-            and new is None
-            and isinstance(outcome, TaskReport)
-            and outcome.final
-            and outcome.uid == old.uid
-        ):
+        if isinstance(outcome, TaskReport) and outcome.final and outcome.uid == old.uid:
             about = {"job": outcome.job, "attempt": outcome.attempt, "code": outcome.code, "reason": outcome.reason}
             _log.info("upgrade ended", extra={key: value for key, value in about.items() if value != ""})

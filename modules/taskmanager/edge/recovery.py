@@ -52,6 +52,7 @@ def resume(
 def _resumed(
     record: Record, attempt: Attempt, observed: ObservedState, now: Moment, policy: Policy, restarted: bool
 ) -> Decision:
+    """Choose how the attempt continues. Unless it is waiting or cancelled, the cases are those listed above."""
     if not attempt.begun:
         return request_lease(record, attempt, now, policy)
     if attempt.cancelled and attempt.step not in REPLACING_STEPS:
@@ -72,13 +73,9 @@ def _resumed(
 def _recorded_result(attempt: Attempt, observed: ObservedState) -> StepDone | None:
     """Return the result of the current action if the host's state shows one."""
     verdict = observed.verdict
-    upgrading = attempt.step == UPGRADE
-    same_step = verdict is not None and (
-        verdict.step == attempt.step or (verdict.step in REPLACING_STEPS and attempt.step in REPLACING_STEPS)
-    )
     if verdict is not None and attempt.revert and verdict.step == UPGRADE and verdict.ok:
         return None  # This is the success that is being reverted.
-    if verdict is not None and same_step:
+    if verdict is not None and _is_result_for(attempt.step, verdict.step):
         return StepDone(
             uid=attempt.uid,
             attempt=attempt.attempt,
@@ -90,10 +87,17 @@ def _recorded_result(attempt: Attempt, observed: ObservedState) -> StepDone | No
             to_version=verdict.to_version,
             log=verdict.log,
         )
+    upgrading = attempt.step == UPGRADE and not attempt.spec.work
     runs_target = observed.healthy and observed.complete and same(observed.installed, attempt.spec.version)
-    if upgrading and not attempt.spec.work and runs_target and not observed.unit_runs and not observed.undecided:
+    keadm_is_done = not observed.unit_runs and not observed.undecided
+    if upgrading and runs_target and keadm_is_done:
         return StepDone(uid=attempt.uid, attempt=attempt.attempt, step=UPGRADE, ok=True, to_version=observed.installed)
     return None
+
+
+def _is_result_for(current_step: str, result_step: str) -> bool:
+    """Return whether a result ends the current action. keadm may end an upgrade with a rollback, and the reverse."""
+    return result_step == current_step or (result_step in REPLACING_STEPS and current_step in REPLACING_STEPS)
 
 
 def _again(record: Record, attempt: Attempt, now: Moment, policy: Policy, restarted: bool) -> Decision:

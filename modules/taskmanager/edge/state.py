@@ -86,6 +86,11 @@ class Attempt(Struct, frozen=True, kw_only=True, omit_defaults=True):
     """The seconds for which the change may keep the host silent beyond the job's timeout, according to `Check`."""
 
     @property
+    def may_have_changed_host(self) -> bool:
+        """Whether `Upgrade` or `RollBack` has begun."""
+        return self.step in (UPGRADE, ROLL_BACK) and self.begun
+
+    @property
     def awaits_build(self) -> bool:
         """Whether the cloud has yet to say which build the job installs on this architecture."""
         return self.spec.needs_build and self.build is not None and not self.spec.build_for(self.build.architecture)
@@ -93,8 +98,10 @@ class Attempt(Struct, frozen=True, kw_only=True, omit_defaults=True):
     @property
     def has_other_build(self) -> bool:
         """Whether the job was bound to another program than the one that `Check` has staged."""
-        bound = self.build and self.spec.build_for(self.build.architecture)
-        return self.build is not None and bound is not None and not bound.matches(self.build)
+        if self.build is None:
+            return False
+        bound = self.spec.build_for(self.build.architecture)
+        return bound is not None and not bound.matches(self.build)
 
     def is_of(self, uid: str, attempt: int) -> bool:
         """Return whether this is the given attempt. Jobs are identified by UID, never by name."""
@@ -132,8 +139,9 @@ def stamped(record: Record) -> Record:
     attempt = record.attempt
     if attempt and attempt.spec.work:
         return replace(record, schema=WORK_SCHEMA)
-    is_preparing = attempt and attempt.spec.target and not (attempt.step in (UPGRADE, ROLL_BACK) and attempt.begun)
-    return replace(record, schema=TARGET_SCHEMA if is_preparing else SCHEMA)
+    if attempt and attempt.spec.target and not attempt.may_have_changed_host:
+        return replace(record, schema=TARGET_SCHEMA)
+    return replace(record, schema=SCHEMA)
 
 
 class Decision(Struct, frozen=True):

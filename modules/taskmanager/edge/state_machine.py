@@ -107,7 +107,8 @@ def revert(record: Record, task: RollBackTask, now: Moment, policy: Policy) -> D
         finished = tuple(entry for entry in record.finished if entry is not former)
         return roll_back(_replace(record, finished=finished), attempt, attempt.revert, now, policy)
     problem = f"the host is busy with job {record.attempt.job}"
-    attempt = with_result(with_result(attempt, UPGRADE, False, attempt.revert, now), ROLL_BACK, False, problem, now)
+    attempt = with_result(attempt, UPGRADE, False, attempt.revert, now)
+    attempt = with_result(attempt, ROLL_BACK, False, problem, now)
     return end_other(record, attempt, ROLLBACK_FAILED, f"{attempt.revert}; not rolled back: {problem}")
 
 
@@ -162,11 +163,9 @@ def finished(record: Record, done: StepDone, now: Moment, policy: Policy) -> Dec
     if attempt is None or not attempt.is_of(done.uid, done.attempt) or not attempt.begun:
         return Decision(record)
     if attempt.step in REPLACING_STEPS:
-        return (
-            _replaced(record, _with_versions(attempt, done), done, now, policy)
-            if done.step in REPLACING_STEPS
-            else Decision(record)
-        )
+        if done.step not in REPLACING_STEPS:
+            return Decision(record)
+        return _replaced(record, _with_versions(attempt, done), done, now, policy)
     if done.step != attempt.step:
         return Decision(record)
     return _prepared(record, _with_versions(attempt, done), done, now, policy)
@@ -175,8 +174,10 @@ def finished(record: Record, done: StepDone, now: Moment, policy: Policy) -> Dec
 def _with_versions(attempt: Attempt, done: StepDone) -> Attempt:
     """Update the attempt's versions from a step's result. A rollback must not change the known `from_version`.
 
-    Before the upgrade, the upgrader reports the requested version as `to_version`, while the source version still runs.
-    A task of another kind has no versions, but its images or its changes.
+    The attempt's `to_version` is the version that runs now. Until the upgrade begins, that is `from_version`, so the
+    `to_version` of an earlier step's result, which is only the requested version, is ignored.
+
+    A task that is not an upgrade has no versions. Its images and its changes are updated instead.
     """
     if attempt.spec.work:
         return _replace(attempt, images=done.images or attempt.images, changes=done.changes or attempt.changes)
@@ -192,17 +193,22 @@ def _prepared(record: Record, attempt: Attempt, done: StepDone, now: Moment, pol
         return abandon(record, attempt)
     if done.code == codes.BUSY:
         return _host_busy(record, attempt, done)
-    good = done.ok or done.code in _NOT_FAILURES
-    has_note = done.ok and done.step == CHECK  # The reason of a check that has passed is a warning.
-    attempt = with_result(attempt, done.step, good, done.reason if has_note or not good else "", now)
-    following = (FLOW if kind_of_work(attempt.spec.work).disrupts else PULL_FLOW)[done.step][0]
-    if done.code in _NOT_FAILURES or not good:
+    is_unnecessary = done.code in _NOT_FAILURES  # The node needs no change, for example as it runs that version.
+    has_failed = not done.ok and not is_unnecessary
+    has_warning = done.ok and done.step == CHECK  # The reason of a check that has passed is a warning.
+    reason = done.reason if has_failed or has_warning else ""
+    attempt = with_result(attempt, done.step, not has_failed, reason, now)
+    flow = FLOW if kind_of_work(attempt.spec.work).disrupts else PULL_FLOW
+    following, _ = flow[done.step]
+    if is_unnecessary or has_failed:
         return end(record, attempt, done.code or _FAILED[done.step], done.reason, log=done.log)
     if following is None:
         return end(record, attempt, "", done.reason)
-    staged = done.build if attempt.spec.needs_build else None
-    silence = done.wait_seconds if done.step == CHECK else attempt.silence
-    return enter(record, _replace(attempt, build=staged or attempt.build, silence=silence), following, now, policy)
+    if attempt.spec.needs_build and done.build:
+        attempt = _replace(attempt, build=done.build)
+    if done.step == CHECK:
+        attempt = _replace(attempt, silence=done.wait_seconds)
+    return enter(record, attempt, following, now, policy)
 
 
 def _host_busy(record: Record, attempt: Attempt, done: StepDone) -> Decision:
@@ -229,11 +235,12 @@ def _judge_result(record: Record, attempt: Attempt, done: StepDone, now: Moment,
     """Decide from keadm's result whether the change has succeeded, was rolled back, or must be rolled back now."""
     target = attempt.spec.version
     is_upgrade = attempt.spec.work is None
-    # A rollback can find that keadm had succeeded before it.
-    succeeded = done.ok and not done.code and (not is_upgrade or same(done.to_version, target))
-    if done.code in (ROLLED_BACK, ROLLBACK_FAILED) or (done.step == ROLL_BACK and not succeeded):
+    if done.code in (ROLLED_BACK, ROLLBACK_FAILED):
         return _rolled_back(record, attempt, done, now)
-    if done.ok and (not is_upgrade or same(done.to_version or target, target)):
+    if done.step == ROLL_BACK and not _found_change_complete(attempt, done):
+        return _rolled_back(record, attempt, done, now)
+    running_version = done.to_version or target
+    if done.ok and (not is_upgrade or same(running_version, target)):
         attempt = _replace(attempt, results=tuple(result for result in attempt.results if result.action != UPGRADE))
         attempt = with_result(attempt, UPGRADE, True, done.reason, now)
         return end(record, _replace(attempt, to_version=target), "", "")
@@ -243,12 +250,26 @@ def _judge_result(record: Record, attempt: Attempt, done: StepDone, now: Moment,
     return roll_back(record, attempt, reason, now, policy)
 
 
+def _found_change_complete(attempt: Attempt, done: StepDone) -> bool:
+    """Return whether a `RollBack` has undone nothing, because it found that keadm had already succeeded."""
+    if not done.ok or done.code:
+        return False
+    return attempt.spec.work is not None or same(done.to_version, attempt.spec.version)
+
+
 def _reverted(record: Record, attempt: Attempt, done: StepDone, now: Moment) -> Decision:
-    """End a rollback that the cloud requested. The reason always begins with the cloud's cause."""
-    if done.ok and done.code != ROLLED_BACK and not attempt.spec.work and same(done.to_version, attempt.spec.version):
+    """End a rollback that the cloud requested. The reason always begins with the cloud's cause.
+
+    A step that succeeds without having rolled back, and leaves the job's version installed, counts as failed.
+    """
+    is_plain_success = done.ok and done.code != ROLLED_BACK
+    is_upgrade = not attempt.spec.work
+    if is_plain_success and is_upgrade and same(done.to_version, attempt.spec.version):
         done = _replace(done, ok=False, reason=f"{done.to_version} is still installed")
-    detail = done.reason if attempt.revert not in done.reason else ""
-    return _rolled_back(record, attempt, _replace(done, reason="; ".join(filter(None, (attempt.revert, detail)))), now)
+    reason = attempt.revert
+    if done.reason and attempt.revert not in done.reason:
+        reason += f"; {done.reason}"
+    return _rolled_back(record, attempt, _replace(done, reason=reason), now)
 
 
 def roll_back(record: Record, attempt: Attempt, reason: str, now: Moment, policy: Policy) -> Decision:
@@ -261,12 +282,17 @@ def roll_back(record: Record, attempt: Attempt, reason: str, now: Moment, policy
 
 def _rolled_back(record: Record, attempt: Attempt, done: StepDone, now: Moment) -> Decision:
     """End the attempt after a rollback, with the code RolledBack or RollbackFailed."""
-    code = ROLLBACK_FAILED if done.code == ROLLBACK_FAILED or not (done.ok or done.code == ROLLED_BACK) else ROLLED_BACK
+    is_restored = done.code == ROLLED_BACK or (done.ok and done.code != ROLLBACK_FAILED)
+    code = ROLLED_BACK if is_restored else ROLLBACK_FAILED
     if attempt.step == UPGRADE:
         attempt = with_result(attempt, UPGRADE, False, done.reason, now)
     why = done.reason or attempt.results[-1].reason
-    attempt = with_result(attempt, ROLL_BACK, code == ROLLED_BACK, "" if code == ROLLED_BACK else why, now)
-    running_version = done.to_version or (attempt.from_version if code == ROLLED_BACK else "")
+    if is_restored:
+        attempt = with_result(attempt, ROLL_BACK, True, "", now)
+        running_version = done.to_version or attempt.from_version
+    else:
+        attempt = with_result(attempt, ROLL_BACK, False, why, now)
+        running_version = done.to_version
     if attempt.spec.work is None:
         attempt = _replace(attempt, from_version=attempt.from_version or running_version, to_version=running_version)
     return end(record, attempt, code, why, log=done.log)
