@@ -68,7 +68,9 @@ class Probe(Struct, frozen=True, kw_only=True, rename="camel"):
             port = None
         if self.http and not (scheme in ("http", "https") and host):
             return "has an invalid URL; write one like http://127.0.0.1:10248/healthz"
-        return "has an invalid address; write one like 127.0.0.1:10250" if self.tcp and not (host and port) else ""
+        if self.tcp and not (host and port):
+            return "has an invalid address; write one like 127.0.0.1:10250"
+        return ""
 
 
 class Probing(Struct, frozen=True, kw_only=True, rename="camel"):
@@ -276,6 +278,12 @@ def _package_problems(target: Target | NamedTarget) -> Iterator[tuple[str, str]]
         yield "install", "package cannot be combined with `link`, because the package manager places the files"
 
 
+def _is_one_absolute_path(path: PurePosixPath) -> bool:
+    """Return whether the path is absolute, is not the root, and has neither `..` nor a wildcard."""
+    has_wildcard = any(character in str(path) for character in "*?[")
+    return path.is_absolute() and bool(path.name) and ".." not in path.parts and not has_wildcard
+
+
 def _companion_problems(target: Target | NamedTarget) -> Iterator[tuple[str, str]]:
     """Yield a problem for each companion whose path is invalid or whose name is taken.
 
@@ -284,7 +292,7 @@ def _companion_problems(target: Target | NamedTarget) -> Iterator[tuple[str, str
     program = PurePosixPath(target.link).parent if target.link else PurePosixPath(target.executable or "")
     taken = {program.name, "manifest.json", "keadm", ".images"}
     for path in map(PurePosixPath, target.companions or ()):
-        if not (path.is_absolute() and path.name) or ".." in path.parts or set(str(path)) & set("*?["):
+        if not _is_one_absolute_path(path):
             yield "companions", f"{str(path)!r} is not one absolute path; write one like /usr/local/bin/brokerctl"
         elif path.name in taken:
             yield "companions", f"the name of {path} is taken; list its directory instead, or use `link`"
@@ -298,7 +306,7 @@ def _directory_problems(target: Target | NamedTarget) -> Iterator[tuple[str, str
     if not target.directory:
         return
     directory = PurePosixPath(target.directory)
-    if not (directory.is_absolute() and directory.name) or ".." in directory.parts or set(str(directory)) & set("*?["):
+    if not _is_one_absolute_path(directory):
         yield "directory", f"{target.directory!r} is not one absolute path; write one like /opt/shop"
     elif target.link or target.companions or target.install == "package":
         yield "directory", "cannot be combined with `link`, `companions` or `install: package`; remove one of them"
@@ -358,10 +366,11 @@ def _common_problems(target: Target | NamedTarget) -> Iterator[tuple[str, str]]:
 def target_problems(targets: Mapping[str, NamedTarget], known: tuple[str, ...] = ()) -> Iterator[tuple[str, str]]:
     """Yield the problems of the entries. Those that `known` names need neither a preset nor a program."""
     for name, entry in targets.items():
+        has_program = name in (*PRESET_NAMES, *known) or bool(entry.preset or entry.executable)
         if not _TARGET_NAME.fullmatch(name):
             keeps = f"The program keeps its name, and so does the unit with `service: {entry.service or name}`"
             yield "targets", f"{name!r} is not a valid name; {name_advice(name)}. {keeps}"
-        elif not (name in (*PRESET_NAMES, *known) or entry.preset or entry.executable or entry.enabled is False):
+        elif not has_program and entry.enabled is not False:
             yield "targets", f"{name} is not a preset ({', '.join(PRESET_NAMES)}), so it needs `preset` or `executable`"
         for key, timeout in (("startTimeout", entry.start_timeout), ("stopTimeout", entry.stop_timeout)):
             if timeout is not None and timeout <= 0:
@@ -558,14 +567,18 @@ def to_json(config: Config) -> bytes:
     for section, keys in _ADDED_TO_TARGETS.items():
         settings[section] = {}
         for name, entry in settings["targets"].items():
-            settings[section][name] = {key: entry.pop(key) for key in keys if key in entry}
+            moved = {key: entry[key] for key in keys if key in entry}
+            for key in moved:
+                del entry[key]
+            settings[section][name] = moved
     return msgspec.json.encode(settings)
 
 
 def from_json(data: bytes) -> Config:
     """Decode the output of `to_json`. Raises msgspec.ValidationError or msgspec.DecodeError."""
     settings = msgspec.json.decode(data, type=dict[str, Any])
-    if isinstance(cloud := settings.get("cloud"), dict) and "patience" in cloud:
+    cloud = settings.get("cloud")
+    if isinstance(cloud, dict) and "patience" in cloud:
         cloud["timeout"] = cloud.pop("patience")
     for section in _ADDED_TO_TARGETS:
         for name, added in msgspec.convert(settings.get(section, {}), dict[str, dict[str, Any]]).items():

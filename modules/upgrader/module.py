@@ -237,9 +237,7 @@ class Upgrader:
             self._task = task
             self._scope = anyio.CancelScope()
             group.start_soon(self._steps, endpoint, task, self._scope)
-        elif (current.uid, current.attempt, current.step) == (task.uid, task.attempt, task.step) and (
-            current.revert or not task.revert
-        ):
+        elif _is_repetition(task, current):
             return
         elif task.step == ROLL_BACK:
             self._next = task
@@ -300,8 +298,9 @@ class Upgrader:
 
     def _stop(self, stop: StopStep) -> None:
         current = self._task
-        is_same_attempt = current is not None and (current.uid, current.attempt) == (stop.uid, stop.attempt)
-        if is_same_attempt and self._scope and current and current.step in STOPPABLE:
+        if current is None or (current.uid, current.attempt) != (stop.uid, stop.attempt):
+            return
+        if self._scope and current.step in STOPPABLE:
             self._scope.cancel()
 
     async def _decide(self, endpoint: Endpoint, envelope: Envelope, decision: GiveConfirmation) -> None:
@@ -312,6 +311,13 @@ class Upgrader:
         if isinstance(self._running, StepRunner):
             self._running.notify_decision()
         endpoint.reply(envelope, decided)
+
+
+def _is_repetition(task: Task, running: Task) -> bool:
+    """Return whether the task asks for the step that is running. A revert is new unless that step is one already."""
+    is_same_step = (running.uid, running.attempt, running.step) == (task.uid, task.attempt, task.step)
+    adds_revert = task.revert and not running.revert
+    return is_same_step and not adds_revert
 
 
 async def _reply(endpoint: Endpoint, envelope: Envelope, query: Callable[..., object], *arguments: object) -> None:

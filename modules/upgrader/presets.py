@@ -127,6 +127,10 @@ def preset_of(target: Target) -> str:
 
 def guess_preset(target: Target) -> str:
     """Return the name of the preset for the program that the target's service or executable names, or ""."""
-    by_service = next((name for name, preset in PRESETS.items() if preset.target.service == target.service), "")
+    for name, preset in PRESETS.items():
+        if preset.target.service == target.service:
+            return name
     program = PurePosixPath(target.executable).name
-    return by_service or (program if program in (EDGECORE, KUBELET) else BEEHIVE if target.control else "")
+    if program in (EDGECORE, KUBELET):
+        return program
+    return BEEHIVE if target.control else ""

@@ -44,8 +44,14 @@ def one_line(text: str) -> str:
 def without_secrets(text: str) -> str:
     """Redact values that look like passwords, tokens or keys, and keep the names that precede them."""
     for pattern in _SECRETS:
-        text = pattern.sub(lambda match: (match[1] if match.re.groups else "") + _HIDDEN, text)
+        text = pattern.sub(_hide, text)
     return text
+
+
+def _hide(match: re.Match[str]) -> str:
+    """Return the replacement for a secret. A pattern's group, if it has one, is the text before the secret."""
+    kept = match[1] if match.re.groups else ""
+    return kept + _HIDDEN
 
 
 def arguments_of(argv: Sequence[str]) -> set[str]:
@@ -53,11 +59,14 @@ def arguments_of(argv: Sequence[str]) -> set[str]:
     secrets: set[str] = set()
     for argument in itertools.dropwhile(_SUBCOMMAND.fullmatch, argv[1:]):
         value = argument
-        if argument.startswith("-"):
-            value = argument.partition("=")[2] if argument.startswith("--") else argument[2:]
-        secrets |= (
-            {value} if " " in value else parts_of(value)
-        )  # The parts of a script are the messages that it prints.
+        if argument.startswith("--"):
+            _, _, value = argument.partition("=")
+        elif argument.startswith("-"):
+            value = argument[2:]  # As in `-pSECRET`.
+        if " " in value:  # This may be a script, whose parts are the messages that it prints.
+            secrets.add(value)
+        else:
+            secrets |= parts_of(value)
     return secrets
 
 
@@ -79,8 +88,10 @@ def _is_path(value: str) -> bool:
 
     A key in base64 can begin with a slash too, but not with the name of a directory.
     """
-    root, top, *_ = (*value.split("/"), "")
-    return not root and bool(top) and " " not in value and os.path.isdir(f"/{top}")  # noqa: PTH112 - never raises
+    if not value.startswith("/") or " " in value:
+        return False
+    top, _, _ = value.removeprefix("/").partition("/")
+    return bool(top) and os.path.isdir(f"/{top}")  # noqa: PTH112 - never raises
 
 
 def describe_error(error: Exception) -> str:

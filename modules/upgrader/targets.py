@@ -62,8 +62,9 @@ def as_stored(entries: dict[str, NamedTarget]) -> dict[str, NamedTarget]:
 def _with_executable(entries: dict[str, NamedTarget], old: str | None, new: str | None) -> dict[str, NamedTarget]:
     """Return the entries with the `kubernetes` target's executable set to `new`, if it is `old` now."""
     entry = entries.get(presets.KUBERNETES)
-    has_old_executable = entry is not None and entry.executable == old
-    return entries | {presets.KUBERNETES: replace(entry, executable=new)} if entry and has_old_executable else entries
+    if entry is None or entry.executable != old:
+        return entries
+    return entries | {presets.KUBERNETES: replace(entry, executable=new)}
 
 
 def name_of(target: Target) -> str:
@@ -98,7 +99,9 @@ class Targets:
 
     def _is_enabled(self, name: str) -> bool:
         entry = self._entries.get(name)
-        return name == self.own if entry is None else entry.enabled is not False
+        if entry is None:
+            return name == self.own
+        return entry.enabled is not False
 
     def settings(self, name: str = "") -> Config:
         """Return the settings for the named target, or else for the default one. Raises NoSuchTargetError."""
@@ -113,6 +116,7 @@ class Targets:
 
 
 def _from_preset(config: Config, name: str, entry: NamedTarget) -> Config:
+    """Return the settings of a target other than `upgrader.target`, before its entry's own values are applied."""
     kind = entry.preset or (name if name in presets.PRESETS else "")
     preset = presets.PRESETS.get(kind, _NO_PRESET)
     target = replace(preset.target, name=name, preset=kind)

@@ -43,4 +43,5 @@ def _as_stored(in_memory, *sections, **others):
 
 _Plan = _as_stored(record.Plan, **_WORK, **_FLAGS)
 Record = _as_stored(record.Record, *_SECTIONS, order=_Plan, fallback=_as_stored(record.Fallback, first=_Plan) | None)
-Request = _as_stored(request.Request, **_WORK)
+# Up to 0.5.0, the class is named `Request`.
+Request = _as_stored(getattr(request, "AttemptRequest", None) or request.Request, **_WORK)

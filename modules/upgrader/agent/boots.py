@@ -38,8 +38,10 @@ class BootHistory:
         self.is_new = self._saved is not None and self._saved.id != boot_id
         """Whether the host has booted since the agent last ran."""
         self.is_unclean = self._saved is not None and self.is_new and not self._saved.has_stopped
+        """Whether that boot followed a crash or a power cut, and not a shutdown."""
         counts = self._saved.unclean if self._saved else {}
-        self._boot = _Boot(boot_id, unclean={change: count + self.is_unclean for change, count in counts.items()})
+        increment = 1 if self.is_unclean else 0
+        self._boot = _Boot(boot_id, unclean={change: count + increment for change, count in counts.items()})
 
     def count_unclean(self, change: str) -> int:
         """Return how many unclean boots in a row have followed the change."""

@@ -28,7 +28,10 @@ def run_command_probe(host: Host, probe: ProbeSpec) -> None:
 
 def check_runnable(host: Host) -> None:
     """Raise RejectedError if a probe's command cannot be run, unless the service is down and needs the repair."""
-    for probe in (spec_of(configured) for configured in host.config.target.probes or () if configured.command):
+    for configured in host.config.target.probes or ():
+        if not configured.command:
+            continue
+        probe = spec_of(configured)
         try:
             run_command_probe(host, probe)
         except UnavailableError as error:

@@ -12,6 +12,7 @@ _MAX_EXITS = 3
 _EXIT_PERIOD = 1800.0
 """A service that exits cleanly so many times within so many seconds does not restart by design."""
 _ENDED = " ended"
+"""The suffix in `judged_run` for a run that has itself crashed, as opposed to one that has followed a crash."""
 
 
 class CrashDetector:
@@ -35,7 +36,8 @@ class CrashDetector:
         if previous is not None and _identify(previous) == _identify(status):
             return None
         all_ends = self._host.services.ends(self._host.service)
-        ends = [end for end in all_ends if not (status.pid and end.run == status.run)]
+        current_run = status.run if status.pid else None
+        ends = [end for end in all_ends if end.run != current_run]
         self._previous = status
         new_ends = self._select_new(ends, status, is_first=previous is None)
         if not _records_all_runs(ends, previous, status):
@@ -91,7 +93,8 @@ class CrashDetector:
             return how if is_current else f"{how}, and was restarted"
         if end.cause is not EndCause.EXITED:
             return None
-        self._exit_times = [*(at for at in self._exit_times if end.at - at <= _EXIT_PERIOD), end.at]
+        self._exit_times = [at for at in self._exit_times if end.at - at <= _EXIT_PERIOD]
+        self._exit_times.append(end.at)
         if len(self._exit_times) >= _MAX_EXITS:
             return f"keeps exiting: {_MAX_EXITS} times within {_EXIT_PERIOD / 60:g} minutes"
         stays_down = is_current and not status.active and not status.starting
@@ -108,7 +111,9 @@ class CrashDetector:
             if not status.restarts or status.run == self.judged_run:
                 return None
             self.judged_run = status.run
-            return "exited, and was restarted" if not is_first or self._restarts_count(status) else None
+            if is_first and not self._restarts_count(status):
+                return None
+            return "exited, and was restarted"
         self._was_stopped = status.has_exited and not status.active and _is_clean(status)
         if not status.has_exited or self._was_stopped or self.has_crashed(status):
             return None
@@ -136,6 +141,5 @@ def _records_all_runs(ends: Sequence[RunEnd], previous: Status | None, status: S
 def _is_clean(status: Status) -> bool:
     """Return whether the process has ended as it does when somebody stops it."""
     stop_signals = (signal.SIGTERM, signal.SIGINT)
-    return status.exit_code in (None, 0, *(128 + number for number in stop_signals)) and (
-        status.signal in (0, *stop_signals)
-    )
+    shell_codes = [128 + number for number in stop_signals]  # A shell exits so when the signal has ended its child.
+    return status.exit_code in (None, 0, *shell_codes) and status.signal in (0, *stop_signals)

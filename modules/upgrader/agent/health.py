@@ -34,6 +34,8 @@ _CHANGING = Health(reason="a change is in progress", host=HOST_RECOVERING)
 _BOOT = "the boot"
 _OTHER_CHANGE = "another change on the host"
 _REBOOT = "Reboot"
+_MAX_NETWORK_DELAY = 2
+"""A change of the clocks' offset by up to so many seconds is put down to the network's delay, and ignored."""
 _log = logging.getLogger(__name__)
 
 
@@ -88,6 +90,7 @@ class HealthMonitor:
         self._records: dict[str, Record] = {}
         """By `Layout.target`, the last record of an attempt that has restarted the service or left it broken."""
         self._open: set[str] = set()
+        """The targets, by `Layout.target`, that have an attempt without a result."""
         self._last_attempt: int | None = None
         """The number of the host's newest record, or None before the records have been read."""
         self._boots: BootHistory | None = None
@@ -103,8 +106,8 @@ class HealthMonitor:
         offset = round(request.sent_at - self._now())
         if name not in self._hosts.targets.names():
             return
-        # A difference of up to two seconds is put down to the network's delay.
-        self._offset = offset if abs(offset - self._offset) > 2 else self._offset
+        if abs(offset - self._offset) > _MAX_NETWORK_DELAY:
+            self._offset = offset
         self._watched_until[name] = max(self._watched_until.get(name, 0.0), self._clock() + request.seconds)
         self._requests[name] = request
         if request.needs_answer:
@@ -132,7 +135,7 @@ class HealthMonitor:
         earlier_attempt = self._last_attempt
         self._read_records()
         installed = self._hosts.installed()
-        is_busy = bool(self._open and current_holder(self._hosts.layout.lock))
+        is_keadm_running = bool(self._open and current_holder(self._hosts.layout.lock))
         # An empty name means the default target, whereas None means that no target is changing.
         changing = self._hosts.targets.default if changing == "" else changing
         has_new_attempt = earlier_attempt not in (None, self._last_attempt)
@@ -140,16 +143,20 @@ class HealthMonitor:
         self.interval = IDLE_INTERVAL
         health_by_target = {}
         for name, host in installed.items():
-            is_changing = name == changing or (is_busy and host.layout.target in self._open)
-            if has_new_attempt or (is_busy and not is_changing):
+            has_running_attempt = is_keadm_running and host.layout.target in self._open
+            is_changing = name == changing or has_running_attempt
+            is_other_changing = is_keadm_running and not is_changing
+            if has_new_attempt or is_other_changing:
                 last_change = _identify(earlier_records.get(host.layout.target))
                 self._disturbances.setdefault(name, _Disturbance(_OTHER_CHANGE, last_change))
-            if is_busy or changing:
+            if is_keadm_running or changing:
                 self._steady_since = self._clock()
             else:
                 self._observe(name, host)
             health = _CHANGING if is_changing or name not in self._followed else self._describe(name)
-            health_by_target[name] = replace(health, host=HOST_SHUTTING_DOWN) if self._is_shutting_down else health
+            if self._is_shutting_down:
+                health = replace(health, host=HOST_SHUTTING_DOWN)
+            health_by_target[name] = health
         return health_by_target
 
     def _read_records(self) -> None:
@@ -178,27 +185,34 @@ class HealthMonitor:
         """Observe one target, save any failure, and answer the cloud's question once the target's state is clear."""
         record = self._records.get(host.layout.target)
         before = self._followed.get(name)
-        if before is None or before.change != _identify(record):
+        has_just_changed = before is not None and before.change != _identify(record)
+        if before is None or has_just_changed:
             self._followed[name] = _Followed(host, record, self._load(name))
         followed = self._followed[name]
         question = self._questions.get(name)
         now = self._clock()
         target = followed.target
-        runs = followed.target.runs
-        boot_loop = self._apply_disturbance(name, followed, now)
+        earlier_runs = target.runs
+        boot_failure = self._apply_disturbance(name, followed, now)
         was_in_grace = target.is_in_grace
-        is_asked = question not in (None, followed.answered)
-        is_watched = is_asked or now < self._watched_until.get(name, 0.0)
-        failure = target.observe(now, is_watched=is_watched, is_verified=before not in (None, followed)) or boot_loop
-        if was_in_grace or target.runs != runs:
+        needs_answer = question is not None and question != followed.answered
+        is_watched = needs_answer or now < self._watched_until.get(name, 0.0)
+        failure = target.observe(now, is_watched=is_watched, is_verified=has_just_changed)
+        if was_in_grace or target.runs != earlier_runs:
             self._steady_since = now
-        self._remember(name, host, followed, failure)
+        self._remember(name, host, followed, failure or boot_failure)
         if target.is_undecided:
             self.interval = min(self.interval, host.config.probing.period)
-        elif question and is_asked:
-            is_steady = not self._describe(name).is_stopped and not host.services.is_shutting_down()
-            followed.answered = question
-            followed.steady_since = int(question.sent_at - (now - self._steady_since if is_steady else 0.0))
+        elif question and needs_answer:
+            self._answer(name, host, question, now)
+
+    def _answer(self, name: str, host: Host, question: WatchHealth, now: float) -> None:
+        """Note the answer to the cloud's question: since when, by the cloud's clock, the target has run undisturbed."""
+        followed = self._followed[name]
+        is_steady = not self._describe(name).is_stopped and not host.services.is_shutting_down()
+        steady_seconds = now - self._steady_since if is_steady else 0.0
+        followed.answered = question
+        followed.steady_since = int(question.sent_at - steady_seconds)
 
     def _apply_disturbance(self, name: str, followed: _Followed, now: float) -> str | None:
         """Begin the target's grace period if one is due. Return a failure if the host keeps going down uncleanly."""
@@ -224,7 +238,10 @@ class HealthMonitor:
             followed.latest = _Failure(followed.change, failure, int(self._now()), judged_run)
         elif followed.change and judged_run != followed.latest.run:  # Otherwise a restarted agent would count it.
             followed.latest = replace(followed.latest, change=followed.change, run=judged_run)
-        if followed.latest == followed.saved or (followed.saved.text and request is followed.handled):
+        if followed.latest == followed.saved:
+            return
+        has_new_request = request is not followed.handled
+        if followed.saved.text and not has_new_request:
             return
         if (followed.latest.text, followed.latest.at) != (followed.saved.text, followed.saved.at):
             _log.warning("target %s %s", name, followed.latest.text)
@@ -233,6 +250,7 @@ class HealthMonitor:
         self._save(name, host, followed.saved)
 
     def _describe(self, name: str) -> Health:
+        """Return the target's last observed health, with its saved failure, the host's state and any answer."""
         followed = self._followed[name]
         saved = followed.saved
         host = HOST_UP

@@ -101,9 +101,11 @@ class Describer:
         The package managers are asked again only after the program's file has changed.
         """
         signature = host.layout.executable, changed_at(host.layout.executable)
-        if name not in self._owners or self._owners[name][0] != signature:
-            self._owners[name] = signature, foreign_owner(host)
-        return self._owners[name][1]
+        known_signature, owner = self._owners.get(name, (None, ""))
+        if signature != known_signature:
+            owner = foreign_owner(host)
+            self._owners[name] = signature, owner
+        return owner
 
     def version(self, name: str, host: Host) -> str:
         """Return the target's `verified_version`, or an empty string. Blocks."""
@@ -113,7 +115,8 @@ class Describer:
         pid = host.status().pid
         signature = _signature(host, pid)
         version = verified_version(host)
-        self._known[name] = _Known(pid, signature, version, math.inf if version else time.monotonic() + _RETRY_DELAY)
+        expires = math.inf if version else time.monotonic() + _RETRY_DELAY
+        self._known[name] = _Known(pid, signature, version, expires)
         return version
 
 

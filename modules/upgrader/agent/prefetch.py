@@ -91,16 +91,23 @@ class Prefetcher:
             if scope.cancel_called:
                 return
             self._uid = ""
-            outcome = f"{'ended' if spec.work else 'failed'}: {problem}" if problem else "done"
+            if not problem:
+                outcome = "done"
+            elif spec.work:  # A check may also find that there is nothing to do, which is no failure.
+                outcome = f"ended: {problem}"
+            else:
+                outcome = f"failed: {problem}"
             _log.info("prefetch %s", outcome, extra={"job": task.job, "version": spec.version})
-            await self._report(task, PREFETCH_FAILED if problem else PREFETCH_DONE, problem, code if spec.work else "")
+            result = PREFETCH_FAILED if problem else PREFETCH_DONE
+            await self._report(task, result, problem, code if spec.work else "")
 
     async def _prefetch(self, task: PrefetchTask, spec: TaskSpec) -> tuple[str, str]:
         """Stage the image. Return why that failed and its reason code, or empty strings."""
         try:
-            host = await anyio.to_thread.run_sync(
-                self._hosts.whole if spec.work else lambda: self._hosts.get(spec.target)
-            )
+            if spec.work:
+                host = await anyio.to_thread.run_sync(self._hosts.whole)
+            else:
+                host = await anyio.to_thread.run_sync(self._hosts.get, spec.target)
         except NoSuchTargetError as error:
             return error.reason, ReasonCode.NO_SUCH_TARGET
 
@@ -108,6 +115,7 @@ class Prefetcher:
             self._group.start_soon(self._report, task)
 
         request = RunStep(job=task.job, uid=task.uid, attempt=task.attempt, step=PREFETCH, spec=spec)
+        # This result stays if the step is cancelled because another process takes the host lock.
         failure: tuple[str, str] = "keadm is running on the host", ReasonCode.BUSY
         async with anyio.create_task_group() as group:
             group.start_soon(_cancel_when_locked, host, group.cancel_scope)

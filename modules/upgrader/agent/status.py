@@ -89,6 +89,7 @@ def _tail(host: Host, service: Service, lines: int) -> list[str]:
 
 
 def _last(host: Host) -> LastAttempt | None:
+    """Describe the last finished attempt. If its record has no end time, the time of the record's file is used."""
     ended = [(key, record) for key, record in host_records(host.layout).items() if record.result]
     if not ended:
         return None
@@ -121,6 +122,14 @@ def _result(record: Record) -> str:
     return f"rollback_{how}" if record.plan.is_rollback else f"upgrade_failed_rollback_{how}"
 
 
+def _has_unfinished_attempt(host: Host, record: Record | None, uid: str, attempt: int, version: str) -> bool:
+    """Return whether keadm has begun this attempt, which has no result, or has left any other one unfinished."""
+    if open_records(host.layout) or record:
+        return True
+    is_upgrade = bool(version)
+    return is_upgrade and bool(lost_from(host, uid, attempt, version))  # The record may have been lost.
+
+
 def observe(host: Host, uid: str, attempt: int, version: str, now: float) -> ObservedState:
     """Return the observed state of an attempt. Blocks while it queries the binary and the service manager."""
     record = record_of(host, uid, attempt)
@@ -132,7 +141,6 @@ def observe(host: Host, uid: str, attempt: int, version: str, now: float) -> Obs
         complete=not is_upgrade or is_complete(host, record),
         unit_runs=unit_runs(host, uid, attempt),
         verdict=result,
-        undecided=result is None
-        and bool(open_records(host.layout) or record or (is_upgrade and lost_from(host, uid, attempt, version))),
+        undecided=result is None and _has_unfinished_attempt(host, record, uid, attempt, version),
         busy_with=busy_with(current_holder(host.layout.lock), uid, attempt, now),
     )

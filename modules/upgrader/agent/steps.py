@@ -58,29 +58,40 @@ class StepRunner:
         if task.step == CHECK and self._invalid:
             await anyio.to_thread.run_sync(self._check_settings)
         outcome = await kind.steps[task.step](self._step)
-        if outcome.ok and task.step == CHECK:
-            if not outcome.code:
-                await anyio.to_thread.run_sync(self._check_probes)
-            hooks = (hook for hooks in self._host.config.target.hooks.by_name().values() for hook in hooks)
-            extra_seconds = outcome.wait_seconds + sum(hook.timeout for hook in hooks)
-            if kind.may_reboot(self._host):
-                extra_seconds += await anyio.to_thread.run_sync(self._check_reboot)
-            return replace(outcome, wait_seconds=extra_seconds)
-        return outcome
+        if not outcome.ok or task.step != CHECK:
+            return outcome
+        if not outcome.code:  # A check that passes with a code has found that there is nothing to do.
+            await anyio.to_thread.run_sync(self._check_probes)
+        extra_seconds = outcome.wait_seconds + self._total_hook_timeout()
+        if kind.may_reboot(self._host):
+            extra_seconds += await anyio.to_thread.run_sync(self._check_reboot)
+        return replace(outcome, wait_seconds=extra_seconds)
+
+    def _total_hook_timeout(self) -> float:
+        hooks_by_point = self._host.config.target.hooks.by_name()
+        return sum(hook.timeout for hooks in hooks_by_point.values() for hook in hooks)
+
+    def _is_rollback_or_begun(self) -> bool:
+        """Return whether the task is a rollback, or keadm has its request already. Neither may be held up."""
+        task = self._task
+        return bool(task.spec.from_backup or load_request(self._host.layout, task.uid, task.attempt))
 
     def _check_settings(self) -> None:
         """Raise RejectedError if a settings file was ignored as invalid, because it may hold a safeguard.
 
-        A rollback and an attempt that has begun are always allowed. Unless the file may require signatures, so are the
-        repair of a service that is down, and an upgrade of the agent, which may be too old for the file.
+        A rollback and an attempt that has begun are always allowed. Two upgrades are allowed as repairs: that of a
+        service that is down, and that of the agent, which may be too old for the file. Even those are rejected if the
+        file may require signatures.
         """
-        host = self._host
-        task = self._task
-        if task.spec.from_backup or load_request(host.layout, task.uid, task.attempt):
+        if self._is_rollback_or_begun():
             return
-        is_repair = task.spec.work is None and (host.layout.control or not host.current_or_none().running)
+        host = self._host
+        is_upgrade = self._task.spec.work is None
+        is_agent = bool(host.layout.control)
+        is_repair = is_upgrade and (is_agent or not host.current_or_none().running)
         for drop_in in self._invalid:
-            if not is_repair or drop_in.text is None or "signature" in f"{drop_in.name} {drop_in.text}".lower():
+            may_require_signatures = drop_in.text is None or "signature" in f"{drop_in.name} {drop_in.text}".lower()
+            if may_require_signatures or not is_repair:
                 advice = "run `beehive config check` on the host, correct the file, and restart beehive-edge"
                 raise RejectedError(f"{drop_in.name} is invalid, and may hold a safeguard; {advice}")
 
@@ -88,7 +99,7 @@ class StepRunner:
         """Raise RejectedError if a command probe cannot be run. Rollbacks and attempts under way are not checked."""
         host = self._host
         task = self._task
-        if task.spec.from_backup or load_request(host.layout, task.uid, task.attempt):
+        if self._is_rollback_or_begun():
             return
         is_machine = row_for(host.layout, task.spec.work).scope == "machine"
         affected_hosts = self._installed().values() if is_machine else (host,)
@@ -103,13 +114,10 @@ class StepRunner:
         # In an upgrade, keadm starts the target itself after the reboot. It also waits for inhibitors, because it
         # cannot defer an attempt that has begun.
         is_upgrade = task.spec.work is None
-        if not (task.spec.from_backup or load_request(host.layout, task.uid, task.attempt)):
+        if not self._is_rollback_or_begun():
+            started_by_keadm = host.service.name if is_upgrade else None
             hosts = self._installed().values()
-            reboots.check_return(
-                target_host
-                for target_host in hosts
-                if not (is_upgrade and target_host.service.name == host.service.name)
-            )
+            reboots.check_return(other for other in hosts if other.service.name != started_by_keadm)
         return host.config.reboot_timeout + (reboots.max_wait(host.config) if is_upgrade else 0.0)
 
     async def _wait(self, task: Task, subject: str) -> Outcome:

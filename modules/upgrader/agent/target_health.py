@@ -48,15 +48,18 @@ class TargetHealth:
         self._is_recovering = has_failed or not is_proven
         self._status = Status()
         self._ticks = 0
+        """The start time of the service's process, which tells it from a later process with the same ID."""
         self._probes: tuple[ProbeSpec, ...] = ()
         self._passed: set[ProbeSpec] = set()
         """The probes that have passed in the service's current run."""
         self._errors: dict[ProbeSpec, UnavailableError] = {}
         self._failures: Counter[ProbeSpec] = Counter()
         self._stops = 0
+        """How many observations in a row have found the service stopped."""
         self._worsened_at = self._commands_at = -math.inf
         self._began = self._better_since = math.inf
         self._hold = 0.0
+        """The seconds for which a better state must last before it is reported."""
         self._failure: str | None = None
         self._grace: _Grace | None = None
 
@@ -94,12 +97,19 @@ class TargetHealth:
         unless it was stopped on request or starts on demand.
         """
         is_broken = health is not None and health.is_broken
-        is_new_fault = self._failure is not None or (is_broken and not self.health.is_broken)
+        has_just_broken = is_broken and not self.health.is_broken
+        is_new_fault = self._failure is not None or has_just_broken
         if is_new_fault and self._host.services.is_shutting_down():
             self._failure = None
             return _health(UNKNOWN_HEALTH, "the host is shutting down")
         if self._grace is None:
             return health
+        return self._judge_in_grace(health, now)
+
+    def _judge_in_grace(self, health: Health | None, now: float) -> Health | None:
+        """Return the health to report during a grace period, and end that period once its time is up."""
+        assert self._grace
+        is_broken = health is not None and health.is_broken
         self._failure = None
         status = self._status
         if status.starting and not status.pid and not status.restarts:  # The first start waits for other units.
@@ -125,7 +135,8 @@ class TargetHealth:
         severity_increase = _SEVERITY.index(observed.state) - _SEVERITY.index(self.health.state)
         if severity_increase > 0:
             is_relapse = now - self._worsened_at < _CALM
-            self._hold = min(_MAX_HOLD, max(_MIN_HOLD, 2 * self._hold) if is_relapse else self._host.config.soak)
+            hold = max(_MIN_HOLD, 2 * self._hold) if is_relapse else self._host.config.soak
+            self._hold = min(_MAX_HOLD, hold)
             self.health = observed
             self._worsened_at = now
             self._better_since = math.inf
@@ -148,31 +159,41 @@ class TargetHealth:
             return self._without_process(status)
         self._stops = 0
         if crash := self.crashes.find_crash(status):
-            down = self._fail(DOWN, crash)
+            down = self._fail(DOWN, crash)  # The crash is noted even if the service has recovered from it.
             if host.age(status) < host.config.soak:
                 return down
         if status.starting or status.stopping:
             return _health(UNKNOWN_HEALTH, "it is starting or stopping")
         if is_verified:
             self._passed.update(self._probes)
-        self._run_probes(status, with_commands=is_watched or self._is_recovery_due(now))
+        with_commands = is_watched
+        if not is_watched and self._is_recovery_due(now):
+            self._commands_at = now
+            with_commands = True
+        self._run_probes(status, with_commands=with_commands)
         return self._judge_probes(status)
 
     def _read_status(self) -> Status:
         """Ask the service manager only when the process has changed, so that an idle agent starts no program."""
         is_changing = self._status.starting or self._status.stopping
-        if not self._ticks or is_changing or start_ticks(self._status.pid) != self._ticks:
-            before = self._status
-            self._status = self._host.services.status(self._host.service)
-            self._ticks = start_ticks(self._status.pid)
-            if (before.run, before.pid) != (self._status.run, self._status.pid):
-                self.runs += bool(self._status.pid)
-                self._probes = tuple(probe for probe in self._host.probes(self._status) if probe.is_local)
-                self._passed = set()
-                self._errors = {}
-                self._failures = Counter()
-                self._commands_at = -math.inf
+        if self._ticks and not is_changing and start_ticks(self._status.pid) == self._ticks:
+            return self._status
+        before = self._status
+        self._status = self._host.services.status(self._host.service)
+        self._ticks = start_ticks(self._status.pid)
+        if (before.run, before.pid) != (self._status.run, self._status.pid):
+            self._begin_run()
         return self._status
+
+    def _begin_run(self) -> None:
+        """Count the service's new process, if it has one, and forget the probe results of the previous one."""
+        if self._status.pid:
+            self.runs += 1
+        self._probes = tuple(probe for probe in self._host.probes(self._status) if probe.is_local)
+        self._passed = set()
+        self._errors = {}
+        self._failures = Counter()
+        self._commands_at = -math.inf
 
     def _without_process(self, status: Status) -> Health | None:
         """Return the health of a service that has no process, or None if it is too early to tell.
@@ -187,22 +208,26 @@ class TargetHealth:
             return _health(UNKNOWN_HEALTH, "it is restarting")
         self._stops += 1
         is_certain = not self.health.is_working or self._stops >= self._host.config.probing.failure_threshold
-        return _health(DOWN, describe_exit(status) if status.has_exited else "is stopped") if is_certain else None
+        if not is_certain:
+            return None
+        return _health(DOWN, describe_exit(status) if status.has_exited else "is stopped")
 
     def _is_recovery_due(self, now: float) -> bool:
         """Return whether it is time to run the command probes of an unhealthy target.
 
         The interval grows with the time for which the target has been unhealthy.
         """
-        interval = min(_MAX_COMMAND_INTERVAL, (now - max(self._began, self._worsened_at)) / 10)
-        is_due = self.is_undecided or now - self._commands_at >= interval
-        if is_due and (self._is_recovering or any(probe.kind == COMMAND for probe in self._errors)):
-            self._commands_at = now
-            return True
-        return False
+        has_failing_command = any(probe.kind == COMMAND for probe in self._errors)
+        if not self._is_recovering and not has_failing_command:
+            return False
+        unhealthy_seconds = now - max(self._began, self._worsened_at)
+        interval = min(_MAX_COMMAND_INTERVAL, unhealthy_seconds / 10)
+        return self.is_undecided or now - self._commands_at >= interval
 
     def _run_probes(self, status: Status, *, with_commands: bool) -> None:
-        for probe in (candidate for candidate in self._probes if with_commands or candidate.kind != COMMAND):
+        for probe in self._probes:
+            if probe.kind == COMMAND and not with_commands:
+                continue
             try:
                 if probe.kind == COMMAND:
                     run_command_probe(self._host, probe)
@@ -223,6 +248,7 @@ class TargetHealth:
         An unknown result outranks `Degraded`, because `Degraded` lets a change go on.
         """
         results = [self._judge(probe, error, status) for probe, error in self._errors.items()]
+        # The list is reversed so that the first probe with each state gives the reason.
         by_state = {health.state: health for health in reversed(results) if health}
         if worst := by_state.get(UNHEALTHY):
             if self._host.services.status(self._host.service).stopping:  # A slow stop outlasts the probes.

@@ -49,12 +49,12 @@ def find_unused(config: Config) -> Unused:
 def _given(target: Target | NamedTarget) -> dict[str, object]:
     """Return the values that differ from the defaults, by key."""
     blank = type(target)()
-    fields = msgspec.structs.fields(target)
-    return {
-        field.encode_name: value
-        for field in fields
-        if (value := getattr(target, field.name)) != getattr(blank, field.name)
-    }
+    given = {}
+    for field in msgspec.structs.fields(target):
+        value = getattr(target, field.name)
+        if value != getattr(blank, field.name):
+            given[field.encode_name] = value
+    return given
 
 
 def _of_own_target(
@@ -69,10 +69,12 @@ def _of_own_target(
     if config.images.allow not in (Images().allow, ()):
         given["allow"] = "upgrader.images.allow", config.images.allow
     others = [name for name in installed or enabled if name != own]
+    # The advice names the first other target, and the agent itself only if there is no further one.
     example = min(others, key=lambda name: name == presets.BEEHIVE, default="NAME")
     used = _given(targets.entry(own))
+    has_only_other_targets = bool(others) and own not in installed
     for key, (path, value) in given.items():
-        if own not in enabled or (others and own not in installed):
+        if own not in enabled or has_only_other_targets:
             state = "not installed on this host" if own in enabled else "disabled"
             advice = f"for another, write upgrader.targets.{example}.{key}"
             yield path, f"it applies only to the target {own}, which is {state}; {advice}"
@@ -136,10 +138,11 @@ def _of_signatures(images: Images, hosts: Mapping[str, Host]) -> Unused:
 def _may_overlap(images: Images, pattern: str, allowed: str) -> bool:
     """Return whether a signature pattern and an entry of `allow` may match the same repository."""
     if "*" in pattern and "*" in allowed:
-        starts = sorted((expression.partition("*")[0] for expression in (pattern, allowed)), key=len)
-        if starts[1].startswith(starts[0]) and (
-            "**" in f"{pattern} {allowed}" or pattern.count("/") == allowed.count("/")
-        ):
+        prefixes = (expression.partition("*")[0] for expression in (pattern, allowed))
+        shorter, longer = sorted(prefixes, key=len)
+        has_any_depth = "**" in pattern or "**" in allowed
+        has_same_depth = pattern.count("/") == allowed.count("/")
+        if longer.startswith(shorter) and (has_any_depth or has_same_depth):
             return True
     with contextlib.suppress(RejectedError):
         return matches(allowed, _example(pattern)) or requires_signature(images, _example(allowed) or "?")
@@ -148,7 +151,8 @@ def _may_overlap(images: Images, pattern: str, allowed: str) -> bool:
 
 def _example(pattern: str) -> str:
     """Return a repository that the pattern is meant to match, or an empty string if it is not written like one."""
-    text = re.sub(r":[0-9*]++/", lambda port: port[0].replace("*", "1"), pattern)
+    # A wildcard becomes a digit in a port, and elsewhere a text that is valid both in a host and in a path.
+    text = re.sub(r":[0-9*]++/", lambda port: port.group().replace("*", "1"), pattern)
     try:
         return parse_repository(text.replace("*", "x.x")).name
     except RejectedError:
@@ -160,7 +164,10 @@ def _of_registries(images: Images) -> Unused:
         if set(host) & set("/*"):
             yield f"upgrader.images.insecureHosts[{index}]", "it is not a host; write one like registry.example:5000"
     for index, mirror in enumerate(images.mirrors):
-        if mirror.only_for and _example(f"{mirror.only_for}/a/b").partition("/")[0] != mirror.only_for:
+        if not mirror.only_for:
+            continue
+        parsed_host, _, _ = _example(f"{mirror.only_for}/a/b").partition("/")
+        if parsed_host != mirror.only_for:
             yield (
                 f"upgrader.images.mirrors[{index}]",
                 "no image has its `onlyFor` as its host; write one like docker.io",

@@ -41,7 +41,7 @@ class Attempt:
         """Persist the record. This must happen before a phase starts."""
         host = self.host
         record = self.record
-        if record.phase in (Phase.START, Phase.VERIFY):
+        if record.phase in (Phase.START, Phase.VERIFY):  # From here on, the new version may write to the data.
             record = replace(record, data_untouched=False)
         if record.phase in UNDO | TERMINAL:
             self.write_making_space(lambda: save_record(host.files, host.layout, self.key, record))
@@ -59,7 +59,7 @@ class Attempt:
         try:
             write()
         except OSError as error:
-            if not is_full(error) or not (self.expendable and self.expendable.exists()):
+            if not is_full(error) or self.expendable is None or not self.expendable.exists():
                 raise
             keadm_log.warning("the disk is full; deleting %s", self.expendable)
             self.host.files.remove_tree(self.expendable)
@@ -184,7 +184,8 @@ class Executor(Attempt):
 
     def _advance(self) -> None:
         """Run the record's phase, and persist the one that follows."""
-        self.workflow.advance(self._perform(self.record.phase))
+        failure = self._perform(self.record.phase)
+        self.workflow.advance(failure)
         try:
             if self.record.phase not in TERMINAL:
                 self.save()

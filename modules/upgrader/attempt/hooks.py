@@ -68,14 +68,16 @@ class HookRunner(Part):
             self.record = replace(self.record, hook="")
 
     def _run(self, host: Host, point: str, hook: Hook, environment: dict[str, str]) -> None:
+        """Run one hook and keep its output in the record. Raises HookError if it fails."""
         plan = self.plan
-        argv = command_of(host, hook, plan.backup if point == AFTER_ROLLBACK else plan.to_version, plan.image)
+        version = plan.backup if point == AFTER_ROLLBACK else plan.to_version
+        argv = command_of(host, hook, version, plan.image)
         shell = RootShell(host, "hook")
         good_codes = (0, _NOT_NOW) if point == BEFORE_STOP else (0,)
+        variables = login_environment(host.layout) | environment
         # The marker is only a fallback: unlike a unit, it also matches what earlier hooks have left running.
-        variables = (
-            login_environment(host.layout) | environment | ({} if shell.has_units else mark(self._marker(point)))
-        )
+        if not shell.has_units:
+            variables |= mark(self._marker(point))
         try:
             ended = describe_end(shell.run(argv, variables, hook.timeout, good_codes=good_codes), argv, hook.timeout)
         except OSError as error:
@@ -102,15 +104,19 @@ class HookRunner(Part):
 
         The plan has no versions for a `host` that the caller names, so its hooks are given the one that is installed.
         """
-        versions = (host.installed_or_none(),) * 2 if host else (self.plan.from_version, self.plan.to_version)
+        if host:
+            from_version = to_version = host.installed_or_none()
+        else:
+            from_version = self.plan.from_version
+            to_version = self.plan.to_version
         return {
             "UPGRADE_HOOK": point,
             "UPGRADE_ACTION": self.plan.action,
             "UPGRADE_TARGET": name_of((host or self.host).config.target),
             "UPGRADE_JOB": self.plan.job,
             "UPGRADE_ATTEMPT": str(self.plan.attempt),
-            "UPGRADE_FROM_VERSION": versions[0],
-            "UPGRADE_TO_VERSION": versions[1],
+            "UPGRADE_FROM_VERSION": from_version,
+            "UPGRADE_TO_VERSION": to_version,
         }
 
     def _marker(self, point: str) -> str:
@@ -124,7 +130,9 @@ class HookRunner(Part):
 def hooks_of(host: Host, plan: Plan | None = None) -> dict[str, tuple[Hook, ...]]:
     """Return the target's hooks by point. An attempt that installs nothing has no `afterInstall`."""
     hooks = host.config.target.hooks.by_name()
-    return hooks | {AFTER_INSTALL: ()} if plan and not plan.changes_program else hooks
+    if plan and not plan.changes_program:
+        return hooks | {AFTER_INSTALL: ()}
+    return hooks
 
 
 def command_of(host: Host, hook: Hook, version: str, image: str = "") -> tuple[str, ...]:

@@ -26,7 +26,7 @@ class Hosts:
     def get(self, name: str = "") -> Host:
         """Return the host of the named target, or else of the default one. Blocks. Raises NoSuchTargetError."""
         name = name or self.targets.default
-        if name not in self._hosts:
+        if name not in self._hosts:  # Another thread may create it meanwhile, and the first one is kept.
             self._hosts.setdefault(name, Host(self.targets.settings(name)))
         return self._hosts[name]
 
@@ -52,7 +52,8 @@ class Hosts:
         except NoSuchTargetError:
             with contextlib.suppress(ConfigError, RejectedError):
                 request, config = read_request(self.layout.request(unit_key(uid, attempt)))
-                if (request.uid, request.attempt) == (uid, attempt) and name in ("", name_of(config.target)):
+                is_same_attempt = (request.uid, request.attempt) == (uid, attempt)
+                if is_same_attempt and name in ("", name_of(config.target)):
                     return Host(config)
             raise
 

@@ -9,7 +9,7 @@ from msgspec.structs import replace
 from beehive.errors import RejectedError, UnavailableError
 from beehive.messages.host import AttemptResult, RunStep, WatchStep
 from modules.upgrader.attempt.record import Plan, Record, load_record
-from modules.upgrader.attempt.request import Request, is_revert_pending, load_request
+from modules.upgrader.attempt.request import AttemptRequest, is_revert_pending, load_request
 from modules.upgrader.host.host import Host
 from modules.upgrader.host.lock import Holder, Lock, current_holder, take_lock
 from modules.upgrader.host.names import attempt_key
@@ -58,14 +58,14 @@ def busy_with(holder: Holder | None, uid: str, attempt: int, now: float) -> str:
     return holder.describe(now)
 
 
-def holder_for(step: str, owner: Plan | Request | RunStep | WatchStep | None, now: float) -> Holder:
+def holder_for(step: str, owner: Plan | AttemptRequest | RunStep | WatchStep | None, now: float) -> Holder:
     """Describe this process as the holder of the host lock. The agent waits for a holder that names its attempt."""
     holder = Holder(step=step, pid=os.getpid(), boot=boot_id(), since=now)
     return replace(holder, job=owner.job, uid=owner.uid, attempt=owner.attempt) if owner else holder
 
 
 def lock_host(
-    host: Host, step: str, owner: Plan | Request | RunStep | WatchStep | None = None
+    host: Host, step: str, owner: Plan | AttemptRequest | RunStep | WatchStep | None = None
 ) -> contextlib.AbstractContextManager[Lock]:
     """Return the context in which this process has the host lock. Raises Busy or OSError."""
     host.files.directory(host.layout.etc)

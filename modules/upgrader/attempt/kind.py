@@ -24,7 +24,7 @@ from modules.upgrader.attempt.deferral import RETRY_SECONDS, DeferredError
 from modules.upgrader.attempt.executor import Attempt, Workflow
 from modules.upgrader.attempt.hosts import launch_keadm
 from modules.upgrader.attempt.record import Plan, Record, open_records
-from modules.upgrader.attempt.request import Request, plan_of
+from modules.upgrader.attempt.request import AttemptRequest, plan_of
 from modules.upgrader.host.health import checks
 from modules.upgrader.host.health.checks import CheckFailure, ExplainedError
 from modules.upgrader.host.host import Host
@@ -117,7 +117,9 @@ class Step(Struct, frozen=True):
         limits = self.host.config.limits
         disks = {path: self.host.layout.below(path) for path in limits.disk_paths}
         failure = checks.check_usage(self.task.spec.check_items, disks, limits)
-        return failure and replace(failure, reason=_mark_temporary(failure.reason, self.task))
+        if failure is None:
+            return None
+        return replace(failure, reason=_mark_temporary(failure.reason, self.task))
 
 
 class Kind(Struct, frozen=True, kw_only=True):
@@ -126,7 +128,7 @@ class Kind(Struct, frozen=True, kw_only=True):
     steps: Mapping[str, Callable[[Step], Awaitable[Outcome]]]
     """The agent's steps by name, except the wait for a confirmation. Each is idempotent."""
     workflow: Callable[[Attempt, Restorer], Workflow]
-    record_for: Callable[[Host, Request], Record] = lambda host, request: (
+    record_for: Callable[[Host, AttemptRequest], Record] = lambda host, request: (
         inspection.record_of(host, request.uid, request.attempt) or Record(plan=plan_of(request))
     )
     """Returns the record from which keadm continues for a request."""

@@ -34,8 +34,7 @@ class Operation(enum.Enum):
     @property
     def is_rollback_job(self) -> bool:
         """Whether this is `ROLLBACK_JOB` or `REVERT_JOB`, the two operations of a job that asks for a rollback."""
-        # `reverted` turns ROLLBACK_JOB into REVERT_JOB, and leaves REVERT_JOB as it is.
-        return self.reverted is Operation.REVERT_JOB
+        return self in (Operation.ROLLBACK_JOB, Operation.REVERT_JOB)
 
     @property
     def reverted(self) -> "Operation":

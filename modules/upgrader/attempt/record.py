@@ -194,7 +194,10 @@ def all_records(layout: Layout, work: str = "") -> dict[str, Record]:
 
 def host_records(layout: Layout) -> dict[str, Record]:
     """Return the readable records of all targets by key, oldest first."""
-    records = {path.stem: record for path in layout.records.glob("*.json") if (record := _read(path))}
+    records = {}
+    for path in layout.records.glob("*.json"):
+        if record := _read(path):
+            records[path.stem] = record
     return dict(sorted(records.items(), key=lambda item: (item[1].number, item[1].began)))
 
 
@@ -218,7 +221,10 @@ def unreported_records(layout: Layout) -> dict[str, Record]:
 def unacknowledged_record(layout: Layout) -> Record | None:
     """Return the record of the latest job attempt if the cloud has not yet responded to the POST of its result."""
     last = next((record for record in reversed(host_records(layout).values()) if record.plan.job), None)
-    return last if last and last.plan.is_posted and last.result and last.reported and not last.acknowledged else None
+    if last is None or not last.plan.is_posted:
+        return None
+    has_ended = last.result is not None and last.reported
+    return last if has_ended and not last.acknowledged else None
 
 
 def delete_record(files: Files, layout: Layout, key: str) -> None:
@@ -240,7 +246,8 @@ def prune_records(files: Files, layout: Layout, keep: int) -> None:
     needed_units = {_unit(record) for key, record in records.items() if key not in expired_keys}
     for key in expired_keys:
         delete_record(files, layout, key)
-        if (unit := _unit(records[key])) not in needed_units:
+        unit = _unit(records[key])
+        if unit not in needed_units:  # Several attempts may share one request file.
             files.remove(layout.request(unit))
 
 

@@ -20,12 +20,16 @@ class RelatedUnits(Part):
 
     def sharing(self) -> list[Service]:
         """Return the services of `alsoRestart` that were running before the change."""
-        return [service for service in self._services()[1:] if systemd.unit_name(service) in self.record.dependents]
+        return [service for service in self._siblings() if systemd.unit_name(service) in self.record.dependents]
+
+    def _siblings(self) -> list[Service]:
+        """Return the services of `alsoRestart`. They matter only under systemd, and if the program is replaced."""
+        names = self.layout.also_restart if self.plan.changes_program and self.host.has_systemd else ()
+        return [Service(name, records=self.layout.records) for name in names]
 
     def _services(self) -> list[Service]:
         """Return the target's service first, followed by the services of `alsoRestart`."""
-        names = self.layout.also_restart if self.plan.changes_program and self.host.has_systemd else ()
-        return [self.host.service, *(Service(name, records=self.layout.records) for name in names)]
+        return [self.host.service, *self._siblings()]
 
     @property
     def _may_block(self) -> bool:
@@ -35,7 +39,7 @@ class RelatedUnits(Part):
     def note(self) -> None:
         """Persist the units that the stop will take down, because afterwards nothing shows that they were running."""
         try:
-            dependents = self.host.stopped_with(self._services()[1:])
+            dependents = self.host.stopped_with(self._siblings())
             if self._may_block:
                 activation.allow_blocking(self.host.services, self._services())
         except (UnavailableError, OSError) as error:
@@ -53,7 +57,7 @@ class RelatedUnits(Part):
             activation.block()
         triggers = activation.triggers_of(self._services()) if self.host.has_systemd and self.record.dependents else []
         systemd.stop_units(triggers, wait=False)  # A unit whose stop is queued starts nothing.
-        for sibling in self._services()[1:]:
+        for sibling in self._siblings():
             self.host.services.stop(replace(service, name=sibling.name))
         status = self.host.services.stop(service)
         systemd.stop_units(triggers, wait=True)
@@ -89,7 +93,7 @@ class RelatedUnits(Part):
 
     def start_rest(self) -> None:
         """Start the other units that the stop took down. The service's own result does not depend on them."""
-        self._launch({systemd.unit_name(service) for service in self.sharing()})
+        self._launch(without={systemd.unit_name(service) for service in self.sharing()})
 
     def finish(self, *, has_failed: bool) -> None:
         """Leave nothing blocked, and after a failed rollback start what can be started. This raises no error."""
@@ -99,7 +103,7 @@ class RelatedUnits(Part):
         except (UnavailableError, OSError) as error:
             keadm_log.warning("the start condition cannot be removed: %s", error)
         if has_failed:
-            self._launch(set())
+            self._launch(without=set())
 
     def _launch(self, without: set[str]) -> None:
         """Queue the start of the recorded dependent units, except those in `without`."""

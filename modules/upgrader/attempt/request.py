@@ -14,7 +14,7 @@ from modules.upgrader.host.layout import Layout
 from modules.upgrader.host.names import attempt_key, checked_version, unit_key
 
 
-class Request(Goal, frozen=True, kw_only=True):
+class AttemptRequest(Goal, frozen=True, kw_only=True):
     """A request to run one attempt."""
 
     job: str
@@ -31,17 +31,17 @@ class Request(Goal, frozen=True, kw_only=True):
     """The encoded `upgrader` settings."""
 
 
-def write_request(files: Files, layout: Layout, request: Request) -> None:
+def write_request(files: Files, layout: Layout, request: AttemptRequest) -> None:
     """Write the request where keadm's unit reads it. Raises OSError."""
     files.directory(layout.requests)
     data = encode_stored(request, runs_kubeadm=layout.runs_kubeadm)
     files.replace(layout.request(unit_key(request.uid, request.attempt)), data)
 
 
-def read_request(path: Path) -> tuple[Request, Config]:
+def read_request(path: Path) -> tuple[AttemptRequest, Config]:
     """Return the request and its settings. Raises ConfigError if the file is unreadable or invalid."""
     try:
-        request = decode_stored(path.read_bytes(), Request)
+        request = decode_stored(path.read_bytes(), AttemptRequest)
         attempt_key(request.uid, request.attempt)
         checked_version(request.to_version)
         checked_version(request.from_version)
@@ -53,7 +53,7 @@ def read_request(path: Path) -> tuple[Request, Config]:
     raise ConfigError(str(path), [Problem("file", "", problem)])
 
 
-def load_request(layout: Layout, uid: str, attempt: int) -> Request | None:
+def load_request(layout: Layout, uid: str, attempt: int) -> AttemptRequest | None:
     """Return the request for this attempt, or None if it is missing, unreadable or belongs to another attempt."""
     with contextlib.suppress(ConfigError, RejectedError):
         request, _ = read_request(layout.request(unit_key(uid, attempt)))
@@ -67,10 +67,10 @@ def settings_of(config: Config) -> msgspec.Raw:
     return msgspec.Raw(to_json(config))
 
 
-def request_of(plan: Plan, config: Config) -> Request:
+def request_of(plan: Plan, config: Config) -> AttemptRequest:
     """Convert a plan into a request for keadm's unit."""
     undo = plan.is_rollback
-    return Request(
+    return AttemptRequest(
         job=plan.job,
         uid=plan.uid,
         attempt=plan.attempt,
@@ -89,7 +89,7 @@ def request_of(plan: Plan, config: Config) -> Request:
     )
 
 
-def plan_of(request: Request, old_digest: str = "") -> Plan:
+def plan_of(request: AttemptRequest, old_digest: str = "") -> Plan:
     """Convert a request into the plan of an attempt that goes forward."""
     return Plan(
         job=request.job,
@@ -111,6 +111,9 @@ def plan_of(request: Request, old_digest: str = "") -> Plan:
     )
 
 
-def is_revert_pending(request: Request | None, record: Record | None) -> bool:
+def is_revert_pending(request: AttemptRequest | None, record: Record | None) -> bool:
     """Return whether the record still shows a success that the request asks to roll back."""
-    return bool(request and request.revert and record and record.result and record.result.step == "Upgrade")
+    if request is None or not request.revert:
+        return False
+    result = record.result if record else None
+    return result is not None and result.step == "Upgrade"

@@ -27,10 +27,12 @@ def result_of(record: Record, installed: str, running: str = "", repair: str = "
         return AttemptResult(
             step, True, ReasonCode.ROLLED_BACK, _explain_fallback(record, record.fallback), before, plan.backup
         )
+    if record.phase is Phase.DONE:
+        return AttemptResult("Upgrade", True, "", "", before, plan.to_version)
     is_wanted_rollback = plan.operation.is_rollback_job and not plan.operation.is_revert
-    if record.phase is Phase.DONE or (record.phase is Phase.ROLLED_BACK and is_wanted_rollback):
-        note = "" if record.phase is Phase.DONE else sanitised(record.reason)  # What the rollback has not restored.
-        return AttemptResult("Upgrade", True, "", note, before, plan.to_version)
+    if record.phase is Phase.ROLLED_BACK and is_wanted_rollback:
+        # This is the job's success. The reason says what the rollback has not restored.
+        return AttemptResult("Upgrade", True, "", sanitised(record.reason), before, plan.to_version)
     if record.phase is Phase.ROLLED_BACK:
         return AttemptResult(step, True, ReasonCode.ROLLED_BACK, sanitised(record.reason), before, plan.backup)
     return AttemptResult(
@@ -48,7 +50,7 @@ def _explain_fallback(record: Record, fallback: Fallback) -> str:
     """Explain why the host runs an older backup. The causes may be shortened, but the outcome never is."""
     outcome = f"; restored the last healthy backup, {record.plan.backup}, with its data"
     causes = [sanitised(cause) for cause in (record.reason, f"rollback: {fallback.error}") if cause]
-    length_per_cause = (MAX_REASON - len(outcome)) // len(causes) - 2
+    length_per_cause = (MAX_REASON - len(outcome)) // len(causes) - len("; ")
     return "; ".join(shortened(cause, length_per_cause) for cause in causes) + outcome
 
 
@@ -59,6 +61,7 @@ def _explain_failure(record: Record, installed: str, running: str, repair: str) 
     rollback_error = sanitised(record.rollback_error or "unknown")
     label = "; rollback failed: " if upgrade_error else "rollback failed: "
     budget = MAX_REASON - len(label) - len(advice)
+    # The upgrade's error gets what the rollback's error leaves, but at least a third.
     upgrade_error = shortened(upgrade_error, max(budget // 3, budget - len(rollback_error)))
     return f"{upgrade_error}{label}{shortened(rollback_error, budget - len(upgrade_error))}{advice}"
 
@@ -80,4 +83,6 @@ def _advice(installed: str, running: str, command: str) -> str:
 
 def restart_command(host: Host) -> str:
     """Return the command for a restored service that is down or hung. A restart covers both cases."""
-    return f"{'systemctl ' if host.config.service_manager == 'systemd' else ''}restart {host.service.name}"
+    if host.config.service_manager == "systemd":
+        return f"systemctl restart {host.service.name}"
+    return f"restart {host.service.name}"

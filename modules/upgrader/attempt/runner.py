@@ -18,7 +18,7 @@ from modules.upgrader.attempt import inspection
 from modules.upgrader.attempt.deferral import forget_deferral, raise_if_deferred
 from modules.upgrader.attempt.kind import Outcome, Step
 from modules.upgrader.attempt.record import Record, load_record
-from modules.upgrader.attempt.request import Request, load_request, settings_of, write_request
+from modules.upgrader.attempt.request import AttemptRequest, load_request, settings_of, write_request
 from modules.upgrader.attempt.result import (
     describe_ignored_probes,
     restart_command,
@@ -43,9 +43,12 @@ Ask: TypeAlias = Callable[["KeadmRunner"], AttemptResult | None]
 """A kind's function that makes a request to keadm, or returns a result if that is unnecessary or impossible."""
 
 
-def needs_revert(request: Request | None, record: Record | None) -> bool:
+def needs_revert(request: AttemptRequest | None, record: Record | None) -> bool:
     """Return whether a revert still has to be requested, because none has been and the attempt has not failed."""
-    return not (request and request.revert) and not (record and record.result and record.result.step != "Upgrade")
+    is_requested = request is not None and request.revert
+    result = record.result if record else None
+    has_failed = result is not None and result.step != "Upgrade"
+    return not is_requested and not has_failed
 
 
 def _fitting(remarks: Sequence[str], room: int) -> list[str]:
@@ -61,6 +64,14 @@ def _fitting(remarks: Sequence[str], room: int) -> list[str]:
         elif len("; ".join((*fitting, remark))) <= room:
             fitting.append(remark)
     return fitting
+
+
+def _describe_downtime(record: Record, service_name: str) -> str:
+    if record.reboot_from and record.rollback_reboot_from:
+        return "the host was rebooted twice"
+    if record.reboot_from or record.rollback_reboot_from:
+        return "the host was rebooted"
+    return f"{service_name} was down for {record.down:.1f} s"
 
 
 class KeadmRunner:
@@ -101,7 +112,9 @@ class KeadmRunner:
         if result is None and self.record():
             await anyio.to_thread.run_sync(self._request_undo)
             result, status = await self._watch()
-        return self._outcome_of(await anyio.to_thread.run_sync(self._failure, status) if result is None else result)
+        if result is None:
+            result = await anyio.to_thread.run_sync(self._failure, status)
+        return self._outcome_of(result)
 
     async def roll_back(self, request: Ask, request_revert: Ask) -> Outcome:
         """Roll back, unless the attempt has a result. With the task's `revert`, a success is rolled back as well."""
@@ -113,7 +126,9 @@ class KeadmRunner:
         if result:
             return self._outcome_of(result)
         result, status = await self._watch(changed=True)
-        return self._outcome_of(await anyio.to_thread.run_sync(self._failure, status) if result is None else result)
+        if result is None:
+            result = await anyio.to_thread.run_sync(self._failure, status)
+        return self._outcome_of(result)
 
     def _outcome_of(self, result: AttemptResult) -> Outcome:
         """Convert keadm's result, and append the ignored probes, the kind's notes and the downtime to its reason."""
@@ -121,22 +136,28 @@ class KeadmRunner:
         ok = result.ok and self.task.step in (result.step, ROLL_BACK)
         outcome = Outcome(ok, result.code, result.reason, result.from_version, result.to_version, result.log)
         record = self.record()
-        # A service that is still down has no final downtime.
-        if outcome.code in (ReasonCode.ROLLBACK_FAILED, ReasonCode.CONTROL_PLANE_HALTED) or not (
-            record and record.down
-        ):
+        if record is None or not record.down:
             return outcome
-        downtime = f"{self.host.service.name} was down for {record.down:.1f} s"
-        if record.reboot_from or record.rollback_reboot_from:
-            downtime = "the host was rebooted" + " twice" * bool(record.reboot_from and record.rollback_reboot_from)
-        notes = "; ".join(filter(None, (describe_ignored_probes(record), *self._notes(self.step, record, outcome))))
-        ending = "; ".join((*_fitting(remarks_on_processes(record), MAX_REASON // 2), downtime))
+        if outcome.code in (ReasonCode.ROLLBACK_FAILED, ReasonCode.CONTROL_PLANE_HALTED):
+            return outcome  # A service that is still down has no final downtime.
+        return replace(outcome, reason=self._full_reason(outcome, record))
+
+    def _full_reason(self, outcome: Outcome, record: Record) -> str:
+        """Return the cause, the notes, the remarks on processes and the downtime, shortened to fit a job's status."""
+        downtime = _describe_downtime(record, self.host.service.name)
+        all_notes = (describe_ignored_probes(record), *self._notes(self.step, record, outcome))
+        notes = "; ".join(filter(None, all_notes))
+        remarks = _fitting(remarks_on_processes(record), MAX_REASON // 2)
+        ending = "; ".join((*remarks, downtime))
         # Shorten the cause rather than the notes, since the log repeats only the cause. The reason of a fallback keeps
         # its full length, because it ends with the backup that was restored.
-        budget = MAX_REASON if record.fallback else max(MAX_REASON // 4, MAX_REASON - len(f"; {notes}; {ending}"))
-        reason = "; ".join(filter(None, (shortened(outcome.reason, budget) if notes else outcome.reason, notes)))
-        reason = shortened(sanitised(reason), MAX_REASON - len(ending) - 2)
-        return replace(outcome, reason=f"{reason}; {ending}" if reason else ending)
+        cause = outcome.reason
+        if notes:
+            room_for_cause = max(MAX_REASON // 4, MAX_REASON - len(f"; {notes}; {ending}"))
+            cause = shortened(cause, MAX_REASON if record.fallback else room_for_cause)
+        reason = "; ".join(filter(None, (cause, notes)))
+        reason = shortened(sanitised(reason), MAX_REASON - len(f"; {ending}"))
+        return f"{reason}; {ending}" if reason else ending
 
     async def _wait_for_lock(self) -> None:
         """Wait for another holder of the host lock to finish, because the host's state is transient until then."""
@@ -147,11 +168,14 @@ class KeadmRunner:
     # ---- Starting keadm ---------------------------------------------------------------------------------------------
 
     def write(self, *, undo: bool, **fields: Any) -> None:
-        """Write the attempt's `Request` with these further fields. A revert, once requested, is never withdrawn."""
+        """Write the `AttemptRequest` with these further fields. A revert, once requested, is never withdrawn."""
         host = self.host
         task = self.task
-        revert = task.revert or bool((earlier := self.request()) and earlier.revert)
-        request = Request(
+        revert = task.revert
+        if not revert:
+            earlier = self.request()
+            revert = earlier is not None and earlier.revert
+        request = AttemptRequest(
             job=task.job,
             uid=task.uid,
             attempt=task.attempt,
@@ -182,7 +206,8 @@ class KeadmRunner:
     async def _watch(self, *, changed: bool = False) -> tuple[AttemptResult | None, Status]:
         """Wait for the result, restarting keadm as needed, and return it with the unit's last status.
 
-        The result is None if keadm exited too often without one. Raises Busy.
+        The result is None if keadm exited too often without one. `changed` says that the attempt may have changed the
+        host even if it has no record, so that it must wait for the host lock. Otherwise this may raise Busy.
         """
         starts = 1
         while True:
@@ -198,8 +223,8 @@ class KeadmRunner:
             raise_if_deferred(self.host, self.task.uid, self.task.attempt)
             if await anyio.to_thread.run_sync(self.host.services.is_shutting_down):
                 continue  # keadm has not failed. The next boot starts it again.
-            record = self.record()
-            if status.exit_code == EXIT_BUSY and await self._is_locked(changed=changed or record is not None):
+            has_record = self.record() is not None
+            if status.exit_code == EXIT_BUSY and await self._is_locked(changed=changed or has_record):
                 continue
             if starts == _MAX_STARTS:
                 return None, status
@@ -254,7 +279,7 @@ class KeadmRunner:
     def _result(self) -> AttemptResult | None:
         return inspection.result_of(self.host, self.task.uid, self.task.attempt)
 
-    def request(self) -> Request | None:
+    def request(self) -> AttemptRequest | None:
         """Return the request that was last written for this attempt."""
         return load_request(self.host.layout, self.task.uid, self.task.attempt)
 

@@ -143,8 +143,10 @@ class ServiceWorkflow(Part):
         if state.effect is Effect.DEFER and isinstance(error, reboots.BlockedError):
             self._defer(error.reason)
         if state.effect is Effect.REFUSE and isinstance(error, HookError):
-            if error.deferral and not self._after_rollback():
-                self._defer(error.deferral)
+            if error.deferral:
+                cleanup_failure = self._after_rollback()  # It reverses what the hooks before this one have done.
+                if cleanup_failure is None:
+                    self._defer(error.deferral)
             self._is_refused = True
         self._enter(state)
 
@@ -184,9 +186,11 @@ class ServiceWorkflow(Part):
         self._related.finish(has_failed=self.record.phase is Phase.ROLLBACK_FAILED)
         if self.record.phase is Phase.ROLLBACK_FAILED:
             repair = restart_command(self.host) if self.attempt.is_restored else self.verifier.repair_command()
-        elif self.record.phase is Phase.ROLLED_BACK and (failure := self._after_rollback()):
-            repair = failure.command
-            self.record = replace(self.record, phase=Phase.ROLLBACK_FAILED, rollback_error=failure.reason)
+        elif self.record.phase is Phase.ROLLED_BACK:
+            hook_failure = self._after_rollback()
+            if hook_failure:
+                repair = hook_failure.command
+                self.record = replace(self.record, phase=Phase.ROLLBACK_FAILED, rollback_error=hook_failure.reason)
         if self.record.phase is not Phase.ROLLBACK_FAILED:
             self._stopping.report_leftovers()
         remove_cycles(self.host)  # The unit may have changed.
@@ -204,7 +208,9 @@ class ServiceWorkflow(Part):
         """Return the log that explains a failure. If the rollback failed too, half of it is the old version's."""
         if result.ok and not result.code:
             return ()
-        hooks = self.record.hook_log[-MAX_LOG_LINES // 2 :] if self.record.log else self.record.hook_log
+        hooks = self.record.hook_log
+        if self.record.log:  # Leave room for the service's log.
+            hooks = hooks[-MAX_LOG_LINES // 2 :]
         remarks = remarks_on_processes(self.record)  # The reason may have no room left for them.
         return (*self._service_log(result), *hooks, *remarks)[-MAX_LOG_LINES:]
 
@@ -216,7 +222,8 @@ class ServiceWorkflow(Part):
         latest = log_excerpt(self.host.log_tail(self.host.service, MAX_LOG_LINES))
         if latest == self.record.log or not self.record.log:
             return latest
-        return (*self.record.log[1 - half :], "--- after the rollback ---", *latest[-half:])
+        earlier = self.record.log[-(half - 1) :]  # The separator takes one line.
+        return (*earlier, "--- after the rollback ---", *latest[-half:])
 
     def clean_up(self) -> None:
         self._run_steps(Point.ENDED)
@@ -230,18 +237,17 @@ class ServiceWorkflow(Part):
         was_running = self.host.current_or_none().running
         self.change.prepare()
         order_recovery(self.host)
-        probes, ignored = baseline(
-            self.host, wait=not is_requested_rollback, by_job=bool(plan.job) and not is_requested_rollback
-        )
+        goes_forward = not is_requested_rollback
+        probes, ignored = baseline(self.host, wait=goes_forward, by_job=goes_forward and bool(plan.job))
         was_running = was_running or self.host.current_or_none().running  # It may have been starting.
-        local_probes = [
-            probe for probe in self.host.probes(self.host.services.status(self.host.service)) if probe.is_local
-        ]
-        self.record = replace(self.record, was_healthy=was_running and set(local_probes) <= set(probes))
+        status = self.host.services.status(self.host.service)
+        local_probes = {probe for probe in self.host.probes(status) if probe.is_local}
+        self.record = replace(self.record, was_healthy=was_running and local_probes <= set(probes))
         if plan.changes_program and self.host.config.target.reboot != "Never":
             reboots.check_possible(self.host.config)
         # Hooks cannot veto a rollback that repairs an unhealthy service or undoes a job's upgrade.
-        if is_requested_rollback and (not self.record.was_healthy or (plan.job and not plan.operation.is_rollback_job)):
+        undoes_job = bool(plan.job) and not plan.operation.is_rollback_job
+        if is_requested_rollback and (undoes_job or not self.record.was_healthy):
             self._before_repair()
         else:
             self._check_uninhibited()
@@ -255,7 +261,10 @@ class ServiceWorkflow(Part):
         if not self.plan.changes_program or self.host.config.target.reboot == "Never":
             return
         is_untouched = self.record.starts <= 1 and not self.record.boots
-        if is_untouched and (inhibitor := reboots.inhibitor(self.host)) and reboots.is_wanted(self.host):
+        if not is_untouched:
+            return
+        inhibitor = reboots.inhibitor(self.host)
+        if inhibitor and reboots.is_wanted(self.host):
             raise reboots.BlockedError(inhibitor)
 
     def _stop(self) -> None:
@@ -273,10 +282,8 @@ class ServiceWorkflow(Part):
             self._stop_service()
         if self.record.phase is Phase.STOP:
             self._stopping.begin_release()
-        if self.record.last_run not in (
-            "",
-            previous_run,
-        ):  # The service was started since, possibly as the new version.
+        was_started_since = self.record.last_run not in ("", previous_run)
+        if was_started_since:  # That may have been the new version, which may have written to the data.
             self.record = replace(self.record, data_untouched=False)
 
     def _stop_service(self) -> None:
@@ -294,6 +301,7 @@ class ServiceWorkflow(Part):
             self.hooks.run(AFTER_INSTALL)
 
     def _apply(self) -> None:
+        """Make the change. If it needs a stopped service and that has run again, first stop it and save it anew."""
         self._run_steps(Point.BEFORE_APPLY)
         status = self.host.services.status(self.host.service)
         if self.change.applies_while_running:
@@ -327,6 +335,7 @@ class ServiceWorkflow(Part):
             self._stopping.begin_release()
             services.restart(service)
             return
+        # A running service must start anew if it runs a replaced program, or if its sockets have to be opened first.
         if status.active and (not self.host.runs_installed(status) or self._related.closed_sockets()):
             self._stop_service()
             self.attempt.save()
@@ -337,9 +346,11 @@ class ServiceWorkflow(Part):
         record = self.record
         boot = self.host.boot()
         forward = record.phase is Phase.START
-        if requesting_boot := record.reboot_from if forward else record.rollback_reboot_from:
+        requesting_boot = record.reboot_from if forward else record.rollback_reboot_from
+        if requesting_boot:  # The reboot has been requested already.
             reboots.check_rebooted(self.host, requesting_boot)
             return
+        # An automatic rollback reboots only if the host has booted with the new version.
         installs = record.plan.changes_program and (forward or record.plan.is_rollback)
         has_booted_new = not forward and record.reboot_from not in ("", boot)
         if has_booted_new or (installs and reboots.is_wanted(self.host)):

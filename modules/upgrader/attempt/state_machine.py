@@ -71,7 +71,8 @@ def next_state(record: Record, result: Result, observed: Observations, problem: 
         assert proposed is not None
         return NextState(replace(proposed, phase=following), row.effect)
     changed = _with_effect(record, row.effect, problem or "")
-    changed = replace(changed, phase=following, reason=changed.reason or _reason(record, result, row, problem))
+    reason = changed.reason or _reason(record, result, row, problem)
+    changed = replace(changed, phase=following, reason=reason)
     if row.following is Phase.ROLLBACK_FAILED and problem and not changed.rollback_error:
         has_restored = record.phase in UNDO
         return NextState(replace(changed, rollback_error=problem), row.effect, is_restored=has_restored)

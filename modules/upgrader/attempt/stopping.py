@@ -141,7 +141,8 @@ class Stopping(Part):
         data = FileSet(layout.below(path) for _, path in covered.named_paths(self.host.config.target))
         with contextlib.suppress(RejectedError, OSError):  # The paths alone still identify most workers.
             for path, role, status in covered.contents(layout, covered.disk_of(layout)):
-                (data if role in covered.NAMED else program).add(path, status)
+                file_set = data if role in covered.NAMED else program
+                file_set.add(path, status)
         return program, data
 
     def _kill_workers(self, files: Sequence[FileSet]) -> None:
@@ -154,7 +155,8 @@ class Stopping(Part):
             of_release = (process for process in members if not _is_older(process, members, began))
             return [process for process in of_release if any(part.is_used_by(process.pid) for part in files)]
 
-        self._remark_on(WORKERS_KILLED, kill_processes(find_workers))
+        killed = kill_processes(find_workers)
+        self._remark_on(WORKERS_KILLED, killed)
 
     def _users_of(self, program: FileSet, data: FileSet) -> list[Process]:
         """Return the processes that hold the data, and those of the service that could open it at any time."""
@@ -167,8 +169,10 @@ class Stopping(Part):
     def _failed_release_began(self) -> float | None:
         """When the release that is rolled back began, or None if it has not failed or its processes are unknown."""
         began = self._release_began(self.record)
-        if began is not None or not self.plan.is_rollback or self.record.was_healthy:
+        if began is not None:
             return began
+        if not self.plan.is_rollback or self.record.was_healthy:
+            return None
         # The failed release was installed before this requested rollback, by the last attempt that changed the host.
         starts = [self._release_began(record) for record in all_records(self.layout).values()]
         return max((start for start in starts if start is not None), default=0.0)

@@ -73,7 +73,10 @@ def flatten(value: Struct) -> dict[str, Any]:
         if plan.pop("keeps_data"):
             plan.update(work=_KEEPING_DATA)
         if plan["work"] in ("", "ConfigUpdate", "Reboot"):
-            plan.update(config=plan.pop("details"), reboot=plan.pop("work") == "Reboot")
+            # Release 0.3.0 knows these, by the fields `config` and `reboot`.
+            details = plan.pop("details")
+            work = plan.pop("work")
+            plan.update(config=details, reboot=work == "Reboot")
         else:
             plan.update(reboot=None)
         if "operation" in plan:  # A request has none.
@@ -95,6 +98,7 @@ def decode_stored(data: bytes, wanted: type[_T]) -> _T:
                 _read_flags(plan)
     except (LookupError, TypeError, AttributeError) as error:
         raise msgspec.ValidationError(f"the plan is damaged: {error!r}") from None
+    # Every field that the common type lacks belongs to a section. One that has a default must have its type.
     stored["sections"] = {
         name: msgspec.convert(value, type(SECTION_DEFAULTS.get(name, value)))
         for name, value in (SECTION_DEFAULTS | stored).items()
@@ -106,7 +110,8 @@ def decode_stored(data: bytes, wanted: type[_T]) -> _T:
 def _write_flags(plan: dict[str, Any]) -> None:
     """Replace the operation of an encoded plan by its flags."""
     flags = _FLAGS[Operation(plan.pop("operation"))]
-    plan.update(plan.pop("odd_flags") or msgspec.structs.asdict(flags))
+    odd_flags = plan.pop("odd_flags")
+    plan.update(odd_flags or msgspec.structs.asdict(flags))
 
 
 def _read_flags(plan: dict[str, Any]) -> None:
@@ -114,7 +119,8 @@ def _read_flags(plan: dict[str, Any]) -> None:
     flags = msgspec.convert(plan, _Flags)
     operation = _OPERATIONS.get(flags)
     if operation is None:  # No release writes such flags.
-        operation = _OPERATIONS[_Flags("Rollback", flags.turned) if flags.event == "Rollback" else _Flags()]
+        nearest = _Flags("Rollback", flags.turned) if flags.event == "Rollback" else _Flags()
+        operation = _OPERATIONS[nearest]
         plan["odd_flags"] = msgspec.structs.asdict(flags)
     plan["operation"] = operation.value
 
@@ -124,9 +130,14 @@ def _work_of(plan: dict[str, Any]) -> str:
     if (config := plan.get("config")) is not None:
         # The result is not needed. The conversion raises an error if either value has the wrong type.
         msgspec.convert((config["fields"], config["location"]["path"]), tuple[dict[str, str], str])
-    return "Reboot" if msgspec.convert(plan.get("reboot", False), bool) else "ConfigUpdate" if config else ""
+    if msgspec.convert(plan.get("reboot", False), bool):
+        return "Reboot"
+    return "ConfigUpdate" if config else ""
 
 
 def _plans_in(stored: dict[str, Any]) -> list[dict[str, Any]]:
     """Return a record's plan, followed by the original plan if it has a fallback. A request is its own plan."""
-    return [stored.get("order", stored), *([stored["fallback"]["first"]] if stored.get("fallback") else [])]
+    plans = [stored.get("order", stored)]
+    if stored.get("fallback"):
+        plans.append(stored["fallback"]["first"])
+    return plans

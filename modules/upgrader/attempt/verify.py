@@ -30,11 +30,14 @@ def baseline(host: Host, *, wait: bool, by_job: bool = False) -> tuple[tuple[Pro
     """
     probing = host.config.probing
     deadline = time.monotonic() + (probing.timeout if wait else 0)
-    while (status := host.services.status(host.service)).starting and time.monotonic() < deadline:
+    status = host.services.status(host.service)
+    while status.starting and time.monotonic() < deadline:
         time.sleep(_POLL)
+        status = host.services.status(host.service)
     probes = host.probes(status)
     if not (probes and status.active and status.pid):
         return (), tuple(probe.name for probe in probes)
+    # The time for which the service has run already counts against its time to pass the probes.
     deadline = min(deadline, time.monotonic() + probing.timeout - host.age(status))
     failed = _find_failing(host, status, probes, deadline)
     for probe, error in failed.items():
@@ -52,11 +55,15 @@ def _find_failing(
     """Retry the failing probes until the deadline or a restart of the service, and return the remaining errors."""
     probing = host.config.probing
     run = host.prober(status)
-    failed = dict.fromkeys(probes, UnavailableError("not run"))
+    remaining = list(dict.fromkeys(probes))
     tries = 0
     while True:
         tries += 1
-        failed = {probe: error for probe in failed if (error := _failure(run, probe))}
+        failed = {}
+        for probe in remaining:
+            if error := _failure(run, probe):
+                failed[probe] = error
+        remaining = list(failed)
         if all(isinstance(error, NotApplicableError) for error in failed.values()):
             return failed
         has_tried_enough = tries >= probing.failure_threshold
@@ -109,7 +116,8 @@ def _was_restarted_on_request(host: Host, run: str) -> bool:
     while status.starting and time.monotonic() < deadline:  # The restart is still under way.
         time.sleep(_EXEC_POLL)
         status = host.status()
-    if not (run and status.active) or status.run == run or status.restarts:
+    runs_again = status.active and status.run != run
+    if not run or not runs_again or status.restarts:
         return False
     ends = list(itertools.dropwhile(lambda end: end.run != run, host.services.ends(host.service)))
     return bool(ends) and all(end.cause is EndCause.REQUESTED for end in ends)
@@ -192,15 +200,20 @@ class _Health:
 
     def _probe(self) -> None:
         """Run the probes that are due. A probe's failures count only after it has passed once."""
-        for probe in [probe for probe, due in self._due.items() if due <= time.monotonic()]:
+        due_probes = [probe for probe, due in self._due.items() if due <= time.monotonic()]
+        for probe in due_probes:
             error = _failure(self._run, probe)
             if error and probe in self._pending:
                 self._pending[probe] = error.reason
                 continue
             self._pending.pop(probe, None)
             self._due[probe] = time.monotonic() + self._probing.period
-            self._failures[probe] = count = self._failures[probe] + 1 if error else 0
-            if error and count >= self._probing.failure_threshold:
+            if error is None:
+                self._failures[probe] = 0
+                continue
+            self._failures[probe] += 1
+            count = self._failures[probe]
+            if count >= self._probing.failure_threshold:
                 _check(self._host, self._version, self._first)  # If the service has exited, report that instead.
                 raise RejectedError(f"{self._version} failed probe {probe.name} {count} times in a row: {error.reason}")
 
@@ -220,12 +233,8 @@ def _until_active(host: Host, version: str, *, runs_target: bool = True) -> Stat
         status = host.services.status(host.service)
         late = time.monotonic() > deadline
         # With Type=simple, systemd reports a service as active between its fork and its exec.
-        if (
-            status.active
-            and status.pid
-            and not status.restarts
-            and (late or not runs_target or host.runs_program(status))
-        ):
+        has_first_process = status.active and status.pid and not status.restarts
+        if has_first_process and (late or not runs_target or host.runs_program(status)):
             return status
         ended_by_itself = not status.pid and (status.exit_code is not None or status.signal)
         if not status.active or status.restarts or ended_by_itself:

@@ -18,7 +18,7 @@ from modules.upgrader.attempt.record import (
     save_record,
     unreported_records,
 )
-from modules.upgrader.attempt.request import Request
+from modules.upgrader.attempt.request import AttemptRequest
 from modules.upgrader.host.host import Host
 from modules.upgrader.host.names import attempt_key, keadm_log
 from modules.upgrader.keadm import logfile
@@ -51,7 +51,7 @@ def run_attempt(host: Host, plan: Plan, *, undo: bool = False) -> AttemptResult:
     return finish(host, executor_of(host, key, record or Record(plan=plan)), undo=undo and record is not None)
 
 
-def run_request(host: Host, request: Request) -> AttemptResult:
+def run_request(host: Host, request: AttemptRequest) -> AttemptResult:
     """Run, resume or roll back the attempt as the request says, and return its result."""
     key = attempt_key(request.uid, request.attempt)
     undo = request.undo and load_record(host.layout, key) is not None
@@ -79,9 +79,15 @@ def finish(host: Host, executor: Executor, *, undo: bool = False) -> AttemptResu
         with contextlib.suppress(OSError):  # On failure, a later run writes the report again.
             save_record(host.files, host.layout, executor.key, executor.record)
     prune_records(host.files, host.layout, KEPT)
-    if changes_program and all(record.number <= executor.record.number for record in all_records(host.layout).values()):
-        prune_versions(host, executor.record.plan)  # An earlier attempt does not know which versions are needed now.
+    # An earlier attempt does not know which versions are needed now.
+    if changes_program and _is_latest(host, executor.record):
+        prune_versions(host, executor.record.plan)
     return result
+
+
+def _is_latest(host: Host, record: Record) -> bool:
+    """Return whether no upgrade or rollback of the target has begun after this one."""
+    return all(other.number <= record.number for other in all_records(host.layout).values())
 
 
 def _describe_plan(host: Host, plan: Plan) -> str:

@@ -49,8 +49,10 @@ class _Parser(argparse.ArgumentParser):
         depth = self.prog.count(" ")
         if not self.subjects or len(argv) <= depth:
             return False
-        has_options_first = depth and argv[depth].startswith("-")  # As in `upgrade --force edge`.
-        return not any(argument in self.subjects for argument in (argv[depth:] if has_options_first else [argv[depth]]))
+        word = argv[depth]
+        if depth and word.startswith("-"):  # Options may come first, as in `upgrade --force edge`.
+            return not any(argument in self.subjects for argument in argv[depth:])
+        return word not in self.subjects
 
 
 class _UsageError(Exception):
@@ -128,7 +130,9 @@ def _settings(arguments: argparse.Namespace) -> Config:
     loaded: Config = configuration.load({"upgrader": Config}, with_agent_proxy(source), others=True)["upgrader"]
     if "target" in arguments:  # The other commands concern all targets.
         loaded = Targets(loaded).settings(arguments.target)
-    return replace(loaded, target=replace(loaded.target, config=arguments.config)) if arguments.config else loaded
+    if arguments.config:
+        loaded = replace(loaded, target=replace(loaded.target, config=arguments.config))
+    return loaded
 
 
 def _parser() -> argparse.ArgumentParser:

@@ -108,7 +108,8 @@ def post_result(host: Host, plan: Plan, result: AttemptResult, *, now: Callable[
     end = time.monotonic() + host.config.cloud.timeout
     backoff = _INITIAL_BACKOFF
     while True:
-        reply = post(identity, body, min(_REQUEST_TIMEOUT, max(0.1, end - time.monotonic())), host.config.proxy)
+        seconds_left = max(0.1, end - time.monotonic())
+        reply = post(identity, body, min(_REQUEST_TIMEOUT, seconds_left), host.config.proxy)
         if is_final(reply.status):
             _log_response(reply)
             return True
@@ -161,8 +162,9 @@ def post(identity: Identity, body: bytes, timeout: float, configured_proxy: str 
             text = f"{identity.url} returned HTTP {response.status_code}"
             with contextlib.suppress(httpx.HTTPError):
                 text = one_line(next(response.iter_raw(_MAX_RESPONSE), b"").decode("utf-8", "replace"))
-            wait = response.headers.get("Retry-After", "")
-            return Response(response.status_code, text, float(wait) if wait.isascii() and wait.isdigit() else 0.0)
+            retry_after = response.headers.get("Retry-After", "")
+            is_seconds = retry_after.isascii() and retry_after.isdigit()  # It may also be a date, which is ignored.
+            return Response(response.status_code, text, float(retry_after) if is_seconds else 0.0)
     except (httpx.HTTPError, httpx.InvalidURL, OSError, UnavailableError) as error:
         return Response(0, f"{identity.url} is unreachable: {one_line(http.explain(error, through))}")
 

@@ -20,7 +20,7 @@ from modules.upgrader.attempt.deferral import DeferredError, note_deferral
 from modules.upgrader.attempt.inspection import is_healthy, lock_host
 from modules.upgrader.attempt.manual_rollback import replaced_backup
 from modules.upgrader.attempt.operation import Operation
-from modules.upgrader.attempt.record import Plan, load_record, save_record
+from modules.upgrader.attempt.record import Plan, Record, load_record, save_record
 from modules.upgrader.attempt.request import is_revert_pending, read_request
 from modules.upgrader.attempt.result import describe_ignored_probes, rollback_command
 from modules.upgrader.attempt.stopping import remarks_on_processes
@@ -73,13 +73,7 @@ def rollback(arguments: argparse.Namespace, config: Config) -> int:
     if arguments.keep_data and arguments.for_restore:
         raise RejectedError("--keep-data verifies the old version, which --for-restore leaves stopped; give only one")
     if arguments.dry_run:
-        backup_version = arguments.historical_version or planning.last_backup(
-            host, host.installed_or_none() or "unknown"
-        )
-        if arguments.for_restore:
-            raise RejectedError("--for-restore has no dry run; leave out one of the two flags")
-        datastore.require_readable(host, checked_version(backup_version))
-        return _print_dry_run(dry_run.rollback(host, checked_version(backup_version), keeps_data=keeps_data))
+        return _rollback_dry_run(host, arguments, keeps_data=keeps_data)
     with lock_host(host, "RollBack") as lock:
         finish_interrupted(host)
         installed = host.installed_or_none() or "unknown"
@@ -110,6 +104,16 @@ def rollback(arguments: argparse.Namespace, config: Config) -> int:
             )
             raise
         return _finish(host, arguments, run_in_unit(host, plan, lock), plan)
+
+
+def _rollback_dry_run(host: Host, arguments: argparse.Namespace, *, keeps_data: bool) -> int:
+    backup_version = arguments.historical_version
+    if not backup_version:
+        backup_version = planning.last_backup(host, host.installed_or_none() or "unknown")
+    if arguments.for_restore:
+        raise RejectedError("--for-restore has no dry run; leave out one of the two flags")
+    datastore.require_readable(host, checked_version(backup_version))
+    return _print_dry_run(dry_run.rollback(host, checked_version(backup_version), keeps_data=keeps_data))
 
 
 def backup(arguments: argparse.Namespace, config: Config) -> int:
@@ -180,7 +184,8 @@ def upgrade_by_request(path: Path) -> int:
     host = Host(config)
     key = attempt_key(request.uid, request.attempt)
     record = load_record(host.layout, key)
-    if record is None or record.result is None or not record.reported or is_revert_pending(request, record):
+    result = record.result if record and record.reported else None
+    if result is None or is_revert_pending(request, record):  # Otherwise only the report to the cloud remains.
         try:
             with lock_host(host, "RollBack" if request.undo else "Upgrade", request):
                 finish_interrupted(host, excluding=key)
@@ -193,8 +198,6 @@ def upgrade_by_request(path: Path) -> int:
                 raise
             # This exit code makes the unit restart keadm, since nothing else would bring the service back.
             raise RuntimeFailedError(describe_error(error)) from error
-    else:
-        result = record.result  # Only the reporting remains.
     if request.work:
         print(result.reason or kind_of(host.layout, request).success.format(service=host.service.name))
         return EXIT_OK if result.step == "Upgrade" else EXIT_FAILED
@@ -210,7 +213,10 @@ def _report_to_cloud(host: Host, key: str) -> None:
     record = load_record(host.layout, key)
     if record is None or not record.plan.is_posted:
         return
-    if record.result and not record.acknowledged and post_result(host, record.plan, record.result):
+    if record.result is None or record.acknowledged:
+        return
+    has_response = post_result(host, record.plan, record.result)
+    if has_response:
         with contextlib.suppress(OSError):  # On failure, the result is posted again later.
             ended = record.ended or host.layout.record(key).stat().st_mtime
             save_record(host.files, host.layout, key, replace(record, acknowledged=True, ended=ended))
@@ -268,38 +274,45 @@ def _ask_for_confirmation(host: Host, version: str) -> bool:
 def _finish(host: Host, arguments: argparse.Namespace, result: AttemptResult, plan: Plan) -> int:
     """Print the result and the notes of a manual attempt, run `--post-run` on success, and return the exit code."""
     record = load_record(host.layout, attempt_key(plan.uid, plan.attempt))
-    details = (
-        f" The replaced version and its data are saved in {replaced_backup(host.layout, plan)}."
-        if record and record.kept
-        else ""
-    )
+    code = _print_result(result, host, _rollback_details(host, plan, record))
+    if not result.ok and datastore.why_unreadable(host, plan.backup):
+        print(*datastore.procedure(host, plan.backup), sep="\n", file=sys.stderr)
+    if record:
+        _print_notes(host, record)
+    return _post_run(arguments) if code == EXIT_OK else code
+
+
+def _rollback_details(host: Host, plan: Plan, record: Record | None) -> str:
+    """Return the sentences that follow the message of a successful rollback. Each begins with a space."""
+    details = " Its data was kept." if plan.keeps_data else ""
+    if record and record.kept:
+        details += f" The replaced version and its data are saved in {replaced_backup(host.layout, plan)}."
     if record and (since := record.section(VersionSection).data_since):
         details += (
             f" The restored data are {describe_copy(since)}."
             f" To restore the backup's data, run: {rollback_command(plan.backup, host.layout.target)}"
         )
-    if plan.keeps_data:
-        details = f" Its data was kept.{details}"
     if plan.operation is Operation.ROLLBACK_FOR_RESTORE:
         details += " It is stopped; restore its datastore before you start it."
-    code = _print_result(result, host, details)
-    if not result.ok and datastore.why_unreadable(host, plan.backup):
-        print(*datastore.procedure(host, plan.backup), sep="\n", file=sys.stderr)
-    if record and (snapshot := record.section(VersionSection).snapshot):
-        print(f"Before the upgrade, {snapshot}.")
-    if record and (later := record.section(VersionSection).later_settings):
-        print(f"Configuration: {later}.")
-    if record:
-        for note in notes_on_paths(host.layout, record):
-            print(f"Note: {note}.")
-        for remark in remarks_on_processes(record):
-            print(f"Warning: {remark}.", file=sys.stderr)
-    if record and record.ignored_probes:
+    return details
+
+
+def _print_notes(host: Host, record: Record) -> None:
+    section = record.section(VersionSection)
+    if section.snapshot:
+        print(f"Before the upgrade, {section.snapshot}.")
+    if section.later_settings:
+        print(f"Configuration: {section.later_settings}.")
+    for note in notes_on_paths(host.layout, record):
+        print(f"Note: {note}.")
+    for remark in remarks_on_processes(record):
+        print(f"Warning: {remark}.", file=sys.stderr)
+    if record.ignored_probes:
         print(f"Warning: {describe_ignored_probes(record)}.", file=sys.stderr)
-    return _post_run(arguments) if code == EXIT_OK else code
 
 
 def _print_result(result: AttemptResult, host: Host, more: str = "") -> int:
+    """Print the result, and return the exit code. A rollback without a reason is a requested one that succeeded."""
     name = host.service.name
     if result.step == "Upgrade":
         print(f"{name} is upgraded: {result.from_version} → {result.to_version}.")

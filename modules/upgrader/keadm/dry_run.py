@@ -128,7 +128,8 @@ def _describe_differences(host: Host, saved: Backup, preview: Preview) -> str:
     others = sorted(path for path in preview.changes if not _is_of_database(path, preview.databases))
     changed = [saved.executable.origin] if host.program.digest() != saved.executable.sha256 else []
     changed += map(shown, others[:_MAX_LISTED])
-    changed += [f"{len(others) - _MAX_LISTED} more"] if len(others) > _MAX_LISTED else []
+    if len(others) > _MAX_LISTED:
+        changed.append(f"{len(others) - _MAX_LISTED} more")
     source = f" ({describe_copy(preview.newer.since)})" if preview.newer else ""
     changed += [f"{shown(path)}{source}" for path in preview.databases]
     return ", ".join(changed) or "nothing, because the host matches the backup"
@@ -211,13 +212,19 @@ def _origin(job: str, attempt: int) -> str:
 
 
 def _describe_restart(host: Host, change: str, *, of_program: bool = True) -> list[str]:
+    """Return three steps: the stop, `change` and the start. `of_program` includes the services of `alsoRestart`."""
     name = host.service.name
     soak = host.soak()
-    dependents = ", ".join(host.stopped_with([Service(name) for name in host.layout.also_restart if of_program]))
+    siblings = [Service(sibling) for sibling in host.layout.also_restart] if of_program else []
+    dependents = ", ".join(host.stopped_with(siblings))
     probes = ", ".join(probe.name for probe in host.probes(host.services.status(host.service)))
-    stop = f"stop {name}" + (f", and with it {dependents}, which will be started again" if dependents else "")
+    stop = f"stop {name}"
+    if dependents:
+        stop += f", and with it {dependents}, which will be started again"
     start = f"start {name}, which must stay up for {soak:g} s without a restart"
-    return [stop, change, start + (f" and pass those of these probes that pass now: {probes}" if probes else "")]
+    if probes:
+        start += f" and pass those of these probes that pass now: {probes}"
+    return [stop, change, start]
 
 
 def _place(host: Host) -> str:

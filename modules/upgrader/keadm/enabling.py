@@ -52,7 +52,9 @@ def command(arguments: argparse.Namespace, config: Config) -> int:
 def parse_allow(text: str) -> tuple[str, str]:
     """Parse the value of `--allow`. The target's name is empty if there is none."""
     name, _, repository = text.rpartition("=")
-    if not repository or ":" in repository.rpartition("/")[2] or "@" in repository or "://" in repository:
+    _, _, last_component = repository.rpartition("/")
+    has_tag_or_digest = ":" in last_component or "@" in repository
+    if not repository or has_tag_or_digest or "://" in repository:
         alone = f"{text!r} is not a repository; write one like registry.example/broker, without a scheme or a tag"
         raise argparse.ArgumentTypeError(f"{text!r} {_NOT_A_PAIR}" if name else alone)
     return name, repository
@@ -80,7 +82,9 @@ def detect_presets(config: Config) -> list[str]:
 
 
 def _is_in_use(host: Host, service: str) -> bool:
-    if any(host.layout.below("/etc/systemd/system").glob(f"*.wants/{service}.servic[e]")):  # also a dangling link
+    """Return whether the service is enabled or running."""
+    # The brackets make the name a pattern. Only a pattern also finds a link whose target is missing.
+    if any(host.layout.below("/etc/systemd/system").glob(f"*.wants/{service}.servic[e]")):
         return True
     if host.config.service_manager == "systemd" and host.config.root != "/":  # systemd does not run that directory.
         return False
@@ -108,7 +112,8 @@ def _save(config: Config, entries: dict[str, NamedTarget]) -> None:
     if not config.targets_file:
         raise RejectedError("upgrader.targetsFile is empty, so the targets cannot be saved")
     plain = msgspec.json.decode(msgspec.json.encode(as_stored(entries), enc_hook=Duration.formatted))
-    path, files = enabled_file(config), Files()
+    path = enabled_file(config)
+    files = Files()
     files.directory(path.parent)
     files.replace(path, (_HEAD + yaml.safe_dump({"upgrader": {"targets": plain}})).encode())
 

@@ -57,6 +57,10 @@ def _control_group() -> str:
 
 
 def _wait_for_result(host: Host, plan: Plan) -> AttemptResult:
+    """Wait until keadm's unit has ended with a result.
+
+    Raises DeferredError, Busy if it could not take the host lock, or UnavailableError if nothing resumes the attempt.
+    """
     unit = host.tool_unit(plan.uid, plan.attempt)
     key = attempt_key(plan.uid, plan.attempt)
     last_seen_alive = time.monotonic()

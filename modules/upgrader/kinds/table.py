@@ -32,7 +32,8 @@ class Row(NamedTuple):
 
     def kind(self) -> Kind:
         """Return the kind that keadm runs. Raises RejectedError."""
-        if not isinstance(kind := self.load(), Kind):
+        kind = self.load()
+        if not isinstance(kind, Kind):
             raise RejectedError(f"keadm does not run an attempt of the kind {self.work}")
         return kind
 

@@ -11,7 +11,7 @@ from modules.upgrader.attempt.inspection import record_of, unit_runs
 from modules.upgrader.attempt.manual_rollback import begin_revert
 from modules.upgrader.attempt.operation import Operation
 from modules.upgrader.attempt.record import Plan, Record, all_records, load_record
-from modules.upgrader.attempt.request import Request, is_revert_pending, load_request, plan_of
+from modules.upgrader.attempt.request import AttemptRequest, is_revert_pending, load_request, plan_of
 from modules.upgrader.attempt.result import REVERT_REASON, rollback_command
 from modules.upgrader.attempt.state_machine import withdraw
 from modules.upgrader.attempt.stopping import with_release_start
@@ -37,7 +37,7 @@ class _IntactBackup(NamedTuple):
     program_digest: str
 
 
-def record_for(host: Host, request: Request) -> Record:
+def record_for(host: Host, request: AttemptRequest) -> Record:
     """Return the record from which keadm continues for a request. Raises RejectedError if a backup is unusable."""
     record = load_record(host.layout, attempt_key(request.uid, request.attempt))
     if record:
@@ -56,7 +56,7 @@ def record_for(host: Host, request: Request) -> Record:
     return Record(plan=replace(plan, operation=operation, timeout=request.timeout, origin=request.origin))
 
 
-def has_lost_record(host: Host, request: Request) -> bool:
+def has_lost_record(host: Host, request: AttemptRequest) -> bool:
     """Return whether keadm began this request although it has no readable record."""
     key = attempt_key(request.uid, request.attempt)
     if load_record(host.layout, key):
@@ -74,7 +74,7 @@ def is_unverified(host: Host, version: str) -> bool:
     return not explained and same(host.current_or_none().version, version)
 
 
-def _rollback_without_record(host: Host, request: Request, reason: str) -> Record:
+def _rollback_without_record(host: Host, request: AttemptRequest, reason: str) -> Record:
     """Rebuild a record that returns the host to the version from which the request started."""
     digest = ""
     was_healthy = False

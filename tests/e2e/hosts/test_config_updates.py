@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from modules.upgrader.attempt.request import Request, settings_of, write_request
+from modules.upgrader.attempt.request import AttemptRequest, settings_of, write_request
 from modules.upgrader.host.files import Files
 from modules.upgrader.kinds.configuration.plan import ConfigPlan, Location
 from tests.support.hosts.cuts import SOAK, is_boundary, is_settled, moments
@@ -36,7 +36,7 @@ class Good(Edge):
         config = ConfigPlan(
             fields={"modules.deviceTwin.dmiSockPath": self.socket}, location=Location(path=self.target.config)
         )
-        request = Request(
+        request = AttemptRequest(
             job="tune", uid=self.uid, attempt=0, from_version=OLD, to_version=OLD, digest="",
             work="ConfigUpdate", details=config, settings=settings_of(self.config),
         )  # fmt: skip

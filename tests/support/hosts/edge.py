@@ -18,7 +18,7 @@ from modules.taskmanager.edge.module import RECORD
 from modules.taskmanager.edge.state import Attempt
 from modules.taskmanager.edge.state import Record as Kept
 from modules.upgrader.attempt.record import Record, load_record
-from modules.upgrader.attempt.request import Request, settings_of, write_request
+from modules.upgrader.attempt.request import AttemptRequest, settings_of, write_request
 from modules.upgrader.config import Config, Images, Target
 from modules.upgrader.host.files import Files, digest_of
 from modules.upgrader.host.layout import MANIFEST, Layout
@@ -195,7 +195,7 @@ class Edge:
     def ask(self, new: Path, *, uid: str = UID, old_version: str = OLD, version: str = NEW) -> None:
         """Write the agent's request to keadm and make it the current attempt."""
         self.uid = uid
-        request = Request(
+        request = AttemptRequest(
             job="north",
             uid=uid,
             attempt=0,

@@ -3,7 +3,7 @@
 import contextlib
 
 from modules.upgrader.attempt.record import load_record
-from modules.upgrader.attempt.request import Request, settings_of
+from modules.upgrader.attempt.request import AttemptRequest, settings_of
 from modules.upgrader.keadm.attempts import executor_of, finish
 from modules.upgrader.keadm.recovery import at_boot
 from modules.upgrader.kinds.table import kind_of
@@ -32,7 +32,7 @@ def run(host, record=None, key=KEY):
 
 
 def reboot_job(host):
-    request = Request(
+    request = AttemptRequest(
         job="kernel", uid="6b1f", attempt=0, from_version="v0.0.0", to_version="v0.0.0", digest="", work="Reboot",
         settings=settings_of(host.config),
     )  # fmt: skip

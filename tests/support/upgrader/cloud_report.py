@@ -6,7 +6,7 @@ import msgspec
 
 from beehive.messages.host import AttemptResult
 from modules.upgrader.attempt.record import Plan
-from modules.upgrader.attempt.request import Request, settings_of, write_request
+from modules.upgrader.attempt.request import AttemptRequest, settings_of, write_request
 from modules.upgrader.config import Cloud
 from modules.upgrader.host.host import Host
 from modules.upgrader.host.names import unit_key
@@ -31,7 +31,7 @@ def write_upgrade_request(host: EdgeHost, **cloud: Any) -> str:
     artefact.parent.mkdir(parents=True)
     artefact.write_bytes(program(NEW))
     artefact.chmod(0o755)
-    request = Request(
+    request = AttemptRequest(
         job="north", uid=UID, attempt=2, from_version=OLD, to_version=NEW,
         digest=host.host.program.digest_of(artefact), settings=settings_of(config),
     )  # fmt: skip

@@ -3,7 +3,7 @@
 from pathlib import Path
 
 from modules.upgrader.attempt.record import load_record
-from modules.upgrader.attempt.request import Request, settings_of
+from modules.upgrader.attempt.request import AttemptRequest, settings_of
 from modules.upgrader.config import Config, NamedTarget, from_json, to_json
 from modules.upgrader.host.host import Host
 from modules.upgrader.host.services.invocation import next_invocation
@@ -22,7 +22,7 @@ def preview_of(host, fields, restores=""):
 
 def run_update(host, fields, job="tune", restores=""):
     """Return keadm's result, and the changes that it has observed."""
-    request = Request(
+    request = AttemptRequest(
         job=job,
         uid=job,
         attempt=0,

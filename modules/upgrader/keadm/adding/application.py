@@ -18,7 +18,7 @@ from modules.upgrader.keadm.adding.findings import Finding, Report
 from modules.upgrader.keadm.adding.running import RunningService
 
 CONFIG_SUFFIXES = (".conf", ".cfg", ".cnf", ".ini", ".json", ".properties", ".toml", ".xml", ".yaml", ".yml")
-_PYTHON_OBJECT = re.compile(r"([A-Za-z_][\w.]*):[A-Za-z_].*")
+_PYTHON_OBJECT = re.compile(r"(?P<module>[A-Za-z_][\w.]*):[A-Za-z_].*")
 """How an application server's command names the application, as in `shop.wsgi:application`."""
 _ERLANG = ("beam", "beam.smp")
 """The file names of Erlang's virtual machine."""
@@ -88,8 +88,12 @@ def _program(service: RunningService) -> tuple[NamedTarget, str]:
 
 
 def _is_interpreted(service: RunningService) -> bool:
-    first = service.find(service.process_command[1]) if len(service.process_command) > 1 else None
-    return bool(INTERPRETER.fullmatch(service.binary.name) or (first and _is_script(first)))
+    """Return whether the process runs a known interpreter, or has a script as its first argument."""
+    if INTERPRETER.fullmatch(service.binary.name):
+        return True
+    arguments = service.process_command[1:]
+    first_argument = service.find(arguments[0]) if arguments else None
+    return first_argument is not None and _is_script(first_argument)
 
 
 def _application_of_launcher(service: RunningService) -> Path | None:
@@ -131,7 +135,8 @@ def _launched_script(launcher: Path) -> Path | None:
         if not name.endswith(CODE_SUFFIXES):
             continue
         if name.startswith("$"):
-            scripts.add(Path(os.path.normpath(launcher.resolve().parent / name.partition("/")[2])))
+            _, _, after_variable = name.partition("/")
+            scripts.add(Path(os.path.normpath(launcher.resolve().parent / after_variable)))
         else:
             scripts.add(Path(name))
     if len(scripts) != 1:
@@ -142,9 +147,15 @@ def _launched_script(launcher: Path) -> Path | None:
 
 def _script_in(service: RunningService, arguments: Sequence[str]) -> Path | None:
     """Return the first file among an interpreter's arguments. Arguments after `-m` belong to a module instead."""
-    paths = filter(None, map(service.find, itertools.takewhile(lambda argument: argument != "-m", arguments)))
-    files = (path for path in paths if path.is_file() and path.suffix not in CONFIG_SUFFIXES)
-    return next((path for path in files if not path.samefile(service.binary)), None)
+    for argument in arguments:
+        if argument == "-m":
+            break
+        path = service.find(argument)
+        if path is None or not path.is_file() or path.suffix in CONFIG_SUFFIXES:
+            continue
+        if not path.samefile(service.binary):
+            return path
+    return None
 
 
 def _as_unit_names(service: RunningService, file: Path) -> Path:
@@ -172,9 +183,10 @@ def _application_server(service: RunningService) -> str | None:
 
 def _served_module(service: RunningService, server: str) -> Path:
     """Return the file of the Python module that an application server's command names. Raises RejectedError."""
-    objects = filter(None, map(_PYTHON_OBJECT.fullmatch, (*service.command, *service.process_command)))
-    names = [match[1] for match in objects]
-    names += filter(None, (_after(service.command, "--app", "-A", "--module"), service.environment.get("FLASK_APP")))
+    matches = [_PYTHON_OBJECT.fullmatch(argument) for argument in (*service.command, *service.process_command)]
+    names = [match["module"] for match in matches if match]
+    named_by_flag = _after(service.command, "--app", "-A", "--module")
+    names += filter(None, (named_by_flag, service.environment.get("FLASK_APP")))
     for name in names:
         if file := _module_file(service, name.removesuffix(".py")):
             return file
@@ -210,7 +222,9 @@ def _version_link(executable: Path) -> Path | None:
 def _site_packages(executable: Path, *, follow: bool = True) -> Path | None:
     """Return the directory with the code of the virtual environment that this program is in."""
     top = (executable.resolve() if follow else executable).parent.parent
-    return max(top.glob("lib/*/site-packages"), default=None) if (top / "pyvenv.cfg").is_file() else None
+    if not (top / "pyvenv.cfg").is_file():
+        return None
+    return max(top.glob("lib/*/site-packages"), default=None)
 
 
 def _project(service: RunningService, executable: Path, *, is_script: bool) -> Finding | None:
@@ -251,8 +265,10 @@ def _described_project(directories: Sequence[Path]) -> Finding | None:
 def _own_environment(service: RunningService, directory: Path) -> Path | None:
     """Return the virtual environment from which the unit starts, if that is this directory or directly within it."""
     started = service.started()
-    environment = started.parent.parent if started and _site_packages(started, follow=False) else None
-    return environment if environment and directory in (environment, environment.parent) else None
+    if started is None or not _site_packages(started, follow=False):
+        return None
+    environment = started.parent.parent
+    return environment if directory in (environment, environment.parent) else None
 
 
 def _is_code(path: Path) -> bool:

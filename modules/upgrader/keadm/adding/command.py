@@ -90,8 +90,11 @@ def add(arguments: argparse.Namespace, config: Config, settings: Path) -> int:
 
 def _check_new(config: Config, service: str, name: str, file: Path | None) -> None:
     """Require that no preset describes the service and, if there is a `file` to write, that nothing is overwritten."""
-    if preset := next((key for key, candidate in presets.PRESETS.items() if candidate.target.service == service), ""):
-        raise RejectedError(f"{service}.service has a preset; run: {KEADM_COMMAND} targets --allow {preset}=REPOSITORY")
+    for key, preset in presets.PRESETS.items():
+        if preset.target.service == service:
+            raise RejectedError(
+                f"{service}.service has a preset; run: {KEADM_COMMAND} targets --allow {key}=REPOSITORY"
+            )
     targets = Targets(config)
     if name != valid_name(name):
         raise RejectedError(f"--name: {name!r} is not a valid name; {name_advice(name)}")
@@ -104,12 +107,12 @@ def _check_new(config: Config, service: str, name: str, file: Path | None) -> No
     ]
     if file and (known or name in config.targets or file.exists()):
         where = file if file.exists() else "upgrader.targets in the settings"
-        raise RejectedError(
-            f"The target {(*known, name)[0]} exists; edit {where}, or see a new proposal with --dry-run"
-        )
+        existing = known[0] if known else name
+        raise RejectedError(f"The target {existing} exists; edit {where}, or see a new proposal with --dry-run")
 
 
 def _host_for(config: Config, name: str, entry: NamedTarget) -> Host:
+    """Return a host for the proposed target as it stands. Raises RejectedError with its first problem, if any."""
     for _, problem in target_problems({name: entry}):
         raise RejectedError(problem)
     return Host(Targets(replace(config, targets={name: entry})).settings(name))
@@ -125,8 +128,9 @@ def _with_packages(host: Host, entry: NamedTarget, report: Report) -> NamedTarge
         return entry
     report.statements.append(f"{entry.executable} belongs to the package {owner}, so jobs will install that package.")
     packages = package_database.tied_packages(owner)
-    if packages[1:]:
-        report.statements.append(f"These packages must have the same version as {owner}: {', '.join(packages[1:])}.")
+    others = packages[1:]  # The first one is the owner itself.
+    if others:
+        report.statements.append(f"These packages must have the same version as {owner}: {', '.join(others)}.")
     return replace(entry, install="package", packages=tuple(packages), companions=None, directory=None)
 
 
@@ -177,8 +181,9 @@ def _with_data(
         report.statements.append("No data is proposed, so a rollback rewinds none. If it should, set `database`.")
     _print_statements(report)
     if data and _is_data_wanted(host, data, arguments):
-        files = (*(entry.files or ()), *map(str, data[1:]))
-        entry = replace(entry, database=str(data[0]), files=files or None)
+        database, *further_data = map(str, data)
+        files = (*(entry.files or ()), *further_data)
+        entry = replace(entry, database=database, files=files or None)
     entry = proposal.with_kept_paths(service, entry, data, report)
     _print_statements(report)
     return entry
@@ -226,13 +231,17 @@ def _check(host: Host) -> str:
 
 
 def _as_yaml(name: str, entry: NamedTarget) -> str:
+    """Return the target as a settings file: the keys of `_ORDER` first, and `allow` and the probe last."""
     fields = msgspec.json.decode(msgspec.json.encode(replace(entry, probes=None, allow=None)))
     fields = {key: fields[key] for key in _ORDER if key in fields} | fields
-    fields |= {"allow": list(entry.allow)} if entry.allow else {}
+    if entry.allow:
+        fields["allow"] = list(entry.allow)
     document = {"upgrader": {"targets": {name: fields}}}
     text: str = yaml.safe_dump(document, sort_keys=False, width=200, default_flow_style=None)
-    probe = f"      probes:\n        - {yaml.safe_dump({'tcp': entry.probes[0].tcp})}" if entry.probes else ""
-    return text + probe
+    if entry.probes:  # It is appended as text, because the dump above would write it in braces.
+        probe = yaml.safe_dump({"tcp": entry.probes[0].tcp})
+        text += f"      probes:\n        - {probe}"
+    return text
 
 
 def _ask(question: str) -> bool:

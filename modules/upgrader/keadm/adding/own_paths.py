@@ -50,10 +50,12 @@ class OwnPaths:
         return outermost(self._own(finding for finding in candidates if self._is_apart(finding.path)))
 
     def _named_configuration(self) -> Iterator[Finding]:
+        """Yield the configuration that the command or a variable names, and report the files that are left out."""
         for flag, finding in self._named_paths():
             path = finding.path
             looks_like_configuration = "conf" in flag or flag == "-c" or path.suffix in CONFIG_SUFFIXES
-            if path in self._service.written or not (looks_like_configuration or path.is_relative_to("/etc")):
+            may_be_configuration = looks_like_configuration or path.is_relative_to("/etc")
+            if path in self._service.written or not may_be_configuration:
                 continue
             if path.suffix in _CREDENTIALS:
                 self._leave_out(path, "a rollback must not bring back an expired certificate")
@@ -156,8 +158,8 @@ class OwnPaths:
         for file in self._service.written:
             entry = self._entry_of_application(file)
             is_transient = file.suffix in _TRANSIENT_SUFFIXES or (entry and entry.name in _TRANSIENT_DIRECTORIES)
-            is_elsewhere = any(map(file.is_relative_to, (*map(Path, _NOT_DATA), *configuration)))
-            if not (is_transient or is_elsewhere or file.name.endswith(_SQLITE_SUFFIXES)):
+            is_sqlite_log = file.name.endswith(_SQLITE_SUFFIXES)
+            if not (is_transient or is_sqlite_log or _is_in_place_without_data(file, configuration)):
                 yield file
 
     def _store_of(self, file: Path) -> Path | None:
@@ -189,8 +191,7 @@ class OwnPaths:
         entry = self._entry_of_application(real)
         if entry and entry.name in _TRANSIENT_DIRECTORIES:
             return False
-        is_elsewhere = any(map(real.is_relative_to, (*map(Path, _NOT_DATA), *configuration)))
-        return self._is_apart(path) and not is_elsewhere
+        return self._is_apart(path) and not _is_in_place_without_data(real, configuration)
 
     def _holds_code(self, path: Path) -> bool:
         """Return whether a directory of the application has its code, so that a release must replace it."""
@@ -211,8 +212,11 @@ class OwnPaths:
         for before, argument, evidence in named:
             flag, _, value = argument.rpartition("=")
             path = service.find(value)
-            # Below the root, a word such as `run` would be taken for a path.
-            if path and (set(value) & set("/.") or path.parent != Path("/")):
+            if path is None:
+                continue
+            # If the working directory is the root, a mere word such as `run` would be taken for a path.
+            looks_like_path = "/" in value or "." in value
+            if looks_like_path or path.parent != Path("/"):
                 yield (flag or before).lower(), Finding(path, evidence)
 
     def _entry_of_application(self, path: Path) -> Path | None:
@@ -247,7 +251,13 @@ class OwnPaths:
         self._report.state(Finding(path, reason), "left out")
 
 
+def _is_in_place_without_data(path: Path, configuration: Sequence[Path]) -> bool:
+    """Return whether the path lies within the configuration, or in a directory such as `/run` or `/var/log`."""
+    return any(path.is_relative_to(place) for place in (*map(Path, _NOT_DATA), *configuration))
+
+
 def _has_name_of_settings(path: Path) -> bool:
+    """Return whether the name is like that of settings, and not that of a project's own file, such as a lock file."""
     is_of_project = path.name in PROJECT_FILES or re.search(r"lock|tsconfig|^\.(?!env)|compose", path.name)
     return not is_of_project and bool(_SETTINGS_NAME.fullmatch(path.name) or path.suffix in CONFIG_SUFFIXES)
 

@@ -21,7 +21,10 @@ def propose(service: RunningService, report: Report) -> NamedTarget:
     for finding in configuration:
         report.state(finding, "configuration")
     paths = [str(finding.path) for finding in configuration]
-    return replace(entry, config=paths[0] if paths else None, files=tuple(paths[1:]) or None)
+    if not paths:
+        return replace(entry, config=None, files=None)
+    main_path, *further_paths = paths
+    return replace(entry, config=main_path, files=tuple(further_paths) or None)
 
 
 def find_data(services: Sequence[RunningService], entry: NamedTarget, report: Report) -> list[Path]:
@@ -54,7 +57,11 @@ def with_kept_paths(service: RunningService, entry: NamedTarget, data: Sequence[
 
 def possible_probes(service: RunningService) -> Iterator[Probe]:
     """Yield a probe for each port, the lowest first. A port that the kernel has chosen changes at the next start."""
-    for address, port in sorted(service.listeners, key=lambda listener: listener[::-1]):
-        if port < _FIRST_EPHEMERAL_PORT or any(str(port) in argument for argument in service.command):
-            for host in ("127.0.0.1", "::1") if address in ("0.0.0.0", "::") else (address,):  # noqa: S104 - nothing is bound
-                yield Probe(tcp=f"[{host}]:{port}" if ":" in host else f"{host}:{port}")
+    for port, address in sorted((port, address) for address, port in service.listeners):
+        is_in_command = any(str(port) in argument for argument in service.command)
+        if port >= _FIRST_EPHEMERAL_PORT and not is_in_command:
+            continue
+        listens_everywhere = address in ("0.0.0.0", "::")  # noqa: S104 - nothing is bound
+        hosts = ("127.0.0.1", "::1") if listens_everywhere else (address,)
+        for host in hosts:
+            yield Probe(tcp=f"[{host}]:{port}" if ":" in host else f"{host}:{port}")

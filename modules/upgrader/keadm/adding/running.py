@@ -18,7 +18,11 @@ from modules.upgrader.host.services.command_line import directory_of, environmen
 from modules.upgrader.host.services.service import Service, Unit
 from modules.upgrader.host.services.sharing import processes_of_services
 
+_LOCAL_ADDRESS_COLUMN = 1
+_STATE_COLUMN = 3
+_INODE_COLUMN = 9
 _LISTENING = "0A"
+"""The columns of /proc/net/tcp, and the state of a listening socket there."""
 _SEARCH_PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 _CONTAINER_TOOLS = ("docker", "docker-compose", "podman", "podman-compose", "nerdctl", "conmon")
 
@@ -49,8 +53,13 @@ class RunningService(Struct, frozen=True, kw_only=True):
 
     def find(self, argument: str) -> Path | None:
         """Return the existing path that a word of a command names, without resolving its symlinks."""
-        paths = (os.path.normpath(directory / argument) for directory in self.directories if argument)
-        return next(map(Path, filter(os.path.exists, paths)), None)
+        if not argument:
+            return None
+        for directory in self.directories:
+            path = os.path.normpath(directory / argument)
+            if os.path.exists(path):  # noqa: PTH110 - `Path.exists` raises for a word that is too long for a name
+                return Path(path)
+        return None
 
     def started(self) -> Path | None:
         """Return the file that the unit starts, also if it lets `env` search for that."""
@@ -74,7 +83,8 @@ def observe(host: Host, name: str) -> RunningService:
             "list the system's services with: systemctl --type service"
         )
     name = shown["Id"].removesuffix(".service")  # The given name may be an alias.
-    unit, pid = host.services.unit(service), host.services.status(service).pid
+    unit = host.services.unit(service)
+    pid = host.services.status(service).pid
     if problem := why_unsupported(name, unit, shown, has_process=bool(pid)):
         raise RejectedError(problem)
     binary = Path(f"/proc/{pid}/exe").readlink()
@@ -107,9 +117,9 @@ def observe(host: Host, name: str) -> RunningService:
 
 def why_unsupported(name: str, unit: Unit, shown: dict[str, str], *, has_process: bool) -> str | None:
     """Return why a service cannot be examined or cannot be a target. `shown` has its properties from systemd."""
-    if tool := next(
-        (argument for argument in (unit.starts, *unit.argv[:3]) if Path(argument).name in _CONTAINER_TOOLS), None
-    ):
+    first_words = (unit.starts, *unit.argv[:3])
+    tool = next((word for word in first_words if Path(word).name in _CONTAINER_TOOLS), None)
+    if tool:
         return (
             f"{name}.service starts containers with {tool}. Containers and Compose projects cannot be targets, because "
             "their programs are in images; upgrade them by changing the image's tag"
@@ -132,14 +142,18 @@ def why_unsupported(name: str, unit: Unit, shown: dict[str, str], *, has_process
 
 
 def _paths(base: str, unit: dict[str, str], *properties: str) -> tuple[Path, ...]:
-    return tuple(
-        Path(base, entry.lstrip("-+").partition(":")[0]) for entry in sorted(systemd.names_in(unit, *properties))
-    )
+    """Return the paths in the unit's properties. systemd allows `-` or `+` before each, and `:LINK` after it."""
+    paths = []
+    for entry in sorted(systemd.names_in(unit, *properties)):
+        path, _, _ = entry.lstrip("-+").partition(":")
+        paths.append(Path(base, path))
+    return tuple(paths)
 
 
 def _mapped_files(pid: int) -> Iterator[str]:
     with contextlib.suppress(OSError):
         lines = os.fsdecode(Path(f"/proc/{pid}/maps").read_bytes()).splitlines()
+        # The sixth and last column of a line is the file's path.
         yield from dict.fromkeys(line.split(maxsplit=5)[-1] for line in lines)
 
 
@@ -168,10 +182,16 @@ def _open_files(pid: int, *, for_writing: bool = False) -> Iterator[str]:
 def _listeners(opened: Sequence[str]) -> Iterator[tuple[str, int]]:
     """Yield the address and port of those sockets that listen in the host's network namespace."""
     for table in Path("/proc/self/net").glob("tcp*"):
-        for fields in map(str.split, table.read_text().splitlines()[1:]):
-            if fields[3] == _LISTENING and f"socket:[{fields[9]}]" in opened:
-                address, _, port = fields[1].partition(":")
-                # The kernel prints an address as 32-bit words in the host's byte order.
-                words = [int(address[at : at + 8], 16) for at in range(0, len(address), 8)]
-                ip = ipaddress.ip_address(struct.pack(f"={len(words)}I", *words))
-                yield str(getattr(ip, "ipv4_mapped", None) or ip), int(port, 16)
+        rows = table.read_text().splitlines()[1:]  # The first line has the headings.
+        for row in rows:
+            fields = row.split()
+            if fields[_STATE_COLUMN] == _LISTENING and f"socket:[{fields[_INODE_COLUMN]}]" in opened:
+                address, _, port = fields[_LOCAL_ADDRESS_COLUMN].partition(":")
+                yield _decode_address(address), int(port, 16)
+
+
+def _decode_address(hexadecimal: str) -> str:
+    """Convert an address of /proc/net/tcp, which the kernel prints as 32-bit words in the host's byte order."""
+    words = [int(hexadecimal[at : at + 8], 16) for at in range(0, len(hexadecimal), 8)]
+    ip = ipaddress.ip_address(struct.pack(f"={len(words)}I", *words))
+    return str(getattr(ip, "ipv4_mapped", None) or ip)

@@ -73,7 +73,9 @@ class ConfigChange(Part, Fallbacks):
             edit = self._edit()
         except (RejectedError, OSError):
             return Observed(old=False, new=False)
-        old, new = (content == edit.before, False) if self._restores_whole else editing.observe(content, edit)
+        if self._restores_whole:
+            return Observed(old=content == edit.before, new=False)
+        old, new = editing.observe(content, edit)
         return Observed(old=old, new=new)
 
     def _edit(self) -> Edit:
@@ -147,6 +149,7 @@ class ConfigChange(Part, Fallbacks):
     # ---- Back -------------------------------------------------------------------------------------------------------
 
     def restore(self) -> None:
+        """Put back the saved file. If the file was edited since, keep a copy, and take back only the job's fields."""
         if not self.plan.new_digest:  # The attempt ended before it had worked out the new content.
             return
         edit = self._edit()
@@ -164,6 +167,7 @@ class ConfigChange(Part, Fallbacks):
     def verify_old(self, on_active: Callable[[], None]) -> None:
         verify(self.host, self.host.installed(), self.record.probes, on_active)
         edited = self.layout.config_copy(self.attempt.key, _EDITED)
+        # The file is the saved one again, or is gone, so the later edit survives only in its copy.
         if edited.exists() and digest_of(self._path) in (self.plan.old_digest, ""):
             self.record = replace(self.record, reason=f"an edited file is kept as {edited}; {self.record.reason}")
 

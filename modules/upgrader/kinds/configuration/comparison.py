@@ -29,8 +29,13 @@ class Comparison:
         """The job's fields. A map or a section is replaced by its values."""
 
     def _fields_below(self, keys: Keys) -> list[Keys]:
-        sides = (side.effective.get(keys) for side in (self._before, self._after))
-        return [field for value in sides if value is not None for field, _ in tree.leaves(value, keys)] or [keys]
+        """Return the single values at or below `keys` in either state, or just `keys` if neither has any."""
+        fields = []
+        for side in (self._before, self._after):
+            value = side.effective.get(keys)
+            if value is not None:
+                fields += [field for field, _ in tree.leaves(value, keys)]
+        return fields or [keys]
 
     def _value(self, side: Running, keys: Keys) -> tuple[Any, str]:
         """Return a field's value and origin. A value that the process reports overrides the one from its files."""
@@ -41,7 +46,9 @@ class Comparison:
         return value, side.effective.origin(keys)
 
     def _differs(self, keys: Keys) -> bool:
-        return not self._program.equal(keys, self._value(self._before, keys)[0], self._value(self._after, keys)[0])
+        old, _ = self._value(self._before, keys)
+        new, _ = self._value(self._after, keys)
+        return not self._program.equal(keys, old, new)
 
     def is_in_use(self) -> bool:
         """Return whether the program is known to have used the requested values even before the update."""
@@ -91,8 +98,11 @@ class Comparison:
         if len(fields) <= room:
             return (*map(self._line, fields), *caveats)
         fields.sort(key=self._differs, reverse=True)
-        rest = f"and {len(fields) - room + 1} more: {', '.join(str(keys[-1]) for keys in fields[room - 1 :])}"
-        return (*map(self._line, fields[: room - 1]), shortened(one_line(rest), MAX_REASON), *caveats)
+        listed = fields[: room - 1]  # One line is needed to name the others.
+        others = fields[room - 1 :]
+        names = ", ".join(str(keys[-1]) for keys in others)
+        summary = shortened(one_line(f"and {len(others)} more: {names}"), MAX_REASON)
+        return (*map(self._line, listed), summary, *caveats)
 
     def _line(self, keys: Keys) -> str:
         """Return a line such as `maxPods: 110 -> 50 [default -> 99-beehive.conf]`."""

@@ -24,6 +24,7 @@ _TAIL = re.compile(r"^(?:---|\.\.\.)(?=\s|\Z)", re.MULTILINE)
 _PLAIN = re.compile(r"[A-Za-z/][\w./:=@-]*(?<!:)|[0-9]+[g-z][a-z0-9]*", re.ASCII)
 """Text that both YAML 1.1 and 1.2 read as text without quotes, unless it is one of their words."""
 _NESTED = r"^( *)[^\s#-](?>[^\n]*:[ \t]*(?:#.*|$))\n(?:[ \t]*(?:#.*)?\n)*\1"
+"""A key without a value on its line, up to where the next line with content has reached that key's indentation."""
 _WIDTH = 2**20
 
 
@@ -33,7 +34,8 @@ def rewrite(content: bytes, wanted: Tree) -> bytes:
     if tree.same(current, wanted):
         return content
     text = content.decode("utf-8-sig")
-    newline = match[0] if (match := _NEWLINE.search(text)) else "\n"
+    first_newline = _NEWLINE.search(text)
+    newline = first_newline.group() if first_newline else "\n"
     text = _NEWLINE.sub("\n", text)
     is_json = tree.as_json(content) is not None
     text = _as_json(text, wanted) if is_json else _as_yaml(text, current, wanted)
@@ -66,9 +68,13 @@ def _as_json(text: str, wanted: Tree) -> str:
 
 
 def _as_yaml(text: str, current: Tree, wanted: Tree) -> str:
-    text += "\n" if text and not text.endswith("\n") else ""
-    head = match[0] if (match := _HEAD.match(text)) else ""
-    end = match.start() if (match := _TAIL.search(text, len(head))) else len(text)
+    """Return the YAML text with the wanted values. What precedes the first key or follows the document is kept."""
+    if text and not text.endswith("\n"):
+        text += "\n"
+    head_match = _HEAD.match(text)
+    head = head_match.group() if head_match else ""
+    tail_match = _TAIL.search(text, len(head))
+    end = tail_match.start() if tail_match else len(text)
     body = text[len(head) : end]
     tail = text[end:]
     parser = _parser(body)
@@ -79,7 +85,8 @@ def _as_yaml(text: str, current: Tree, wanted: Tree) -> str:
         parser.dump(document, output)
     except YAMLError as error:
         mark = getattr(error, "problem_mark", None)
-        line = f" in line {mark.line + 1 + head.count(chr(10))}" if mark else ""
+        head_lines = head.count("\n")
+        line = f" in line {head_lines + mark.line + 1}" if mark else ""
         raise UnusableError(f"it has a repeated key or unsupported YAML{line}") from None
     return head + output.getvalue() + tail
 
@@ -98,26 +105,33 @@ def _parser(body: str) -> YAML:
     parser.Representer = Representer
     parser.preserve_quotes = True
     parser.width = _WIDTH
-    maps, lists = (re.search(_NESTED + end, body, re.MULTILINE) for end in (r"( +)[^\s#-]", r"( *)- "))
-    offset = len(lists[2]) if lists else 0
-    parser.indent(mapping=len(maps[2]) if maps else 2, sequence=offset + 2, offset=offset)
+    nested_map = re.search(_NESTED + r"(?P<indent> +)[^\s#-]", body, re.MULTILINE)
+    nested_list = re.search(_NESTED + r"(?P<indent> *)- ", body, re.MULTILINE)
+    map_indent = len(nested_map["indent"]) if nested_map else 2
+    dash_indent = len(nested_list["indent"]) if nested_list else 0
+    parser.indent(mapping=map_indent, sequence=dash_indent + len("- "), offset=dash_indent)
     return parser
 
 
 def _update(node: Any, current: Any, wanted: Any) -> None:
     """Change a map or list of the document from `current` to `wanted`, and leave equal values alone."""
     is_list = isinstance(wanted, list)
-    old, new = (dict(enumerate(collection)) if is_list else collection for collection in (current, wanted))
-    for key in [key for key in new if key not in old or not tree.same(old[key], new[key])]:
+    old = dict(enumerate(current)) if is_list else current
+    new = dict(enumerate(wanted)) if is_list else wanted
+    changed_keys = [key for key in new if key not in old or not tree.same(old[key], new[key])]
+    for key in changed_keys:
         _set_entry(node, key, old, new[key], is_list=is_list)
-    for key in reversed([key for key in old if key not in new and (is_list or key in node)]):
+    removed_keys = [key for key in old if key not in new and (is_list or key in node)]
+    for key in reversed(removed_keys):  # Deleting from the end keeps the indexes of a list valid.
         _delete_entry(node, key, is_list=is_list)
 
 
 def _set_entry(node: Any, key: Any, old: dict[Any, Any], value: Any, *, is_list: bool) -> None:
     """Change or add one entry, and keep the comments around it. `old` has the current values."""
-    inner = node[key] if key in old and (is_list or key in node) else None
-    if inner and value and isinstance(value, dict | list) and isinstance(inner, type(value)):
+    is_in_document = key in old and (is_list or key in node)
+    inner = node[key] if is_in_document else None
+    is_same_collection = isinstance(value, dict | list) and isinstance(inner, type(value))
+    if is_same_collection and inner and value:
         _update(inner, old[key], value)
     elif is_list and key not in old:
         comment = _take_comment(node, key - 1, own_line=True)
@@ -125,7 +139,9 @@ def _set_entry(node: Any, key: Any, old: dict[Any, Any], value: Any, *, is_list:
         _give_comment(node, key, comment)
     else:
         comment = _take_comment(node, key) if isinstance(inner, dict | list) else None
-        node[key if key in old or is_list else _to_node(key)] = _to_node(value)
+        is_new_key = not is_list and key not in old
+        written_key = _to_node(key) if is_new_key else key  # A new key may need quotes.
+        node[written_key] = _to_node(value)
         _give_comment(node, key, comment)
 
 
@@ -136,15 +152,21 @@ def _delete_entry(node: Any, key: Any, *, is_list: bool) -> None:
     del node[key]
     if len(keys) > 1:
         # The neighbour is the previous entry, or the next one if the first entry was deleted.
-        _give_comment(node, keys[max(keys.index(key) - 1, 0) or int(keys[0] == key)], comment)
+        position = keys.index(key)
+        neighbour = keys[position - 1] if position > 0 else keys[1]
+        _give_comment(node, neighbour, comment)
 
 
 def _comment_slot(node: Any, key: Any) -> tuple[list[Any], int]:
     """Return where ruamel.yaml keeps the comments that follow a value: at its last scalar."""
     value = node[key]
     if isinstance(value, CommentedMap | CommentedSeq) and value and not value.fa.flow_style():
-        return _comment_slot(value, len(value) - 1 if isinstance(value, list) else list(value)[-1])
-    return node.ca.items.setdefault(key, [None] * 4), 0 if isinstance(node, list) else 2
+        last_key = len(value) - 1 if isinstance(value, list) else list(value)[-1]
+        return _comment_slot(value, last_key)
+    # Each entry has a list of four comments. The one after the value is the first in a list, and the third in a map.
+    comments = node.ca.items.setdefault(key, [None] * 4)
+    index = 0 if isinstance(node, list) else 2
+    return comments, index
 
 
 def _take_comment(node: Any, key: Any, *, own_line: bool = False) -> Any:
@@ -161,9 +183,14 @@ def _take_comment(node: Any, key: Any, *, own_line: bool = False) -> Any:
 
 def _give_comment(node: Any, key: Any, token: Any) -> None:
     """Attach comments after a value, behind any that are there already."""
-    if token:
-        slot, at = _comment_slot(node, key)
-        slot[at] = type(token)(slot[at].value + token.value.lstrip("\n"), slot[at].start_mark) if slot[at] else token
+    if not token:
+        return
+    slot, at = _comment_slot(node, key)
+    existing = slot[at]
+    if existing:
+        slot[at] = type(token)(existing.value + token.value.lstrip("\n"), existing.start_mark)
+    else:
+        slot[at] = token
 
 
 def _to_node(value: Any) -> Any:
@@ -173,5 +200,8 @@ def _to_node(value: Any) -> Any:
         return CommentedSeq(map(_to_node, value))
     if isinstance(value, tree.Number):  # It comes from an earlier version of the file, which was JSON.
         return float(value)
-    is_plain = not isinstance(value, str) or (_PLAIN.fullmatch(value) and value.lower() not in (*BOOLEANS, "null"))
-    return value if is_plain else DoubleQuotedScalarString(value)
+    if not isinstance(value, str):
+        return value
+    is_yaml_word = value.lower() in (*BOOLEANS, "null")
+    needs_quotes = is_yaml_word or not _PLAIN.fullmatch(value)
+    return DoubleQuotedScalarString(value) if needs_quotes else value

@@ -34,6 +34,7 @@ class EdgeCore(Program):
 
     @property
     def _version(self) -> tuple[int, ...]:
+        """The major and minor version, or an empty tuple if the version is unknown."""
         return (numbers(self.sources.version) or ())[:2]
 
     def effective(self, own: Tree) -> Effective:
@@ -52,7 +53,7 @@ class EdgeCore(Program):
 
         An EdgeCore that is newer than the table may also be given any field that its file already has.
         """
-        keys = schema.resolve(path, self.root, strict=False)[0]
+        keys, _ = schema.resolve(path, self.root, strict=False)
         return self._version <= edgecore_fields.VERSION or tree.get(own, keys) is None
 
     def assign(self, own: Tree, keys: Keys, value: Any) -> Tree:
@@ -62,15 +63,22 @@ class EdgeCore(Program):
 
     def caveats(self, before: Effective, effective: Effective, fields: Sequence[Keys]) -> Iterator[str]:
         for keys in fields:
-            # We have no table for an older EdgeCore, but a field that it has written to its file must exist.
-            is_listed = schema.type_at(self.root, keys) != schema.ANY and self._version > edgecore_fields.VERSION
-            is_written = self._version < edgecore_fields.VERSION and before.origin(keys) != DEFAULT
-            if not (is_listed or is_written or self._version == edgecore_fields.VERSION):
+            if not self._is_known_to_exist(keys, before):
                 yield f"not verified: that EdgeCore {self.sources.version} has the field {show(keys)}"
-            if keys[0] == "modules" and keys[2:] != ("enable",) and effective.get((*keys[:2], "enable")) is False:
-                yield f"{show(keys[:2])} is not enabled, so its settings have no effect yet"
+            module = keys[:2]
+            switch = (*module, "enable")
+            if keys[0] == "modules" and keys != switch and effective.get(switch) is False:
+                yield f"{show(module)} is not enabled, so its settings have no effect yet"
         inner = [keys[len(_KUBELET) :] for keys in fields if keys[: len(_KUBELET)] == _KUBELET]
         yield from runtime_caveats(effective.get(_KUBELET), inner)
+
+    def _is_known_to_exist(self, keys: Keys, before: Effective) -> bool:
+        """Return whether this version of EdgeCore certainly has the field. Our table is that of a single version."""
+        if self._version > edgecore_fields.VERSION:
+            return schema.type_at(self.root, keys) != schema.ANY
+        if self._version < edgecore_fields.VERSION:  # A field that it has written to its file must exist.
+            return before.origin(keys) != DEFAULT
+        return True
 
     def configz(self, effective: Effective) -> str:
         address, port = (effective.get((*_KUBELET, name)) for name in ("address", "readOnlyPort"))
@@ -85,4 +93,5 @@ def _is_cleared_by_null(keys: Keys) -> bool:
     """
     field = schema.kubelet_fields_of(edgecore_fields.KUBELET_MINOR).get(keys[-1:]) if keys[:-1] == _KUBELET else None
     is_pointer = field is not None and field.default is not None and field.replaces != "zero"
-    return is_pointer or schema.type_at(schema.EDGECORE, keys)[0] in "[{"
+    is_list_or_map = schema.type_at(schema.EDGECORE, keys).startswith(("[", "{"))
+    return is_pointer or is_list_or_map

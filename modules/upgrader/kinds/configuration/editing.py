@@ -44,15 +44,21 @@ def update(content: bytes, fields: Mapping[str, str], rules: Rules) -> Edit:
     program = rules.program
     seen: dict[Keys, str] = {}
     resolved = [(path, *_resolve_path(path, wanted, rules)) for path in fields]
-    # The padding sorts list indexes by number, so that earlier items are set first.
-    for path, keys, kind in sorted(resolved, key=lambda resolution: [f"{key:>3}" for key in resolution[1]]):
+    for path, keys, kind in sorted(resolved, key=_order_of_setting):
         with _naming(path):
-            if seen.setdefault(keys, path) != path:
+            if keys in seen:
                 raise RejectedError(f"this is the same field as {seen[keys][:_MAX_PATH]}")
+            seen[keys] = path
             text = fields[path].strip()
             value = None if text == values.NULL else values.parse(text, kind, keys, strict=program.is_strict)
             wanted = _set(wanted, keys, value, program)
     return Edit(content, _rewrite(content, wanted), tuple(program.field_of(_without_index(keys)) for keys in seen))
+
+
+def _order_of_setting(resolution: tuple[str, Keys, str]) -> list[str]:
+    """Return a sort key for a resolved field. The padding sorts list indexes by number, so earlier items come first."""
+    _, keys, _ = resolution
+    return [f"{key:>3}" for key in keys]
 
 
 def _resolve_path(path: str, current: Tree, rules: Rules) -> tuple[Keys, str]:
@@ -68,15 +74,12 @@ def _set(own: Tree, keys: Keys, value: Any, program: Program) -> Tree:
     Raises RejectedError if the program would still use another value, as when a flag overrides the file.
     """
     before = program.effective(own)
-    if (whole := _without_index(keys)) != keys:  # A file replaces a list, so it needs the other items too.
+    whole = _without_index(keys)
+    if whole != keys:  # A file replaces a list, so it needs the other items too.
         value = tree.get(tree.put(before.values, keys, value), whole)
         keys = whole
-    if value is not None and not any(program.conflicts(before, keys, value)):
-        field = program.field_of(keys)
-        # A value that is only the default is written, because another version may have another default.
-        origins = {before.origin(leaf) for leaf, _ in tree.leaves(before.get(field), field)}
-        if DEFAULT not in origins and (origins or tree.get(own, keys) is not None):
-            return own
+    if value is not None and _is_already_set(own, keys, value, before, program):
+        return own
     changed = program.assign(own, keys, value)
     after = program.effective(changed)
     for field in program.conflicts(after, keys, value):
@@ -87,6 +90,20 @@ def _set(own: Tree, keys: Keys, value: Any, program: Program) -> Tree:
     if value is None and changed != own and not is_append(keys) and program.outranks(after.origin(keys)):
         raise program.refusal(after, keys)
     return _without_outranked(changed, own, keys, after, program) if isinstance(value, dict) else changed
+
+
+def _is_already_set(own: Tree, keys: Keys, value: Any, effective: Effective, program: Program) -> bool:
+    """Return whether the program has this value already, and not merely as its default.
+
+    A value that is only the default is written, because another version may have another default.
+    """
+    if any(program.conflicts(effective, keys, value)):
+        return False
+    field = program.field_of(keys)
+    origins = {effective.origin(leaf) for leaf, _ in tree.leaves(effective.get(field), field)}
+    if not origins:  # The value is empty, so it counts only if the file has it.
+        return tree.get(own, keys) is not None
+    return DEFAULT not in origins
 
 
 def _without_outranked(changed: Tree, own: Tree, keys: Keys, after: Effective, program: Program) -> Tree:
@@ -105,7 +122,8 @@ def undo(content: bytes, earlier: Edit, rules: Rules) -> Edit:
     """Take back an earlier change for a rollback job. Raises RejectedError if one of its fields has changed since."""
     program = rules.program
     current = tree.load(content)
-    old, new = (program.effective(tree.load(version)) for version in (earlier.before, earlier.after))
+    old = program.effective(tree.load(earlier.before))
+    new = program.effective(tree.load(earlier.after))
     restored = take_back(content, earlier)
     wanted = tree.load(restored)
     requested = []
@@ -115,7 +133,8 @@ def undo(content: bytes, earlier: Edit, rules: Rules) -> Edit:
         # The job may have written this field only to preserve its default, as with the other eviction thresholds.
         kept_default = old.origin(field) == DEFAULT and program.equal(field, old.get(field), new.get(field))
         with _naming(show(change.keys)):
-            if not (_has_new(value, change) or _has_old(value, change)):
+            was_changed_since = not (_has_new(value, change) or _has_old(value, change))
+            if was_changed_since:
                 if not kept_default:
                     shown = tree.shown(change.keys, tree.disclosed(change.keys, value, program.root))
                     raise RejectedError(f"it was changed to {shown} after that job; set it with a new job instead")
@@ -178,7 +197,8 @@ def carry_over(content: bytes, older: bytes, edits: Sequence[Edit]) -> bytes:
 def _put_like(wanted: Tree, keys: Keys, value: Any, model: Tree) -> Tree:
     """Set a value, and remove the maps that this leaves empty unless `model` has them."""
     wanted = tree.put(wanted, keys, value)
-    for parent in (keys[:end] for end in range(len(keys) - 1, 0, -1)):
+    for length in reversed(range(1, len(keys))):
+        parent = keys[:length]
         if tree.get(wanted, parent) == {} and tree.get(model, parent) is None:
             wanted = tree.put(wanted, parent, None)
     return wanted
@@ -189,7 +209,9 @@ def _with_header(wanted: Tree, model: Tree) -> Tree:
 
     A kubelet does not start with a drop-in that lacks its type.
     """
-    return HEADER | wanted if wanted and model.get("kind") == HEADER["kind"] else wanted
+    if wanted and model.get("kind") == HEADER["kind"]:
+        return HEADER | wanted
+    return wanted
 
 
 def observe(content: bytes, edit: Edit) -> tuple[bool, bool]:
@@ -202,7 +224,8 @@ def observe(content: bytes, edit: Edit) -> tuple[bool, bool]:
     except RejectedError:
         return False, False
     old = all(_is_alike(tree.entry(current, change.keys), change.old) for change in changes)
-    return old, all(_is_alike(tree.entry(current, change.keys), change.new) for change in changes)
+    new = all(_is_alike(tree.entry(current, change.keys), change.new) for change in changes)
+    return old, new
 
 
 def differences(edit: Edit) -> list[Difference]:
@@ -251,7 +274,10 @@ def _is_alike(left: Any, right: Any) -> bool:
         return all(_is_alike(left.get(key), right.get(key)) for key in left | right)
     if isinstance(left, list) and isinstance(right, list):
         return len(left) == len(right) and all(map(_is_alike, left, right))
-    return tree.same(left, right) if values.seconds(left) is None else values.seconds(left) == values.seconds(right)
+    left_seconds = values.seconds(left)
+    if left_seconds is None:
+        return tree.same(left, right)
+    return left_seconds == values.seconds(right)
 
 
 def _check_allowed(keys: Keys, rules: Rules, *, any_item: bool = False) -> None:
@@ -267,12 +293,15 @@ def covers(entry: str, keys: Keys, root: str, *, any_item: bool = False) -> bool
     """
     patterns = [] if '"' in entry else [entry]
     with contextlib.suppress(RejectedError):
-        resolved = schema.resolve(entry, root, strict=False)[0]
+        resolved, _ = schema.resolve(entry, root, strict=False)
         if any_item:
             resolved = _without_index(resolved)
         patterns.append(_dotted(resolved))
     names = tuple(key for key in keys if not isinstance(key, int))
-    paths = {_dotted(form[: end + 1]).removesuffix("+") for form in (keys, names) for end in range(len(form))}
+    paths = set()  # The field and everything that contains it, both with and without list indexes.
+    for form in (keys, names):
+        for length in range(1, len(form) + 1):
+            paths.add(_dotted(form[:length]).removesuffix("+"))
     paths.add(_dotted(keys))  # An entry that ends in `+` allows only appending.
     return any(fnmatchcase(path, pattern) for path in paths for pattern in patterns)
 

@@ -94,12 +94,16 @@ class Program:
         """Return the keys and the type of a job's field. Raises RejectedError."""
         keys, kind = schema.resolve(path, self.root, strict=self._requires_known(path, own))
         if kind == schema.ANY:
-            value = next(
-                (candidate for file in self._files(own).values() if (candidate := tree.get(file, keys)) is not None),
-                None,
-            )
-            kind = next((name for known, name in _FILE_TYPES if isinstance(value, known)), kind)
+            kind = self._type_in_files(keys, own)
         return keys, kind
+
+    def _type_in_files(self, keys: Keys, own: Tree) -> str:
+        """Return the type of the field's value in the first file that sets it, or `schema.ANY`."""
+        for settings in self._files(own).values():
+            value = tree.get(settings, keys)
+            if value is not None:
+                return next((name for known, name in _FILE_TYPES if isinstance(value, known)), schema.ANY)
+        return schema.ANY
 
     def _requires_known(self, _path: str, _own: Tree) -> bool:
         return self.is_strict
@@ -131,9 +135,13 @@ class Program:
 
     def outranks(self, origin: str) -> bool:
         """Return whether a value of this origin is used instead of the edited file's."""
-        # The edited file is appended so that `index` finds it even if the program does not read it.
-        paths = [*self.sources.files, self.sources.own]
-        return origin.startswith("-") or origin in paths[paths.index(self.sources.own) + 1 : -1]
+        if origin.startswith("-"):  # A flag outranks every file.
+            return True
+        paths = list(self.sources.files)
+        if self.sources.own not in paths:
+            return False
+        later_paths = paths[paths.index(self.sources.own) + 1 :]
+        return origin in later_paths
 
     def refusal(self, effective: Effective, keys: Keys) -> RejectedError:
         """Explain why the edited file does not decide this field."""

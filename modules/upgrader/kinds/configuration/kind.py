@@ -50,7 +50,8 @@ def _save_file(host: Host, key: str) -> str:
     for left in host.layout.config_copies.glob(f"*.{BEFORE}"):
         if not has_begun(host.layout, left.stem):  # A cancelled attempt has no record that would be pruned.
             host.files.remove(left)
-    save_copy(host, key, BEFORE, content := read(location))
+    content = read(location)
+    save_copy(host, key, BEFORE, content)
     return f"backed up {location.path}" if content else f"{location.path} is new"
 
 
@@ -87,7 +88,8 @@ async def _update(step: Step) -> Outcome:
 
 
 def _request_upgrade(keadm: KeadmRunner) -> AttemptResult | None:
-    if _resume(keadm, undo=False):
+    has_resumed = _resume(keadm, undo=False)
+    if has_resumed:
         return None
     try:
         _write(keadm, undo=False)
@@ -98,11 +100,10 @@ def _request_upgrade(keadm: KeadmRunner) -> AttemptResult | None:
 
 
 def _request_rollback(keadm: KeadmRunner) -> AttemptResult | None:
-    return (
-        None
-        if _resume(keadm, undo=True)
-        else AttemptResult("RollBack", True, ReasonCode.ROLLED_BACK, "nothing was changed")
-    )
+    has_resumed = _resume(keadm, undo=True)
+    if has_resumed:
+        return None
+    return AttemptResult("RollBack", True, ReasonCode.ROLLED_BACK, "nothing was changed")
 
 
 def _request_revert(keadm: KeadmRunner) -> AttemptResult | None:
@@ -119,6 +120,7 @@ def _request_revert(keadm: KeadmRunner) -> AttemptResult | None:
 
 
 def _resume(keadm: KeadmRunner, undo: bool) -> bool:
+    """Start keadm again if it has begun this attempt, and return whether it had."""
     if not has_begun(keadm.host.layout, keadm.step.key):
         return False
     with contextlib.suppress(OSError):  # On a full disk, the earlier request still lets keadm continue.
@@ -128,6 +130,7 @@ def _resume(keadm: KeadmRunner, undo: bool) -> bool:
 
 
 def _write(keadm: KeadmRunner, *, undo: bool) -> None:
+    """Write keadm's request. An attempt that has a record or an earlier request keeps that version and that plan."""
     host = keadm.host
     spec = keadm.task.spec
     record = keadm.record()

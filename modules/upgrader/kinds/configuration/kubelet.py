@@ -15,7 +15,9 @@ from modules.upgrader.kinds.configuration.tree import Tree
 
 HEADER = {"apiVersion": "kubelet.config.k8s.io/v1beta1", "kind": "KubeletConfiguration"}
 _EVICTION = ("evictionHard",)
+_MERGE_EVICTION = ("mergeDefaultEvictionSettings",)
 _GATES = ("featureGates",)
+_CPU_RESERVATIONS = (("systemReserved", "cpu"), ("kubeReserved", "cpu"), ("reservedSystemCPUs",))
 _MERGE_PATCH_SINCE = 32
 """The first minor version whose drop-ins can remove a value of the main file, and are followed by the defaults."""
 _ALWAYS_ENCODED = (("logging", "verbosity"), ("enableSystemLogQuery",))
@@ -29,7 +31,8 @@ class Kubelet(Program):
 
     def __init__(self, sources: Sources) -> None:
         super().__init__(sources)
-        major, minor = (numbers(sources.version) or (0, kubelet_fields.NEWEST))[:2]
+        version = numbers(sources.version)
+        major, minor = version[:2] if version else (0, kubelet_fields.NEWEST)
         self._minor = min(max(minor, kubelet_fields.OLDEST), kubelet_fields.NEWEST)
         self.root = schema.kubelet_root(self._minor)
         self.is_strict = (major, minor) == (1, self._minor)
@@ -53,16 +56,18 @@ class Kubelet(Program):
         effective = Effective()
         path = self.sources.main
         for keys, value in tree.leaves(settings):
-            if value is not None and schema.exact_case(self.root, keys) == keys and keys[0] not in HEADER:
-                if value and isinstance(value, str) and keys in self._fields and self._fields[keys].is_path:
-                    effective.put(keys, _absolute(value, posixpath.dirname(path)), path)
-                else:
-                    effective.put(keys, value, path)
+            if value is None or schema.exact_case(self.root, keys) != keys or keys[0] in HEADER:
+                continue
+            is_path_field = keys in self._fields and self._fields[keys].is_path
+            if is_path_field and value and isinstance(value, str):
+                effective.put(keys, _absolute(value, posixpath.dirname(path)), path)
+            else:
+                effective.put(keys, value, path)
         self._apply_defaults(effective)
-        merge_defaults_field = ("mergeDefaultEvictionSettings",)
-        if tree.get(settings, _EVICTION) is None or (
-            merge_defaults_field in self._fields and effective.get(merge_defaults_field)
-        ):
+        # A file that sets any eviction threshold loses the default ones, unless it asks for them to be merged.
+        has_thresholds = tree.get(settings, _EVICTION) is not None
+        merges_defaults = _MERGE_EVICTION in self._fields and effective.get(_MERGE_EVICTION)
+        if merges_defaults or not has_thresholds:
             for keys, value in tree.leaves(self._fields[_EVICTION].default, _EVICTION):
                 if effective.get(keys) is None:
                     effective.put(keys, value, DEFAULT)
@@ -78,6 +83,7 @@ class Kubelet(Program):
         return effective
 
     def _apply_drop_ins(self, effective: Effective, files: dict[str, Tree]) -> None:
+        """Merge the drop-ins into what the main file has given, as the kubelet does, and apply the defaults again."""
         for keys, value in tree.leaves(effective.values):
             if value == []:  # The kubelet encodes what it has read so far, which omits empty lists.
                 effective.put(keys, None, DEFAULT)
@@ -85,10 +91,13 @@ class Kubelet(Program):
             effective.merge({key: value for key, value in settings.items() if key not in HEADER}, path)
         # The merged text is decoded in the order of its keys, whose case no longer matters.
         for keys, value in tree.leaves(effective.values):
-            if (exact := schema.exact_case(self.root, keys)) != keys:
-                if show(keys) > show(exact) or not self._is_encoded(effective, exact):
-                    effective.put(exact, value, effective.origin(keys))
-                effective.put(keys, None, DEFAULT)
+            exact = schema.exact_case(self.root, keys)
+            if exact == keys:
+                continue
+            is_decoded_later = show(keys) > show(exact)
+            if is_decoded_later or not self._is_encoded(effective, exact):
+                effective.put(exact, value, effective.origin(keys))
+            effective.put(keys, None, DEFAULT)
         self._apply_defaults(effective)
 
     def _is_encoded(self, effective: Effective, keys: Keys) -> bool:
@@ -104,6 +113,7 @@ class Kubelet(Program):
         return bool(value) or field.type == "duration" or keys in _ALWAYS_ENCODED
 
     def _apply_defaults(self, effective: Effective) -> None:
+        """Give each unset field its default. Some defaults depend on another field or on a feature gate."""
         update_frequency = effective.get(("nodeStatusUpdateFrequency",))
         parallel_pulls = effective.get(("maxParallelImagePulls",))
         dependent_defaults: dict[Keys, Any] = {_EVICTION: None}
@@ -111,7 +121,8 @@ class Kubelet(Program):
             dependent_defaults["nodeStatusReportFrequency",] = update_frequency
         if isinstance(parallel_pulls, int) and parallel_pulls > 1:
             dependent_defaults["serializeImagePulls",] = False
-        gates = self._flags.get(_GATES, ("", {}))[1] | (effective.get(_GATES) or {})
+        _, gates_of_flag = self._flags.get(_GATES, ("", {}))
+        gates = gates_of_flag | (effective.get(_GATES) or {})
         for keys, field in self._fields.items():
             default = dependent_defaults.get(keys, field.default)
             is_enabled = field.gate is None or gates.get(*field.gate)
@@ -128,10 +139,12 @@ class Kubelet(Program):
             elif name and (keys := by_flag.get(name)):
                 kind = self._fields[keys].type
                 value = _taints(text) if name == "register-with-taints" else _flag_value(text, kind)
-                if keys in flags and kind == "[string]":
-                    value = flags[keys][1] + value
-                elif keys in flags and isinstance(value, dict):
-                    value = flags[keys][1] | value
+                if keys in flags:
+                    _, earlier = flags[keys]
+                    if kind == "[string]":
+                        value = earlier + value
+                    elif isinstance(value, dict):
+                        value = earlier | value
                 flags[keys] = f"--{name}", value
         return flags
 
@@ -143,13 +156,23 @@ class Kubelet(Program):
             if keys[:-1] == _EVICTION and tree.get(own, _EVICTION) is None:  # One threshold turns the others off.
                 return super().assign(own, _EVICTION, self._fields[_EVICTION].default | {keys[-1]: value})
             return changed
-        if isinstance(value, dict) and self._minor >= _MERGE_PATCH_SINCE:  # A drop-in's map is merged with the others.
-            effective = self.effective(changed)
-            is_map = not schema.fields_of(schema.type_at(self.root, keys))
-            for field, _ in tree.leaves(effective.get(keys) or {}, keys):
-                if tree.get(changed, field) is None and (is_map or effective.origin(field) != DEFAULT):
-                    changed = tree.put(changed, field, tree.NULL)
+        if isinstance(value, dict) and self._minor >= _MERGE_PATCH_SINCE:
+            changed = self._without_inherited(changed, keys)
         return HEADER | changed
+
+    def _without_inherited(self, drop_in: Tree, keys: Keys) -> Tree:
+        """Return the drop-in with `null` for each key that other files would add to its map at `keys`.
+
+        The kubelet merges a drop-in's map with the earlier ones, whereas a job replaces it. The fields of a section
+        keep their defaults.
+        """
+        effective = self.effective(drop_in)
+        is_map = not schema.fields_of(schema.type_at(self.root, keys))
+        for field, _ in tree.leaves(effective.get(keys) or {}, keys):
+            is_inherited = tree.get(drop_in, field) is None
+            if is_inherited and (is_map or effective.origin(field) != DEFAULT):
+                drop_in = tree.put(drop_in, field, tree.NULL)
+        return drop_in
 
     def caveats(self, _before: Effective, effective: Effective, fields: Sequence[Keys]) -> Iterator[str]:
         version = self.sources.version
@@ -177,19 +200,25 @@ def runtime_caveats(settings: Tree, fields: Sequence[Keys]) -> Iterator[str]:
             yield "not verified: cgroupDriver is ignored if the container runtime reports its own driver"
         elif keys in (("registerWithTaints",), ("providerID",)):
             yield f"{show(keys)} is used only when the Node is first registered"
-        elif keys in (("systemReserved", "cpu"), ("kubeReserved", "cpu"), ("reservedSystemCPUs",)) and settings.get(
-            "reservedSystemCPUs"
-        ):
+        elif keys in _CPU_RESERVATIONS and settings.get("reservedSystemCPUs"):
             yield "reservedSystemCPUs is used instead of systemReserved.cpu and kubeReserved.cpu"
 
 
 def flags_of(arguments: Sequence[str]) -> Iterator[tuple[str, str]]:
     """Yield the name and the text of each flag. A kubelet takes no other arguments, so any other word is a value."""
     for argument, following in zip(arguments, (*arguments[1:], "--"), strict=False):
-        if argument.startswith("-") and not argument[1:2].isdigit():
-            name, equals, text = re.sub(r"^-v(?=\d)", "v=", argument).lstrip("-").partition("=")
-            has_value = not following.startswith("-") or following[1:2].isdigit()
-            yield name.replace("_", "-"), text if equals else following if has_value else "true"
+        if not _is_flag(argument):
+            continue
+        spelled_out = re.sub(r"^-v(?=\d)", "v=", argument)  # `-v4` means `--v=4`.
+        name, equals, text = spelled_out.lstrip("-").partition("=")
+        if not equals:
+            text = "true" if _is_flag(following) else following
+        yield name.replace("_", "-"), text
+
+
+def _is_flag(argument: str) -> bool:
+    """Return whether the argument begins with a dash, and is not a negative number."""
+    return argument.startswith("-") and not argument[1:2].isdigit()
 
 
 def _flag_value(text: str, kind: str) -> Any:
@@ -199,19 +228,26 @@ def _flag_value(text: str, kind: str) -> Any:
         return items
     if kind in ("{string}", "{bool}"):
         pairs = (re.split("[<=]", item, maxsplit=1) for item in items)
-        return {pair[0].strip(): _flag_value(pair[-1].strip(), kind[1:-1]) for pair in pairs}
+        return {pair[0].strip(): _flag_value(pair[-1].strip(), schema.element_type(kind)) for pair in pairs}
     if kind == "{[string]}":
         partitioned = (item.partition(":") for item in items)
         return {name.strip(): [value.strip()] for name, _, value in partitioned}
-    if "int" in kind and ":" not in kind:
+    is_section = ":" in kind
+    if "int" in kind and not is_section:
+        is_octal = re.fullmatch("0[0-7]+", text)  # Python rejects Go's notation unless it is given the base.
         with contextlib.suppress(ValueError):
-            return int(text, 8 if re.fullmatch("0[0-7]+", text) else 0)
+            return int(text, 8 if is_octal else 0)
     return values.BOOLEANS.get(text, text) if kind == "bool" else text
 
 
 def _taints(text: str) -> list[Tree]:
-    parts = (item.rpartition(":") for item in text.split(",") if item)
-    return [dict(zip(("key", "value"), pair.split("="), strict=False), effect=effect) for pair, _, effect in parts]
+    """Parse a list such as `key=value:NoSchedule,other:NoExecute`."""
+    taints: list[Tree] = []
+    for item in filter(None, text.split(",")):
+        key_and_value, _, effect = item.rpartition(":")
+        taint = dict(zip(("key", "value"), key_and_value.split("="), strict=False))
+        taints.append(taint | {"effect": effect})
+    return taints
 
 
 def _is_unset(value: Any, field: KubeletField) -> bool:

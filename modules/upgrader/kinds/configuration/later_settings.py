@@ -35,6 +35,7 @@ from modules.upgrader.versions.section import VersionSection
 _FOUND = "found"
 _WITH = "with"
 _WITHOUT = "without"
+"""The names of a file's copies: as it was found, and as restored with and without the later fields."""
 
 
 class LaterFile(Struct, frozen=True):
@@ -66,14 +67,20 @@ def find_later(layout: Layout, version: str, leaving: str) -> Iterator[tuple[Lat
                 without = copy.read_bytes()
             else:  # No backup has this drop-in, so only the versions tell which updates came later.
                 for running_version, edit in reversed(updates):
-                    if is_newer(running_version, version) or (
-                        same(running_version, leaving) and not same(running_version, version)
-                    ):
+                    if _came_after_backup(running_version, version, leaving):
                         without = editing.take_back(without, edit)
             kept = editing.carry_over(current, without, [edit for _, edit in updates])
             if changes := editing.differences(Edit(without, kept)):
                 file = LaterFile(location, tuple(show(change.keys) for change in changes))
                 yield file, {_FOUND: current, _WITH: kept, _WITHOUT: without}
+
+
+def _came_after_backup(running: str, restored: str, leaving: str) -> bool:
+    """Return whether an update that was made under the version `running` is later than the backup of `restored`.
+
+    That holds for a newer version, and for the version that the rollback leaves, which is older after a downgrade.
+    """
+    return is_newer(running, restored) or (same(running, leaving) and not same(running, restored))
 
 
 def _updates(layout: Layout) -> dict[Location, list[tuple[str, Edit]]]:
@@ -100,8 +107,12 @@ class LaterSettings(Part, Restorer):
         section = self.record.section(_Section)
         if not section.later_files:
             return
-        is_undone = section.later_fields_undone or self.record.fallback
-        name = _FOUND if is_reverted(self.plan) else _WITHOUT if is_undone else _WITH
+        if is_reverted(self.plan):
+            name = _FOUND
+        elif section.later_fields_undone or self.record.fallback:
+            name = _WITHOUT
+        else:
+            name = _WITH
         for number, file in enumerate(section.later_files):
             if name == _WITH or file.location.is_drop_in:  # Otherwise the restored file is right.
                 install(self.files, self.layout.config_copy(self.attempt.key, f"{name}-{number}"), file.location)

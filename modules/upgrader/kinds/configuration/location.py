@@ -52,7 +52,8 @@ def locate(host: Host) -> Location:
     layout = host.layout
     invocation = next_invocation(host)
     main, drop_in = _paths(host, invocation)
-    if (path := drop_in or main) is None:
+    path = drop_in or main
+    if path is None:
         if kind == presets.KUBELET:
             raise RejectedError(f"{host.service.name} reads no configuration file; start it with --config")
         raise RejectedError(f"{host.service.name} has no configuration file; name it in {host.layout.setting}.config")
@@ -77,10 +78,13 @@ def _paths(host: Host, invocation: Invocation) -> tuple[Path | None, Path | None
     if given:
         main = path_of(host, given, invocation.directory)
     elif kind in presets.PRESETS and not invocation.doubt:
+        # Without a flag, a kubelet reads no main file, and the other presets' programs read their default one.
         main = None if kind == presets.KUBELET else host.layout.below(presets.PRESETS[kind].target.config)
     if kind == presets.KUBELET and (directory := flags.get("config-dir")):
         return main, path_of(host, directory, invocation.directory) / f"{JOBS_DROP_IN}.conf"
-    return main, Path(f"{main}.d/{JOBS_DROP_IN}.yaml") if main and _is_rancher(kind) else None
+    if main and _is_rancher(kind):
+        return main, Path(f"{main}.d/{JOBS_DROP_IN}.yaml")
+    return main, None
 
 
 def read(location: Location) -> bytes:
@@ -119,7 +123,7 @@ def install(files: Files, source: Path, location: Location) -> None:
 def program_of(host: Host, own: str, invocation: Invocation, version: str) -> Program:
     """Return the target's program with all that it reads. A job edits `own`. Raises OSError or RejectedError."""
     kind = _kind(host)
-    (main, drop_in) = _paths(host, invocation)
+    main, drop_in = _paths(host, invocation)
     files: dict[str, Tree] = {}
     for path in filter(None, (main, *_drop_ins(drop_in))):
         with name_file_in_errors(path):
@@ -127,7 +131,8 @@ def program_of(host: Host, own: str, invocation: Invocation, version: str) -> Pr
     sources = Sources(
         own=own, main=str(main or ""), files=files, invocation=invocation, name=_name(host), version=version
     )
-    return _PROGRAMS.get(kind, Rancher if _is_rancher(kind) else Program)(sources)
+    program_class = Rancher if _is_rancher(kind) else _PROGRAMS.get(kind, Program)
+    return program_class(sources)
 
 
 def rules_of(host: Host, program: Program) -> Rules:
@@ -186,7 +191,9 @@ def _drop_ins(own: Path | None) -> list[Path]:
 
 
 def _name(host: Host) -> str:
-    return _kind(host).partition("-")[0] or host.service.name
+    """Return the program's name, such as `rke2` for the preset `rke2-server`, or else the service's name."""
+    program, _, _ = _kind(host).partition("-")
+    return program or host.service.name
 
 
 def _kind(host: Host) -> str:

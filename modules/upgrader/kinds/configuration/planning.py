@@ -8,7 +8,7 @@ from msgspec.structs import replace
 from beehive.errors import RejectedError
 from modules.upgrader.attempt.phases import Phase
 from modules.upgrader.attempt.record import Plan, Record, all_records, load_record
-from modules.upgrader.attempt.request import Request, plan_of
+from modules.upgrader.attempt.request import AttemptRequest, plan_of
 from modules.upgrader.attempt.result import REVERT_REASON
 from modules.upgrader.attempt.state_machine import withdraw
 from modules.upgrader.attempt.transitions import Fact
@@ -40,7 +40,9 @@ def check_host(host: Host, config: ConfigPlan) -> None:
             "restart the service or put the running version back"
         )
     path = Path(config.location.path).resolve()
-    preflight.check_file(host, next(candidate for candidate in (path, *path.parents) if candidate.parent.exists()))
+    # The directory of a new drop-in may be missing. The first path that would have to be created is checked then.
+    first_to_write = next(candidate for candidate in (path, *path.parents) if candidate.parent.exists())
+    preflight.check_file(host, first_to_write)
 
 
 class Preview(Struct, frozen=True):
@@ -78,7 +80,8 @@ def _earlier_edit(layout: Layout, config: ConfigPlan) -> Edit:
     for key, record in reversed(records.items()):
         plan = record.plan
         if record.phase is not Phase.ROLLED_BACK and plan.old_digest != plan.new_digest:
-            if (path := config_of(plan).location.path) != config.location.path:
+            path = config_of(plan).location.path
+            if path != config.location.path:
                 raise RejectedError(f"job {plan.job} changed {path}, which is no longer in use")
             return load_edit(layout, key, plan)
     if any(record.phase is Phase.DONE for record in records.values()):  # It only restarted the service.
@@ -112,7 +115,7 @@ def has_begun(layout: Layout, key: str) -> bool:
     return layout.record(key).exists() or layout.config_copy(key, AFTER).exists()
 
 
-def record_for(host: Host, request: Request) -> Record:
+def record_for(host: Host, request: AttemptRequest) -> Record:
     """Return the record from which keadm continues for the request of a configuration update."""
     layout = host.layout
     key = attempt_key(request.uid, request.attempt)
@@ -127,7 +130,7 @@ def record_for(host: Host, request: Request) -> Record:
         plan_of(request, digest_of(layout.config_copy(key, BEFORE))),
         new_digest=digest_of(layout.config_copy(key, AFTER)),
     )
-    if plan.new_digest:
+    if plan.new_digest:  # Only keadm writes the new content, so it had begun, and its record was lost.
         return withdraw(Record(plan=plan, reason=REVERT_REASON if request.revert else _LOST))
     if request.revert:
         error = "this host has no record of the attempt; nothing was changed"

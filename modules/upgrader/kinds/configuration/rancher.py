@@ -33,9 +33,8 @@ class Rancher(Program):
         invocation = self.sources.invocation
         for path, settings in self._files(own).items():
             for key, value in settings.items():
-                _apply(
-                    effective, self.field_of((key,)), "" if value is None else value, path, appends=is_append((key,))
-                )
+                keys = (key,)
+                _apply(effective, self.field_of(keys), "" if value is None else value, path, appends=is_append(keys))
         for name, text in flags_of(invocation.arguments):
             field = self.field_of((name,))
             _apply(effective, field, text, f"--{field[0]}", appends=_is_repeatable(field))
@@ -47,15 +46,19 @@ class Rancher(Program):
 
     def resolve(self, path: str, own: Tree) -> tuple[Keys, str]:
         keys, _ = super().resolve(path, own)
-        if len(keys) > 2 or any(isinstance(key, str) or is_append(keys[:1]) for key in keys[1:]):
+        if len(keys) == 1:
+            return keys, values.OPTION
+        is_list_item = len(keys) == 2 and isinstance(keys[1], int) and not is_append(keys[:1])
+        if not is_list_item:
             raise RejectedError("an option has no fields; give it a value, or a list such as {a,b}")
-        return keys, values.OPTION if len(keys) == 1 else "string"
+        return keys, "string"
 
     def field_of(self, keys: Keys) -> Keys:
         name = str(keys[0]).removesuffix("+")
         return (_SHORT.get(name, name), *keys[1:])
 
     def assign(self, own: Tree, keys: Keys, value: Any) -> Tree:
+        """Set an option, which also removes its `option+`, or add to `option+` the items that are not in effect yet."""
         if not is_append(keys):
             own = tree.put(own, (f"{keys[0]}+",), None)
         elif value is not None:
@@ -87,12 +90,10 @@ class Rancher(Program):
     def refusal(self, effective: Effective, keys: Keys) -> RejectedError:
         """Explain why the edited file does not decide this field. Both a later file and a flag can add to a list."""
         origin = effective.origin(keys)
+        is_from_flag = origin.startswith("-")
         for path, settings in self.sources.files.items():
-            if (
-                origin.startswith("-")
-                and self.outranks(path)
-                and any(self.field_of((key,)) == keys for key in settings)
-            ):
+            sets_field = any(self.field_of((key,)) == keys for key in settings)
+            if is_from_flag and sets_field and self.outranks(path):
                 return RejectedError(f"{path} sets it too and is applied later, and so is the service's flag {origin}")
         return super().refusal(effective, keys)
 
@@ -114,8 +115,12 @@ def skipped_options(log: Sequence[str]) -> set[Keys]:
 
 
 def _apply(effective: Effective, field: Keys, value: Any, origin: str, *, appends: bool) -> None:
-    earlier = tree.items(effective.get(field)) if appends else []
-    effective.put(field, earlier + tree.items(value) if appends or _is_repeatable(field) else value, origin)
+    """Set an option, or append to its list. The value of a repeatable option is always a list."""
+    if appends:
+        value = tree.items(effective.get(field)) + tree.items(value)
+    elif _is_repeatable(field):
+        value = list(tree.items(value))
+    effective.put(field, value, origin)
 
 
 def _is_repeatable(field: Keys) -> bool:

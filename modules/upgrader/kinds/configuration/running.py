@@ -70,7 +70,8 @@ def observe(host: Host, planned: Program) -> Running:
         paths += sources.invocation.sources
     # A directory that simulates a host does not own this machine's ports.
     answer = Answer() if host.layout.is_simulated else _ask(program, effective)
-    return Running(program, effective, True, answer, _edited_within(paths, host.age(status) - program.rewrites_for))
+    edited = _edited_within(paths, host.age(status) - program.rewrites_for)
+    return Running(program, effective, is_active=True, answer=answer, edited=edited)
 
 
 def _edited_within(paths: Iterable[Path], seconds: float) -> str:
@@ -98,7 +99,8 @@ def _ask(program: Program, effective: Effective) -> Answer:
     with contextlib.suppress(*errors), http_get(url, _TIMEOUT) as response:
         if response.status in (HTTPStatus.UNAUTHORIZED, HTTPStatus.FORBIDDEN):
             # 403 means that the anonymous user was authenticated, and 401 that it was not.
-            return Answer(tree.put({}, _ANONYMOUS, response.status == HTTPStatus.FORBIDDEN), _ANONYMOUS, program.root)
+            allows_anonymous = response.status == HTTPStatus.FORBIDDEN
+            return Answer(tree.put({}, _ANONYMOUS, allows_anonymous), _ANONYMOUS, program.root)
         shown = dict(json.loads(response.read(_MAX_ANSWER))["kubeletconfig"])
         return Answer(tree.put({}, program.served, shown), program.served, program.root)
     return Answer()

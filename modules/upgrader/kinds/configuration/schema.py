@@ -20,7 +20,9 @@ _OF_KUBELET = "kubelet 1."
 """How the names of a kubelet's sections begin, as in `kubelet 1.34:authentication.webhook`."""
 _MAX_INDEX = 99
 _MAX_DEPTH = 32
-_SEGMENT = re.compile(r'\[([0-9]{1,9})\]|\["([^"]+)"\]|\.?"([^"]+)"|\.([^.\[\]"\s]+)')
+_SEGMENT = re.compile(
+    r'\[(?P<index>[0-9]{1,9})\]|\["(?P<bracketed>[^"]+)"\]|\.?"(?P<quoted>[^"]+)"|\.(?P<plain>[^.\[\]"\s]+)'
+)
 
 
 class KubeletField(Struct, frozen=True):
@@ -49,7 +51,8 @@ def kubelet_root(minor: int = kubelet_fields.NEWEST) -> str:
 def kubelet_fields_of(minor: int) -> dict[Keys, KubeletField]:
     """Return the fields and sections of a version that the table has."""
     fields: dict[Keys, KubeletField] = {}
-    for first, last, path, kind, more in (line.split(maxsplit=4) for line in kubelet_fields.TABLE.splitlines()):
+    for line in kubelet_fields.TABLE.splitlines():
+        first, last, path, kind, more = line.split(maxsplit=4)
         if int(first) <= minor <= int(last):
             attributes = msgspec.json.decode(more) | {"type": kind.replace("section", kubelet_root(minor) + path)}
             fields[tuple(path.split("."))] = msgspec.convert(attributes, KubeletField)
@@ -58,8 +61,15 @@ def kubelet_fields_of(minor: int) -> dict[Keys, KubeletField]:
 
 def show(keys: Keys) -> str:
     """Return the keys as a path, such as `modules.edged.nodeLabels["example.com/zone"]`."""
-    parts = (f"[{key}]" if isinstance(key, int) else f'["{key}"]' if "." in str(key) else f".{key}" for key in keys)
-    return "".join(parts).removeprefix(".")
+    path = ""
+    for key in keys:
+        if isinstance(key, int):
+            path += f"[{key}]"
+        elif "." in str(key):
+            path += f'["{key}"]'
+        else:
+            path += f".{key}"
+    return path.removeprefix(".")
 
 
 @functools.cache
@@ -84,7 +94,8 @@ def resolve(path: str, root: str, *, strict: bool) -> tuple[Keys, str]:
     while segments:
         segment = segments.pop(0)
         if isinstance(segment, int):
-            if not (kind == ANY or kind.startswith("[")) or not keys:
+            may_be_list = kind == ANY or kind.startswith("[")
+            if not may_be_list or not keys:
                 raise RejectedError(f"{show(keys) or 'the file'} is not a list")
             keys = (*keys, segment)
             kind = element_type(kind)
@@ -93,7 +104,9 @@ def resolve(path: str, root: str, *, strict: bool) -> tuple[Keys, str]:
             while segments and isinstance(segments[0], str):  # No map has sections as values, so a key may have dots.
                 segment = f"{segment}.{segments.pop(0)}"
             keys = (*keys, segment)
-        elif not (kind in SECTIONS and segment.lower() in EMBEDDED and segments):
+        elif kind in SECTIONS and segment.lower() in EMBEDDED and segments:
+            continue  # A path may name a struct that Go embeds, which has no key in the file.
+        else:
             key, kind = member(keys, kind, segment, strict=strict)
             keys = (*keys, key)
     return keys, kind
@@ -127,13 +140,18 @@ def member(parent: Keys, section: str, name: str, *, strict: bool) -> tuple[str,
     if not fields and section != ANY:
         advice = f"; write {show((*parent, 0))} for its first item" if section.startswith("[") else ""
         raise RejectedError(f"{show(parent)} has no fields{advice}")
-    by_case = {key.lower(): key for key in fields}
-    key = by_case.get(name.lower(), GO_NAMES.get(name, name)) if name[:1].isupper() else name
+    key = name
+    if name[:1].isupper():
+        by_case = {known.lower(): known for known in fields}
+        key = by_case.get(name.lower(), GO_NAMES.get(name, name))
     if key in fields:
         return key, fields[key]
     if not (strict and fields):
         return name, ANY
-    root = "".join(section.partition(":")[:2]) if section.startswith(_OF_KUBELET) else EDGECORE
+    root = EDGECORE
+    if section.startswith(_OF_KUBELET):
+        version, colon, _ = section.partition(":")
+        root = version + colon
     raise RejectedError(f"{root.rstrip(':')} has no such field; the nearest is {_nearest(root, parent, section, name)}")
 
 
@@ -143,11 +161,12 @@ def _nearest(root: str, parent: Keys, section: str, name: str) -> str:
     It prefers a similar name in the section, then the same name elsewhere, then the section's closest name.
     """
     by_case = {key.lower(): key for key in fields_of(section)}
-    if not difflib.get_close_matches(name.lower(), by_case, 1, 0.8):
+    if not difflib.get_close_matches(name.lower(), by_case, n=1, cutoff=0.8):
         elsewhere = [keys for keys in all_fields(root) if str(keys[-1]).lower() == name.lower()]
         if elsewhere:
             return show(max(elsewhere, key=lambda keys: keys[: len(parent)] == parent))
-    return show((*parent, by_case[difflib.get_close_matches(name.lower(), by_case, 1, 0)[0]]))
+    closest = difflib.get_close_matches(name.lower(), by_case, n=1, cutoff=0)[0]
+    return show((*parent, by_case[closest]))
 
 
 def all_fields(section: str = EDGECORE, parent: Keys = ()) -> dict[Keys, str]:
@@ -166,7 +185,10 @@ def _segments(path: str) -> list[str | int]:
     segments: list[str | int] = []
     while match := _SEGMENT.match(text, end):
         end = match.end()
-        segments.append(int(match[1]) if match[1] else match[2] or match[3] or match[4])
+        if match["index"]:
+            segments.append(int(match["index"]))
+        else:
+            segments.append(match["bracketed"] or match["quoted"] or match["plain"])
     if end < len(text) or len(segments) > _MAX_DEPTH:
         raise RejectedError('this is not a path; write one like a.b, a.list[0] or a.map["key.with.dots"]')
     if any(isinstance(segment, int) and segment > _MAX_INDEX for segment in segments):

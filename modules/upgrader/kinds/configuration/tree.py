@@ -88,8 +88,10 @@ def get(tree: Any, keys: Keys) -> Any:
     for key in keys:
         if isinstance(tree, dict):
             tree = tree.get(key)
+        elif isinstance(tree, list) and isinstance(key, int) and key < len(tree):
+            tree = tree[key]
         else:
-            tree = tree[key] if isinstance(tree, list) and isinstance(key, int) and key < len(tree) else None
+            return None
     return tree
 
 
@@ -111,7 +113,9 @@ def leaves(value: Any, keys: Keys = ()) -> Iterator[tuple[Keys, Any]]:
 
 def items(value: Any) -> list[Any]:
     """Return a list's items, or a single value as the only item."""
-    return value if isinstance(value, list) else [] if value in (None, NULL, "") else [value]
+    if isinstance(value, list):
+        return value
+    return [] if value in (None, NULL, "") else [value]
 
 
 def put(tree: Any, keys: Keys, value: Any, depth: int = 0) -> Any:
@@ -150,7 +154,8 @@ def same(left: Any, right: Any) -> bool:
 
 def differences(old: Any, new: Any, keys: Keys = ()) -> Iterator[Difference]:
     """Yield the values that differ. A list counts as one value."""
-    if (old or new) and isinstance(old, dict | None) and isinstance(new, dict | None):
+    are_maps = isinstance(old, dict | None) and isinstance(new, dict | None)
+    if are_maps and (old or new):  # An empty map and a missing one are compared as single values.
         for key in (old or {}) | (new or {}):
             yield from differences(entry(old, (key,)), entry(new, (key,)), (*keys, key))
     elif not same(old, new):
@@ -187,6 +192,7 @@ def disclosed(keys: Keys, value: Any, root: str, given: Collection[str] = ()) ->
         return {key: disclosed((*keys, str(key)), inner, root, given) for key, inner in value.items()}
     if isinstance(value, list):
         return [disclosed((*keys, at), inner, root, given) for at, inner in enumerate(value)]
-    if not (value and isinstance(value, str | bytes)) or any(str(value) in text for text in given):
+    is_text = isinstance(value, str | bytes) and bool(value)
+    if not is_text or any(str(value) in text for text in given):
         return value
     return "[removed]" if type_at(root, keys) == ANY else value

@@ -50,13 +50,19 @@ def _type_for(text: str, items: list[str] | None, kind: str) -> str:
         kind = "float" if _FLOAT.fullmatch(text) and not _INTEGER.fullmatch(text) else ANY
     if kind != ANY or items is None:
         return kind
-    return "{any}" if text[0] == "{" and items and all(map(_is_entry, items)) else "[any]"
+    is_map = text.startswith("{") and bool(items) and all(map(_is_entry, items))
+    return "{any}" if is_map else "[any]"
 
 
 def _is_entry(item: str) -> bool:
     """Return whether an item is `key:value`, unlike `a=b:c` or a URL."""
     key, *rest = _split(item.strip(), ":")
-    return bool(rest) and (key.startswith('"') or not ("=" in key or rest[0].startswith("//")))
+    if not rest:
+        return False
+    if key.startswith('"'):
+        return True
+    is_url = rest[0].startswith("//")
+    return "=" not in key and not is_url
 
 
 def normalised(value: Any, kind: str, *, is_member: bool = False) -> Any:
@@ -74,13 +80,17 @@ def normalised(value: Any, kind: str, *, is_member: bool = False) -> Any:
         }
         value = {key: member for key, member in inner.items() if member is not None}
     elif kind == "duration":  # `logging.flushFrequency` also takes nanoseconds.
-        value = round(value if isinstance(value, int) else (seconds(value) or 0) * 1e9)
+        nanoseconds = value if isinstance(value, int) else (seconds(value) or 0) * 1e9
+        value = round(nanoseconds)
     return None if is_member and not value else value
 
 
 def seconds(value: object) -> float | None:
     """Return the length of a Go duration such as `1m30s`, or None if the value is not one."""
-    if not isinstance(value, str) or not value.lstrip("+-") or _DURATION_PART.sub("", value) not in ("", "+", "-"):
+    if not isinstance(value, str) or not value.lstrip("+-"):
+        return None
+    remainder = _DURATION_PART.sub("", value)
+    if remainder not in ("", "+", "-"):
         return None
     total = sum(float(number) * _UNITS[unit] for number, unit in _DURATION_PART.findall(value))
     return -total if value[0] == "-" else total
@@ -89,7 +99,10 @@ def seconds(value: object) -> float | None:
 def _entry(item: str, kind: str, keys: Keys, *, strict: bool) -> tuple[str, Any]:
     name, *rest = _split(item, ":")
     key = _unquoted(name.strip())
-    key, inner = (key, element_type(kind)) if kind.startswith("{") else member(keys, kind, key, strict=strict)
+    if kind.startswith("{"):
+        inner = element_type(kind)
+    else:
+        key, inner = member(keys, kind, key, strict=strict)
     return key, parse(":".join(rest), inner, (*keys, key), strict=strict)
 
 
@@ -116,11 +129,14 @@ def _by_text(text: str) -> Any:
         return int(text) if str(int(text)) == text else text
     if _FLOAT.fullmatch(text):
         return float(text) if str(float(text)) == text else text
-    return BOOLEANS[text] if text.lower() in ("true", "false") and text in BOOLEANS else _unquoted(text)
+    if text in BOOLEANS and text.lower() in ("true", "false"):
+        return BOOLEANS[text]
+    return _unquoted(text)
 
 
 def _unquoted(text: str) -> str:
-    if len(text) < 2 or not text[0] == text[-1] == '"':
+    is_quoted = len(text) >= 2 and text.startswith('"') and text.endswith('"')
+    if not is_quoted:
         return text
     try:
         return str(json.loads(text))
@@ -140,7 +156,10 @@ def _split(text: str, separator: str) -> list[str]:
     parts: list[list[str]] = [[]]
     depth = 0
     for token in _TOKEN.findall(text):
-        depth += (token in ("{", "[")) - (token in ("}", "]"))
+        if token in ("{", "["):
+            depth += 1
+        elif token in ("}", "]"):
+            depth -= 1
         if token == separator and depth == 0:
             parts.append([])
         else:

@@ -131,7 +131,8 @@ class KubeadmChange(Part):
     def _check_manifests(self) -> None:
         if kubeadm.is_control_plane(self.layout):
             for component in kubeadm.COMPONENTS:
-                if not same(version := kubeadm.version_in_manifest(self.layout, component), self.plan.to_version):
+                version = kubeadm.version_in_manifest(self.layout, component)
+                if not same(version, self.plan.to_version):
                     raise RejectedError(f"the manifest of {component} has {version or 'no image'} after the upgrade")
 
     # ---- Back and end -----------------------------------------------------------------------------------------------
@@ -150,11 +151,13 @@ class KubeadmChange(Part):
         advice = (
             f"; API server {versions[kubeadm.API_SERVER] or 'missing'}, kubelet {kubelet}; fix the cause, then retry"
         )
-        state = (
-            f"manifests: {', '.join(f'{name} {version}' for name, version in versions.items() if version)}",
+        manifests = ", ".join(f"{name} {version}" for name, version in versions.items() if version)
+        state = [
+            f"manifests: {manifests}",
             f"the control plane was not rolled back; its state before the upgrade is in {self._copies.backup}",
-            *([f"the kubelet was not restored: {self.record.rollback_error}"] if self.record.rollback_error else []),
-        )
+        ]
+        if self.record.rollback_error:
+            state.append(f"the kubelet was not restored: {self.record.rollback_error}")
         reason = shortened(sanitised(self.record.reason), MAX_REASON - len(advice)) + advice
         log = log_excerpt((*result.log, *state))
         # `acknowledged` keeps keadm from posting the result in KubeEdge's format, which cannot express a halt.

@@ -30,7 +30,8 @@ def check_host(host: Host, upgrade_tool: str) -> None:
         raise RejectedError(f"kubeadm has not set up this node, as {kubeadm.FLAGS} is missing; use the target kubelet")
     if upgrade_tool != KEADM:
         raise RejectedError("this target runs kubeadm itself; remove upgradeTool from the job")
-    if "kubeadm" not in (programs := kubeadm.companions(host.layout)):
+    programs = kubeadm.companions(host.layout)
+    if "kubeadm" not in programs:
         raise RejectedError(f"kubeadm is neither in {host.layout.executable.parent} nor on the PATH; install it")
     for path in programs.values():
         preflight.check_file(host, path)
@@ -77,11 +78,14 @@ def version_problem(wanted: str, cluster: str, api_server: str) -> str:
     if not api_server:
         is_early = wanted_numbers[:2] > recorded[:2]
         return f"the control plane is at {cluster}; upgrade its nodes to {wanted} first" if is_early else ""
-    if newer := next((version for version in (cluster, api_server) if is_newer(version, wanted)), ""):
-        return f"the control plane is at {newer}, newer than {wanted}; {NO_WAY_BACK}"
+    for version in (cluster, api_server):
+        if is_newer(version, wanted):
+            return f"the control plane is at {version}, newer than {wanted}; {NO_WAY_BACK}"
     oldest = min(recorded, numbers(api_server) or recorded)
-    if wanted_numbers[1] > oldest[1] + 1:
-        return f"kubeadm cannot skip a minor version; upgrade to v{oldest[0]}.{oldest[1] + 1} before {wanted}"
+    oldest_major, oldest_minor = oldest[:2]
+    _, wanted_minor = wanted_numbers[:2]
+    if wanted_minor > oldest_minor + 1:
+        return f"kubeadm cannot skip a minor version; upgrade to v{oldest_major}.{oldest_minor + 1} before {wanted}"
     return ""
 
 
@@ -93,7 +97,8 @@ def _disk_space(tool: Kubeadm) -> list[DiskSpace]:
     needs_by_device: dict[int, tuple[Path, dict[str, int]]] = {}
     for path, needs in ((own_etc, {"etcd snapshot": snapshot}), (kubeadm_etc, {"kubeadm's copy of etcd": data})):
         reserve = {"reserve": tool.host.config.limits.reserve_bytes}
-        needs_by_device.setdefault(path.stat().st_dev, (path, reserve))[1].update(needs)
+        _, device_needs = needs_by_device.setdefault(path.stat().st_dev, (path, reserve))
+        device_needs.update(needs)
     return [DiskSpace(str(path), resources.disk_free(path), needs) for path, needs in needs_by_device.values()]
 
 

@@ -58,9 +58,8 @@ def run(argv: Sequence[str | Path], environment: Mapping[str, str] | None = None
 
 def _name(argv: Sequence[str | Path]) -> str:
     """Return a short name of the command for messages, such as `kubeadm config images`."""
-    return " ".join(
-        (Path(argv[0]).name, *(argument for argument in map(str, argv[1:3]) if not argument.startswith("-")))
-    )
+    subcommands = [argument for argument in map(str, argv[1:3]) if not argument.startswith("-")]
+    return " ".join((Path(argv[0]).name, *subcommands))
 
 
 def _explained(problem: str, output: str) -> ExplainedError:
@@ -68,7 +67,8 @@ def _explained(problem: str, output: str) -> ExplainedError:
     lines = [line for line in output.splitlines() if line.strip() and not line.startswith(_NO_CAUSE)]
     causes = [line for line in lines if "[ERROR " in line] or [line for line in lines if line.startswith("error")]
     if causes and causes[0].endswith("errors:"):
-        causes = [line.removeprefix("\t- ") for line in lines[lines.index(causes[0]) + 1 :]]
+        heading = lines.index(causes[0])  # That line only introduces a list of the causes.
+        causes = [line.removeprefix("\t- ") for line in lines[heading + 1 :]]
     return ExplainedError(with_last_log_line(problem, causes[:1] or lines), lines)
 
 
@@ -139,8 +139,11 @@ class Kubeadm:
             extra = _proxies((self.cluster.get(section) or {}).get("extraEnvs"))
             patches = self._patches_of(component)
             for name in values.keys() - extra.keys():
-                if not (patches and own.get(name, "") in patches):
-                    values[name].append(own.get(name, ""))
+                value = own.get(name, "")
+                # An empty value is in any text, so a missing variable is put down to whichever patches there are.
+                may_be_patched = bool(patches) and value in patches
+                if not may_be_patched:
+                    values[name].append(value)
         # A variable counts only if every manifest that was not ignored has it. The most frequent value wins.
         return {name: max(seen, key=seen.count) for name, seen in values.items() if seen and all(seen)}
 
@@ -230,12 +233,12 @@ class Kubeadm:
         code, output = RootShell(self.host, "kubeadm").run(argv, environment, timeout, meanwhile=meanwhile)
         if code is None:
             raise _explained(f"{name} timed out after {timeout:g} s", output)
-        if code and (check := re.search(r"\[ERROR ([\w.-]++)\]", output)):
-            remedy = f"fix the cause, or add {check[1]} to the target's ignorePreflightErrors"
+        if not code:
+            return output
+        if failed := re.search(r"\[ERROR (?P<check>[\w.-]++)\]", output):
+            remedy = f"fix the cause, or add {failed['check']} to the target's ignorePreflightErrors"
             raise _explained(f"{name} failed; {remedy}", output)
-        if code:
-            raise _explained(f"{name} failed", output)
-        return output
+        raise _explained(f"{name} failed", output)
 
 
 def _proxies(variables: object) -> dict[str, str]:

@@ -81,7 +81,8 @@ class Copies:
         lost = {path for path, copy in saved.items() if copy.stat().st_size and not _size(path)}
         for path, copy in saved.items():
             key = path.with_suffix(".key")
-            if path.suffix == ".crt" and key in saved and _is_pair(copy, saved[key]) and not _is_pair(path, key):
+            was_pair = path.suffix == ".crt" and key in saved and _is_pair(copy, saved[key])
+            if was_pair and not _is_pair(path, key):
                 lost |= {path, key}
         for path in sorted(lost):
             keadm_log.warning("putting back %s, which kubeadm has left missing or incomplete", path)
@@ -92,7 +93,8 @@ class Copies:
         with contextlib.suppress(OSError):  # kubeadm has just moved the file, and the next call sees the new one.
             for path in self._present(self._layout.root):
                 status = path.stat()
-                if self._synced.get(path) != (state := (status.st_ino, status.st_ctime_ns)):
+                state = (status.st_ino, status.st_ctime_ns)
+                if self._synced.get(path) != state:
                     with path.open("rb") as file:
                         os.fsync(file.fileno())
                     self._files.sync(path.parent)

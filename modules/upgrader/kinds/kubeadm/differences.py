@@ -20,7 +20,8 @@ class Difference(NamedTuple):
         verb, value = ("lacks", self.generated) if self.actual is None else ("has", self.actual)
         if ".env[" in self.path:
             return f"{verb} {self.path}"
-        return f"{verb} {self.path}: {value if value and isinstance(value, str) else json.dumps(value, default=str)}"
+        text = value if value and isinstance(value, str) else json.dumps(value, default=str)
+        return f"{verb} {self.path}: {text}"
 
 
 def differences(actual: object, generated: object) -> list[Difference]:

@@ -59,7 +59,9 @@ def _of_kubelet(tool: Kubeadm, generated: dict[str, Any], own: dict[str, Any]) -
     edits = [edit for edit in edits if edit != Difference("failCgroupV1", "", None, False)]
     if any(map(_may_be_notation, edits)):
         with contextlib.suppress(ExplainedError):  # kubeadm rejects the host's file, so the differences are real.
-            real = {edit.path for edit in differences(_kubelet_file(tool, actual, None), generated)} | {_RUNTIME}
+            # A difference that is only one of notation disappears when kubeadm writes the host's own file again.
+            rewritten = _kubelet_file(tool, actual, None)
+            real = {edit.path for edit in differences(rewritten, generated)} | {_RUNTIME}
             edits = [edit for edit in edits if edit.path in real or not _may_be_notation(edit)]
     yield from (f"{path.name} {edit.describe()}" for edit in edits)
 
@@ -91,10 +93,14 @@ def _of_manifests(tool: Kubeadm) -> Iterator[str]:
     layout = tool.layout
     version = kubeadm.version_in_manifest(layout, kubeadm.API_SERVER)
     has_etcd = kubeadm.manifest_path(layout, kubeadm.ETCD).exists() and "external" not in tool.cluster.get("etcd", {})
-    phases = [("control-plane", "all"), *([("etcd", "local")] if has_etcd else [])]
+    phases = [("control-plane", "all")]
+    components = list(kubeadm.COMPONENTS)
+    if has_etcd:
+        phases.append(("etcd", "local"))
+        components.append(kubeadm.ETCD)
     cluster = tool.cluster | {"kubernetesVersion": version}
     generated = _generate(tool, _kubeadm_of(tool, version), phases, tool.patches, cluster)
-    for component in (*kubeadm.COMPONENTS, *([kubeadm.ETCD] if has_etcd else [])):
+    for component in components:
         path = kubeadm.manifest_path(layout, component)
         edits = differences(_load(path), _generated_for(path, generated))
         yield from (f"{path.name} {edit.describe()}" for edit in edits if not _is_by_kubeadm(edit, edits))
@@ -104,9 +110,12 @@ def _is_by_kubeadm(difference: Difference, all_differences: Sequence[Difference]
     """Return whether a difference may come from an earlier run of kubeadm, and not from an edit by hand."""
     if difference.path == "spec.containers[etcd].image":
         # Each patch release of kubeadm may choose another etcd, and an upgrade never goes back to an older one.
-        return str(difference.actual).rpartition(":")[0] == str(difference.generated).rpartition(":")[0]
+        actual_repository, _, _ = str(difference.actual).rpartition(":")
+        generated_repository, _, _ = str(difference.generated).rpartition(":")
+        return actual_repository == generated_repository
     if any(part in difference.path for part in _TRUST_STORES):
-        name = difference.path.rpartition("[")[2].partition("]")[0]
+        _, _, after_last_bracket = difference.path.rpartition("[")
+        name, _, _ = after_last_bracket.partition("]")
         missing = [
             related for related in all_differences if related.path.endswith(f"[{name}].name") and related.actual is None
         ]
@@ -118,9 +127,14 @@ def _kubeadm_of(tool: Kubeadm, version: str) -> Path:
     """Return a kubeadm of the same minor version, because the next one writes other manifests."""
     installed = kubeadm.companions(tool.layout)["kubeadm"]
     for program in (installed, tool.program):
-        if (numbers(version_of(program, tool.host.config.version_timeout)) or ())[:2] == (numbers(version) or ())[:2]:
+        program_version = version_of(program, tool.host.config.version_timeout)
+        if _major_and_minor(program_version) == _major_and_minor(version):
             return program
     raise RejectedError(f"the manifests cannot be checked for edits; put kubeadm {version} back at {installed}")
+
+
+def _major_and_minor(version: str) -> tuple[int, ...]:
+    return (numbers(version) or ())[:2]
 
 
 def _generate(

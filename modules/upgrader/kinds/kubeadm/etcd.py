@@ -67,10 +67,12 @@ def write_snapshot(lines: Iterable[bytes], file: IO[bytes]) -> None:
     digest = hashlib.sha256()
     last = b""
     for line in lines:
-        if "result" not in (message := json.loads(line)):
+        message = json.loads(line)
+        if "result" not in message:
             raise ValueError(f"etcd answered {line[:200].decode(errors='replace')}")
         # Each chunk is hashed one round late, because the final chunk is the digest itself.
         digest.update(last)
-        file.write(last := base64.b64decode(message["result"].get("blob", "")))
+        last = base64.b64decode(message["result"].get("blob", ""))
+        file.write(last)
     if last != digest.digest():
         raise ValueError("it is incomplete")

@@ -90,7 +90,8 @@ class Apt(Dpkg):
             self._check_holds(self._simulate(wanted, [*options, "--ignore-hold"]), names)
         self._check_holds(output, names)
         refuse_removals(wanted, _REMOVES.findall(require_success(output)))
-        return list(dict.fromkeys((*(Package(*match) for match in _INSTALLS.findall(output.text)), *wanted)))
+        planned = [Package(*match) for match in _INSTALLS.findall(output.text)]
+        return list(dict.fromkeys((*planned, *wanted)))
 
     def _choose(self, name: str, version: str, options: Sequence[str], source: str, hint: str) -> Package:
         """Choose among the builds of the version as apt does among all: by priority, and then the newest."""
@@ -107,8 +108,9 @@ class Apt(Dpkg):
         offers: dict[str, _Offer] = {}
         text = require_success(self._commands.run("apt-cache", *options, "policy", name))
         for version, priority, sources in _OFFER.findall(text):
-            inherited = [line.split()[0] for line in sources.splitlines()]
-            offers.setdefault(version, _Offer(int(priority), priority not in inherited))
+            # Each line of a repository begins with its priority. A version that has another one was pinned.
+            repository_priorities = [line.split()[0] for line in sources.splitlines()]
+            offers.setdefault(version, _Offer(int(priority), is_pinned=priority not in repository_priorities))
         return offers
 
     def _simulate(self, wanted: Sequence[Package], options: Sequence[str]) -> Output:
@@ -121,10 +123,11 @@ class Apt(Dpkg):
         while True:
             specs = (f"{name}={version}" for name, version in named.items())
             output = self._commands.run("apt-get", *options, "--simulate", *_INSTALL, *specs)
-            needed = [Package(*match) for match in _NEEDS_EXACTLY.findall(output.text) if match[0] not in named]
-            exact = {
-                package.name: package.version for package in needed if output.code and self._may_name(package, options)
-            }
+            if not output.code:
+                return output
+            needed = [Package(name, version) for name, version in _NEEDS_EXACTLY.findall(output.text)]
+            unnamed = [package for package in needed if package.name not in named]
+            exact = {package.name: package.version for package in unnamed if self._may_name(package, options)}
             if not exact:
                 return output
             named |= exact
@@ -132,10 +135,12 @@ class Apt(Dpkg):
     def _may_name(self, dependency: Package, options: Sequence[str]) -> bool:
         """Return whether this version of a dependency is available. Raises RejectedError if a pin keeps it out."""
         offers = self._offers(dependency.name, options)
-        if (needed_offer := offers.get(dependency.version)) is None:
+        needed_offer = offers.get(dependency.version)
+        if needed_offer is None:
             return False
         preferred = [offer for offer in offers.values() if offer.priority > needed_offer.priority]
-        if needed_offer.priority < 0 or any(offer.is_pinned or needed_offer.is_pinned for offer in preferred):
+        loses_by_pin = any(offer.is_pinned or needed_offer.is_pinned for offer in preferred)
+        if needed_offer.priority < 0 or loses_by_pin:
             raise _forbidden(dependency)
         return True
 
@@ -149,7 +154,8 @@ class Apt(Dpkg):
         problem = self._update_once()
         wanted = f"{package.name}={package.version}"
         output = self._commands.run("apt-get", *self._options(online=True), "download", wanted, cwd=directory)
-        if output.code or not (file := next(directory.glob("*.deb"), None)):
+        file = None if output.code else next(directory.glob("*.deb"), None)
+        if file is None:
             raise UnavailableError(f"{package} cannot be downloaded: {problem or apt_cause(output)}")
         return file
 
@@ -179,6 +185,7 @@ class Apt(Dpkg):
         A new list starts from the host's Release file, so that apt refuses the same changes of a repository.
         """
         options = self._options(online=True)
+        # A file's name up to its last underscore identifies its repository.
         known = {file.name.rpartition("_")[0] for file in self._lists.glob("*Release")}
         for file in self._host_directory("Dir::State::Lists").glob("*Release*"):
             if file.is_file() and file.name.rpartition("_")[0] not in known:
@@ -218,9 +225,8 @@ class Apt(Dpkg):
         )
         command = ("apt-get", *options, *_INSTALL, "--reinstall", "--no-remove", *map(str, files.values()))
         output = self._commands.change(command, UNATTENDED)
-        missing = files.keys() - {
-            Package(name, state.version) for name, state in self.installed().items() if state.complete
-        }
+        complete = {Package(name, state.version) for name, state in self.installed().items() if state.complete}
+        missing = files.keys() - complete
         # apt also tries to configure packages that were broken before. Their failure alone is not an error.
         if missing or not had_broken_packages:
             require_change(output)

@@ -76,7 +76,7 @@ class Baseline:
 
     def unedited_until(self, later: "Baseline") -> set[str]:
         """Return the paths that nobody changed between the end of this transaction and the start of a later one."""
-        return {path for path, _ in self._saved.after.items() & later._saved.before.items()}
+        return {path for path, after in self._saved.after.items() if later._saved.before.get(path) == after}
 
     def restore_directories(self, *, also_existing: bool) -> None:
         """Create the missing directories as they were. The package manager would let every user read them."""
@@ -85,7 +85,8 @@ class Baseline:
             if os.path.realpath(name) != name or not path.parent.is_dir():
                 continue
             is_missing = not path.exists()
-            if is_missing or (also_existing and path.is_dir() and _directory_at(name) != saved):
+            needs_correction = also_existing and path.is_dir() and _directory_at(name) != saved
+            if is_missing or needs_correction:
                 with self._files.pinned(path) as place:
                     self._files.make_directory(place)
                     self._files.give(place, saved.access, saved.attributes, None)
@@ -106,11 +107,12 @@ class Baseline:
             path = Path(name).parent.resolve() / Path(name).name
             if not (path.parent.exists() or is_last):
                 continue
-            for parent in reversed([ancestor for ancestor in path.parents if not ancestor.exists()]):
+            missing_parents = [ancestor for ancestor in path.parents if not ancestor.exists()]
+            for parent in reversed(missing_parents):
                 parent.mkdir()
                 parent.chmod(0o755)
             with self._files.pinned(path) as place:
-                if before:
+                if before:  # The copy is named after the file's position in the manifest.
                     self._files.replace_with(place, partial(self._copy, self._directory / str(number)))
                 else:
                     self._files.remove(place)

@@ -145,11 +145,17 @@ class PackageChange(Part):
         plan = self.plan
         transaction = self._transaction
         if plan.is_rollback and not is_reverted(plan):
-            self._note_differences(self._packages.install(transaction))
+            differences = self._packages.install(transaction)
+            self._note_differences(differences)
             if transaction.install:
                 self.record = replace(self.record, plan=replace(plan, old_digest=self.host.program.digest()))
             return bool(transaction.install)
-        self.attempt.write_making_space(lambda: self._note_differences(self._packages.roll_back(transaction)))
+
+        def roll_back() -> None:
+            differences = self._packages.roll_back(transaction)
+            self._note_differences(differences)
+
+        self.attempt.write_making_space(roll_back)
         if transaction.missing:
             self._note(f"only the program was put back, not the package {join_names(transaction.missing)}")
         return False

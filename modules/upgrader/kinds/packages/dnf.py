@@ -46,7 +46,7 @@ class Dnf(Rpm):
         self._downloaded: dict[Package, Path] = {}
 
     def cached(self, package: Package) -> list[Path]:
-        return list(self._host_cache.glob(f"*/packages/{package.name}-{package.version.split(':')[-1]}.*.rpm"))
+        return list(self._host_cache.glob(f"*/packages/{package.name}-{_without_epoch(package.version)}.*.rpm"))
 
     # ---- Resolving --------------------------------------------------------------------------------------------------
 
@@ -61,10 +61,10 @@ class Dnf(Rpm):
         plan = self._plan(wanted)
         if _excluded(plan, wanted):
             plan = self._plan_despite_holds(wanted, self._lifting_repositories(builds, available))
-        if not _SECTION.search(plan.text):
-            refuse_held(
-                {spec.rsplit("-", 2)[0] for spec in _EXCLUDED_PACKAGE.findall(plan.errors)} - {*names}, self.suffix
-            )
+        if not _has_transaction(plan):
+            # dnf prints each excluded package as `name-version-release`.
+            excluded_names = {spec.rsplit("-", 2)[0] for spec in _EXCLUDED_PACKAGE.findall(plan.errors)}
+            refuse_held(excluded_names - set(names), self.suffix)
         self._planned = _installs(plan)
         refuse_removals(wanted, self._removed(plan))
         return list(dict.fromkeys((*self._planned, *wanted)))
@@ -91,9 +91,8 @@ class Dnf(Rpm):
         """Choose one of a version's builds. Allowed builds come first, and dnf decides by repository priority."""
         name = builds[0].name
         if len(builds) > 1:
-            visible = {
-                package for package, _ in self._available([name], self._without_excludes_of + ",".join(repositories))
-            }
+            lift_excludes = self._without_excludes_of + ",".join(repositories)
+            visible = {package for package, _ in self._available([name], lift_excludes)}
             builds = self._allowed(builds) or [build for build in builds if build in visible] or builds
         if len(builds) == 1:
             return builds[0]
@@ -112,12 +111,10 @@ class Dnf(Rpm):
         self, builds: Sequence[Sequence[Package]], available: set[tuple[Package, str]]
     ) -> list[str]:
         """Return the option that lifts the excludes of those repositories that hide the target's packages, if any."""
-        hidden = available - self._available(
-            [candidates[0].name for candidates in builds], f"{self._without_excludes_of}main"
-        )
-        repositories = {
-            repository for package, repository in hidden if any(package in candidates for candidates in builds)
-        }
+        names = [candidates[0].name for candidates in builds]
+        hidden = available - self._available(names, f"{self._without_excludes_of}main")
+        all_builds = {build for candidates in builds for build in candidates}
+        repositories = {repository for package, repository in hidden if package in all_builds}
         return [self._without_excludes_of + ",".join(repositories)] if repositories else []
 
     def _plan_despite_holds(self, wanted: Sequence[Package], options: Sequence[str]) -> Output:
@@ -125,22 +122,26 @@ class Dnf(Rpm):
 
         dnf cannot lift one package's hold. So all are lifted, and an allowed version of each held dependency is named.
         """
-        if options and not _excluded(plan := self._plan(wanted, *options), wanted):
-            return plan
+        if options:
+            plan = self._plan(wanted, *options)
+            if not _excluded(plan, wanted):
+                return plan
         named = list(wanted)
         plan = self._plan(wanted, *self._without_holds)
         while True:
             others = [package for package in _installs(plan) if package not in named]
-            held = {package.name for package in {*others} - {*self._allowed(others, *options)}}
+            allowed = self._allowed(others, *options)
+            held = {package.name for package in set(others) - set(allowed)}
             if not held:
                 return plan
             versions = self._newest_first({package for package, _ in self._available(held, *self._without_holds)})
             newest = {package.name: package for package in reversed(self._allowed(versions, *options))}
             # Refuse a held package that has no allowed version, or for which naming one has not helped.
-            refuse_held(held - (newest.keys() - {package.name for package in named}), self.suffix)
+            untried = newest.keys() - {package.name for package in named}
+            refuse_held(held - untried, self.suffix)
             named += newest.values()
             plan = self._plan(named, *self._without_holds)
-            if not _SECTION.search(plan.text):
+            if not _has_transaction(plan):
                 refuse_held(held, self.suffix)
 
     def _plan(self, packages: Iterable[Package], *options: str) -> Output:
@@ -165,12 +166,12 @@ class Dnf(Rpm):
     def held(self, files: Mapping[Package, Path]) -> list[str]:
         plan = self._dnf("--assumeno", "--disablerepo=*", "install", *files.values())
         # dnf gives 1 for any error, but also for a declined plan, a hold or an unmet dependency. Those name a package.
-        names = [*map(str, files.values()), *(package.version.rpartition(":")[2] for package in files)]
-        if plan.code != 1 or not any(name in line for name in names for line in plan.lines):
+        identifiers = [*map(str, files.values()), *(_without_epoch(package.version) for package in files)]
+        names_package = any(identifier in line for identifier in identifiers for line in plan.lines)
+        if plan.code != 1 or not names_package:
             require_success(plan)
-        unmatched = [
-            package for package, file in files.items() if f"No match for argument: {file}" in plan.lines
-        ]  # dnf 4
+        # This is all that dnf 4 says about an excluded file.
+        unmatched = [package for package, file in files.items() if f"No match for argument: {file}" in plan.lines]
         return [package.name for package in (*_excluded(plan, files), *unmatched)]
 
     def _dnf(self, *arguments: str | Path) -> Output:
@@ -192,19 +193,26 @@ class Dnf(Rpm):
                 self._download(package, directory)
             except RejectedError as error:
                 raise UnavailableError(f"{package} cannot be downloaded: {error.reason}") from None
-            self._downloaded |= {
-                described: file for file in directory.glob("*.rpm") if (described := self.describe(file))
-            }
+            self._downloaded |= self._packages_in(directory)
         if package not in self._downloaded:
             raise UnavailableError(f"{package} is not in this host's repositories")
         return self._downloaded[package]
+
+    def _packages_in(self, directory: Path) -> dict[Package, Path]:
+        files = {}
+        for file in directory.glob("*.rpm"):
+            if package := self.describe(file):
+                files[package] = file
+        return files
 
     def _download(self, package: Package, directory: Path) -> None:
         """Download the package into the directory, together with the rest of its planned transaction.
 
         dnf 4 checks signatures only if it downloads a whole transaction.
         """
-        action, packages = ("install", self._planned) if package in self._planned else ("reinstall", [package])
+        is_planned = package in self._planned
+        action = "install" if is_planned else "reinstall"
+        packages = self._planned if is_planned else [package]
         options = ("--assumeyes", *self._without_holds, "--downloadonly", f"--destdir={directory}")
         require_success(self._dnf(*options, action, *map(spec_of, packages)))
 
@@ -256,7 +264,8 @@ class Dnf5(Dnf):
         require_success(self._dnf("--assumeyes", *self._without_holds, "download", f"--destdir={directory}", spec))
         repositories = ",".join(repository for _, repository in self._available([spec], *self._without_holds))
         settings = require_success(self._dnf(f"--dump-repo-config={repositories}"))
-        if set(re.findall(r"^(?:pkg_)?gpgcheck = (\S+)", settings, re.MULTILINE)) != {"0"}:
+        gpgcheck_values = set(re.findall(r"^(?:pkg_)?gpgcheck = (\S+)", settings, re.MULTILINE))
+        if gpgcheck_values != {"0"}:  # A setting that is not shown counts as on.
             check = ("rpmkeys", "--checksig", "--define=_pkgverify_level all")
             if self._commands.run(*check, *directory.glob("*.rpm")).code:
                 raise RejectedError(f"GPG check FAILED; import the key of {repositories} with `rpm --import`")
@@ -270,7 +279,18 @@ def host_dnf(commands: Commands, cache: Path, work: Path) -> Dnf:
     """Return the manager for what `dnf` is on this host. The two versions have separate version locks and marks."""
     locations = (shutil.which(name, path=COMMAND_ENVIRONMENT["PATH"]) for name in ("dnf", Dnf5.program))
     program = Path(next(filter(None, locations), "/")).resolve().name
-    return (Dnf5 if program == Dnf5.program else Dnf)(commands, cache, work)
+    manager_class = Dnf5 if program == Dnf5.program else Dnf
+    return manager_class(commands, cache, work)
+
+
+def _without_epoch(version: str) -> str:
+    _, _, rest = version.rpartition(":")
+    return rest
+
+
+def _has_transaction(plan: Output) -> bool:
+    """Return whether dnf has printed a table of what it would install or remove."""
+    return _SECTION.search(plan.text) is not None
 
 
 def _pattern(versions: Sequence[str]) -> str:
@@ -284,12 +304,13 @@ def _installs(plan: Output) -> list[Package]:
 
     The exit code alone says nothing, because dnf also fails when `--assumeno` declines a valid plan.
     """
-    if not _SECTION.search(plan.text):
+    if not _has_transaction(plan):
         require_success(plan)
     return _rows(plan, removing=False)
 
 
 def _rows(plan: Output, *, removing: bool) -> list[Package]:
+    """Return the packages that a plan removes, or else those that it installs, upgrades or downgrades."""
     sections = (rows for title, rows in _SECTION.findall(plan.text) if (title == "Removing") == removing)
     return parse_packages("\n".join(" ".join(row) for rows in sections for row in _ROW.findall(rows)))
 
@@ -299,5 +320,6 @@ def _excluded(plan: Output, packages: Iterable[Package]) -> list[Package]:
     text = "\n".join(plan.lines)
     specs = {"".join(groups) for groups in _EXCLUDED_ARGUMENT.findall(text)}
     for spec in _EXCLUDED_PACKAGE.findall(text):
-        specs |= {spec, spec.rpartition(".")[0]}
+        without_architecture, _, _ = spec.rpartition(".")
+        specs |= {spec, without_architecture}
     return [package for package in packages if spec_of(package) in specs]

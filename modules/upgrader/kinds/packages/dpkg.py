@@ -83,7 +83,7 @@ class Dpkg:
         for record in output.text.split("\f")[:-1]:
             package, architecture, version, status, files = record.split("\t", 4)
             name = self._name(package, architecture)
-            (selection, _, state) = status.split()
+            selection, _, state = status.split()
             if name in names and (state != "not-installed" or selection == "hold"):
                 entries[name] = Entry(
                     version=version,
@@ -96,6 +96,7 @@ class Dpkg:
 
     def configuration_files(self, names: Collection[str], files: Sequence[Path]) -> set[str]:
         records = (line for entry in self.entries(names).values() for line in entry.configuration)
+        # A record is a path and its hash, and may end with flags.
         paths = {
             line.removesuffix(" remove-on-upgrade").removesuffix(" obsolete").rpartition(" ")[0] for line in records
         }
@@ -122,6 +123,8 @@ class Dpkg:
         return {path for file in files.values() for path in paths_in(file, self._commands.timeout)} - listed
 
     def _owners(self, paths: Collection[str]) -> dict[str, list[str]]:
+        """Return the packages that own each of the paths. A path without an owner is left out."""
+        # dpkg-query takes each path for a glob, so the special characters are escaped.
         patterns = [re.sub(r"[][*?\\]", r"\\\g<0>", path) for path in paths]
         owners = {}
         for start in range(0, len(patterns), _PATHS_PER_COMMAND):
@@ -129,13 +132,13 @@ class Dpkg:
             for line in output.text.splitlines():
                 if not line.startswith(("diversion by ", "local diversion ")):
                     names, _, path = line.partition(": ")
-                    owners[path] = [self._name(*name.partition(":")[::2]) for name in names.split(", ")]
+                    owners[path] = [self._short_name(name) for name in names.split(", ")]
         return owners
 
     def _qualified(self, names: Collection[str]) -> list[str]:
         """Return those of the packages that dpkg knows, as `name:architecture`, which is never ambiguous."""
         listed = self._commands.run("dpkg-query", "--show", "--showformat=${Package}:${Architecture}\n").text.split()
-        return [qualified for qualified in listed if self._name(*qualified.split(":")) in names]
+        return [qualified for qualified in listed if self._short_name(qualified) in names]
 
     def _setting(self, name: str) -> list[str]:
         """Return the items of a list in apt's configuration."""
@@ -152,7 +155,13 @@ class Dpkg:
         options = ("--print-architecture", "--print-foreign-architectures")
         return [name for option in options for name in require_success(self._commands.run("dpkg", option)).split()]
 
+    def _short_name(self, qualified: str) -> str:
+        """Like `_name`, for what dpkg prints as `name` or `name:architecture`."""
+        name, _, architecture = qualified.partition(":")
+        return self._name(name, architecture)
+
     def _name(self, name: str, architecture: str) -> str:
+        """Return the name of a `Package`, which has the architecture only if that is a foreign one."""
         return name if architecture in ("all", "", self._architectures[0]) else f"{name}:{architecture}"
 
     # ---- Changes ----------------------------------------------------------------------------------------------------
@@ -197,7 +206,8 @@ class Dpkg:
     def mark(self, wanted: Mapping[str, Entry], added: Collection[str]) -> None:
         now = self.entries(wanted)
         for mark, automatic in (("auto", True), ("manual", False)):
-            if names := [name for name in now if now[name].automatic != wanted[name].automatic == automatic]:
+            names = [name for name in now if wanted[name].automatic == automatic and now[name].automatic != automatic]
+            if names:
                 self._apt_mark(mark, *names)
         self._select({name: wanted[name].selection for name in now if wanted[name].selection})
 
@@ -207,8 +217,7 @@ class Dpkg:
     def _select(self, selections: Mapping[str, str]) -> None:
         """Set selections. Like any write, this also merges the journal that an interrupted dpkg has left."""
         lines = "".join(
-            f"{qualified} {selections[self._name(*qualified.split(':'))]}\n"
-            for qualified in self._qualified(selections)
+            f"{qualified} {selections[self._short_name(qualified)]}\n" for qualified in self._qualified(selections)
         )
         require_success(self._commands.run("dpkg", "--set-selections", stdin=lines, environment=UNATTENDED))
 
@@ -232,7 +241,7 @@ def _paths(text: str) -> set[str]:
 
 def require_change(output: Output) -> None:
     """Raise RejectedError if dpkg has failed, or apt before it could run dpkg."""
-    if output.code and any(line.startswith("dpkg: ") and "warning" not in line for line in output.lines):
+    if output.code and any(map(_is_dpkg_error, output.lines)):
         raise RejectedError(f"dpkg failed: {_dpkg_cause(output)}")
     require_success(output)
 
@@ -250,12 +259,16 @@ def apt_cause(output: Output) -> str:
     return f"apt: {lines[0].strip().removeprefix('E: ')}" if lines else f"apt exited with code {output.code}"
 
 
+def _is_dpkg_error(line: str) -> bool:
+    return line.startswith("dpkg: ") and "warning" not in line
+
+
 def _dpkg_cause(output: Output) -> str:
     """Return dpkg's first error with its continuation line, and the line before it, which a script may have printed."""
     lines = [line.strip() for line in output.lines]
-    first = next(
-        (number for number, line in enumerate(lines) if line.startswith("dpkg: ") and "warning" not in line), 0
-    )
-    preceding = f" ({lines[first - 1]})" if first and not lines[first - 1].endswith("...") else ""
+    first = next((number for number, line in enumerate(lines) if _is_dpkg_error(line)), 0)
+    preceding = ""
+    if first > 0 and not lines[first - 1].endswith("..."):  # dpkg's own lines of progress end with dots.
+        preceding = f" ({lines[first - 1]})"
     cause = re.sub(r"^dpkg: (error processing \w+ \S+ \S+: )?", "", " ".join(lines[first : first + 2]))
     return f"{cause}{preceding}" or f"exit code {output.code}"

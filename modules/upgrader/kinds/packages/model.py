@@ -125,9 +125,10 @@ class Manager(Protocol):
 
 def is_of_version(package_version: str, version: str) -> bool:
     """Return whether a package is a build of the job's version, as `1:1.23.0~rc.1-2` is of `v1.23.0-rc.1`."""
-    plain = package_version.split(":", 1)[-1]
-    upstreams = (plain, plain.rpartition("-")[0])
-    return _spelling(version) in (_spelling(REPACKED.sub("", upstream)) for upstream in upstreams)
+    without_epoch = package_version.split(":", 1)[-1]
+    without_revision, _, _ = without_epoch.rpartition("-")
+    spellings = [_spelling(REPACKED.sub("", upstream)) for upstream in (without_epoch, without_revision)]
+    return _spelling(version) in spellings
 
 
 def _spelling(version: str) -> str:

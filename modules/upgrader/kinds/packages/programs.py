@@ -36,7 +36,8 @@ def check_packaged_kubelet(host: Host, old: str, new: str) -> None:
     if not is_kubelet(host) or host.layout.runs_kubeadm:
         return
     try:
-        if (program := copy_programs(host, old, new, ["kubelet"]) / "kubelet").is_file():
+        program = copy_programs(host, old, new, ["kubelet"]) / "kubelet"
+        if program.is_file():
             check_kubelet(host, program)
     finally:
         host.files.remove_tree(programs_directory(host))

@@ -45,7 +45,8 @@ class Rpm:
 
     def describe(self, file: Path) -> Package | None:
         text = self._query(f"--queryformat={_FORMAT}", "--package", file)
-        return parse_packages(text)[0] if text.split()[1] in self._architectures else None
+        architecture = text.split()[1]
+        return parse_packages(text)[0] if architecture in self._architectures else None
 
     def entries(self, names: Collection[str]) -> dict[str, Entry]:
         return {
@@ -99,7 +100,8 @@ class Rpm:
         names = {package.name for package in wanted}
         others = self._newest_first(package for package in offered if package.name not in names)
         while files := [offered[package] for package in chosen if package in offered]:
-            needed = set(_NEEDED.findall(self._commands.run(*_UPGRADE, "--test", "--nosignature", *files).errors))
+            trial = self._commands.run(*_UPGRADE, "--test", "--nosignature", *files)
+            needed = set(_NEEDED.findall(trial.errors))
             helpful = next((package for package in others if needed & self._provided(offered[package])), None)
             if helpful is None:
                 break
@@ -144,8 +146,10 @@ class Rpm:
         outputs: list[Output] = []
 
         def has_run() -> bool:  # Without a terminal, rpm does not wait for its lock.
-            outputs.append(self._commands.change(argv, {}))
-            return not (outputs[-1].code and "can't create transaction lock" in "".join(outputs[-1].lines))
+            output = self._commands.change(argv, {})
+            outputs.append(output)
+            was_locked_out = output.code != 0 and "can't create transaction lock" in "".join(output.lines)
+            return not was_locked_out
 
         self._commands.wait(has_run, f"another package manager holds {self._lock}")
         require_success(outputs[-1])
@@ -159,12 +163,13 @@ class Rpm:
 
 def parse_packages(text: str) -> list[Package]:
     """Parse lines that consist of a name, an architecture and a version."""
-    rows = (row for line in text.splitlines() if len(row := line.split()) == _FORMAT.count("%"))
-    return [
-        Package(f"{name}.{architecture}" if _is_foreign(architecture) else name, version.removeprefix("0:"))
-        for name, architecture, version in rows
-        if architecture != "src"
-    ]
+    packages = []
+    for line in text.splitlines():
+        match line.split():
+            case [name, architecture, version] if architecture != "src":
+                full_name = f"{name}.{architecture}" if _is_foreign(architecture) else name
+                packages.append(Package(full_name, version.removeprefix("0:")))
+    return packages
 
 
 def _is_foreign(architecture: str) -> bool:
@@ -184,6 +189,7 @@ def require_success(output: Output) -> str:
     if not output.code:
         return output.text
     lines = [line.strip() for line in output.lines if line.strip() and not line.startswith(_ADVICE)]
+    # The message has up to four lines from the first error on, or else only the last line.
     first = next((number for number, line in enumerate(lines) if line.lower().startswith(("error", "failed"))), -1)
     raise RejectedError(" ".join(lines[first:][:4]) or f"rpm or dnf exited with code {output.code}")
 

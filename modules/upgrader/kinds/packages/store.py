@@ -94,7 +94,8 @@ class Store:
 
     def add(self, package: Package, source: Path) -> Stored:
         """Copy a package's file into the store, durably."""
-        stored = Stored(package, digest_of(source).partition(":")[2] + source.suffix)
+        _, _, hex_digest = digest_of(source).partition(":")
+        stored = Stored(package, hex_digest + source.suffix)
         if not self.is_intact(stored):
             self._files.install(source, self.path(stored))
         return stored
@@ -157,7 +158,8 @@ class Store:
 
     def is_interrupted(self, name: str) -> bool:
         """Return whether the package manager began this transaction or its rollback, and did not succeed."""
-        return (unfinished := self.unfinished()) is not None and unfinished.transaction == name
+        unfinished = self.unfinished()
+        return unfinished is not None and unfinished.transaction == name
 
     def note(self, unfinished: Unfinished | None) -> None:
         """Write or remove the note, durably."""

@@ -73,8 +73,9 @@ def prune(host: Host, installed: str, keep: str) -> None:
     versions = {canonical(version) for version in (*list_versions(host.layout.backups), installed)}
 
     def is_needed(name: str) -> bool:
-        target, *between = name.split("@")[:3]
-        return target != host.layout.target or f"{name}@".startswith(f"{keep}@") or versions.issuperset(between)
+        target, *old_and_new = name.split("@")[:3]  # See `transaction_name`.
+        is_kept = name == keep or name.startswith(f"{keep}@")
+        return target != host.layout.target or is_kept or versions.issuperset(old_and_new)
 
     if not open_records(host.layout):
         with contextlib.suppress(OSError):  # The next attempt retries the removal.
@@ -84,4 +85,6 @@ def prune(host: Host, installed: str, keep: str) -> None:
 def rollback_warning(transaction: Transaction) -> str:
     """Return what a rollback could not restore, or an empty string."""
     missing = join_names(transaction.missing)
-    return missing and f"the package {missing} cannot be had, so a failure would put back only the program"
+    if not missing:
+        return ""
+    return f"the package {missing} cannot be had, so a failure would put back only the program"

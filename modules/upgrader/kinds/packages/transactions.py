@@ -51,7 +51,8 @@ class Packages:
         self._names = tuple(names)
         self._commands = Commands(host, timeout, checkpoint)
         self._store = Store(host.files, host.layout.package_store)
-        cache, work = (scratch / "cache", scratch) if scratch else (self._store.cache, self._store.work)
+        cache = scratch / "cache" if scratch else self._store.cache
+        work = scratch or self._store.work
         managers: list[Manager] = [
             kind(self._commands, cache, work)
             for program, kind in (("dpkg-query", Apt), ("rpm", host_dnf))
@@ -76,7 +77,8 @@ class Packages:
 
     def preview_earlier(self, version: str) -> list[str]:
         """Like `preview`, for `fetch_earlier`."""
-        if (reversal := self._reversal("", version)) is None:
+        reversal = self._reversal("", version)
+        if reversal is None:
             return self.preview(version)
         self._check_plan(self._files(reversal.install), reversal.remove)
         return self._describe_changes([stored.package for stored in reversal.install], reversal.remove)
@@ -97,15 +99,19 @@ class Packages:
             for package in self._manager.resolve(self._names, version, offered):
                 # A package that is already installed is installed again if possible, as its files may have changed.
                 is_installed = installed.get(package.name, Installed("")).version == package.version
-                with contextlib.suppress(*((UnavailableError,) if is_installed else ())):
+                try:
                     install.append(self._obtain(package, offered or {}, is_installed=is_installed))
+                except UnavailableError:
+                    if not is_installed:
+                        raise
             return self._complete(
                 Transaction(name=name, install=tuple(install)), offered or {}, require_previous=require_previous
             )
 
     def fetch_earlier(self, name: str, version: str, *, require_previous: bool = True) -> Transaction:
         """Like `fetch`, but reverse the transaction that left this version, if its files are still here."""
-        if (reversal := self._reversal(name, version)) is None:
+        reversal = self._reversal(name, version)
+        if reversal is None:
             return self.fetch(name, version, require_previous=require_previous)
         with self._store.using():
             return self._complete(reversal, {}, require_previous=require_previous)
@@ -125,7 +131,8 @@ class Packages:
             for package in earlier.before.keys() & installed
             if installed[package].version != earlier.before[package]
         }
-        install = tuple(stored for stored in earlier.previous if stored.package.name not in upgraded - replaced)
+        left_alone = upgraded - replaced
+        install = tuple(stored for stored in earlier.previous if stored.package.name not in left_alone)
         remove = tuple(added for added in earlier.added if added in installed)
         return Transaction(name=name, install=install, remove=remove, reverses=earlier.name)
 
@@ -134,11 +141,16 @@ class Packages:
 
         If the target's packages had different versions, the transaction's name tells that of the program.
         """
-        matches = {
+        matches = [
             is_of_version(former, version) for package, former in earlier.before.items() if package in self._names
-        }
-        has_left = matches == {True} or (True in matches and earlier.name.split("@")[1] == canonical(version))
-        return has_left and not earlier.missing and all(map(self._store.is_intact, earlier.previous))
+        ]
+        if not any(matches):
+            return False
+        if not all(matches):
+            from_version = earlier.name.split("@")[1]  # The name is `target@from@to`.
+            if from_version != canonical(version):
+                return False
+        return not earlier.missing and all(map(self._store.is_intact, earlier.previous))
 
     def _files(self, packages: Sequence[Stored]) -> dict[Package, Path]:
         return {stored.package: self._store.path(stored) for stored in packages}
@@ -170,7 +182,8 @@ class Packages:
         previous = []
         missing = []
         names = dict.fromkeys((*(package.name for package in files), *plan.remove, *overlap.packages))
-        for package in (Package(name, installed[name].version) for name in names if name in installed):
+        replaced = [Package(name, installed[name].version) for name in names if name in installed]
+        for package in replaced:
             try:
                 previous.append(self._obtain(package, offered, is_installed=True))
             except UnavailableError as error:
@@ -197,6 +210,7 @@ class Packages:
     def _check_holds(
         self, files: Mapping[Package, Path], remove: Sequence[str], installed: Mapping[str, Installed]
     ) -> None:
+        """Raise RejectedError if the plan changes or removes a held package other than the target's own."""
         present = {Package(name, state.version) for name, state in installed.items()}
         others = {
             package: file
@@ -204,7 +218,9 @@ class Packages:
             if package.name not in self._names and package not in present
         }
         held = {name for name in installed.keys() & remove if installed[name].version_locked} - {*self._names}
-        refuse_held(held.union(self._manager.held(others) if others else ()), self._manager.suffix)
+        if others:
+            held.update(self._manager.held(others))
+        refuse_held(held, self._manager.suffix)
 
     def load(self, name: str) -> Transaction:
         """Return the transaction that was fetched under this name."""
@@ -220,6 +236,7 @@ class Packages:
             self._check_plan(self._files(transaction.install), transaction.remove)
 
     def _check_unchanged(self, transaction: Transaction) -> None:
+        """Require that each package still has its version from before the transaction, or already the one after it."""
         installed = self._manager.installed()
         after = transaction.before | {stored.package.name: stored.package.version for stored in transaction.install}
         for name in sorted(after.keys() - transaction.remove):
@@ -282,10 +299,12 @@ class Packages:
         earlier = self._store.baseline(transaction.reverses).entries if transaction.reverses else {}
         added = [name for name in transaction.added if name not in earlier]
         wanted = {}
-        for name in (stored.package.name for stored in transaction.install):
+        for stored in transaction.install:
+            name = stored.package.name
             original = earlier.get(name, Entry())
             latest = baseline.entries.get(name, original)
-            automatic = original.automatic if name in self._names else name in added or latest.automatic
+            is_dependency = name in added or latest.automatic
+            automatic = original.automatic if name in self._names else is_dependency
             # A reversal keeps the holds as they are now, and brings any other selection back.
             selection = latest.selection if "hold" in (latest.selection, original.selection) else original.selection
             wanted[name] = Entry(selection=selection, automatic=automatic)
@@ -329,6 +348,7 @@ class Packages:
         After an interruption the database may be ahead of the files, so all packages are written.
         """
         manager = self._manager
+        # A package that the baseline lacks is purged, unless that would delete a configuration file edited since.
         edited = baseline.paths - paths
         new = [name for name in remove if baseline.entries and name not in baseline.entries]
         forget = [name for name in new if not edited & manager.configuration_files([name], ())]

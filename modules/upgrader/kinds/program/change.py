@@ -6,6 +6,7 @@ from beehive.errors import RejectedError
 from modules.upgrader.attempt.change import ExtraSteps, Point
 from modules.upgrader.attempt.executor import Attempt, Part
 from modules.upgrader.attempt.phases import Observed, Phase
+from modules.upgrader.config import Target
 from modules.upgrader.host.application.replacement import Replacement
 from modules.upgrader.host.backups.covered import FILES, chosen_paths
 from modules.upgrader.host.layout import RELEASE
@@ -18,6 +19,18 @@ from modules.upgrader.versions.restore import is_program_redirected
 from modules.upgrader.versions.section import VersionSection
 
 
+def _is_replaceable_while_running(target: Target) -> bool:
+    """Return whether the target is a single binary without a database, whose backup is complete before it stops.
+
+    Its process then keeps the old file when the new one is renamed over it.
+    """
+    is_plain = target.format == "elf" and not (target.database or target.link or target.runs_from)
+    is_alone = not (target.companions or target.directory or target.also_restart)
+    # The presets' programs do not write their configuration as they stop, but any program may write its `files`.
+    may_write_at_stop = any(setting == FILES or not preset_of(target) for setting, _ in chosen_paths(target))
+    return is_plain and is_alone and not may_write_at_stop
+
+
 class ProgramChange(Part):
     """Replaces the program. Its rollback restores the program, the configuration, the database and the unit."""
 
@@ -26,16 +39,7 @@ class ProgramChange(Part):
         self.backups = Backups(attempt)
         self._companions = Companions(self.files, self.layout, self.plan.to_version)
         self._directory = Replacement(self.files, self.layout, self.plan.to_version) if self.layout.directory else None
-        # The program can be replaced while it runs only if it is a single binary without a database. The process then
-        # keeps its old file when the new one is renamed over it.
-        target = self.host.config.target
-        is_plain = target.format == "elf" and not (target.database or target.link or target.runs_from)
-        # The backup must also be complete before the stop. The presets' programs write no settings as they stop.
-        settings_written_at_stop = [
-            setting for setting, _ in chosen_paths(target) if setting == FILES or not preset_of(target)
-        ]
-        is_alone = not (target.companions or target.directory or target.also_restart)
-        self.applies_while_running = is_plain and is_alone and not settings_written_at_stop and is_builtin(self.plan)
+        self.applies_while_running = _is_replaceable_while_running(self.host.config.target) and is_builtin(self.plan)
         self.applies_at_boot = is_builtin(self.plan)  # A provider may need other services, so the old binary boots.
         self.extra_steps: ExtraSteps = [
             *self.backups.extra_steps,
@@ -56,7 +60,8 @@ class ProgramChange(Part):
         if not digests or self.record.phase is not Phase.SWAP:
             return observed
         digest = self._further_files.installed_digest()  # A mixture is neither version, and is rolled back.
-        return Observed(old=observed.old and digest == digests[0], new=observed.new and digest == digests[1])
+        old_digest, new_digest = digests
+        return Observed(old=observed.old and digest == old_digest, new=observed.new and digest == new_digest)
 
     def prepare(self) -> None:
         plan = self.plan
@@ -66,6 +71,7 @@ class ProgramChange(Part):
         if plan.is_rollback:
             backup = self.backups.check_rollback()
             saved = backup.executable
+            # In these cases the restore of the saved paths brings the program back, so no copy is prepared.
             returns_in_place = (self.layout.link and backup.paths) or is_program_redirected(self.layout, backup)
             if program.digest() != saved.sha256 and not returns_in_place:
                 program.prepare(self.layout.backup(plan.backup) / saved.name, plan.backup, like_installed=False)
@@ -99,14 +105,16 @@ class ProgramChange(Part):
 
     def apply(self) -> None:
         digests = self.record.section(VersionSection).companions
+        new_digest = digests[1] if digests else ""  # That of the release's further files, if it has any.
         if digests and not self._further_files.is_prepared:  # keadm has been restarted since.
             if self._directory and load_extracted(self.layout, self.plan.to_version) is None:
                 raise RejectedError("the staged files are not those that were checked")
-            self._copy_companions(digests[1])
-        self.record = replace(self.record, plan=replace_program(self.host, self.plan))
+            self._copy_companions(new_digest)
+        plan = replace_program(self.host, self.plan)
+        self.record = replace(self.record, plan=plan)
         if digests:
             self._further_files.swap()
-            if self._further_files.installed_digest() != digests[1]:
+            if self._further_files.installed_digest() != new_digest:
                 raise RejectedError("the installed companions are not those that were checked")
 
     def restore(self) -> None:

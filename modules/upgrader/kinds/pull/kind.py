@@ -46,13 +46,16 @@ class PullStep:
 
     async def run(self) -> StepDone:
         """Run the step and return its result."""
-        return await self._done(await run_guarded(self._task, self._check if self._task.step == CHECK else self._pull))
+        action = self._check if self._task.step == CHECK else self._pull
+        outcome = await run_guarded(self._task, action)
+        return await self._done(outcome)
 
     async def stopped(self) -> StepDone:
         """Return the result of a step that the job has cancelled. After a mere restart, a download resumes instead."""
         return await self._done(ABORTED)
 
     async def _done(self, outcome: Outcome) -> StepDone:
+        """Clean up if the attempt ends here, and build the result. An image that was still being pulled has failed."""
         task = self._task
         if not outcome.ok or task.step == PULL:
             self._logins.forget(task.uid, task.attempt)

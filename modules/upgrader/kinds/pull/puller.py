@@ -95,7 +95,10 @@ class Puller:
                     await self._pull(image, label)
             if problem := await self._platform_problem(image):
                 return ImageResult(image=written, status=FAILED, reason=sanitised(problem))
-            notes = [await self._pin(image)] if self._work.pin else []
+            notes = []
+            if self._work.pin:
+                pin_problem = await self._pin(image)
+                notes.append(pin_problem)
             if not (await self._cri.platform(image.name)).architecture:
                 notes.append("not verified: the runtime does not name the image's architecture")
             return ImageResult(image=written, status=PULLED, reason=sanitised("; ".join(filter(None, notes))))
@@ -126,18 +129,15 @@ class Puller:
             yield
         finally:
             with anyio.move_on_after(_REPIN_TIMEOUT, shield=True):
-                for name in pinned and pinned - await self._cri.labelled_as_pinned():
+                still_pinned = await self._cri.labelled_as_pinned() if pinned else pinned
+                for name in pinned - still_pinned:
                     if await self._cri.image(name):
                         await self._cri.label_as_pinned(name)
 
     async def _pull(self, image: PodImage, label: str) -> None:
         """Pull the image through the runtime or from the hub, trying each in turn. Raises RejectedError if all fail."""
         logins = [login for login in await self._logins() if login.repository == image.repository.name]
-        ways: list[_Way] = [partial(self._from_registry, logins)]
-        if await anyio.to_thread.run_sync(hub_mirror.sources, self._config, image.repository):
-            ways = [self._from_hub, *ways] if self._config.images.registry else [self._from_hub]
-            if image.repository.host not in self._only_at_hub:
-                ways.reverse()
+        ways = await self._ways_for(image, partial(self._from_registry, logins))
         problems = []
         for way in ways:
             async with anyio.create_task_group() as group:
@@ -148,6 +148,17 @@ class Puller:
                 return
             problems.append(problem)
         raise RejectedError("; ".join(shortened(problem, MAX_REASON // len(problems) - 2) for problem in problems))
+
+    async def _ways_for(self, image: PodImage, from_registry: _Way) -> list[_Way]:
+        """Return the ways of getting the image, in the order in which to try them."""
+        hub_sources = await anyio.to_thread.run_sync(hub_mirror.sources, self._config, image.repository)
+        if not hub_sources:
+            return [from_registry]
+        if not self._config.images.registry:
+            return [self._from_hub]
+        if image.repository.host in self._only_at_hub:
+            return [self._from_hub, from_registry]
+        return [from_registry, self._from_hub]
 
     async def _try(self, way: _Way, image: PodImage, label: str) -> str | None:
         """Return why the image did not arrive this way, or None."""

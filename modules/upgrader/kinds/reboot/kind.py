@@ -49,11 +49,9 @@ async def _check(step: Step) -> Outcome:
 
 async def _reboot(step: Step) -> Outcome:
     outcome = await KeadmRunner(step, _resume, is_untouched=lambda *_: True).upgrade(_request_reboot)
-    return (
-        outcome
-        if outcome.ok or outcome.code == ReasonCode.HOOK_FAILED
-        else replace(outcome, code=ReasonCode.REBOOT_FAILED)
-    )
+    if outcome.ok or outcome.code == ReasonCode.HOOK_FAILED:
+        return outcome
+    return replace(outcome, code=ReasonCode.REBOOT_FAILED)
 
 
 def _request_reboot(keadm: KeadmRunner) -> AttemptResult | None:

@@ -40,8 +40,11 @@ class RebootWorkflow(Part):
         super().__init__(attempt)
         self.phases: dict[Phase, Callable[[], None]] = {Phase.PREPARE: self._prepare, Phase.START: self._start}
         self._hooks = HookRunner(attempt)
-        self._gives_up = self._may_reboot = False
-        self._code = self._reason = ""
+        self._gives_up = False
+        self._may_reboot = False
+        self._code = ""
+        """The reason code of the failure, or empty while there is none."""
+        self._reason = ""
 
     def resume(self, *, undo: bool) -> None:
         """Kill any leftover hook, and decide whether to give up the reboot.
@@ -58,7 +61,8 @@ class RebootWorkflow(Part):
         self._code = ReasonCode.REBOOT_FAILED
         self._reason = describe_error(error)
         try:
-            if self.record.reboot_from in ("", self.host.boot()):
+            has_rebooted = self.record.reboot_from not in ("", self.host.boot())
+            if not has_rebooted:
                 self._stay_up(error)
         except (HookError, OSError) as failure:
             self._reason = describe_error(failure)
@@ -74,18 +78,19 @@ class RebootWorkflow(Part):
         self.advance(error)
 
     def conclude(self) -> AttemptResult:
-        code = self._code
-        log = log_excerpt((*self.record.hook_log, *self.record.log)) if code else ()
-        reason = self._reason if code else self._describe_unverified()
-        return AttemptResult("RollBack" if code else "Upgrade", not code, code, sanitised(reason), log=log)
+        if not self._code:
+            return AttemptResult("Upgrade", True, "", sanitised(self._describe_unverified()), log=())
+        log = log_excerpt((*self.record.hook_log, *self.record.log))
+        return AttemptResult("RollBack", False, self._code, sanitised(self._reason), log=log)
 
     def _describe_unverified(self) -> str:
         """Return a remark on the targets that were unhealthy before the reboot, and so were not verified."""
         healthy = self.record.section(RebootSection).healthy_targets
         names = ", ".join(name for name in self._targets if name not in healthy)
-        return names and UNVERIFIED_TARGETS + names
+        return UNVERIFIED_TARGETS + names if names else ""
 
     def _prepare(self) -> None:
+        """Note which targets are healthy, run the `beforeStop` hooks of all, and record the boot that is to end."""
         if self._gives_up:
             raise RejectedError("keadm was interrupted repeatedly, and the host was not rebooted")
         if obstacle := reboots.obstacle(self.host):
@@ -94,6 +99,7 @@ class RebootWorkflow(Part):
             host.services.status(host.service)
         healthy = tuple(name for name, host in self._targets.items() if host.is_healthy())
         for name, host in self._targets.items():
+            # A hook that succeeds sets this flag, so it shows whether this target has anything to undo.
             self.record = replace(self.record, prepared_by_hooks=False)
             try:
                 self._hooks.run(BEFORE_STOP, host)

@@ -16,7 +16,7 @@ from modules.upgrader.attempt import executor, inspection
 from modules.upgrader.attempt import runner as keadm_runner
 from modules.upgrader.attempt.phases import Phase
 from modules.upgrader.attempt.record import Record, load_record, save_record
-from modules.upgrader.attempt.request import Request, load_request, settings_of, write_request
+from modules.upgrader.attempt.request import AttemptRequest, load_request, settings_of, write_request
 from modules.upgrader.attempt.verify import baseline
 from modules.upgrader.config import Probe, Probing, Provider, Target
 from modules.upgrader.host.files import digest_of
@@ -369,7 +369,7 @@ def test_lost_record_never_overwrites_the_backup(tmp_path):
     plan = host.plan()
     executor_of(host, "6b1f-0", host.record()).run()
     host.layout.record("6b1f-0").unlink()
-    request = Request(
+    request = AttemptRequest(
         job="north", uid="6b1f", attempt=0, from_version=OLD, to_version=NEW, digest=plan.new_digest,
         settings=settings_of(host.config),
     )  # fmt: skip

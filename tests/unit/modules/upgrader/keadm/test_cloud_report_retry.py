@@ -15,7 +15,7 @@ from beehive.messages import wire
 from beehive.messages.fleet import NodeMessage, PostResult
 from modules.upgrader.agent.status import host_state
 from modules.upgrader.attempt.record import Record, load_record, save_record, unacknowledged_record
-from modules.upgrader.attempt.request import Request, write_request
+from modules.upgrader.attempt.request import AttemptRequest, write_request
 from modules.upgrader.host.names import attempt_key, unit_key
 from modules.upgrader.keadm import main
 from modules.upgrader.keadm.recovery import at_boot
@@ -179,7 +179,8 @@ async def test_the_result_of_a_cloudcores_job_is_not_posted(edge, tmp_path):
         await cloud.lead()
         await joined(cloud, host.host)
         usual = msgspec.json.decode(
-            await asyncio.to_thread(Path(write_upgrade_request(host, timeout=Duration(1))).read_bytes), type=Request
+            await asyncio.to_thread(Path(write_upgrade_request(host, timeout=Duration(1))).read_bytes),
+            type=AttemptRequest,
         )
         write_request(host.host.files, host.layout, replace(usual, uid=plan.uid, attempt=plan.attempt))
         request = str(host.layout.request(unit_key(plan.uid, plan.attempt)))

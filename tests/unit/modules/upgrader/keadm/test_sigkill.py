@@ -11,7 +11,7 @@ import pytest
 
 from beehive.errors import EXIT_FAILED, EXIT_RUNTIME
 from modules.upgrader.attempt.record import load_record, open_records
-from modules.upgrader.attempt.request import Request, settings_of, write_request
+from modules.upgrader.attempt.request import AttemptRequest, settings_of, write_request
 from modules.upgrader.host.files import digest_of
 from modules.upgrader.keadm import main
 from tests.support.fakes.edge_host import NEW, OLD, EdgeHost, program, until
@@ -28,7 +28,7 @@ def request_of(host: EdgeHost, new: bytes) -> Path:
     artefact.parent.mkdir(parents=True)
     artefact.write_bytes(new)
     artefact.chmod(0o755)
-    request = Request(
+    request = AttemptRequest(
         job="north",
         uid=UID,
         attempt=0,

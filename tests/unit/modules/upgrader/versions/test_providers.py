@@ -12,7 +12,7 @@ from beehive.config import Duration
 from modules.upgrader.attempt.executor import Executor
 from modules.upgrader.attempt.phases import Phase
 from modules.upgrader.attempt.record import Plan, Record, load_record
-from modules.upgrader.attempt.request import Request, settings_of, write_request
+from modules.upgrader.attempt.request import AttemptRequest, settings_of, write_request
 from modules.upgrader.config import Provider, from_json
 from modules.upgrader.host.files import digest_of
 from modules.upgrader.host.health.checks import check_tool
@@ -60,7 +60,7 @@ def bring(host: EdgeHost) -> stager.Extracted:
 
 def upgrade(host: EdgeHost, tool: str, digest: str, image: str = IMAGE) -> Record:
     """Run a keadm request with this provider and return the attempt's record."""
-    request = Request(
+    request = AttemptRequest(
         job="north", uid=UID, attempt=0, from_version=OLD, to_version=NEW, digest=digest, tool=tool, image=image,
         settings=settings_of(host.config),
     )  # fmt: skip

@@ -14,7 +14,7 @@ from msgspec.structs import replace
 from beehive.config import Duration
 from beehive.errors import RejectedError
 from modules.upgrader.attempt.record import Plan, load_record
-from modules.upgrader.attempt.request import Request, settings_of, write_request
+from modules.upgrader.attempt.request import AttemptRequest, settings_of, write_request
 from modules.upgrader.config import Provider
 from modules.upgrader.host.execution import kill
 from modules.upgrader.host.execution.kill import kill_leftovers, mark, without_mark
@@ -80,10 +80,10 @@ def test_error_names_the_surviving_pid(monkeypatch: pytest.MonkeyPatch) -> None:
         stuck.kill()
 
 
-def asked(host: EdgeHost, command: str, timeout: float) -> Request:
+def asked(host: EdgeHost, command: str, timeout: float) -> AttemptRequest:
     """Write a keadm request for an upgrade through a custom provider command."""
     mine = Provider(run=("/bin/sh", "-c", command), image=False, timeout=Duration(timeout))
-    request = Request(
+    request = AttemptRequest(
         job="north", uid=UID, attempt=0, from_version=OLD, to_version=NEW, digest="", tool="mine",
         settings=settings_of(replace(host.config, providers={"mine": mine})),
     )  # fmt: skip
@@ -91,7 +91,7 @@ def asked(host: EdgeHost, command: str, timeout: float) -> Request:
     return request
 
 
-def interrupted(edge: Make) -> tuple[EdgeHost, Path, Request, "subprocess.Popen[bytes]"]:
+def interrupted(edge: Make) -> tuple[EdgeHost, Path, AttemptRequest, "subprocess.Popen[bytes]"]:
     """Start keadm and wait until its provider command is running, so that the caller can kill keadm."""
     host = edge(program(NEW), soak=0.1)
     began = host.root / "began"

@@ -6,7 +6,7 @@ import pytest
 from msgspec.structs import replace
 
 from modules.upgrader.attempt.record import all_records
-from modules.upgrader.attempt.request import Request, settings_of
+from modules.upgrader.attempt.request import AttemptRequest, settings_of
 from modules.upgrader.host import discovery
 from modules.upgrader.keadm.attempts import KEPT, run_attempt, run_request
 from modules.upgrader.kinds.configuration.location import locate
@@ -21,7 +21,7 @@ def host(tmp_path: Path) -> MemoryHost:
 
 
 def update(host: MemoryHost, fields: dict[str, str], attempt: int = 0):
-    request = Request(
+    request = AttemptRequest(
         job="tune", uid="cf", attempt=attempt, from_version=OLD, to_version=OLD, digest="",
         work="ConfigUpdate", details=ConfigPlan(fields=fields, location=locate(host)),
         settings=settings_of(host.config),

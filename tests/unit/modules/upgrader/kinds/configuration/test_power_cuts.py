@@ -8,7 +8,7 @@ from msgspec.structs import replace
 
 from modules.upgrader.attempt import hosts
 from modules.upgrader.attempt.record import load_record, open_records
-from modules.upgrader.attempt.request import Request, settings_of
+from modules.upgrader.attempt.request import AttemptRequest, settings_of
 from modules.upgrader.host.lock import Holder, take_lock
 from modules.upgrader.host.services.service import Status
 from modules.upgrader.keadm import attempts, logfile, recovery
@@ -52,7 +52,7 @@ def run(root: Path, target, field: str, value: str, *, starts: int = 1, revert: 
     host.command_line = lambda _: ()
     recovery.at_boot(host)
     host.memory.boot()
-    request = Request(
+    request = AttemptRequest(
         job="tune", uid="6b1f", attempt=0, from_version=OLD, to_version=OLD, digest="", undo=revert, revert=revert,
         work="ConfigUpdate", details=ConfigPlan(fields={field: value}, location=locate(host)),
         settings=settings_of(host.config),
