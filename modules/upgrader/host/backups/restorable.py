@@ -354,10 +354,10 @@ def check_left_behind(host: Host, version: str) -> str:
         return "; ".join(Survey(layout, _disk(host), version).remarks())
     if not layout.link or layout.tool_link or not layout.artefact(version).is_dir():
         return ""
-    return _check_linked_directory(host, layout.link, version)
+    return _left_behind_by_link(host, layout.link, version)
 
 
-def _check_linked_directory(host: Host, link_path: Path, version: str) -> str:
+def _left_behind_by_link(host: Host, link_path: Path, version: str) -> str:
     """Do the work of `check_left_behind` for a target with `link`.
 
     A file counts as data if the service has it open for writing, or if the new release lacks it and it has changed

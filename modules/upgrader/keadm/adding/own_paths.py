@@ -226,12 +226,11 @@ class OwnPaths:
         return self._directory / path.relative_to(self._directory).parts[0]
 
     def _is_apart(self, path: Path) -> bool:
-        """Return whether a path neither contains nor lies within the release's files, and is no common directory."""
+        """Return whether a path is clear of the release's files and the interpreter, and is no common directory."""
         real = path.resolve()
-        release = [
-            Path(place).resolve() for place in (self._entry.link or self._program, *(self._entry.companions or ()))
-        ]
-        overlaps = any(place.is_relative_to(real) or real.is_relative_to(place) for place in release)
+        release = (self._entry.link or self._program, *(self._entry.companions or ()))
+        programs = [Path(place).resolve() for place in (*release, self._service.binary)]
+        overlaps = any(place.is_relative_to(real) or real.is_relative_to(place) for place in programs)
         return not (overlaps or is_common_directory(real))
 
     def _own(self, candidates: Iterable[Finding]) -> list[Finding]:

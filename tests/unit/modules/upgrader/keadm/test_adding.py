@@ -234,7 +234,9 @@ def test_erlangs_virtual_machine_is_not_the_program(top):
     put(top / "queue/plugins/queue-1.0/ebin/queue.beam")
     put(top / "vm.args")
     machine = put(top / "erlang/bin/beam.smp")
-    entry, _, report = propose(service(top, str(launcher), f"{machine} -args_file vm.args", binary=machine))
+    process = f"{machine} -root {top}/erlang -args_file vm.args"
+    entry, data, report = propose(service(top, str(launcher), process, binary=machine))
+    assert data == [], "a rollback must not rewind the interpreter"
     assert (entry.directory, entry.executable) == (f"{top}/queue", str(launcher))
     assert (entry.runs_from, entry.version_args) == ((str(machine),), ())
     assert report.doubts == []
