@@ -126,7 +126,8 @@ def window(text: str) -> dict[str, Any]:
     if not match:
         example = "Sat,Sun 22:00-04:00 Europe/Berlin"
         raise ValueError(f'"{text}" is not a window, because it has no start and end; write one like "{example}"')
-    with_tight_ranges = re.sub(r"\s*[–-]\s*", "-", match["days"])  # `Mon - Fri` becomes one word.
+    single_spaced = " ".join(match["days"].split())
+    with_tight_ranges = re.sub(r" ?[–-] ?", "-", single_spaced)  # `Mon - Fri` becomes one word.
     days = with_tight_ranges.replace(",", " ").split()
     result = {"days": days, "start": match["start"], "end": match["end"], "timeZone": match["zone"]}
     return window_spelling.in_window({key: value for key, value in result.items() if value})
