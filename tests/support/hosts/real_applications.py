@@ -1,6 +1,7 @@
 """Real services whose release is more than a program, or whose store or packages have several parts.
 
-Flask and gunicorn come from PyPI, Node-RED from npm, NATS from its Go module, and Mosquitto from Debian.
+Flask and gunicorn come from PyPI, Node-RED from npm, NATS from its Go module, and Mosquitto from Debian. RabbitMQ and
+Gitea come from conda-forge.
 """
 
 import json
@@ -175,6 +176,17 @@ class Mosquitto(RealService):
         return sorted(top.glob("*.deb"))
 
 
+class RabbitMq(RealService):
+    """The directory of the makers' generic build, whose launcher starts Erlang."""
+
+    def lay(self, version, directory):
+        shutil.copytree(self.prefix(version) / "lib/rabbitmq", directory, symlinks=True)
+        return directory / self.programs[0]
+
+    def spoil(self, program):
+        program.write_text(f"#!/bin/sh\nrm -r {self.data}/mnesia\nexit 1\n")
+
+
 def _download_debs(suite, packages, directory):
     """Download from this machine's Debian mirror, without changing the state of its own apt."""
     query = ("apt-get", "indextargets", "--format", "$(REPO_URI)", "Origin: Debian", f"Codename: {SUITE}")
@@ -226,6 +238,20 @@ async def main(action):
 asyncio.run(main(sys.argv[1]))
 '''
 _NATS = f"{python.PREFIX}/bin/python3 /root/client.py"
+_RABBITMQ = "LOGIN=guest:guest http {} http://127.0.0.1:15673/api/{} '{}'"
+_MESSAGE = {
+    "properties": {"delivery_mode": 2},
+    "routing_key": "orders",
+    "payload": "hello",
+    "payload_encoding": "string",
+}
+_PEEK = {"count": 1, "ackmode": "ack_requeue_true", "encoding": "auto"}
+_GITEA = "LOGIN=me:secret123 http {} http://127.0.0.1:3001/api/v1/{} '{}'"
+_GITEA_ENVIRONMENT = "HOME=/var/lib/gitea PATH=/opt/runtime/gitea/bin:/usr/local/bin:/usr/bin"
+_ADD_GITEA_USER = (
+    f"env -C / runuser -u gitea -- env {_GITEA_ENVIRONMENT} gitea --config /etc/gitea/app.ini admin user create "
+    "--username me --password secret123 --email me@example.org --must-change-password=false"
+)
 _INDEX = (
     'for f in *.deb; do dpkg-deb -f $f; echo "Filename: ./$f"; echo "Size: $(stat -c %s $f)"; '
     'echo "SHA256: $(sha256sum < $f | cut -c-64)"; echo; done > Packages'
@@ -299,5 +325,50 @@ APPLICATIONS = (
         store="mosquitto_pub -p 1884 -t greeting -m hello --retain",
         read="mosquitto_sub -p 1884 -t greeting -C 1 -W 5",
         version="mosquitto_sub -p 1884 -t '$SYS/broker/version' -C 1 -W 5",
+    ),
+    RabbitMq(
+        name="rabbitmq",
+        package="rabbitmq-server",
+        versions=("4.2.4", "4.2.5"),
+        programs=("sbin/rabbitmq-server",),
+        build_flags=("--unversioned",),
+        unit="Type=notify\nNotifyAccess=all\nUser=rabbitmq\nWorkingDirectory=/var/lib/rabbitmq\n"
+        "Environment=PATH=/opt/runtime/rabbitmq-server/bin:/usr/bin:/bin LANG=C.UTF-8\n"
+        "Environment=RABBITMQ_MNESIA_BASE=/var/lib/rabbitmq/mnesia RABBITMQ_LOG_BASE=/var/log/rabbitmq\n"
+        "Environment=RABBITMQ_CONFIG_FILE=/etc/rabbitmq/rabbitmq.conf RABBITMQ_NODENAME=rabbit@localhost\n"
+        "Environment=RABBITMQ_ENABLED_PLUGINS_FILE=/etc/rabbitmq/enabled_plugins\n"
+        "ExecStart=/opt/rabbitmq/sbin/rabbitmq-server\nExecStop=/opt/rabbitmq/sbin/rabbitmqctl shutdown\n"
+        "Restart=on-failure\nRestartSec=10\nSuccessExitStatus=69\nTimeoutStartSec=600",
+        files={
+            "/etc/rabbitmq/rabbitmq.conf": "management.tcp.port = 15673\n",
+            "/etc/rabbitmq/enabled_plugins": "[rabbitmq_management].\n",
+        },
+        install="mv release /opt/rabbitmq; install -d -o rabbitmq /var/lib/rabbitmq /var/log/rabbitmq",
+        data="/var/lib/rabbitmq",
+        store=_RABBITMQ.format("PUT", "queues/%2f/orders", json.dumps({"durable": True}))
+        + "; "
+        + _RABBITMQ.format("POST", "exchanges/%2f/amq.default/publish", json.dumps(_MESSAGE)),
+        read=_RABBITMQ.format("POST", "queues/%2f/orders/get", json.dumps(_PEEK)),
+        version=_RABBITMQ.format("GET", "overview", "") + " | grep -o 'rabbitmq_version[^,]*'",
+    ),
+    RealService(
+        name="gitea",
+        versions=("1.25.4", "1.25.5"),
+        programs=("bin/gitea",),
+        archive="",
+        unit="User=gitea\nWorkingDirectory=/var/lib/gitea/\nRestart=always\nRestartSec=2s\n"
+        f"ExecStart=/usr/local/bin/gitea web --config /etc/gitea/app.ini\nEnvironment={_GITEA_ENVIRONMENT}",
+        files={
+            "/etc/gitea/app.ini": "RUN_USER = gitea\nWORK_PATH = /var/lib/gitea\n"
+            "[server]\nHTTP_PORT = 3001\nDISABLE_SSH = true\nOFFLINE_MODE = true\n"
+            "[database]\nDB_TYPE = sqlite3\nPATH = /var/lib/gitea/data/gitea.db\n"
+            "[security]\nINSTALL_LOCK = true\n[cron.update_checker]\nENABLED = false\n"
+        },
+        install="install release/gitea /usr/local/bin; install -d -o gitea /var/lib/gitea; chown -R gitea /etc/gitea",
+        data="/var/lib/gitea/data",
+        store=f"http GET http://127.0.0.1:3001/api/healthz; {_ADD_GITEA_USER} || true; "
+        + _GITEA.format("POST", "user/repos", json.dumps({"name": "hello", "auto_init": True})),
+        read=_GITEA.format("GET", "repos/me/hello/raw/README.md", ""),
+        version=_GITEA.format("GET", "version", ""),
     ),
 )

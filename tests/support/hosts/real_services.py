@@ -22,12 +22,13 @@ from tests.support.upgrader.broker import put
 BROKEN_VERSION = "99.0.0"
 BROKEN = Program("broken-release", BROKEN_VERSION, "broken-release", ".")
 HTTP = f"""#!{python.PREFIX}/bin/python3
-import sys, urllib.request
+import base64, os, sys, urllib.request
 method, url, body = (*sys.argv[1:], "")[:3]
-headers = {{"Content-Type": "application/json", "Authorization": "Basic bWU6"}}
+login = base64.b64encode(os.environ.get("LOGIN", "me:").encode()).decode()
+headers = {{"Content-Type": "application/json", "Authorization": "Basic " + login}}
 print(urllib.request.urlopen(urllib.request.Request(url, body.encode() or None, headers, method=method)).read())
 """
-"""The command `http METHOD URL [BODY]`, for the services whose client is any HTTP client."""
+"""The command `http METHOD URL [BODY]`, for the services whose client is any HTTP client. It logs in as $LOGIN."""
 
 
 @dataclass(frozen=True, kw_only=True)

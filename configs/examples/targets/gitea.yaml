@@ -1,0 +1,9 @@
+upgrader:
+  targets:
+    gitea:
+      executable: /usr/local/bin/gitea
+      config: /etc/gitea/app.ini
+      database: /var/lib/gitea
+      allow: [registry.example/gitea]
+      probes:
+        - tcp: 127.0.0.1:3001
