@@ -45,16 +45,16 @@ class ClusterPoller:
         """
         self._last = None
 
-    async def access_error(self, permission: Permission) -> str:
-        """Return why Beehive lacks the permission, or an empty string if it has it.
+    async def access_error(self, permission: Permission) -> str | None:
+        """Return why Beehive lacks the permission, or None if it has it.
 
         The result is also empty if no answer arrives in time. That is safe because the controller checks again.
         """
         try:
             response = await self._ask(ListPods() if permission == "pods" else CheckDrainAccess(), _POD_ACCESS_TIMEOUT)
         except (RequestTimeoutError, PeerFailedError, UndeliverableError):
-            return ""
-        return response.reason if isinstance(response, Rejected) else ""
+            return None
+        return response.reason if isinstance(response, Rejected) else None
 
     async def _fetch(self) -> ClusterView:
         try:

@@ -86,8 +86,8 @@ def lag(member: Member, observed: ClusterSnapshot, known: Facts) -> int | None:
     return None
 
 
-def why_not_promoted(member: Member, observed: ClusterSnapshot, known: Facts, limits: LearnerLimits) -> str:
-    """Return why the learner cannot be promoted now, or an empty string if it can."""
+def why_not_promoted(member: Member, observed: ClusterSnapshot, known: Facts, limits: LearnerLimits) -> str | None:
+    """Return why the learner cannot be promoted now, or None if it can."""
     if not known.has_quorum:
         return "the cluster has no live majority"
     if state_of(member, observed) != ANSWERED:
@@ -102,13 +102,13 @@ def why_not_promoted(member: Member, observed: ClusterSnapshot, known: Facts, li
     reliable_voters = known.responding_voters - len(known.doubtful & known.alive)
     if reliable_voters + 1 < majority(len(known.voters) + 1):  # The learner counts as a voter on both sides.
         return "promoting it would leave no live majority"
-    return ""
+    return None
 
 
 def why_not_evicted(
     member: Member, observed: ClusterSnapshot, known: Facts, clock: LearnerClock, now: float, limits: LearnerLimits
-) -> str:
-    """Return why the learner cannot be removed now, or an empty string if it has stalled and can be."""
+) -> str | None:
+    """Return why the learner cannot be removed now, or None if it has stalled and can be."""
     idle = now - clock.since
     if idle <= limits.stall:
         return f"last made progress {idle:.0f} s ago"
@@ -119,4 +119,4 @@ def why_not_evicted(
         return "it is busy"
     if state == STARTING and observed.progress is None:
         return "it does not respond, and the leader's /debug/vars does not show whether it is receiving a snapshot"
-    return ""
+    return None

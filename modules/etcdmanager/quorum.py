@@ -172,8 +172,8 @@ def _describe(known: Facts, healthy: set[int], *, spare: bool) -> str:
     return state if spare else f"{state}: losing another one would lose the quorum"
 
 
-def why_not_add(observed: ClusterSnapshot, known: Facts, silent_before: frozenset[int]) -> str:
-    """Return why a member cannot be added now, or an empty string if one can.
+def why_not_add(observed: ClusterSnapshot, known: Facts, silent_before: frozenset[int]) -> str | None:
+    """Return why a member cannot be added now, or None if one can.
 
     This is stricter than etcd 3.6, which accepts a learner while one of five voters is dead.
     """
@@ -187,11 +187,11 @@ def why_not_add(observed: ClusterSnapshot, known: Facts, silent_before: frozense
         return f"{', '.join(silent)} failed one of the last two probes; repair or remove it first"
     if raised := [alarm.kind for alarm in alarms(observed)]:
         return f"alarm {raised[0]} is raised"
-    return ""
+    return None
 
 
-def why_not_remove(member: Member, observed: ClusterSnapshot, known: Facts) -> str:
-    """Return why the member cannot be removed now, or an empty string if it can.
+def why_not_remove(member: Member, observed: ClusterSnapshot, known: Facts) -> str | None:
+    """Return why the member cannot be removed now, or None if it can.
 
     A remaining voter without a Node counts as unhealthy even if it responds, because nothing manages it. So does one
     with a finding.
@@ -202,7 +202,7 @@ def why_not_remove(member: Member, observed: ClusterSnapshot, known: Facts) -> s
     if observed.why_unconfirmed:
         return observed.why_unconfirmed
     if member.is_learner:
-        return ""
+        return None
     rest = [voter for voter in known.voters if voter.id != member.id]
     if not rest:
         return "it is the only voter"
@@ -210,7 +210,7 @@ def why_not_remove(member: Member, observed: ClusterSnapshot, known: Facts) -> s
     healthy = sum(voter.id in known.alive and voter.id not in known.doubtful and voter.name in named for voter in rest)
     if healthy < majority(len(rest)):
         return f"{healthy} of the {len(rest)} remaining voters would be healthy, and {majority(len(rest))} are needed"
-    return ""
+    return None
 
 
 def nodes_of(observed: ClusterSnapshot) -> Mapping[str, tuple[str, ...]]:

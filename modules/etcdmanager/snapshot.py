@@ -203,8 +203,8 @@ def _leader(voters: tuple[Member, ...], responses: list[Probe], term: int) -> in
     return 0
 
 
-def probe_problem(member: Member, observed: ClusterSnapshot) -> str:
-    """Return why the probe failed (no response, or one from another member), or an empty string if it succeeded."""
+def probe_problem(member: Member, observed: ClusterSnapshot) -> str | None:
+    """Return why the probe failed (no response, or one from another member), or None if it succeeded."""
     probe = observed.probes.get(member.id)
     if probe is None:
         return "etcd member ClientURLs list is empty" if not member.client_urls else "it is being removed"
@@ -218,7 +218,7 @@ def probe_problem(member: Member, observed: ClusterSnapshot) -> str:
         return f"another member ({probe.member_id:x}) responds at {member.client_urls[0]}"
     if observed.cluster_id and probe.cluster_id and probe.cluster_id != observed.cluster_id:
         return f"a member of another cluster ({probe.cluster_id:x}) responds at {member.client_urls[0]}"
-    return ""
+    return None
 
 
 def state_of(member: Member, observed: ClusterSnapshot) -> str:

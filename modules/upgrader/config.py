@@ -51,8 +51,8 @@ class Probe(Struct, frozen=True, kw_only=True, rename="camel"):
     timeout: Duration = Duration(3)
     """How long one run of the probe may take."""
 
-    def problem(self) -> str:
-        """Return what is wrong with this probe, or an empty string."""
+    def problem(self) -> str | None:
+        """Return what is wrong with this probe, or None."""
         if sum(map(bool, (self.http, self.tcp, self.command, self.defaults))) != 1:
             return "needs exactly one of http, tcp, command and defaults"
         if self.timeout <= 0:
@@ -70,7 +70,7 @@ class Probe(Struct, frozen=True, kw_only=True, rename="camel"):
             return "has an invalid URL; write one like http://127.0.0.1:10248/healthz"
         if self.tcp and not (host and port):
             return "has an invalid address; write one like 127.0.0.1:10250"
-        return ""
+        return None
 
 
 class Probing(Struct, frozen=True, kw_only=True, rename="camel"):

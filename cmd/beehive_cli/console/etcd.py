@@ -126,12 +126,12 @@ def _since(timestamp: str, now: float) -> float:
         return float("inf")
 
 
-def stale(report: Report, now: float) -> str:
-    """Return a warning if the report is too old to be trusted, otherwise an empty string."""
+def stale(report: Report, now: float) -> str | None:
+    """Return a warning if the report is too old to be trusted, otherwise None."""
     is_of_first_release = report.nodes is None  # 0.1.0 wrote an unchanged report only at each heartbeat.
     limit = report.heartbeat + 3 * report.period if is_of_first_release else lifetime(report)
     if age(report, now) <= limit:
-        return ""
+        return None
     return (
         f"ObserverStale: this report is {format_age(age(report, now))} old; check that the cloud is running and can "
         "reach etcd"

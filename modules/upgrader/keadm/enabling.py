@@ -60,14 +60,14 @@ def parse_allow(text: str) -> tuple[str, str]:
     return name, repository
 
 
-def usage_problem(arguments: argparse.Namespace) -> str:
-    """Return why the flags do not go together, or an empty string."""
+def usage_problem(arguments: argparse.Namespace) -> str | None:
+    """Return why the flags do not go together, or None."""
     if arguments.add is not None:
         is_mixed = arguments.detect or any(name for name, _ in arguments.allow)
-        return "--add takes --allow REPOSITORY without TARGET=, and no --detect" if is_mixed else ""
+        return "--add takes --allow REPOSITORY without TARGET=, and no --detect" if is_mixed else None
     if arguments.name or arguments.data is not None or arguments.yes or arguments.dry_run:
         return "--name, --data, --yes and --dry-run need --add UNIT"
-    return next((f"--allow: {repository!r} {_NOT_A_PAIR}" for name, repository in arguments.allow if not name), "")
+    return next((f"--allow: {repository!r} {_NOT_A_PAIR}" for name, repository in arguments.allow if not name), None)
 
 
 def detect_presets(config: Config) -> list[str]:

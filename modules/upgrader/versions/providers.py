@@ -138,13 +138,13 @@ def _check_keadm(host: Host, tool: str, version: str) -> None:
         raise RejectedError(f"{path} is not the keadm of the image that was checked; start the upgrade again")
 
 
-def kill_provider(host: Host, plan: Plan) -> str:
+def kill_provider(host: Host, plan: Plan) -> str | None:
     """Kill a provider's remaining processes, so they cannot interfere, and sync their writes to disk.
 
-    Returns an error message if processes may remain, and otherwise an empty string.
+    Returns an error message if processes may remain, and otherwise None.
     """
     if is_builtin(plan):
-        return ""
+        return None
     try:
         RootShell(host, "provider").interrupt()
         kill_leftovers(_key(host, plan))
@@ -154,7 +154,7 @@ def kill_provider(host: Host, plan: Plan) -> str:
         return f"processes that {plan.tool} started may still be running and cannot be listed: {error.strerror}"
     finally:
         host.files.sync_all()
-    return ""
+    return None
 
 
 def _key(host: Host, plan: Plan) -> str:

@@ -169,10 +169,10 @@ async def _room(cluster: Cluster, check: Check) -> list[Finding]:
     return findings
 
 
-def why_not_ready(pod: Object) -> str:
-    """Return the most specific reason in a Pod's status, or an empty string if the Pod is Ready."""
+def why_not_ready(pod: Object) -> str | None:
+    """Return the most specific reason in a Pod's status, or None if the Pod is Ready."""
     if has_condition(pod, "Ready"):
-        return ""
+        return None
     reasons = []
     for container in at(pod, "status", "containerStatuses") or ():
         reasons += [at(container, state, "terminated", "message") for state in ("state", "lastState")]

@@ -69,15 +69,15 @@ def _check_control_plane(tool: Kubeadm, report: Callable[[str], None]) -> None:
         anyio.run(_provide_image, Cri(runtime.socket, runtime.origin), image)
 
 
-def version_problem(wanted: str, cluster: str, api_server: str) -> str:
-    """Return why the node cannot go to this version, or an empty string. A worker has no `api_server`."""
+def version_problem(wanted: str, cluster: str, api_server: str) -> str | None:
+    """Return why the node cannot go to this version, or None. A worker has no `api_server`."""
     wanted_numbers = numbers(wanted)
     recorded = numbers(cluster)
     if not (wanted_numbers and recorded):
         return f"kubeadm-config has the kubernetesVersion {cluster[:64]!r}; set it to the version that runs"
     if not api_server:
         is_early = wanted_numbers[:2] > recorded[:2]
-        return f"the control plane is at {cluster}; upgrade its nodes to {wanted} first" if is_early else ""
+        return f"the control plane is at {cluster}; upgrade its nodes to {wanted} first" if is_early else None
     for version in (cluster, api_server):
         if is_newer(version, wanted):
             return f"the control plane is at {version}, newer than {wanted}; {NO_WAY_BACK}"
@@ -86,7 +86,7 @@ def version_problem(wanted: str, cluster: str, api_server: str) -> str:
     _, wanted_minor = wanted_numbers[:2]
     if wanted_minor > oldest_minor + 1:
         return f"kubeadm cannot skip a minor version; upgrade to v{oldest_major}.{oldest_minor + 1} before {wanted}"
-    return ""
+    return None
 
 
 def _disk_space(tool: Kubeadm) -> list[DiskSpace]:

@@ -88,12 +88,12 @@ def test_output_without_leader() -> None:
 
 def test_old_report_is_stale() -> None:
     one = report_of()
-    assert stale(one, NOW + 55) == ""
+    assert stale(one, NOW + 55) is None
     assert "this report is 56 s old" in stale(one, NOW + 56)
     assert not healthy(one, NOW + 56)
     assert "May a node go down now?  Unknown, because the report is stale." in lines(one, NOW + 56)
     released = msgspec.structs.replace(one, nodes=None, heartbeat=300)
-    assert (stale(released, NOW + 345), healthy(released, NOW + 346)) == ("", False)
+    assert (stale(released, NOW + 345), healthy(released, NOW + 346)) == (None, False)
     assert stale(msgspec.structs.replace(one, as_of="yesterday"), NOW).startswith("ObserverStale")
 
 

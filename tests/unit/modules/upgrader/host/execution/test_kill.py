@@ -170,7 +170,7 @@ def test_provider_of_another_simulated_host_is_not_killed(edge: Make) -> None:
         tool="mine",
     )  # fmt: skip
     with sleeper(f"{KEY}:/somewhere/else") as other, sleeper(f"{KEY}:{one.layout.root}") as own:
-        assert kill_provider(one.host, plan) == ""
+        assert kill_provider(one.host, plan) is None
         assert own.wait(5) == -signal.SIGKILL
         assert other.poll() is None
         other.kill()
