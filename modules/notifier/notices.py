@@ -8,7 +8,7 @@ from beehive.api import noderebootpolicy, noderollout
 from beehive.api.kinds import kind_of, reference
 from beehive.api.meta import condition
 from beehive.api.noderebootpolicy import NodeRebootPolicy
-from beehive.api.noderollout import NodeRollout
+from beehive.api.noderollout import NodeRollout, RolloutStatus
 from beehive.api.nodeupgradejob import COMPLETED, FAILURE, UNKNOWN, NodeUpgradeJob
 from beehive.api.rollout_records import reason_of
 from beehive.api.warnings import listed
@@ -90,7 +90,7 @@ def about_rollout(rollout: NodeRollout) -> Iterator[Notice]:
     title = f"Rollout {name} to {status.version}"
     revision = str(status.revision)
     attempt = f"{status.revision}/{status.attempt}"
-    yield Notice(f"{uid}/begun", revision, f"{title} has begun", f"It selects {status.total:,} nodes.", describe)
+    yield Notice(f"{uid}/begun", revision, f"{title} has begun", _describe_beginning(status), describe)
     if status.failure:
         what = "is being undone" if status.failure.reason == "Undone" else "has failed"
         yield Notice(f"{uid}/failed", attempt, f"{title} {what}", status.failure.message, describe)
@@ -109,6 +109,19 @@ def about_rollout(rollout: NodeRollout) -> Iterator[Notice]:
         title = f"Rollout {name} cannot follow its releases"
         outage_began = source.last_transition_time or ""
         yield Notice(f"{uid}/source", outage_began, title, source.message, describe, _SOURCE_PATIENCE)
+
+
+def _describe_beginning(status: RolloutStatus) -> str:
+    """Return the cause for the message about a new revision.
+
+    It names the revision before if that did not complete. A release that has been waiting replaces a failed one at
+    once, so that failure may get no message of its own.
+    """
+    text = f"It selects {status.total:,} nodes."
+    for earlier in status.abandoned or ():
+        if earlier.revision == status.revision - 1 and not earlier.completed:
+            return f"{text} It replaces {earlier.version}, which did not complete."
+    return text
 
 
 def about_job(job: NodeUpgradeJob) -> Iterator[Notice]:

@@ -9,7 +9,7 @@ import pytest
 from click.testing import CliRunner
 from msgspec.structs import replace
 
-from beehive.api.noderollout import Failure, RolloutStatus, StageStatus
+from beehive.api.noderollout import Failure, Revision, RolloutStatus, StageStatus
 from beehive.errors import RejectedError
 from beehive.messages.etcd import QuorumEvaluated
 from beehive.messages.kubernetes import GetConfigMap, Jobs, LeadershipChanged, ListJobs, Patched, PatchObject
@@ -18,7 +18,7 @@ from beehive.messages.rollouts import ListRollouts, Rollouts
 from beehive_cli.notify import notify
 from modules.notifier.config import Config
 from modules.notifier.module import Notifier
-from modules.notifier.notices import as_text
+from modules.notifier.notices import about_rollout, as_text
 from tests.support.fakes.peers import alone
 from tests.support.fakes.virtual_time import VirtualLoop, virtual_environment
 from tests.support.fakes.webhook import webhook
@@ -149,6 +149,15 @@ def test_dead_receiver_holds_up_nothing_and_is_given_up(tmp_path, caplog):
     in_virtual_time(scenario)
     assert (cluster.attempts, len(cluster.titles)) == (10, 2)
     assert caplog.text.count("a receiver did not get") == 2
+
+
+@pytest.mark.parametrize(("number", "completed", "is_named"), [(2, False, True), (2, True, False), (1, False, False)])
+def test_new_revision_names_the_unfinished_one_that_it_replaces(tmp_path, number, completed, is_named):
+    """A waiting release replaces a failed one at once, so the failure itself may never be seen."""
+    cluster = Cluster(tmp_path)
+    cluster.set_status(3, abandoned=(Revision(revision=number, release="", version="v2", completed=completed),))
+    (notice,) = about_rollout(cluster.rollout)
+    assert ("It replaces v2, which did not complete." in notice.body()) == is_named
 
 
 def test_hosts_text_mentions_nobody_and_formats_nothing():
