@@ -6,6 +6,7 @@ from msgspec.structs import replace
 
 from beehive.api.meta import ObjectMeta
 from beehive.api.node import NodeCondition
+from beehive.api.nodeupgradejob import KIND, NodeUpgradeJob
 from beehive.environment import rfc3339
 from beehive.messages.fleet import (
     InventoryReported,
@@ -22,10 +23,13 @@ from beehive.messages.fleet import (
 from beehive.messages.kubernetes import (
     Conflict,
     DeleteJob,
-    JobChanged,
+    GetLeaseRenewal,
+    Jobs,
+    ListJobs,
     NodeChanged,
     NodeGone,
     NotFound,
+    OtherJobChanged,
     Patched,
     PatchJob,
     PatchNodeCondition,
@@ -51,10 +55,10 @@ from tests.support.fakes.simulation import SimulatedProcess
 
 
 class _Informer(MemoryInformer):
-    """Adds rollouts and the Nodes' conditions."""
+    """Adds rollouts, the other kinds of jobs and the Nodes' conditions."""
 
-    accepts = (*MemoryInformer.accepts, ListRollouts, PutRolloutStatus, AnnotateRollout, CreateJob)
-    sends = (*MemoryInformer.sends, RolloutsChanged)
+    accepts = (*MemoryInformer.accepts, GetLeaseRenewal, ListRollouts, PutRolloutStatus, AnnotateRollout, CreateJob)
+    sends = (*MemoryInformer.sends, RolloutsChanged, OtherJobChanged)
 
     def __init__(self, cloud):
         super().__init__(cloud.store)
@@ -65,6 +69,10 @@ class _Informer(MemoryInformer):
         match body:
             case RecordEvent():
                 pass
+            case ListJobs(all_kinds=False):
+                endpoint.reply(envelope, Jobs(tuple(job for job in store.jobs.values() if job.kind == KIND)))
+            case GetLeaseRenewal():
+                endpoint.reply(envelope, "")  # The year's Nodes have no Leases.
             case ListRollouts():
                 endpoint.reply(envelope, Rollouts(tuple(cloud.rollouts.values())))
             case PutRolloutStatus() | AnnotateRollout():
@@ -87,6 +95,12 @@ class _Informer(MemoryInformer):
                 super()._handle(endpoint, envelope)
         store.writes.clear()
 
+    def tell(self, changed, name, uid):
+        if isinstance(changed, NodeUpgradeJob) and changed.kind != KIND and name in self.store.jobs:
+            self.endpoint.publish(OtherJobChanged(job=changed))
+        else:
+            super().tell(changed, name, uid)
+
     def _write_rollout(self, request):
         rollout = self._cloud.rollouts[request.name]
         if rollout.metadata.resource_version != request.resource_version:
@@ -105,7 +119,7 @@ class _Informer(MemoryInformer):
             job.metadata, uid=f"job-{version}", generation=1, resource_version=version, creation_timestamp=now
         )
         created = self.store.jobs[meta.name] = replace(job, metadata=meta)
-        self.endpoint.publish(JobChanged(job=created))
+        self.tell(created, meta.name, meta.uid)
         return Patched(created)
 
 
@@ -167,6 +181,7 @@ class Cloud:
         self.hosts = {}
         self.on_rollout = lambda old, new: None
         self.channel = None
+        self.further_modules = dict
         self.hub = self._informer = self._process = None
 
     def _rollout_modules(self):
@@ -181,6 +196,7 @@ class Cloud:
             "informer": informer,
             "taskmanager": CloudTaskManager(CloudConfig(), self.environment),
             **self._rollout_modules(),
+            **self.further_modules(),
             "inventory": InventoryKeeper(InventoryConfig(), self.environment),
             "cloudhub": hub,
         }

@@ -1,9 +1,10 @@
 """One host of the fleet: its power, its link, its kubelet, its service and its agent.
 
-The health comes from the agent's own code. The steps of an upgrade are scripted, with the agent's real reports.
+The health comes from the agent's own code. Upgrades and reboots are scripted, with the agent's real reports.
 """
 
 import asyncio
+from collections import Counter
 from typing import NamedTuple
 
 from msgspec.structs import replace
@@ -13,16 +14,25 @@ from beehive.api.node import NodeCondition, is_ready
 from beehive.environment import rfc3339
 from beehive.errors import UnavailableError
 from beehive.messages.host import RunStep
-from beehive.messages.tasks import FEATURES, ReportAck, RollBackTask, StartTask, WatchHealth
+from beehive.messages.tasks import (
+    FEATURES,
+    PrefetchReport,
+    PrefetchTask,
+    ReportAck,
+    RollBackTask,
+    StartTask,
+    WatchHealth,
+)
 from modules.upgrader.attempt.kind import run_guarded
 from modules.upgrader.versions import provenance
-from tests.support.fakes.jobs import a_report, rolled_back, success
+from tests.support.fakes.jobs import a_report, result, rolled_back, success
 from tests.support.rollout_hosts import BY_ROLLOUT, Program
 from tests.support.year.agent import TARGET, ObservedService
 
 HOUR, DAY = 3600.0, 86400.0
 CRASHES_LATE, KEEPS_EXITING, CUTS_NETWORK = "crashes late", "keeps exiting with 0", "cuts the network"
 _HUB_TIMEOUT, _NODE_GRACE, _RESTART_DELAY = 30.0, 40.0, 10.0
+_REBOOT_TIMEOUT = 900.0
 _ALERT_TIME = 45.0
 """Seconds for which the agent goes on observing after an event. While nothing happens, it would see nothing new."""
 
@@ -53,6 +63,15 @@ class Host:
         self._attempt = self._worker = None
         self._is_replacing = False
         self._results, self._unacknowledged = {}, set()
+        self._revisions = Counter()
+        """By attempt, the revision of its last report. The agent's journal keeps that across boots."""
+        self._refused = []
+        """The tasks that were answered with Busy, until the host has reported that it is free."""
+        self.is_reboot_pending = False
+        self._is_kernel_bootable = True
+        self._is_rebooting = False
+        """Whether keadm has rebooted the host, and has yet to report that."""
+        self._is_stuck_at_boot = False
 
     @property
     def is_reachable(self):
@@ -69,9 +88,10 @@ class Host:
     # ---- power and link ---------------------------------------------------------------------------------------------
 
     def power_on(self):
-        if self.is_on:
+        if self.is_on or self._is_stuck_at_boot:
             return
         self.is_on, self.is_cut_off = True, False
+        self.is_reboot_pending = False
         self.service.boot()
         self._after(self.random.uniform(5, 20), "service", self._start_at_boot)
         self._after(self.random.uniform(20, 30), "agent", self._start_agent)
@@ -95,7 +115,8 @@ class Host:
             self._cancel(purpose)
         if self._worker:
             self._worker.cancel()
-        if not self._is_replacing:  # keadm continues at the next boot. Any earlier step needs a new lease.
+        # keadm continues at the next boot. Any earlier step needs a new lease.
+        if not (self._is_replacing or self._is_rebooting):
             self._attempt = None
         self.is_on = self._has_agent = self._has_kubelet = False
         self._disconnect(hub_notices_after)
@@ -113,10 +134,26 @@ class Host:
         self.service.erase()
         self.program = Program(version)
         self._attempt, self._is_replacing = None, False
+        self._is_rebooting = False
         self._results, self._unacknowledged = {}, set()
         if not keeps_node:
             self._cloud.register_node(self.name)
             self._update_node()
+
+    def install_kernel(self, *, is_bootable):
+        """Install a kernel, which asks for a reboot.
+
+        One that is not bootable harms only Beehive's reboots, so that the score counts only what the policy has cost.
+        """
+        self._is_kernel_bootable = is_bootable
+        self.is_reboot_pending = True
+        self._notice()
+
+    def repair(self):
+        """Boot a host that its kernel has stopped."""
+        if self._is_stuck_at_boot:
+            self._is_stuck_at_boot = False
+            self.power_on()
 
     def _start_kubelet(self):
         self._has_kubelet = True
@@ -183,7 +220,8 @@ class Host:
         self._has_agent = True
         self.service.start_agent()
         if self._attempt:
-            self._worker = self._loop.create_task(self._replace(self._attempt))
+            resume = self._verify_reboot if self._is_rebooting else self._replace
+            self._worker = self._loop.create_task(resume(self._attempt))
         self._after(7 * HOUR, "idle observation", self._notice)
         self._notice()
         self.connect_soon()
@@ -223,7 +261,7 @@ class Host:
         is_settled = health.state == "Healthy" and getattr(health, "host", "Up") == "Up"
         if not is_settled or self._loop.time() < self._alert_until:
             self._after(self.service.monitor.interval, "observation", self._observe)
-        state = health, self.program.version
+        state = health, self.program.version, self.is_reboot_pending
         if self.epoch and state != self._sent:
             self._sent = state
             self._cloud.hub.report_inventory(self.name, encoded(self._inventory(health)))
@@ -238,7 +276,13 @@ class Host:
             withdrawn=provenance.find_withdrawn(program.plans, program.version),
             health=health,
         )
-        return Inventory(capabilities=FEATURES, targets=(target,), default_target=TARGET)
+        return Inventory(
+            capabilities=FEATURES,
+            targets=(target,),
+            default_target=TARGET,
+            allows_reboot=True,
+            reboot_pending=self.is_reboot_pending,
+        )
 
     def receive(self, command):
         if not self.epoch:
@@ -247,6 +291,9 @@ class Host:
         if isinstance(command, WatchHealth):
             self.service.monitor.watch(command)
             self._observe()
+        elif isinstance(command, PrefetchTask):
+            code = "" if self.is_reboot_pending else "RebootNotRequired"
+            self._send(PrefetchReport(job=command.job, uid=command.uid, result="Done", code=code))
         elif isinstance(command, ReportAck) and key in self._results:
             if command.revision >= self._results[key].revision:
                 self._unacknowledged.discard(key)
@@ -257,7 +304,19 @@ class Host:
             self._send(self._results[key])
         elif isinstance(command, StartTask) and not self._attempt:
             self._attempt = command
-            self._worker = self._loop.create_task(self._check(command))
+            run = self._reboot if command.spec.work else self._check
+            self._worker = self._loop.create_task(run(command))
+        elif isinstance(command, StartTask) and _about(command) != _about(self._attempt):
+            self._refused.append(command)
+            self._send_new(a_report(action="", code="Busy", **_about(command)))
+
+    def _numbered(self, report):
+        key = report.uid, report.attempt
+        self._revisions[key] += 1
+        return replace(report, revision=self._revisions[key])
+
+    def _send_new(self, report):
+        self._send(self._numbered(report))
 
     def _send(self, report):
         if self.epoch:
@@ -265,13 +324,13 @@ class Host:
 
     async def _check(self, task):
         about, version = _about(task), self.program.version
-        self._send(a_report(1, **about))
+        self._send_new(a_report(**about))
         await asyncio.sleep(self.random.uniform(5, 40))
-        unchanged = a_report(2, final=True, from_version=version, to_version=version, **about)
+        unchanged = a_report(final=True, from_version=version, to_version=version, **about)
         if version == task.spec.version:
             self._finish(replace(unchanged, code="AlreadyAtVersion"))
         elif task.spec.rollback or (self.world.is_registry_up and self.is_reachable):
-            self._send(a_report(2, action="Upgrade", from_version=version, to_version=version, **about))
+            self._send_new(a_report(action="Upgrade", from_version=version, to_version=version, **about))
             await self._replace(task)
         else:
             await asyncio.sleep(task.spec.timeout_seconds / 2)
@@ -297,15 +356,39 @@ class Host:
         self.world.note_install(self, origin)
         self._observe()
         if is_revert:
-            self._finish(replace(rolled_back(9, **_about(task)), from_version=new, to_version=new))
+            self._finish(replace(rolled_back(**_about(task)), from_version=new, to_version=new))
         else:
             self._finish(success(from_version=old, to_version=new, **_about(task)))
 
+    async def _reboot(self, task):
+        about = _about(task)
+        self._send_new(a_report(**about))
+        await asyncio.sleep(self.random.uniform(1, 5))
+        if not self.is_reboot_pending:
+            self._finish(a_report(final=True, code="RebootNotRequired", **about))
+            return
+        self._send_new(a_report(action="Upgrade", wait_seconds=_REBOOT_TIMEOUT, **about))
+        await asyncio.sleep(self.random.uniform(1, 5))
+        self._is_rebooting = True
+        self._is_stuck_at_boot = not self._is_kernel_bootable
+        self.world.note_reboot(self, has_booted=self._is_kernel_bootable)
+        self._loop.call_later(self.random.uniform(10, 120), self.power_on)
+        self.shut_down()
+
+    async def _verify_reboot(self, task):
+        await asyncio.sleep(self.random.uniform(5, 40))
+        self._is_rebooting = False
+        steps = (result("Check"), result("Upgrade"))
+        self._finish(success(results=steps, from_version="", to_version="", **_about(task)))
+
     def _finish(self, report):
         self._attempt = None
+        report = self._numbered(report)
         self._results[report.uid, report.attempt] = report
         self._unacknowledged.add((report.uid, report.attempt))
         self._send(report)
+        while self._refused:
+            self._send_new(a_report(action="", **_about(self._refused.pop())))
 
 
 def _about(task):

@@ -24,6 +24,11 @@ try:
 except ImportError:  # Releases up to 0.5.0.
     from modules.console.rollout import actions
 
+try:
+    from tests.support.year.unattended import Unattended, kernel_updates
+except ImportError:  # Release 0.5.0 has no channels, reboot policies or notifier.
+    Unattended = None
+
 NAME = "fleet"
 RELEASES = 12
 _OPERATOR_DELAY = 12 * HOUR
@@ -31,8 +36,10 @@ _OPERATOR_DELAY = 12 * HOUR
 
 @dataclass
 class Score:
-    """The result of one year. In a good year, only `completed` and `stopped_bad` are not empty."""
+    """The result of one year."""
 
+    begun: list[str] = field(default_factory=list)
+    """The releases that got a revision. One that is replaced while it waits for its turn gets none."""
     completed: list[str] = field(default_factory=list)
     """The good releases that passed all stages before the next one came."""
     stopped_bad: dict[str, int] = field(default_factory=dict)
@@ -49,6 +56,16 @@ class Score:
     """The hosts that are online at the end, and lack the last release."""
     alerts: list[str] = field(default_factory=list)
     """The series that would keep an alert firing at the end."""
+    reboots: int = 0
+    """The number of reboots that the policy has caused."""
+    lost_to_kernel: list[str] = field(default_factory=list)
+    """The hosts that the policy has rebooted into the kernel that does not boot."""
+    reboots_pending: list[str] = field(default_factory=list)
+    """The hosts that are online at the end, and still ask for a reboot."""
+    cordoned: list[str] = field(default_factory=list)
+    """The Nodes that are cordoned at the end."""
+    messages: list[str] = field(default_factory=list)
+    """The notifier's messages, each as its title, a colon and its body."""
 
 
 def _create_rollout(year, version, **spec):
@@ -81,9 +98,10 @@ class Year:
 
     first_version = "v1.0.0"
 
-    def __init__(self, seed, directory, *, hosts=200, days=365, habits=life.HABITS, publish=set_version):
+    def __init__(self, seed, directory, *, hosts=200, days=365, habits=life.HABITS, publish=None):
         self.seed, self.directory, self._size = seed, directory, hosts
-        self._habits, self._publish = habits, publish
+        self._habits = (*habits, kernel_updates) if Unattended else habits
+        self._publish = publish or (move_channel if Unattended else set_version)
         self.length = days * DAY
         self.soak = 6 * 3600 if days >= 100 else 3600
         self.calm_from = self.length - 3 * DAY
@@ -125,6 +143,9 @@ class Year:
         self.cloud = Cloud(virtual_environment())
         self.cloud.on_rollout = self._note_status
         self.cloud.channel = Channel(self) if self._publish is move_channel else None
+        if Unattended:
+            self.unattended = Unattended(self)
+            self.cloud.further_modules = self.unattended.modules
         for number in range(self._size):
             name, random = f"edge-{number:03}", Random(f"{self.seed} {number}")
             self.cloud.register_node(name)
@@ -179,14 +200,21 @@ class Year:
         if version not in self.faults:
             self.score.rewound_good.append(f"{host.name} from {version}")
 
+    def note_reboot(self, host, *, has_booted):
+        self.score.reboots += 1
+        if not has_booted:
+            self.score.lost_to_kernel.append(host.name)
+
     def _note_status(self, old, new):
         status, version = new.status, new.status.version
         if old is None or status == old.status:
             return
+        if status.revision != old.status.revision and version in self.versions:
+            self.score.begun.append(version)
         if version not in self.faults:
             if status.failure:
                 self.score.failed_good.setdefault(version, status.failure.message)
-            elif not status.stage and version not in self.score.completed:
+            elif not status.stage and version in self.versions and version not in self.score.completed:
                 self.score.completed.append(version)
             return
         passed = {row.name for row in old.status.stages or () if row.phase == api.PASSED}
@@ -200,6 +228,8 @@ class Year:
         score.stopped_bad = {fault: len(self._installed[version]) for version, fault in self.faults.items()}
         score.behind = [host.name for host in self.hosts if host.epoch and host.program.version != self.versions[-1]]
         assert sum(bool(host.epoch) for host in self.hosts) > self._size * 0.9, "the fleet is online at the end"
+        score.reboots_pending = [host.name for host in self.hosts if host.epoch and host.is_reboot_pending]
+        score.cordoned = [name for name, node in self.cloud.store.nodes.items() if node.spec.unschedulable]
         score.alerts = [
             f"{name}{labels}" for name, series in self._alert_series() for labels in series if series[labels]
         ]
@@ -217,3 +247,7 @@ class Year:
 
             yield "beehive_rollout_nodes_behind", metrics.behind(rollouts)
             yield "beehive_failed_nodes", count_failed_nodes(self.cloud.store.jobs.values(), nodes)
+        if Unattended:
+            status = self.unattended.policy.status
+            yield "beehive_reboot_policies", {(status.phase,): status.phase in ("Stopped", "Invalid")}
+            yield "beehive_reboot_policy_hosts", {("stuck",): status.stuck}
