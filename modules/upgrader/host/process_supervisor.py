@@ -69,7 +69,12 @@ def _supervise(spec: dict[str, Any], writer: int) -> None:
             os.close(log)
             _save(spec["state"], {**state, "pid": pid, "ticks": start_ticks(pid), "boot": _boot()})
         except OSError as error:
-            os.write(writer, f"{spec['argv'][0]} cannot be started: {error.strerror}".encode())
+            reason = f"{spec['argv'][0]} cannot be started: {error.strerror}"
+            if restarts:  # Nobody waits for a restart, and `writer` is closed.
+                with open(spec["log"], "a", encoding="utf-8") as file:  # noqa: PTH123
+                    print(reason, file=file)
+            else:
+                os.write(writer, reason.encode())
             return
         if not restarts:
             os.close(writer)

@@ -39,6 +39,14 @@ class TestProcessServices(Contract):
         assert status.active
         assert os.getsid(status.pid) != os.getsid(0), "its own session: no terminal's and no agent's end takes it along"
 
+    def test_restart_that_fails_leaves_its_reason_in_the_log(self, manager, tmp_path):
+        program = script(tmp_path, 'rm "$0"\nexit 1')
+        service = Service("vanishes", (str(program),), restarts=1)
+        manager.start(service)
+        reason = f"{program} cannot be started: No such file or directory"
+        until(lambda: manager.log_tail(service, 1) == [reason], "the reason in the log")
+        until(lambda: not manager.status(service).active, "the end")
+
     def test_reused_pid_is_not_mistaken_for_the_service(self, manager: ServiceManager, tmp_path: Path) -> None:
         service = Service("reused", (str(script(tmp_path, STAYS)),))
         manager.start(service)
