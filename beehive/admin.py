@@ -36,7 +36,7 @@ _KNOWN = (
     "the paths are /livez, /readyz?verbose, /metrics and, for local clients, /trace, POST /trace?on|off, /story?id=N\n"
 )
 
-_HOST = re.compile(r"(\[[0-9A-Fa-f:.]+\]|[A-Za-z0-9.-]+)(?::[0-9]+)?")
+_HOST = re.compile(r"(?P<host>\[[0-9A-Fa-f:.]+\]|[A-Za-z0-9.-]+)(?::[0-9]+)?")
 
 T = TypeVar("T")
 
@@ -52,8 +52,8 @@ class AdminRequest(NamedTuple):
 
     @classmethod
     def from_wsgi(cls, environ: dict[str, Any]) -> "AdminRequest":
-        named = _HOST.fullmatch(environ.get("HTTP_HOST", ""))
-        host = named[1].strip("[]") if named else ""
+        host_header = _HOST.fullmatch(environ.get("HTTP_HOST", ""))
+        host = host_header["host"].strip("[]") if host_header else ""
         is_local = (
             _is_loopback(environ.get("REMOTE_ADDR", ""))
             and (host == "localhost" or _is_loopback(host))
@@ -158,16 +158,18 @@ class Admin:
         return _hangs()
 
     def _readyz(self, request: AdminRequest) -> Page:
+        """Report whether all modules are ready. List them if one is not, or if the query says `verbose`."""
         waits = self._supervisor.waits()
-        missing = {name: awaited for name, awaited in waits.items() if awaited}
-        lines = [
-            f"[{'-' if awaited else '+'}] {name} {'waits for ' + awaited if awaited else 'ready'}"
-            for name, awaited in waits.items()
-        ]
+        lines = []
+        for name, awaited in waits.items():
+            lines.append(f"[-] {name} waits for {awaited}" if awaited else f"[+] {name} ready")
         lines += [f"[!] {name} {warning}" for name, warning in _warnings(self._supervisor)]
-        result = "not ready" if missing else "ready"
-        body = "\n".join((*lines, result) if "verbose" in request.query or missing else (result,)) + "\n"
-        return _text("503 Service Unavailable" if missing else "200 OK", body)
+        details = "".join(f"{line}\n" for line in lines)
+        if any(waits.values()):
+            return _text("503 Service Unavailable", f"{details}not ready\n")
+        if "verbose" in request.query:
+            return _text("200 OK", f"{details}ready\n")
+        return _text("200 OK", "ready\n")
 
     def _metrics(self, _: AdminRequest) -> Page:
         kind, body = exposition(self._supervisor, self._watchdog)

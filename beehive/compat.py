@@ -252,7 +252,8 @@ def spreads(self: Any, metric: Any) -> dict[tuple[str, ...], Spread]:
     """Return the series of a histogram in their released form."""
     by_labels = {}
     for labels, series in self.histograms(metric).items():
-        spread = by_labels[labels] = Spread(metric.bounds)
+        spread = Spread(metric.bounds)
+        by_labels[labels] = spread
         cumulative = (0, *(int(count) for _, count in series.buckets))
         spread.counts = [upper - lower for lower, upper in pairwise(cumulative)]
         spread.sum = series.sum

@@ -103,20 +103,33 @@ def load(sections: Mapping[str, type[Struct]], source: Source, *, others: bool =
 
 def without_invalid(sections: Mapping[str, type[Struct]], source: Source, *, others: bool = False) -> Source:
     """Return the source with each `.yml` drop-in that causes a problem moved to `invalid`."""
-    optional = [drop_in for drop_in in source.drop_ins if drop_in[0].endswith(_OPTIONAL_SUFFIX)]
-    problems = _validated(sections, source, others)[1] if optional else []
+    optional = [(name, text) for name, text in source.drop_ins if name.endswith(_OPTIONAL_SUFFIX)]
+    if not optional:
+        return source
+    _, problems = _validated(sections, source, others)
     if not problems:
         return source
     for name, text in reversed(optional):
-        rest = replace(source, drop_ins=tuple(drop_in for drop_in in source.drop_ins if drop_in[0] != name))
-        # Places are not compared, because a problem may be reported at a group that several files have.
-        remaining = {problem[1:] for problem in _validated(sections, rest, others)[1]}
+        other_drop_ins = tuple((other, content) for other, content in source.drop_ins if other != name)
+        rest = replace(source, drop_ins=other_drop_ins)
+        without_drop_in = _problem_keys(sections, rest, others)
+        of_drop_in_alone = _problem_keys(sections, Source(drop_ins=((name, text),)), others)
         # A problem that this drop-in has by itself counts against it, even if another file has the same problem.
-        remaining -= {problem[1:] for problem in _validated(sections, Source(drop_ins=((name, text),)), others)[1]}
-        if caused := tuple(_within(name, problem) for problem in problems if problem[1:] not in remaining):
+        unrelated = without_drop_in - of_drop_in_alone
+        caused = tuple(_within(name, problem) for problem in problems if (problem.path, problem.text) not in unrelated)
+        if caused:
             invalid = (*source.invalid, InvalidDropIn(name, text, caused))
             return without_invalid(sections, replace(rest, invalid=invalid), others=others)
     return source
+
+
+def _problem_keys(sections: Mapping[str, type[Struct]], source: Source, others: bool) -> set[tuple[str, str]]:
+    """Return the path and the text of each problem, for comparing the problems of two sources.
+
+    The location is left out, because a problem may be reported at a group that several files have.
+    """
+    _, problems = _validated(sections, source, others)
+    return {(problem.path, problem.text) for problem in problems}
 
 
 def _within(name: str, problem: Problem) -> Problem:
@@ -144,14 +157,19 @@ def where(sections: Mapping[str, type[Struct]], source: Source, path: str) -> st
 
 def text_of(source: Source, path: str) -> str:
     """Return the text of a setting `section.name` without validating anything, or an empty string if it is unset."""
-    if (value := source.flags.get(path, source.environment.get(_variable(path)))) is not None:
-        return value
+    override = source.flags.get(path, source.environment.get(_variable(path)))
+    if override is not None:
+        return override
     reader = Reader()
     node = _document(source, reader)
     for key in path.split("."):
-        node = reader.mapping(node, "").get(key, ("", None))[1] if node is not None else None
-    value = getattr(node, "value", "")
-    return value if isinstance(value, str) and not getattr(node, "tag", "").endswith(":null") else ""
+        entries = reader.mapping(node, "") if node is not None else {}
+        if key not in entries:
+            return ""
+        _, node = entries[key]
+    if not isinstance(node, yaml.ScalarNode) or documents.type_of(node) == "null":
+        return ""
+    return str(node.value)
 
 
 def _document(source: Source, reader: Reader) -> yaml.Node | None:
@@ -159,7 +177,7 @@ def _document(source: Source, reader: Reader) -> yaml.Node | None:
     layers = (*(reader.parse(text, name) for name, text in source.drop_ins), reader.parse(source.text))
     for (name, _), layer in zip(source.drop_ins, layers, strict=False):
         if layer is not None and not isinstance(layer, yaml.MappingNode) and name.endswith(_OPTIONAL_SUFFIX):
-            reader.mapping(layer, "")
+            reader.mapping(layer, "")  # This records the problem that the drop-in is not a group of settings.
     # Merge from the highest precedence down. Otherwise a scalar that one file has in place of a group would discard
     # that group in the files below it, even if a file above it overrides the scalar.
     return functools.reduce(lambda upper, lower: _merged(lower, upper), reversed(layers))
@@ -167,8 +185,10 @@ def _document(source: Source, reader: Reader) -> yaml.Node | None:
 
 def _merged(lower: yaml.Node | None, upper: yaml.Node | None) -> yaml.Node | None:
     """Merge mappings key by key. Any other value of `upper`, including a list, replaces that of `lower`."""
-    if upper is None or (isinstance(lower, yaml.MappingNode) and documents.type_of(upper) == "null"):
+    if upper is None:
         return lower
+    if isinstance(lower, yaml.MappingNode) and documents.type_of(upper) == "null":
+        return lower  # A group's name with nothing below it overrides nothing.
     if not (isinstance(lower, yaml.MappingNode) and isinstance(upper, yaml.MappingNode)):
         return upper
     below = {str(key.value): value for key, value in lower.value}
@@ -189,7 +209,10 @@ def _loaded(sections: Mapping[str, type[Struct]], source: Source, reader: Reader
     _report_unknown_variables(sections, source, reader)
     loaded = {}
     for name, kind in sections.items():
-        values = reader.struct(tree[name][1], kind, name) if name in tree else {}
+        values: dict[str, Any] = {}
+        if name in tree:
+            _, node = tree[name]
+            values = reader.struct(node, kind, name)
         _override(values, kind, name, source, reader)
         loaded[name] = build(kind, values)
     return loaded
@@ -207,7 +230,8 @@ def _inconsistencies(section: Any, path: str, reader: Reader) -> Iterator[Proble
     """Yield the `problems()` of a section and its groups, except for settings that already have an error."""
     own = list(section.problems()) if isinstance(section, SelfValidating) else []
     named = {name for name, _ in own}
-    for name, text in (*own, *(violation for violation in _out_of_range(section) if violation[0] not in named)):
+    out_of_range = [(name, text) for name, text in _out_of_range(section) if name not in named]
+    for name, text in (*own, *out_of_range):
         full = f"{path}.{name}"
         if all(problem.path != full for problem in reader.problems):
             yield Problem(reader.lines.get(full) or reader.lines.get(path) or "default", full, text)
@@ -321,15 +345,22 @@ def _override(values: dict[str, Any], kind: type[Struct], section: str, source: 
     for given in (variables, flags):
         for written, (where, text) in given.items():
             path = former.get(written, written)
-            if path != written and path in given:
-                reader.both_names(where, written, path, given[path][0])
+            is_former_name = path != written
+            if is_former_name and path in given:
+                where_current, _ = given[path]
+                reader.both_names(where, written, path, where_current)
                 continue
-            inner = values
-            *middle, last = path.split(".")[1:]
-            for key in middle:
-                inner = inner.setdefault(key, {})
-            inner[last] = reader.text(text, leaves[path], where, written)
+            _set_nested(values, path, reader.text(text, leaves[path], where, written))
             reader.lines[path] = where
+
+
+def _set_nested(section_values: dict[str, Any], path: str, value: Any) -> None:
+    """Store a value under its dotted path, which begins with the section's name. Missing groups are created."""
+    _section, *groups, key = path.split(".")
+    group_values = section_values
+    for group in groups:
+        group_values = group_values.setdefault(group, {})
+    group_values[key] = value
 
 
 def drop_in_directory(path: Path) -> Path:

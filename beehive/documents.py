@@ -63,19 +63,35 @@ def parse(text: str) -> list[yaml.Node]:
     """Return the documents that are not empty, with aliases and merge keys resolved. Raise DocumentError."""
     composer = _Composer()
     try:
-        nodes = [node for part in _json_as_yaml(text) or [text] for node in composer.documents(part)]
+        parts = _json_as_yaml(text) or [text]
+        nodes = [node for part in parts for node in composer.documents(part)]
     except yaml.MarkedYAMLError as error:
-        line = min(error.problem_mark.line, text.count("\n")) + 1 if error.problem_mark else 0
+        line = _line_of(error, text)
+        # A pasted character in or before that line is the likelier cause, and has the better message.
         _check_not_pasted(lines_of(text)[:line], composer.continued - {line})
-        problem = error.problem or "it is not YAML"
-        if "tab" in problem or "cannot start any token" in problem:
-            problem += "; indent with spaces, not tabs, and quote text that starts with @, ` or %"
-        raise DocumentError(_TOO_DEEP if "nesting depth" in problem else problem, line) from None
+        raise DocumentError(_explain(error), line) from None
     except (yaml.YAMLError, UnicodeError):
         raise DocumentError("it contains control characters; save it as UTF-8") from None
     if not text.isascii():
         _check_not_pasted(lines_of(text), composer.continued)
     return [node for node in nodes if type_of(node) != "null"]
+
+
+def _line_of(error: yaml.MarkedYAMLError, text: str) -> int:
+    """Return the line of a syntax error, from 1, or 0 if it is unknown. The parser may point beyond the last line."""
+    if not error.problem_mark:
+        return 0
+    return min(error.problem_mark.line, text.count("\n")) + 1
+
+
+def _explain(error: yaml.MarkedYAMLError) -> str:
+    """Return the parser's message, with advice for the common mistakes."""
+    problem = error.problem or "it is not YAML"
+    if "nesting depth" in problem:
+        return _TOO_DEEP
+    if "tab" in problem or "cannot start any token" in problem:
+        return f"{problem}; indent with spaces, not tabs, and quote text that starts with @, ` or %"
+    return problem
 
 
 def lines_of(text: str) -> list[str]:
@@ -124,21 +140,24 @@ def value_of(node: yaml.Node) -> Any:
     if kind == "float":
         number = float(text.replace("_", ""))
         return int(number) if number.is_integer() else number  # JSON does not tell 300.0 from 300.
-    return bool(_TRUE.fullmatch(text)) if kind == "bool" else None if kind == "null" else text
+    if kind == "bool":
+        return bool(_TRUE.fullmatch(text))
+    return None if kind == "null" else text
 
 
 def _json_as_yaml(text: str) -> list[str]:
     """Return each object of a JSON stream as YAML on the same lines. Return nothing if the text is not JSON."""
     parts = []
     at = _skip_space(text, 0)
-    line = 0
-    leading = text.count("\n", 0, at)
+    lines_before = text.count("\n", 0, at)
     try:
         while text.startswith("{", at):
-            end = _skip_space(text, json.JSONDecoder().raw_decode(text, at)[1])
+            _, object_end = json.JSONDecoder().raw_decode(text, at)
+            end = _skip_space(text, object_end)
             part = _SURROGATE_PAIR.sub(_joined_pair, text[at:end]).replace("\t", " ")
-            parts.append("\n" * (leading + line) + part)
-            line = line + part.count("\n")
+            # Empty lines in front of the object keep the line numbers in errors right.
+            parts.append("\n" * lines_before + part)
+            lines_before += part.count("\n")
             at = end
             if len(parts) > 1000:
                 raise DocumentError("it has more than 1,000 JSON objects; split it")
@@ -158,7 +177,10 @@ def _skip_space(text: str, at: int) -> int:
 
 def _joined_pair(match: re.Match[str]) -> str:
     """Replace a JSON surrogate pair, which YAML does not accept, with its character. Keep an escaped backslash."""
-    return match[0] if len(match[0]) == 2 else str(json.loads(f'"{match[0]}"'))
+    escape = match[0]
+    if escape == "\\\\":
+        return escape
+    return str(json.loads(f'"{escape}"'))
 
 
 class _Composer:
@@ -197,7 +219,9 @@ class _Composer:
         self._count(1 + len(getattr(event, "value", "")) // 64, depth, line)
         if isinstance(event, yaml.ScalarEvent):
             node = yaml.ScalarNode(_TAG + _scalar_type(event), event.value, mark, style=event.style)
-            self.continued.update(range(line + 1, end.line + 1 + bool(end.column)))
+            # A value that ends in column 0 has nothing on that line.
+            last_line = end.line + 1 if end.column else end.line
+            self.continued.update(range(line + 1, last_line + 1))
         else:
             items = []
             while not isinstance(following := next(events), yaml.CollectionEndEvent):

@@ -34,8 +34,10 @@ def _extra(record: logging.LogRecord) -> dict[str, Any]:
 
 def _module(record: logging.LogRecord) -> str:
     """Return the module name of a record: `taskmanager` for `beehive.taskmanager` and `modules.taskmanager.cloud`."""
-    parts = record.name.split(".")
-    return parts[1] if parts[0] in ("beehive", "modules") and len(parts) > 1 else parts[0]
+    package, *below = record.name.split(".")
+    if package in ("beehive", "modules") and below:
+        return below[0]
+    return package
 
 
 class TextFormatter(logging.Formatter):

@@ -129,8 +129,8 @@ class Reader:
             return None
         if drop_in:
             self._drop_ins |= {inner: drop_in for node in nodes for inner in _walk(node)}
-        for second in nodes[1:2]:
-            self.add_problem(self._line(second), "", "a second document begins here; remove the --- before it")
+        if len(nodes) > 1:
+            self.add_problem(self._line(nodes[1]), "", "a second document begins here; remove the --- before it")
         return nodes[0] if nodes else None
 
     def _line(self, node: yaml.Node) -> str:
@@ -145,11 +145,9 @@ class Reader:
         entries: dict[str, tuple[str, yaml.Node]] = {}
         for key, value in node.value:
             if key.value in entries:
-                self.add_problem(
-                    self._line(key),
-                    join(path, key.value),
-                    f"is set twice, first in {entries[key.value][0]}; remove one",
-                )
+                first_line, _ = entries[key.value]
+                text = f"is set twice, first in {first_line}; remove one"
+                self.add_problem(self._line(key), join(path, key.value), text)
             entries[str(key.value)] = (self._line(key), value)
         return entries
 
@@ -161,8 +159,10 @@ class Reader:
         former = former_keys(kind)
         for key, (where, below) in entries.items():
             name = former.get(key, key)
-            if name != key and name in entries:
-                self.both_names(where, join(path, key), join(path, name), entries[name][0])
+            is_former_name = name != key
+            if is_former_name and name in entries:
+                where_current, _ = entries[name]
+                self.both_names(where, join(path, key), join(path, name), where_current)
                 continue
             field = fields.get(name)
             full = join(path, key)
@@ -173,22 +173,24 @@ class Reader:
                 values[name] = self.struct(below, field.type, full)
             else:
                 values[name] = self._node(below, field.type, where, full)
-                if values[name] is msgspec.UNSET and get_origin(field.type) is dict:
-                    self._locate_problem(below, get_args(field.type)[1], full)
+                is_invalid = values[name] is msgspec.UNSET
+                if is_invalid and get_origin(field.type) is dict:
+                    _, value_type = get_args(field.type)
+                    self._locate_problem(below, value_type, full)
         return values
 
     def _locate_problem(self, node: yaml.Node, kind: Any, path: str) -> None:
-        """Make the last recorded problem more precise. It concerns `node`, a mapping from names to groups of
-        settings.
+        """Replace the last recorded problem, which says only that the mapping `node` is invalid, with precise ones.
 
-        Each group is read separately. If that finds problems in single settings, they replace the general one.
+        The mapping holds named groups of settings of the type `kind`. Each group is read separately. If that finds no
+        problem in a single setting, the general problem stays.
         """
-        known = len(self.problems)
+        count_before = len(self.problems)
         if is_struct(kind):
             for name, (_, group) in self.mapping(node, path).items():
                 self.struct(group, kind, join(path, name))
-        if len(self.problems) > known:
-            del self.problems[known - 1]
+        if len(self.problems) > count_before:
+            del self.problems[count_before - 1]
 
     def text(self, text: str, kind: Any, where: str, path: str) -> Any:
         """Parse and validate the value of an environment variable or a flag, which is written as YAML.
@@ -218,18 +220,28 @@ class Reader:
         # A single word is accepted in place of a list with one item.
         if kind == tuple[str, ...] and isinstance(value, str) and not re.search(r"[\s,]", value):
             value = [value] if value else []
-        return self._leaf(node.value if kind is str and node.value in _LETTERS else value, kind, where, path)
+        if kind is str and node.value in _LETTERS:
+            value = node.value
+        return self._leaf(value, kind, where, path)
 
     def _leaf(self, value: object, kind: Any, where: str, path: str) -> Any:
         """Convert a plain value to the type `kind`. If it is invalid, record a problem and return UNSET."""
         try:
             return msgspec.convert(value, kind, dec_hook=_convert_own)
         except (msgspec.ValidationError, ValueError) as error:
-            # For an optional setting, explain the error in terms of its type without None.
-            given = get_args(kind)[0] if get_args(kind)[1:] == (NoneType,) else kind
-            lacks_group = is_struct(given) and not isinstance(value, dict)
-            self.add_problem(where, path, _NOT_A_GROUP if lacks_group else _explain(value, given, error))
+            expected = _without_none(kind)
+            if is_struct(expected) and not isinstance(value, dict):
+                self.add_problem(where, path, _NOT_A_GROUP)
+            else:
+                self.add_problem(where, path, _explain(value, expected, error))
             return msgspec.UNSET
+
+
+def _without_none(kind: Any) -> Any:
+    """Return `T` for the type `T | None`, and any other type unchanged."""
+    arguments = get_args(kind)
+    is_optional = len(arguments) == 2 and arguments[-1] is NoneType
+    return arguments[0] if is_optional else kind
 
 
 def _walk(node: yaml.Node) -> Iterator[yaml.Node]:

@@ -101,9 +101,10 @@ class ModuleRunner:
             task = asyncio.current_task()
             if task is None or task.cancelling():
                 raise
-            return cancelled
+            return cancelled  # Nobody cancelled this task, so the module let an inner cancellation escape.
         except Exception as error:
-            return self._not_ready() if isinstance(error, TimeoutError) and deadline.expired() else error
+            hung_at_restart = isinstance(error, TimeoutError) and deadline.expired()
+            return self._not_ready() if hung_at_restart else error
         if self.endpoint.inbox.closed:
             return None
         return RuntimeError("it returned although it was not stopped")
@@ -258,7 +259,10 @@ class Supervisor:
     async def _start(self, stopping: "asyncio.Task[bool]") -> None:
         """Start the modules one by one. Return early on shutdown, or if a started module fails permanently."""
         ends: list[asyncio.Task[Any]] = [stopping]
-        ends += [runner.start() for runner in self.runners if runner is self.runners[0] or runner.early]
+        for runner in self.runners:
+            if runner is self.runners[0] or runner.early:
+                task = runner.start()
+                ends.append(task)
         for runner in self.runners:
             if runner.task is None:
                 ends.append(runner.start())
@@ -279,7 +283,9 @@ class Supervisor:
     def _raise_what_failed(self) -> None:
         """Raise the first module's error. Others may have failed too while the process was stopping."""
         ended = [runner.task for runner in self.runners if runner.task and runner.task.done()]
-        for error in [task.exception() for task in ended if not task.cancelled()]:
+        # Every exception is retrieved before one is raised, so that asyncio does not log the others as unhandled.
+        errors = [task.exception() for task in ended if not task.cancelled()]
+        for error in errors:
             if error:
                 raise error
 
@@ -289,4 +295,7 @@ def _fatal_error(error: BaseException) -> RuntimeFailedError | ConfigError | Non
     if isinstance(error, RuntimeFailedError | ConfigError):
         return error
     inside: Sequence[BaseException] = error.exceptions if isinstance(error, BaseExceptionGroup) else ()
-    return next((fatal for inner in inside if (fatal := _fatal_error(inner))), None)
+    for inner in inside:
+        if fatal := _fatal_error(inner):
+            return fatal
+    return None

@@ -19,7 +19,8 @@ def shortened(text: str, limit: int, size: Callable[[str], int] = len) -> str:
 
     def keeping(count: int) -> str:
         head = count // 4
-        return f"{text[:head]}…{text[len(text) - (count - head) :]}"
+        tail = count - head
+        return f"{text[:head]}…{text[len(text) - tail :]}"
 
     # Find the largest number of characters that can be kept within the limit.
     count = bisect_right(range(1, min(len(text), limit)), limit, key=lambda count: size(keeping(count)))

@@ -176,7 +176,8 @@ def _slim(value: Any, field: str = "") -> Any:
         config = value.__struct_config__
         shown = {config.tag_field: config.tag} if config.tag_field else {}
         for name, key in zip(value.__struct_fields__, value.__struct_encode_fields__, strict=True):
-            if (below := _slim(getattr(value, name), name)) not in _DEFAULTS:
+            below = _slim(getattr(value, name), name)
+            if below not in _DEFAULTS:
                 shown[key] = below
         return shown
     if isinstance(value, Mapping):

@@ -112,9 +112,10 @@ class Watchdog:
     @property
     def stalled(self) -> float:
         """The total duration of all stalls in seconds, including one in progress."""
-        due, before = self._state
+        due, past_stalls = self._state
         late = time.monotonic() - due
-        return before + late if late > self._limit and not self._end.is_set() else before
+        is_stalled_now = late > self._limit and not self._end.is_set()
+        return past_stalls + late if is_stalled_now else past_stalls
 
     def close(self) -> None:
         """Stop watching. Call it on the event loop's thread."""
@@ -132,33 +133,45 @@ class Watchdog:
         now = time.monotonic()
         self.delay = max(0.0, now - due)
         is_stall = self.delay > self._limit
-        self._set_timer(now, stalled + is_stall * self.delay)
+        if is_stall:
+            stalled += self.delay
+        self._set_timer(now, stalled)
         if is_stall:
             self._report(due, "?", f"?: {_PROCESS_PAUSED}")
         self.ages.sample(now)
         self._send_keepalive()
 
     def _send_keepalive(self) -> None:
+        """Send a keep-alive now if waiting for the next timer would exceed the interval that systemd has asked for."""
+        interval = self._manager.keepalive_interval
         now = time.monotonic()
-        if (
-            self._manager.keepalive_interval
-            and now - self._last_keepalive >= self._manager.keepalive_interval - self._every
-        ):
+        if interval and now - self._last_keepalive >= interval - self._every:
             self._last_keepalive = now
             self._manager.notify("WATCHDOG=1")
 
     def _watch(self) -> None:
         """Run in the thread: wake shortly after each timer is due, and again at the limit if it has not fired."""
         grace = self._limit / _CHECKS
-        while not self._end.wait(max(grace, self._state[0] + grace - time.monotonic())):
+        while True:
+            until_overdue = self._timer_due() + grace - time.monotonic()
+            is_closed = self._end.wait(max(grace, until_overdue))
+            if is_closed:
+                return
             now = time.monotonic()
-            due = self._state[0]
+            due = self._timer_due()
             if now < due or due == self._last_reported:
                 continue
             self._starved.begin()
-            left = due + self._limit - now
-            if not self._end.wait(max(0.0, left)) and self._state[0] == due:
-                self._report_with_cause(due, seen_late=left < 0)
+            until_limit = due + self._limit - now
+            is_closed = self._end.wait(max(0.0, until_limit))
+            has_fired = self._timer_due() != due
+            if not is_closed and not has_fired:
+                self._report_with_cause(due, seen_late=until_limit < 0)
+
+    def _timer_due(self) -> float:
+        """Return when the event loop's current timer should fire."""
+        due, _ = self._state
+        return due
 
     def _report_with_cause(self, due: float, seen_late: bool) -> None:
         """Report a stall that is still going on, with the module and the line that block the loop.
@@ -167,7 +180,9 @@ class Watchdog:
         paused.
         """
         module, where = self._find_blocker()
-        if (starved := self._starved.seconds()) > (time.monotonic() - due) / 2:
+        starved = self._starved.seconds()
+        stall_seconds = time.monotonic() - due
+        if starved > stall_seconds / 2:
             where += f", without a CPU for {starved:.1f}s of it: the machine is overloaded"
         elif seen_late:
             where += f", or just before: {_PROCESS_PAUSED}"
@@ -191,11 +206,14 @@ class Watchdog:
         packages = {runner.name: _package(runner.module) for runner in self._supervisor.runners if runner.module}
         name = task.get_name() if task else ""
         if name not in packages:
+            # The task is not a module's main task, so blame the innermost module whose code is on the stack.
             on_stack = (module for frame in frames for module, package in packages.items() if _is_in(frame, package))
             name = next(on_stack, name or "?")
-        own = next((frame for frame in frames if _is_in(frame, packages.get(name, "?"))), frames[0])
-        inside = "" if own is frames[0] else f" (in {_location(frames[0])})"
-        return name, _location(own) + inside
+        innermost = frames[0]
+        in_module = next((frame for frame in frames if _is_in(frame, packages.get(name, "?"))), innermost)
+        if in_module is innermost:
+            return name, _location(innermost)
+        return name, f"{_location(in_module)} (in {_location(innermost)})"
 
 
 def _stack(frame: FrameType | None) -> Iterator[FrameType]:

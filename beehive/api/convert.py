@@ -135,7 +135,8 @@ def _project_spec(spec: Json, v1alpha1_fields: Json) -> tuple[Json, Json]:
     # If converting back would not yield the same digests, the original ones must be carried along.
     if _restore_pins(v1alpha1_pin) != v1alpha2_pins:
         carried[_PINS] = v1alpha2_pins
-    return _with({key: value for key, value in spec.items() if key not in _CARRIED}, _PINS, v1alpha1_pin), carried
+    shared = {key: value for key, value in spec.items() if key not in _CARRIED}
+    return _with(shared, _PINS, v1alpha1_pin), carried
 
 
 def _to_v1alpha2(item: Json) -> Json:
@@ -175,7 +176,10 @@ def _restore_spec(spec: Json, carried: Json) -> tuple[Json, Json | None]:
         v2_pins = carried[_PINS]
     shared = {key: value for key, value in spec.items() if key not in _CARRIED}
     restored = {key: value for key, value in carried.items() if key != _PINS}
-    return {**_with(shared, _PINS, v2_pins), **restored}, None if _project_pins(v2_pins) == v1_pin else {_PINS: v1_pin}
+    v1alpha2_spec = {**_with(shared, _PINS, v2_pins), **restored}
+    if _project_pins(v2_pins) == v1_pin:
+        return v1alpha2_spec, None
+    return v1alpha2_spec, {_PINS: v1_pin}
 
 
 # ---- digest pins ----------------------------------------------------------------------------------------------------
@@ -198,7 +202,9 @@ def _restore_pins(pin: Any) -> Any:
         return pin
     pins = {key: value for key, value in pin.items() if key not in (*_ARCHITECTURES, "digests", "value")}
     value = pin.get("value")
-    return pins | dict.fromkeys(_ARCHITECTURES, value) if isinstance(value, str) and value else pins
+    if isinstance(value, str) and value:
+        pins |= dict.fromkeys(_ARCHITECTURES, value)
+    return pins
 
 
 def _with(spec: Json, key: str, value: Any) -> Json:
@@ -224,18 +230,25 @@ def _annotate(new: Json, annotations: dict[str, Any], key: str, carried: Json | 
     unless it is None or would exceed Kubernetes' size limit.
     """
     unrelated = {name: value for name, value in annotations.items() if name not in (ONLY_V1ALPHA1, ONLY_V1ALPHA2)}
-    with_carried = (
-        unrelated if carried is None else {**unrelated, key: msgspec.json.encode(carried, order="sorted").decode()}
-    )
-    fits = carried is None or _size(with_carried) <= MAX_ANNOTATIONS_SIZE
-    new_annotations = with_carried if fits else unrelated
+    new_annotations = unrelated
+    fits = True
+    if carried is not None:
+        with_carried = {**unrelated, key: msgspec.json.encode(carried, order="sorted").decode()}
+        fits = _size(with_carried) <= MAX_ANNOTATIONS_SIZE
+        if fits:
+            new_annotations = with_carried
     if new_annotations != annotations:
-        meta = new.get("metadata")
-        other_metadata = (
-            {name: value for name, value in meta.items() if name != "annotations"} if isinstance(meta, dict) else {}
-        )
-        new["metadata"] = {**other_metadata, "annotations": new_annotations} if new_annotations else other_metadata
+        new["metadata"] = _with_annotations(new.get("metadata"), new_annotations)
     return fits
+
+
+def _with_annotations(meta: Any, annotations: dict[str, Any]) -> Json:
+    """Return a copy of an object's metadata with these annotations. The key is left out if there are none."""
+    result = dict(meta) if isinstance(meta, dict) else {}
+    result.pop("annotations", None)
+    if annotations:
+        result["annotations"] = annotations
+    return result
 
 
 def _size(annotations: dict[str, Any]) -> int:

@@ -74,7 +74,9 @@ def _result(entry: Json, phase: str, code: Any) -> str:
     if phase not in ("Successful", "Failure"):
         return ""
     if code:
-        return _RESULT_OF.get(code, "") if isinstance(code, str) and phase == "Failure" else _OF_PHASE[phase]
+        if phase == "Failure" and isinstance(code, str):
+            return _RESULT_OF.get(code, "")
+        return _OF_PHASE[phase]
     flow = entry.get("actionFlow")
     last = flow[-1] if isinstance(flow, list) and flow else None
     if isinstance(last, dict) and last.get("action") == "RollBack":
@@ -128,11 +130,12 @@ def _set_phase(new: Json, state_and_result: tuple[Any, Any]) -> None:
     else:
         phase = _PHASES.get(state, "InProgress") if isinstance(state, str) else "InProgress"
         code = ""
-    if new.get("phase") != phase or code:
-        new.pop("reasonCode", None)
-        new["phase"] = phase
-        if code:
-            new["reasonCode"] = code
+    if new.get("phase") == phase and not code:
+        return  # The existing reason code still explains the phase.
+    new.pop("reasonCode", None)
+    new["phase"] = phase
+    if code:
+        new["reasonCode"] = code
 
 
 _FIELDS = (("fromVersion", "historicVersion"), ("reason", "reason"), ("upgradeTime", "since"))

@@ -55,16 +55,19 @@ def to_v1alpha2(status: Json, job: Job, scout: Json | None = None) -> Json:
     A caller that only compares the result with a known status passes that status as `scout`. If the first node entries
     already differ, the conversion is skipped and {} is returned.
     """
-    own, kept = _split(status, IN_V1ALPHA1)
+    written, preserved = _split(status, IN_V1ALPHA1)
     # If the client has changed nothing, the preserved v1alpha2 status is the exact result.
-    if kept is not None and _view(kept, job) == own:
-        return kept
-    below = _split(kept or {}, IN_V1ALPHA2).own
-    if scout is not None and not _first_entries_match(own, scout, job):
+    if preserved is not None and _view(preserved, job) == written:
+        return preserved
+    if scout is not None and not _first_entries_match(written, scout, job):
         return {}
-    new = apply_status(own, below, job)
-    plain = project_status(new, job)
-    return new if plain == own else {**new, IN_V1ALPHA2: _without_derived(own, plain)}
+    previous = _split(preserved or {}, IN_V1ALPHA2).own
+    converted = apply_status(written, previous, job)
+    converted_back = project_status(converted, job)
+    if converted_back == written:
+        return converted
+    # v1alpha2 cannot express all that the client wrote, so the rest goes into the preserved field.
+    return {**converted, IN_V1ALPHA2: _without_derived(written, converted_back)}
 
 
 def _first_entries_match(own: Json, scout: Json, job: Job) -> bool:
@@ -118,7 +121,9 @@ def apply_status(status: Json, below: Json, job: Job) -> Json:
     """Apply the v1alpha1 `status` on top of the v1alpha2 status `below`."""
     new = dict(below)
     state = _text(status.get("state"))
-    if "phase" not in below or _STATES.get(_text(below["phase"]), "") != state:
+    # Several phases have the same state, so the phase is replaced only if the client has changed the state.
+    keeps_phase = "phase" in below and _STATES.get(_text(below["phase"]), "") == state
+    if not keeps_phase:
         new["phase"] = _PHASES.get(state, "InProgress")
     _set(new, "reason", status.get("reason"))
     entries = _entries(status)
@@ -126,7 +131,8 @@ def apply_status(status: Json, below: Json, job: Job) -> Json:
         new["nodeStatus"] = _apply_entries(entries, below.get("nodeStatus"), job)
     elif isinstance(below.get("nodeStatus"), list):
         del new["nodeStatus"]
-    if "status" in status and status["status"] is None and entries is None:
+    is_explicit_null = "status" in status and status["status"] is None
+    if is_explicit_null and entries is None:
         new["nodeStatus"] = None
     return new
 
@@ -143,10 +149,10 @@ def _entries(status: Json) -> list[Any] | None:
 def _apply_entries(entries: list[Any], below: Any, job: Job) -> list[Any]:
     """Apply each v1alpha1 entry on top of the same node's entry in the v1alpha2 list `below`."""
     old = below if isinstance(below, list) else []
-    if len(old) == len(entries) and all(
-        _name(entry) == _name(old_entry) for entry, old_entry in zip(entries, old, strict=True)
-    ):
+    has_same_order = list(map(_name, entries)) == list(map(_name, old))
+    if has_same_order:
         return [apply_entry(entry, old_entry, job) for entry, old_entry in zip(entries, old, strict=True)]
+    # The list is reversed so that the first entry counts if a name occurs twice.
     by_name = {_name(old_entry): old_entry for old_entry in reversed(old)}
     return [apply_entry(entry, by_name.get(_name(entry)), job) for entry in entries]
 

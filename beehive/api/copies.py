@@ -13,4 +13,5 @@ _VELERO_LABEL = "velero.io/restore-name"
 
 def is_copy(meta: ObjectMeta) -> bool:
     """Return whether the object was created from a saved earlier one."""
-    return (meta.annotations or {}).get(ORIGINAL_UID, meta.uid) != meta.uid or _VELERO_LABEL in (meta.labels or {})
+    original_uid = (meta.annotations or {}).get(ORIGINAL_UID, meta.uid)
+    return original_uid != meta.uid or _VELERO_LABEL in (meta.labels or {})

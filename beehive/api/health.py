@@ -49,9 +49,13 @@ def may_be_unhealthy(node: Node, reported: str = "") -> bool:
     text = reported or (node.metadata.annotations or {}).get(INVENTORY, "")
     # Each target that reports its health has one "health" key. All are healthy if as many states say so.
     health_count = text.count('"health":')
-    return health_count > 0 and (
-        health_count != text.count(f'"state":"{HEALTHY}"') or (not reported and _is_absent(node))
-    )
+    if health_count == 0:
+        return False
+    healthy_count = text.count(f'"state":"{HEALTHY}"')
+    if healthy_count != health_count:
+        return True
+    # Even a healthy target counts as unknown while its agent is disconnected.
+    return not reported and _is_absent(node)
 
 
 def _is_absent(node: Node) -> bool:

@@ -198,7 +198,8 @@ def running_version(node: Node, name: str | None) -> str:
 def history_key(node: Node, name: str | None) -> str:
     """Return the annotation with the upgrades of the target that a job with this `spec.target` upgrades."""
     inventory = inventory_of(node)
-    return HISTORY if not name or (inventory and inventory.default_target == name) else f"{TARGET_HISTORY}{name}"
+    is_default_target = not name or (inventory is not None and inventory.default_target == name)
+    return HISTORY if is_default_target else f"{TARGET_HISTORY}{name}"
 
 
 def history_of(node: Node, name: str | None) -> list[tuple[str, str]]:
@@ -214,7 +215,9 @@ def is_disruptive(node: Node, name: str | None) -> bool:
     That is true of every target except Beehive's agent, and of the agent too if its upgrade may reboot the host.
     """
     target = target_of(node, name)
-    return not (target and target.agent and not target.reboots)
+    if target is None or not target.agent:
+        return True
+    return target.reboots
 
 
 _DECODER = msgspec.json.Decoder(Inventory)

@@ -57,9 +57,9 @@ _DESCRIPTIONS = {
     "file system. The limits are in the host's own configuration, by default 80 % used. Default disk.",
 }
 _COLUMNS: tuple[crd.Column, ...] = tuple(
-    ("Succeeded", *column[1:]) if column[0] == "Upgraded" else column
-    for column in crd.COLUMNS
-    if column[0] != "Version"
+    ("Succeeded" if title == "Upgraded" else title, path, value_type, priority)
+    for title, path, value_type, priority in crd.COLUMNS
+    if title != "Version"
 )
 
 
@@ -113,6 +113,7 @@ def _spec(kind: JobKind, converter: Converter) -> Schema:
         fields[name]["default"] = default
     if not kind.template:
         return _object(fields, [*ONE_SELECTOR, ABORT_IS_FINAL], own.get("required", []))
+    # KubeEdge nests this kind's fields in a template. Only Beehive's `CONTROL` fields stay at the top level.
     nested = _object({name: schema for name, schema in fields.items() if name not in CONTROL}, [*ONE_SELECTOR], [])
     outer = _object({name: fields[name] for name in CONTROL}, [ABORT_IS_FINAL], [kind.template])
     outer["properties"] = {kind.template: {"description": "The images and the nodes.", **nested}, **outer["properties"]}

@@ -116,9 +116,10 @@ class JobKind(Struct, frozen=True, kw_only=True):
 
         If the kind nests its fields in a template, `spec.FIELD` becomes `spec.TEMPLATE.FIELD`.
         """
-        field_match = re.match(r"spec\.(\w+)", message)
-        is_nested = self.template and field_match and field_match[1] not in CONTROL
-        return message.replace("spec.", f"spec.{self.template}.", 1) if is_nested else message
+        path = re.match(r"spec\.(?P<field>\w+)", message)
+        if not self.template or path is None or path["field"] in CONTROL:
+            return message
+        return message.replace("spec.", f"spec.{self.template}.", 1)
 
 
 UPGRADES = JobKind(name=nodeupgradejob.KIND, short_name="nuj", change=UPGRADE, verb="upgrade", done="upgraded")
@@ -183,7 +184,11 @@ def kind_of_work(work: Work | None) -> JobKind:
 def disrupts(spec: NodeUpgradeJobSpec, node: Node | None) -> bool:
     """Return whether the job may affect this node's Pods or its etcd member."""
     kind = kind_of(spec)
-    return kind.disrupts and (node is None or not kind.needs_target or is_disruptive(node, spec.target))
+    if not kind.disrupts:
+        return False
+    if node is None or not kind.needs_target:
+        return True
+    return is_disruptive(node, spec.target)
 
 
 def verifies(spec: NodeUpgradeJobSpec) -> bool:
@@ -271,16 +276,24 @@ def spec_struct(kind: JobKind) -> type[Struct]:
     """Return a Struct with the fields that a manifest of this kind has in its spec."""
     if kind.work is None:
         return NodeUpgradeJobSpec
-    known = (*msgspec.structs.fields(kind.work), *msgspec.structs.fields(NodeUpgradeJobSpec))
     names = (*own_fields(kind), *kind.shared)
-    fields = {
-        field.encode_name: (field.type,) if field.required else (field.type, None)
-        for field in known
-        if field.encode_name in names
-    }
+    definitions: Json = {}
+    for field in (*msgspec.structs.fields(kind.work), *msgspec.structs.fields(NodeUpgradeJobSpec)):
+        if field.encode_name not in names:
+            continue
+        if field.required:
+            definitions[field.encode_name] = (field.encode_name, field.type)
+        else:
+            definitions[field.encode_name] = (field.encode_name, field.type, None)
+    return _define_struct(kind.name, nest_spec(kind, definitions))
 
-    def struct(parts: Json) -> type[Struct]:
-        items = [(name, struct(part)) if isinstance(part, dict) else (name, *part) for name, part in parts.items()]
-        return msgspec.defstruct(kind.name, items, kw_only=True)
 
-    return struct(nest_spec(kind, fields))
+def _define_struct(class_name: str, definitions: Json) -> type[Struct]:
+    """Create a Struct from msgspec's field definitions by name. A nested dict becomes a nested Struct."""
+    fields: list[Any] = []
+    for name, definition in definitions.items():
+        if isinstance(definition, dict):
+            fields.append((name, _define_struct(class_name, definition)))
+        else:
+            fields.append(definition)
+    return msgspec.defstruct(class_name, fields, kw_only=True)

@@ -3,7 +3,7 @@
 from beehive.api.inventory import TargetInfo, target_of
 from beehive.api.node import Node, version_of
 from beehive.api.nodeupgradejob import Drain, NodeUpgradeJobSpec
-from beehive.api.version import numbers
+from beehive.api.skew import minor_of
 from beehive.api.work import work_of
 
 KUBERNETES_TARGET = "kubernetes"
@@ -27,15 +27,19 @@ def upgrades_control_plane(spec: NodeUpgradeJobSpec, node: Node) -> bool:
 def changes_minor(spec: NodeUpgradeJobSpec, node: Node) -> bool:
     """Return whether the job takes the node's Kubernetes to another minor version."""
     target = _upgraded_target(spec, node)
-    old = numbers(version_of(node))
-    new = numbers(spec.version_for(node.metadata.name))
-    return bool(target and target.kubernetes and old and new and old[:2] != new[:2])
+    if target is None or not target.kubernetes:
+        return False
+    old = minor_of(version_of(node))
+    new = minor_of(spec.version_for(node.metadata.name))
+    return old is not None and new is not None and old != new
 
 
 def drain_of(spec: NodeUpgradeJobSpec, node: Node | None) -> Drain | None:
     """Return how the node is drained, or None if it is not. kubeadm's upgrade to another minor version needs it."""
-    if spec.drain or node is None or spec.skip_drain or spec.is_rollback:
+    if spec.drain:
         return spec.drain
+    if node is None or spec.skip_drain or spec.is_rollback:
+        return None
     return _DEFAULT_DRAIN if runs_kubeadm(spec, node) and changes_minor(spec, node) else None
 
 

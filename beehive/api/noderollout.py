@@ -438,16 +438,17 @@ def owner_of(job: ObjectMeta) -> str:
 def refuse_retry(job: ObjectMeta) -> str:
     """Return why a job of a rollout cannot be retried, or an empty string for any other job."""
     rollout = owner_of(job)
-    why = f"it belongs to rollout {rollout}, which tries nodes again in new jobs; run: {retry_command(job)}"
-    return why if rollout else ""
+    if not rollout:
+        return ""
+    return f"it belongs to rollout {rollout}, which tries nodes again in new jobs; run: {retry_command(job)}"
 
 
 def retry_command(job: ObjectMeta, reference: str = "") -> str:
     """Return the command that tries the failed nodes of the job with this metadata again."""
     if rollout := owner_of(job):
-        return (
-            f"beehive rollout {'undo' if (job.labels or {}).get(STAGE_LABEL) == ROLLBACK_STAGE else 'retry'} {rollout}"
-        )
+        is_rollback = (job.labels or {}).get(STAGE_LABEL) == ROLLBACK_STAGE
+        verb = "undo" if is_rollback else "retry"
+        return f"beehive rollout {verb} {rollout}"
     return f"beehive job retry {reference or job.name}"
 
 
@@ -455,7 +456,9 @@ def wanted_version(rollout: NodeRollout) -> str:
     """Return the version that the rollout installs now: the template's, unless `follow` or `via` chose another."""
     template = rollout.spec.template
     releases = rollout.status.releases
-    if releases is None or not releases.version or releases.target != (template.target or ""):
+    if releases is None or not releases.version:
+        return template.version
+    if releases.target != (template.target or ""):  # The version was chosen for another target.
         return template.version
     if same(releases.start, template.version):
         return releases.version
@@ -519,8 +522,11 @@ def is_approved(rollout: NodeRollout, status: RolloutStatus, stage: str) -> bool
 def approver(rollout: NodeRollout, status: RolloutStatus, stage: str) -> str:
     """Return who approved the stage, or an empty string if nobody has, or if the webhook did not see it."""
     annotations = rollout.metadata.annotations or {}
-    named, _, user = annotations.get(APPROVER_PREFIX + stage, "").partition(" ")
-    return user if is_approved(rollout, status, stage) and named == annotations[APPROVAL_PREFIX + stage] else ""
+    if not is_approved(rollout, status, stage):
+        return ""
+    # The webhook records the approval's value with the user. Another value means that it saw only an earlier approval.
+    recorded_approval, _, user = annotations.get(APPROVER_PREFIX + stage, "").partition(" ")
+    return user if recorded_approval == annotations[APPROVAL_PREFIX + stage] else ""
 
 
 def promotion_value(status: RolloutStatus, stage: str) -> str:

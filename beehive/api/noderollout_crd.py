@@ -149,10 +149,14 @@ def rollout_schema() -> Schema:
 def as_template(job_spec: Schema, managed: tuple[str, ...]) -> Schema:
     """Return the schema of a job's spec without the `managed` fields, and without the rules that make it immutable."""
     fields = {name: schema for name, schema in job_spec["properties"].items() if name not in managed}
-    kept = [
-        rule
-        for rule in job_spec[_RULES]
-        if "oldSelf" not in rule["rule"] and not any(f"self.{name}" in rule["rule"] for name in managed)
-    ]
-    rest = {key: value for key, value in job_spec.items() if key != _RULES}
-    return rest | {"properties": fields} | ({_RULES: kept} if kept else {})
+    template = {key: value for key, value in job_spec.items() if key != _RULES}
+    template["properties"] = fields
+    kept_rules = []
+    for rule in job_spec[_RULES]:
+        restricts_changes = "oldSelf" in rule["rule"]
+        uses_managed_field = any(f"self.{name}" in rule["rule"] for name in managed)
+        if not restricts_changes and not uses_managed_field:
+            kept_rules.append(rule)
+    if kept_rules:
+        template[_RULES] = kept_rules
+    return template

@@ -50,13 +50,13 @@ def rollout_problems(name: str, spec: NodeRolloutSpec) -> list[str]:
 
 def unlimited_stages(spec: NodeRolloutSpec) -> list[str]:
     """Return an error for each early stage whose empty selector takes every node. Earlier releases accepted that."""
-    return [
-        f"spec.stages[{index}].selector: {EMPTY_SELECTOR}"
-        for index, stage in enumerate(spec.all_stages()[:-1])
-        if stage.size is None
-        and stage.selector
-        and not (stage.selector.match_labels or stage.selector.match_expressions)
-    ]
+    errors = []
+    for index, stage in enumerate(spec.all_stages()[:-1]):
+        if stage.size is not None or stage.selector is None:
+            continue
+        if not stage.selector.match_labels and not stage.selector.match_expressions:
+            errors.append(f"spec.stages[{index}].selector: {EMPTY_SELECTOR}")
+    return errors
 
 
 def stored_problems(name: str, spec: NodeRolloutSpec) -> list[str]:
@@ -96,12 +96,14 @@ def percentage(size: int | str | None) -> Decimal | None:
 
 
 def _template(template: NodeUpgradeJobSpec) -> Iterator[str]:
+    """Yield the errors of a template: the fields that only the rollout may set, and what is invalid in any job."""
     managed = [
         field for field in msgspec.structs.fields(NodeUpgradeJobSpec) if field.encode_name in api.NOT_IN_TEMPLATE
     ]
     for field in managed:
         if getattr(template, field.name) != field.default:
             yield f"spec.template.{field.encode_name}: the rollout manages this field of its jobs; remove it"
+    # Validate the rest as a job that selects every node and leaves the managed fields at their defaults.
     cleared = {field.name: field.default for field in managed} | {"label_selector": LabelSelector()}
     for problem in problems(msgspec.structs.replace(template, **cleared)):
         yield _in_template(problem, template)
@@ -163,9 +165,10 @@ def _stages(stages: Sequence[Stage]) -> Iterator[str]:
             yield f'spec.{field}.name: "{stage.name}" is reserved for jobs outside the stages; write one like rest'
         if any(earlier.name == stage.name for earlier in stages[:index]):
             yield f'spec.{field}.name: an earlier stage is also named "{printable(stage.name)}"; write one like wave-2'
-        yield from (
-            _last(f"spec.{field}", stage) if index == len(stages) - 1 else _scope(f"spec.{field}", stage, reached)
-        )
+        if index == len(stages) - 1:
+            yield from _last(f"spec.{field}", stage)
+        else:
+            yield from _scope(f"spec.{field}", stage, reached)
         yield from _gates(field, stage)
         reached = max(reached, percentage(stage.size) or reached)
 
@@ -180,7 +183,8 @@ def _name(field: str, name: str, example: str) -> Iterator[str]:
 
 def _last(field: str, stage: Stage) -> Iterator[str]:
     """Yield an error if the last stage is limited, because it must take all remaining nodes."""
-    if stage.selector is not None or (stage.size is not None and percentage(stage.size) != 100):
+    has_partial_size = stage.size is not None and percentage(stage.size) != 100
+    if stage.selector is not None or has_partial_size:
         limit = "size" if stage.selector is None else "selector"
         yield f"{field}.{limit}: the last stage takes the rest; remove this field, or add one like {{name: rest}}"
 
@@ -197,7 +201,9 @@ def _scope(field: str, stage: Stage, reached: Decimal) -> Iterator[str]:
     if size is None:
         if stage.selector is None:
             yield f'{field}: only the last stage takes the rest; give it a selector, or a size such as 3 or "5%"'
-    elif not share and not (isinstance(size, int) and 1 <= size <= limits.MAX_CONCURRENCY):
+        return
+    is_valid_count = isinstance(size, int) and 1 <= size <= limits.MAX_CONCURRENCY
+    if not share and not is_valid_count:
         shown = size if isinstance(size, int) else f'"{printable(size)}"'
         yield f'{field}.size: {shown} is not a size; write a count such as 3 or a percentage such as "5%"'
     elif share and share <= reached:

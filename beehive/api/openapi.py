@@ -106,10 +106,14 @@ def explained(kind: type[Struct]) -> dict[str, str]:
 
 
 def _field_docstrings(kind: type[Struct]) -> dict[str, str]:
+    """Read the string that follows each field in the class's source, because Python keeps none of them at run time."""
     tree = ast.parse(inspect.getsource(sys.modules[kind.__module__]))
     body = next(node.body for node in tree.body if isinstance(node, ast.ClassDef) and node.name == kind.__name__)
-    return {
-        field.target.id: " ".join(str(ast.literal_eval(text.value)).split())
-        for field, text in pairwise(body)
-        if isinstance(field, ast.AnnAssign) and isinstance(field.target, ast.Name) and isinstance(text, ast.Expr)
-    }
+    by_field = {}
+    for statement, following in pairwise(body):
+        if not isinstance(statement, ast.AnnAssign) or not isinstance(following, ast.Expr):
+            continue
+        if isinstance(statement.target, ast.Name):
+            docstring = str(ast.literal_eval(following.value))
+            by_field[statement.target.id] = " ".join(docstring.split())
+    return by_field

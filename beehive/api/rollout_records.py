@@ -73,24 +73,25 @@ def origin_of(job: NodeUpgradeJob, node: str) -> Installation | None:
     numbers = [labels.get(key, "") for key in (api.REVISION_LABEL, api.ATTEMPT_LABEL, api.SEQUENCE_LABEL)]
     if job.kind != KIND or api.UID_LABEL not in labels or not all(map(str.isdecimal, numbers)):
         return None
+    revision, attempt, sequence = map(int, numbers)
     release = release_of(job)
     # The CRD of a release up to 0.5.0 drops `rollbackKeepingData`, so that the job returns the node by a downgrade.
     is_rollback = job.spec.is_rollback or labels.get(api.STAGE_LABEL) == api.ROLLBACK_STAGE
-    inherited = next((version for version, names in release.previous.items() if node in names), "")
-    restored = job.spec.version_for(node) if is_rollback else ""
+    undo_version = next((version for version, names in release.previous.items() if node in names), "")
+    rollback_version = job.spec.version_for(node) if is_rollback else ""
     return Installation(
         rollout=labels.get(api.ROLLOUT_LABEL, ""),
         uid=labels[api.UID_LABEL],
-        revision=int(numbers[0]),
-        attempt=int(numbers[1]),
-        sequence=int(numbers[2]),
+        revision=revision,
+        attempt=attempt,
+        sequence=sequence,
         created=job.metadata.creation_timestamp or "",
         stage=labels.get(api.STAGE_LABEL, ""),
         release=release.id,
         version=canonical(release.version if is_rollback else job.spec.version),
         rollback=is_rollback,
-        to_version=restored,
-        previous=inherited or restored,
+        to_version=rollback_version,
+        previous=undo_version or rollback_version,
         retries=release.retries.get(node, 0),
     )
 
@@ -100,12 +101,14 @@ def installation_of(job: NodeUpgradeJob, entry: NodeEntry) -> Installation | Non
     origin = origin_of(job, entry.node_name)
     if origin is None:
         return None
-    is_skipped = entry.phase == job_api.SKIPPED
-    result = _BY_SKIP_CODE.get(entry.reason_code, "") if is_skipped else _BY_PHASE.get(entry.phase, "")
+    if entry.phase == job_api.SKIPPED:
+        result = _BY_SKIP_CODE.get(entry.reason_code, "")
+    else:
+        result = _BY_PHASE.get(entry.phase, "")
     record = replace(origin, version=origin.version or entry.historic_version, from_version=entry.historic_version)
     if result == SUCCEEDED:
         return replace(record, result=result, runs=canonical(job.spec.version_for(entry.node_name)), ended=entry.since)
-    if not result:
+    if not result:  # The attempt is still running, or was cancelled.
         return record
     runs = "" if entry.phase == job_api.UNKNOWN else entry.current_version
     return replace(record, result=result, reason=reason_of(entry), runs=runs, ended=entry.since)

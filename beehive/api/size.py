@@ -16,8 +16,9 @@ def json_size(value: object) -> int:
     """Return a value's stored JSON size. Go escapes `<`, `>`, `&`, U+2028 and U+2029 with six bytes each."""
     text = msgspec.json.encode(value)
     separators = 0 if text.isascii() else text.count("\u2028".encode()) + text.count("\u2029".encode())
+    html_characters = len(text) - len(text.translate(None, b"<>&"))
     # Each of `<>&` grows from one byte to six, and each separator from three bytes to six.
-    return 6 * len(text) - 5 * len(text.translate(None, b"<>&")) + 3 * separators
+    return len(text) + 5 * html_characters + 3 * separators
 
 
 def base_size(spec: NodeUpgradeJobSpec, meta: ObjectMeta) -> int:
@@ -38,9 +39,11 @@ def fits(rest: int, names: tuple[str, ...], waits: bool = False) -> bool:
     if not names:
         return True
     share = (MAX_OBJECT_SIZE - RESERVE - rest) // len(names)
-    return share >= max(map(len, map(msgspec.json.encode, names))) + _MIN_ENTRY_SIZE + waits * len(
-        ',"waitSeconds":604800'
-    )
+    longest_name = max(map(len, map(msgspec.json.encode, names)))
+    needed = longest_name + _MIN_ENTRY_SIZE
+    if waits:
+        needed += len(',"waitSeconds":604800')
+    return share >= needed
 
 
 _MIN_ENTRY_SIZE = len(

@@ -47,9 +47,12 @@ def step_of(spec: NodeUpgradeJobSpec, node: Node) -> MinorStep | None:
 
 def explain_gap(step: MinorStep) -> str | None:
     """Say which minor version the step would skip, or return None if it skips none."""
-    if step.new[0] == step.old[0] and abs(step.new[1] - step.old[1]) <= 1:
+    old_major, old_minor = step.old
+    new_major, new_minor = step.new
+    if new_major == old_major and abs(new_minor - old_minor) <= 1:
         return None
-    between = (step.old[0], step.old[1] + (1 if step.new > step.old else -1))
+    direction = 1 if step.new > step.old else -1
+    between = (old_major, old_minor + direction)
     return f"it runs {_text(step.old)}, and a minor version cannot be skipped; go to {_text(between)} first"
 
 
@@ -59,8 +62,14 @@ def explain_lead(new: Minor, versions: Mapping[str, str], *, may_lead: bool = Fa
     `versions` maps each API server's description to its version. `may_lead` allows a lead of one minor version, which
     a node needs if it upgrades its own API server.
     """
-    oldest, name = min(((minor_of(version) or new, name) for name, version in versions.items()), default=(new, ""))
-    if new <= (oldest[0], oldest[1] + may_lead):
+    # A server whose version cannot be parsed is treated as if it ran the new one.
+    servers = [(minor_of(version) or new, name) for name, version in versions.items()]
+    if not servers:
+        return None
+    oldest, name = min(servers)
+    major, minor = oldest
+    highest_allowed = (major, minor + 1) if may_lead else oldest
+    if new <= highest_allowed:
         return None
     return f"{_text(new)} is ahead of {name}, which runs {_text(oldest)}; upgrade the control plane first"
 
@@ -73,13 +82,21 @@ def describe_servers(servers: Mapping[str, str]) -> dict[str, str]:
 def running_minor(spec: NodeUpgradeJobSpec, node: Node) -> Minor | None:
     """Return the Node's minor version or, if it shows none, the one that its agent reports for the job's target."""
     target = target_of(node, spec.target)
-    return minor_of(version_of(node)) or (minor_of(target.version) if target else None)
+    shown = minor_of(version_of(node))
+    if shown is None and target is not None:
+        return minor_of(target.version)
+    return shown
 
 
 def minor_of(version: str) -> Minor | None:
+    """Return the major and minor numbers, or None if the text does not start like a version."""
     parts = numbers(version)
-    return (parts[0], parts[1]) if parts else None
+    if parts is None:
+        return None
+    major, minor, _ = parts
+    return major, minor
 
 
-def _text(minor: Minor) -> str:
-    return f"v{minor[0]}.{minor[1]}"
+def _text(version: Minor) -> str:
+    major, minor = version
+    return f"v{major}.{minor}"

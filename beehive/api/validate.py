@@ -132,10 +132,13 @@ def _wait_for(conditions: tuple[WaitCondition, ...]) -> Iterator[str]:
     names = [condition.name for condition in conditions]
     for index, condition in enumerate(conditions):
         path = f"spec.waitFor[{index}]"
-        if not is_text(condition.name, limits.TARGET, limits.MAX_LABEL_LENGTH) or condition.name in names[:index]:
+        is_duplicate = condition.name in names[:index]
+        if is_duplicate or not is_text(condition.name, limits.TARGET, limits.MAX_LABEL_LENGTH):
             yield f"{path}.name: {quoted(condition.name)} is not a name of its own; write one like ceph-health"
         has_objects = condition.objects is not None
-        if has_objects != bool(condition.expr) or has_objects == bool(condition.query):
+        is_query = condition.query and not has_objects and not condition.expr
+        is_expression = has_objects and condition.expr and not condition.query
+        if not is_query and not is_expression:
             yield f"{path}: give either query, or objects and expr"
         if len(condition.query) > limits.MAX_WAIT_QUERY_LENGTH:
             yield f"{path}.query: it has at most {limits.MAX_WAIT_QUERY_LENGTH} characters; use a recording rule"

@@ -7,9 +7,9 @@ from beehive.api.limits import ANY_VERSION, MAX_VERSION_LENGTH, PRESET_NAMES, VE
 _VERSION = re.compile(VERSION)
 _NUMBERS = re.compile(r"v?([0-9]{1,18})\.([0-9]{1,18})\.([0-9]{1,18})(?![0-9])")
 _ANY_VERSION = re.compile(ANY_VERSION)
-_ALL_NUMBERS = re.compile(r"v?([0-9]{1,18}(?:\.[0-9]{1,18}){1,3})(?!\.?[0-9])")
+_ALL_NUMBERS = re.compile(r"v?(?P<numbers>[0-9]{1,18}(?:\.[0-9]{1,18}){1,3})(?!\.?[0-9])")
 _DISTRIBUTION = re.compile(r"[-+](k3s[0-9]+|rke2r[0-9]+)\Z")
-_STANDARD_SUFFIX = re.compile(r"(?:-((?:alpha|beta|rc)[0-9]*(?:\.[0-9A-Za-z]{1,18})*))?(?:\+.*)?")
+_STANDARD_SUFFIX = re.compile(r"(?:-(?P<pre_release>(?:alpha|beta|rc)[0-9]*(?:\.[0-9A-Za-z]{1,18})*))?(?:\+.*)?")
 
 
 def normalised(version: str) -> str:
@@ -69,8 +69,10 @@ def is_newer(one: str, other: str) -> bool:
     """
     own = all_numbers(one)
     others = all_numbers(other)
-    if own is None or others is None or own != others:
-        return own is not None and others is not None and own > others
+    if own is None or others is None:
+        return False
+    if own != others:
+        return own > others
     own_rank = pre_release_rank(one)
     other_rank = pre_release_rank(other)
     return own_rank is not None and other_rank is not None and own_rank > other_rank
@@ -82,18 +84,30 @@ def pre_release_rank(version: str) -> tuple[bool, list[tuple[bool, int, str]]] |
     The key's first item is True for the final release. Return None for a vendor's suffix such as `-acme.5`, which
     has no order.
     """
-    match = _STANDARD_SUFFIX.fullmatch(_ALL_NUMBERS.sub("", canonical(version), count=1))
+    suffix = _ALL_NUMBERS.sub("", canonical(version), count=1)
+    match = _STANDARD_SUFFIX.fullmatch(suffix)
     if not match:
         return None
-    parts = match[1].split(".") if match[1] else []
-    # As in semantic versioning, numeric identifiers sort by value, and before all others.
-    return not parts, [(False, int(part), "") if part.isdigit() else (True, 0, part) for part in parts]
+    pre_release = match["pre_release"]
+    if not pre_release:
+        return True, []
+    return False, [_identifier_order(identifier) for identifier in pre_release.split(".")]
+
+
+def _identifier_order(identifier: str) -> tuple[bool, int, str]:
+    """Return the sort key of a part of a pre-release. As in semantic versioning, numbers sort by value, before text."""
+    if identifier.isdigit():
+        return False, int(identifier), ""
+    return True, 0, identifier
 
 
 def all_numbers(version: str) -> tuple[int, ...] | None:
     """Return four numbers, with zeros for those that the version lacks, or None if it does not start like a version."""
     match = _ALL_NUMBERS.match(version)
-    return (*map(int, match[1].split(".")), 0, 0)[:4] if match else None
+    if not match:
+        return None
+    written = tuple(map(int, match["numbers"].split(".")))
+    return written + (0,) * (4 - len(written))
 
 
 def numbers(version: str) -> tuple[int, int, int] | None:

@@ -8,8 +8,8 @@ from typing import NamedTuple
 from beehive.api.version import all_numbers, canonical, image_tag, is_any_version, pre_release_rank
 
 MAX_RANGE_LENGTH = 200
-_BOUND = re.compile(r"(>=|<=|>|<|=)(\S+)")
-_BUILD = re.compile(r"\+(k3s|rke2r)([0-9]{1,9})\Z")
+_BOUND = re.compile(r"(?P<comparison>>=|<=|>|<|=)(?P<version>\S+)")
+_BUILD = re.compile(r"\+(?P<distribution>k3s|rke2r)(?P<number>[0-9]{1,9})\Z")
 
 ReleaseOrder = tuple[tuple[int, ...], tuple[bool, list[tuple[bool, int, str]]], int]
 _COMPARISONS: dict[str, Callable[[ReleaseOrder, ReleaseOrder], bool]] = {
@@ -31,7 +31,10 @@ class Bound(NamedTuple):
 def release_order(version: str) -> ReleaseOrder:
     """Return the sort key that puts later releases last. Unlike `is_newer`, it puts `+k3s2` after `+k3s1`."""
     build = _BUILD.search(canonical(version))
-    return all_numbers(version) or (), pre_release_rank(version) or (True, []), int(build[2]) if build else 0
+    build_number = int(build["number"]) if build else 0
+    # A version with a vendor's suffix has no rank, and sorts like the final release.
+    rank = pre_release_rank(version) or (True, [])
+    return all_numbers(version) or (), rank, build_number
 
 
 def is_later(version: str, other: str) -> bool:
@@ -42,7 +45,7 @@ def is_later(version: str, other: str) -> bool:
 def distribution_of(version: str) -> str | None:
     """Return `k3s` or `rke2r` for a version of those distributions, and None for any other."""
     build = _BUILD.search(canonical(version))
-    return build[1] if build else None
+    return build["distribution"] if build else None
 
 
 def version_of_tag(tag: str) -> str | None:
@@ -57,9 +60,12 @@ def parse_range(text: str) -> tuple[Bound, ...] | None:
     bounds = []
     for word in text.split():
         parts = _BOUND.fullmatch(word)
-        if parts is None or not is_any_version(parts[2]) or pre_release_rank(parts[2]) is None:
+        if parts is None:
             return None
-        bounds.append(Bound(parts[1], canonical(parts[2])))
+        version = parts["version"]
+        if not is_any_version(version) or pre_release_rank(version) is None:
+            return None
+        bounds.append(Bound(parts["comparison"], canonical(version)))
     return tuple(bounds) if bounds and len(text) <= MAX_RANGE_LENGTH else None
 
 
@@ -71,13 +77,18 @@ def is_in_range(version: str, bounds: tuple[Bound, ...]) -> bool:
 
 
 def _meets(version: str, bound: Bound) -> bool:
-    if bound.comparison == "<" and not _is_pre_release(bound.version) and distribution_of(bound.version) is None:
-        return release_order(version)[0] < release_order(bound.version)[0]  # `<3.0.0` also excludes 3.0.0-rc1.
+    has_build_number = distribution_of(bound.version) is not None
+    if bound.comparison == "<" and not _is_pre_release(bound.version) and not has_build_number:
+        # Only the numbers are compared, so that `<3.0.0` also excludes 3.0.0-rc1.
+        return (all_numbers(version) or ()) < (all_numbers(bound.version) or ())
     # A build number such as `+k3s2` counts only if the bound has one too.
-    compared = version if distribution_of(bound.version) else _BUILD.sub("", canonical(version))
+    compared = version if has_build_number else _BUILD.sub("", canonical(version))
     return _COMPARISONS[bound.comparison](release_order(compared), release_order(bound.version))
 
 
 def _is_pre_release(version: str) -> bool:
     rank = pre_release_rank(version)
-    return rank is not None and not rank[0]
+    if rank is None:
+        return False
+    is_final, _ = rank
+    return not is_final

@@ -66,16 +66,25 @@ def selector_warnings(spec: NodeUpgradeJobSpec, nodes: Mapping[str, Node] | None
     names = matched(spec, nodes or {})
     left_out = [name for name in names if nodes and not is_candidate(spec, nodes[name])]
     candidate_count = sum(is_candidate(spec, node) for node in (nodes or {}).values())
-    every = f"every edge node and every node with target {spec.target}" if spec.target else "every edge node"
-    every = every if kind_of(spec).needs_target else "every edge node and every node with an agent"
+    selected_count = len(names) - len(left_out)
+    every = _describe_candidates(spec)
     lacking = f"target {spec.target} or the label" if spec.target else "the label"
     if not selector.match_labels and not selector.match_expressions:
         count = "" if nodes is None else f" ({candidate_count:,} now)"
         yield f"spec.labelSelector: it is empty, so it selects {every}{count}"
-    elif len(names) - len(left_out) == candidate_count > 1:
+    elif candidate_count > 1 and selected_count == candidate_count:
         yield f"spec.labelSelector: it selects {every} ({candidate_count:,} now)"
     if left_out:
         yield f"spec.labelSelector: {listed(left_out)} matched but left out, without {lacking} {EDGE_LABEL}"
+
+
+def _describe_candidates(spec: NodeUpgradeJobSpec) -> str:
+    """Describe all the nodes that the job's selector could select."""
+    if not kind_of(spec).needs_target:
+        return "every edge node and every node with an agent"
+    if spec.target:
+        return f"every edge node and every node with target {spec.target}"
+    return "every edge node"
 
 
 def host_warnings(spec: NodeUpgradeJobSpec, nodes: Mapping[str, Node]) -> Iterator[str]:

@@ -43,10 +43,14 @@ def days(written: Sequence[str]) -> tuple[str, ...]:
 
 
 def _days_of(text: str) -> list[str]:
+    """Expand a day, or a range of days that may wrap around the end of the week."""
     if not (text.isascii() and re.fullmatch(limits.DAY_RANGE, text)):
         return [text]
     numbers = [_NUMBERS[name.strip()[:3].lower()] for name in text.split("-")]
-    return [limits.DAYS[(numbers[0] + step) % 7] for step in range((numbers[-1] - numbers[0]) % 7 + 1)]
+    first = numbers[0]
+    last = numbers[-1]
+    day_count = (last - first) % 7 + 1
+    return [limits.DAYS[(first + offset) % 7] for offset in range(day_count)]
 
 
 def in_spec(spec: dict[str, Any]) -> dict[str, Any]:

@@ -54,15 +54,31 @@ def _state(windows: tuple[Window, ...], label_values: tuple[str | None, ...], no
         label = windows[0].time_zone_label
         complaint = "is missing" if label_values[0] is None else "does not name a time zone"
         return WindowState(False, math.inf, f"its label {label} {complaint}; set it to a zone such as Europe.Berlin")
-    # Follow periods that overlap or touch, up to the first moment at which no window is open.
+    state = _next_change(usable, now)
+    if state is not None:
+        return state
+    if any(window.except_ for window in windows):  # An excepted date may still close them, so look again later.
+        return WindowState(True, now + _MAX_OPEN_SECONDS)
+    return ALWAYS_OPEN
+
+
+def _next_change(windows: list[tuple[Window, ZoneInfo]], now: int) -> WindowState | None:
+    """Return whether a window is open and when that changes, or None if they stay open for `_MAX_OPEN_SECONDS`.
+
+    Periods that overlap or touch count as one, which ends at the first moment at which no window is open.
+    """
+    never = (math.inf, math.inf)
     moment: float = now
     while moment < now + _MAX_OPEN_SECONDS:
-        periods = [next(_periods(window, zone, moment), (math.inf, math.inf)) for window, zone in usable]
-        ends = [end for start, end in periods if start <= moment]
-        if not ends:
-            return WindowState(True, moment) if moment > now else WindowState(False, min(periods)[0])
-        moment = max(ends)
-    return WindowState(True, now + _MAX_OPEN_SECONDS) if any(window.except_ for window in windows) else ALWAYS_OPEN
+        periods = [next(_periods(window, zone, moment), never) for window, zone in windows]
+        ends_of_open_periods = [end for start, end in periods if start <= moment]
+        if ends_of_open_periods:
+            moment = max(ends_of_open_periods)
+        elif moment > now:
+            return WindowState(is_open=True, changes_at=moment)
+        else:
+            return WindowState(is_open=False, changes_at=min(start for start, _ in periods))
+    return None
 
 
 def _zone(window: Window, label_value: str | None) -> str:
@@ -82,13 +98,15 @@ def _periods(window: Window, zone: ZoneInfo, now: float) -> Iterator[tuple[float
         start = _moment(day, window.start, zone)
         end = _moment(day + _DAY if window.end < window.start else day, window.end, zone)
         # A period is empty if daylight saving skips all of it.
-        if start < end > now:
+        if start < end and now < end:
             yield start, end
 
 
 def _moment(day: date, clock: str, zone: ZoneInfo) -> float:
     """Return the first moment at which the zone's clock shows this day and `HH:MM`, or a later time."""
-    local = datetime.combine(day, time()) + timedelta(hours=int(clock[:2]), minutes=int(clock[3:]))
+    hours, _, minutes = clock.partition(":")
+    local = datetime.combine(day, time()) + timedelta(hours=int(hours), minutes=int(minutes))
+    # Near a change of daylight saving, `fold` selects the UTC offset from before or from after the change.
     before_change, after_change = (int(local.replace(tzinfo=zone, fold=fold).timestamp()) for fold in (0, 1))
     if before_change <= after_change:
         return before_change

@@ -14,6 +14,14 @@ WATCH_MARGIN = 2.5 * RENEWAL_INTERVAL
 """Seconds for which a host goes on watching after the end of a soak, so that one renewal may be lost."""
 
 
+def _is_redundant(request: WatchHealth, last: WatchHealth) -> bool:
+    """Return whether the last request was sent recently, and asked for at least as much as this one."""
+    if request.needs_answer and not last.needs_answer:
+        return False
+    interval = ANSWER_INTERVAL if request.needs_answer else RENEWAL_INTERVAL
+    return 0 <= request.sent_at - last.sent_at < interval
+
+
 class HealthRequests:
     """The requests that were sent recently."""
 
@@ -27,9 +35,7 @@ class HealthRequests:
         for node, request in wanted:
             self._sweep(request.sent_at)
             last = self._sent.setdefault(node, {}).get(request.uid)
-            interval = ANSWER_INTERVAL if request.needs_answer else RENEWAL_INTERVAL
-            # A recent request makes this one unnecessary, unless only this one needs an answer.
-            if last and last.needs_answer >= request.needs_answer and 0 <= request.sent_at - last.sent_at < interval:
+            if last is not None and _is_redundant(request, last):
                 continue
             self._sent[node][request.uid] = request
             yield SendToNode(node=node, body=request)

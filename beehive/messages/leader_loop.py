@@ -44,13 +44,21 @@ class LeaderLoop:
             async for envelope in endpoint.messages():
                 event = envelope.body
                 if isinstance(event, LeadershipChanged):
-                    is_stale = self.leadership.update(event.until) is not Transition.RENEWED
+                    transition = self.leadership.update(event.until)
+                    if transition is not Transition.RENEWED:
+                        self._resync()
+                elif isinstance(event, StoreRestored | Lagged):
+                    self._resync()
                 else:
-                    is_stale = isinstance(event, StoreRestored | Lagged)
-                self._is_stale = self._is_stale or is_stale
-                if is_stale or (not isinstance(event, LeadershipChanged) and handle(event)):
-                    self.wake()
+                    needs_reconcile = handle(event)
+                    if needs_reconcile:
+                        self.wake()
             group.cancel_scope.cancel()
+
+    def _resync(self) -> None:
+        """Reconcile soon, and treat the caches as out of date then."""
+        self._is_stale = True
+        self.wake()
 
     async def _work(self) -> None:
         """Call `reconcile` whenever the loop is woken or the period has passed, as long as this process leads."""
@@ -65,6 +73,5 @@ class LeaderLoop:
             if await self._reconcile(is_stale):
                 await asyncio.sleep(self.pause)
             else:
-                self._is_stale = True
-                self.wake()
+                self._resync()
                 await asyncio.sleep(max(self.pause, _RETRY_DELAY))

@@ -120,11 +120,15 @@ def from_cloud(data: bytes) -> FromCloud:
     frame, header, route = decode(data)
     task = task_of(route.resource)
     decoder = _DOWN.get(route.operation)
-    if task is None or decoder is None or (frame.beehive is UNSET and route.operation != CHECK):
+    if task is None or decoder is None:
         return _other(frame, header, route)
     body: Downstream
-    legacy = frame.beehive is UNSET
-    body = legacy_task(frame.content, header.msg_id, task) if legacy else _own(frame.beehive, decoder)
+    if frame.beehive is not UNSET:
+        body = _own(frame.beehive, decoder)
+    elif route.operation == CHECK:  # This is the only task message that an upstream CloudCore sends.
+        body = legacy_task(frame.content, header.msg_id, task)
+    else:
+        return _other(frame, header, route)
     _check(body, task, route)
     return Read(header.msg_id[:MAX_ECHOED], header.parent_msg_id or "", task.node, body)
 
@@ -148,7 +152,9 @@ def rejection(data: bytes, node: str, reason: str) -> RejectTask | None:
     except RejectedError:
         return None
     task = task_of(route.resource)
-    if task is None or not task.possible or task.node != node or route.operation in (RESPONSE, ERROR, REPORT):
+    if task is None or not task.possible or task.node != node:
+        return None
+    if route.operation in (RESPONSE, ERROR, REPORT):  # These are answers and reports, not tasks.
         return None
     if not _UID.fullmatch(named.uid) or named.attempt not in _ATTEMPTS:
         return None

@@ -109,12 +109,14 @@ def decoded(data: bytes | Raw, decoder: "msgspec.json.Decoder[B]", what: str) ->
     try:
         return decoder.decode(data)
     except (msgspec.MsgspecError, ValueError, RecursionError) as error:
-        # The text continues our sentence, so its first letter is lowered below, unless it begins an acronym like
-        # JSON.
-        text = str(error) or "malformed"
-        raise RejectedError(
-            f"{what} cannot be read: {text if text[1:2].isupper() else text[:1].lower() + text[1:]}"
-        ) from None
+        text = _lower_first_letter(str(error) or "malformed")
+        raise RejectedError(f"{what} cannot be read: {text}") from None
+
+
+def _lower_first_letter(text: str) -> str:
+    """Make a message continue a sentence. An acronym at its start, such as JSON, is kept."""
+    starts_with_acronym = text[1:2].isupper()
+    return text if starts_with_acronym else text[:1].lower() + text[1:]
 
 
 _GO_ESCAPES = (

@@ -54,13 +54,13 @@ class _Task(Struct, frozen=True, rename="pascal"):
 
 def upgrade_result(body: bytes, now: float) -> Post:
     """Decode the body of `POST /nodeupgrade`, received at `now`. Raise RejectedError if it is invalid."""
-    posted = _read(
-        body, _UPGRADE_RESULT, "failed to marshal task info: "
-    )  # KubeEdge's wording, though this is unmarshalling
+    # The error has KubeEdge's wording, although this is unmarshalling.
+    posted = _read(body, _UPGRADE_RESULT, "failed to marshal task info: ")
     if posted.status not in _RESULTS_BY_STATUS:
         raise RejectedError(f"the Status {posted.status[:60]!r} is not one of {', '.join(_RESULTS_BY_STATUS)}")
     uid, attempt = _attempt(posted.history_id)
     code, actions, running_version_field = _RESULTS_BY_STATUS[posted.status]
+    last_action, _ = actions[-1]
     return Post(
         posted.node_name,
         TaskReport(
@@ -68,7 +68,7 @@ def upgrade_result(body: bytes, now: float) -> Post:
             uid=uid,
             attempt=attempt,
             revision=0,
-            action=actions[-1][0],
+            action=last_action,
             results=tuple(_result(action, succeeded, posted.reason, rfc3339(now)) for action, succeeded in actions),
             final=True,
             code=code,
@@ -92,7 +92,8 @@ def task_status(task_type: str, job: str, node: str, body: bytes, now: float) ->
         )
     action = _EVENTS[posted.event]
     succeeded = posted.action == "Success"
-    code = CODES[action][succeeded]
+    code_after_failure, code_after_success = CODES[action]
+    code = code_after_success if succeeded else code_after_failure
     report = TaskReport(
         job=_name(job, "the path"),
         uid=LEGACY_UID,

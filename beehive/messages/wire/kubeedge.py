@@ -45,7 +45,8 @@ def task_of(resource: str) -> Task | None:
     parts = resource.split("/")
     if len(parts) != 6 or parts[:3] != _RESOURCE_PARTS:
         return None
-    return Task(parts[3], parts[5], is_name(parts[3]) and is_name(parts[5]))
+    job, _, node = parts[3:]
+    return Task(job, node, is_name(job) and is_name(node))
 
 
 def resource_of(job: str, node: str) -> str:
@@ -102,7 +103,10 @@ def legacy_task(content: Raw, message_id: str, task: Task) -> StartTask:
     """Decode a `Check` from an upstream CloudCore. Raise RejectedError if it is invalid."""
     spec = decoded(content, _SPEC, "the spec of a Check")
     pins = spec.image_digest_gatter
-    digests = None if pins is None else {k: v for k, v in (("arm64", pins.arm64), ("amd64", pins.amd64)) if v}
+    digests = None
+    if pins is not None:
+        by_architecture = {"arm64": pins.arm64, "amd64": pins.amd64}
+        digests = {architecture: digest for architecture, digest in by_architecture.items() if digest}
     return StartTask(
         job=task.job,
         uid=message_id,
@@ -150,11 +154,9 @@ def legacy_results(report: TaskReport) -> tuple[ActionResult, ...]:
     busy one, because CloudCore never sends the task again.
     """
     last = report.results[-1] if report.results else None
-    # `CODES`, at the end of this file, has a pair for each action: the reason code after a failure, and that after a
-    # success. None in the pair means that KubeEdge's flow continues after such a result.
-    ends_flow = last is not None and CODES.get(last.action, _GOES_ON)[last.status == "True"] is not None
-    # Unless the node is busy, append nothing if the last result ends the flow or the attempt is still running.
-    if report.code != BUSY and (ends_flow or not report.final):
+    ends_flow = last is not None and _final_code(last.action, succeeded=last.status == "True") is not None
+    has_ended_early = report.final and not ends_flow
+    if not has_ended_early and report.code != BUSY:
         return report.results
     succeeded = report.code in ("", ALREADY_AT_VERSION)
     action = UPGRADE if succeeded else CHECK
@@ -162,13 +164,18 @@ def legacy_results(report: TaskReport) -> tuple[ActionResult, ...]:
     return (*report.results, ActionResult(action=action, status=str(succeeded), reason=report.reason, time=time))
 
 
+def _final_code(action: str, *, succeeded: bool) -> str | None:
+    """Return the reason code with which KubeEdge's flow ends after this result, or None if the flow continues."""
+    after_failure, after_success = CODES.get(action, _GOES_ON)
+    return after_success if succeeded else after_failure
+
+
 def legacy_report(content: Raw, task: Task) -> TaskReport:
     """Decode an upstream EdgeCore's report of one action. Raise RejectedError if it is invalid."""
     status = decoded(content, _STATUS, "the report of a node")
     if status.action not in CODES:
         raise RejectedError(f"a report names the action {status.action[:40]!r}, which is not an upgrade action")
-    # The code is None if KubeEdge's flow continues after this result.
-    code = CODES[status.action][status.succ]
+    code = _final_code(status.action, succeeded=status.succ)
     before, _, after = status.extend.partition(",")
     result = ActionResult(action=status.action, status=str(status.succ), reason=status.reason, time=status.finish_time)
     return TaskReport(
