@@ -65,7 +65,9 @@ class ConfirmationServer:
             headers[name.strip().lower()] = value.strip()
         if "origin" in headers or not is_loopback_name(headers.get("host", "")):
             return "403 Forbidden", "only local requests are allowed"
-        if not _PATH.fullmatch(target.partition(" ")[0].partition("?")[0]):
+        url, _, _http_version = target.partition(" ")
+        path, _, _query = url.partition("?")
+        if not _PATH.fullmatch(path):
             return "404 Not Found", "there is only POST /api/v1/taskupgrade/confirm-upgrade"
         if method != "POST":
             return "405 Method Not Allowed", "use POST"

@@ -31,9 +31,13 @@ def repository(image: str) -> str:
     if colon and "/" not in tail:
         text = head
     first, slash, rest = text.partition("/")
-    if slash and ("." in first or ":" in first or first == "localhost" or first != first.lower()):
-        return f"library/{rest}" if address(first) in _DOCKER_HUB and "/" not in rest else rest
-    return text if slash else f"library/{text}"
+    if not slash:
+        return f"library/{text}"
+    is_registry = "." in first or ":" in first or first == "localhost" or first != first.lower()
+    if not is_registry:
+        return text
+    is_official_image = address(first) in _DOCKER_HUB and "/" not in rest
+    return f"library/{rest}" if is_official_image else rest
 
 
 class RegistryResponse(Struct, frozen=True):

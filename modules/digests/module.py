@@ -49,6 +49,7 @@ class DigestsModule:
                 else:
                     endpoint.reply(envelope, await self._look_up(envelope.body))
         finally:
+            # This does nothing to a request that has been answered.
             fail(envelope, f"{endpoint.name} stopped before it completed the request")
 
     async def _list_tags(self, request: ListTags) -> Tags | NoTags:

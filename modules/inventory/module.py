@@ -145,12 +145,16 @@ class _Term:
         if isinstance(body, Lagged | StoreRestored):
             self._stale = True
         elif isinstance(body, PresenceChanged):
-            self._stale = self._stale or body.relist or not body.open_since or self._missed is not None
+            is_listing = self._missed is not None
+            is_hub_closed = not body.open_since
+            if body.relist or is_hub_closed or is_listing:
+                self._stale = True
             self._set_open_since(body.open_since)
         elif self._missed is not None:
             self._missed.append(body)
         elif not self._stale:
-            self._due[self._apply(body)] = None
+            name = self._apply(body)
+            self._due[name] = None
         self._wake.set()
 
     def _set_open_since(self, open_since: float) -> None:
@@ -214,7 +218,7 @@ class _Term:
                         group.create_task(update(name))
                     if nth % _YIELD_EVERY == 0:
                         await asyncio.sleep(0)
-                with anyio.move_on_at(self._timers[0][0] if self._timers else None):
+                with anyio.move_on_at(self._next_timer()):
                     await self._wake.wait()
 
     async def _list(self) -> None:
@@ -223,7 +227,8 @@ class _Term:
         self._missed = []
         listed: tuple[Nodes, Online] | None = None
         with contextlib.suppress(*_NO_ANSWER):
-            if (connected := await self._endpoint.ask(ListOnline(), _REQUEST_TIMEOUT)).open_since:
+            connected = await self._endpoint.ask(ListOnline(), _REQUEST_TIMEOUT)
+            if connected.open_since:
                 listed = await self._endpoint.ask(ListNodes(), _REQUEST_TIMEOUT), connected
         missed = self._missed
         self._missed = None
@@ -238,6 +243,13 @@ class _Term:
         for body in missed:
             self._apply(body)
         self._due = dict.fromkeys((*self._nodes, *self.errors))
+
+    def _next_timer(self) -> float | None:
+        """Return when the earliest timer expires, or None if there is none."""
+        if not self._timers:
+            return None
+        due_at, _ = self._timers[0]
+        return due_at
 
     def _fire_timers(self) -> None:
         """Mark the nodes whose timers have expired as due for a check."""
@@ -280,14 +292,22 @@ class _Term:
             session = None
         if last_inventory := self._store_last_inventory(name):
             return last_inventory
-        if node is None or session or not is_connected(node):
-            self._lost.pop(name, None)
-            if node is None:
-                return None
-            request = (inventory_patch(node, session) or connected_patch(node, session)) if session else None
-            return request or label_patch(node, may_add=self._labels_offline)
-        # The Node says that the agent is connected, but there is no session. That is written only after `offlineAfter`,
-        # counted from the loss or from the last change of `_open_since`, whichever is later.
+        if node is not None and session is None and is_connected(node):
+            return self._disconnection_request(name, node)
+        self._lost.pop(name, None)
+        if node is None:
+            return None
+        request = None
+        if session:
+            request = inventory_patch(node, session) or connected_patch(node, session)
+        return request or label_patch(node, may_add=self._labels_offline)
+
+    def _disconnection_request(self, name: str, node: Node) -> PatchNodeCondition | None:
+        """Return the patch for a Node that shows as connected but has no session, or schedule a later check.
+
+        The loss is written only after `offlineAfter`, counted from the loss or from the last change of `_open_since`,
+        whichever is later.
+        """
         counts_from, lost_since = self._lost.setdefault(name, (self._clock(), self._now()))
         counts_from = max(counts_from, self._known_at)
         if self._clock() < counts_from + self._config.offline_after:
@@ -310,7 +330,11 @@ class _Term:
         """Write what the Node still lacks, and then leave it alone for a while."""
         for _ in range(2):  # the inventory and the condition
             request = None if self._stale else self._request(name)
-            if request is None or not self._handle_result(name, await self._write(request)):
+            if request is None:
+                break
+            result = await self._write(request)
+            may_continue = self._handle_result(name, result)
+            if not may_continue:
                 break
         delay = self._config.min_interval * 2 ** min(self._failures[name], 16)
         self._held[name] = self._clock() + min(delay, max(_MAX_DELAY, self._config.min_interval))

@@ -40,8 +40,8 @@ def _problem(expression: str) -> str | None:
     try:
         program = compiled(expression)
     except ValueError as error:
-        position = re.search(r"<input>:(\d+):(\d+)", str(error))
-        where = f" at line {position[1]}, column {position[2]}" if position else ""
+        position = re.search(r"<input>:(?P<line>\d+):(?P<column>\d+)", str(error))
+        where = f" at line {position['line']}, column {position['column']}" if position else ""
         return f'not valid CEL{where}; write one like object.status.phase == "Ready"'
     known = {OBJECT, NODE, *_TYPE_NAMES, *_MACRO_VARIABLE.findall(expression)}
     unknown = sorted(name for name in program.variables() if name not in known and name[0].isalpha())

@@ -87,10 +87,14 @@ class Cache(Generic[T]):
         list's version, and yet the list has that object in a state from before that change.
         """
         list_version = int(version)
-        return list_version < self.floor or any(
-            int(resource.metadata.resource_version) < self._changed_at(resource.metadata.name) <= list_version
-            for resource in objects
-        )
+        if list_version < self.floor:
+            return True
+        for resource in objects:
+            changed_at = self._changed_at(resource.metadata.name)
+            lacks_change = int(resource.metadata.resource_version) < changed_at
+            if lacks_change and changed_at <= list_version:
+                return True
+        return False
 
     def _changed_at(self, name: str) -> int:
         """Return the version at which the object was last seen to change or be deleted, or 0 if it is unknown."""
@@ -148,7 +152,8 @@ class Cache(Generic[T]):
         self._deleted[name] = deleted_at
         self.newest = max(self.newest, deleted_at)
         if len(self._deleted) > _MAX_DELETED:
-            del self._deleted[next(iter(self._deleted))]
+            oldest = next(iter(self._deleted))
+            del self._deleted[oldest]
         return [Gone(name, entry.object.metadata.uid)]
 
     def _was_deleted(self, resource: T) -> bool:

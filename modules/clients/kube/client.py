@@ -47,12 +47,12 @@ class Stream:
     async def lines(self) -> AsyncIterator[list[bytes]]:
         """Yield the complete lines of each read as one batch. Raise UnavailableError if the connection breaks."""
         parts: list[bytes] = []
-        size = 0
+        unfinished_size = 0
         try:
             async for chunk in self._response.content.iter_any():
                 head, newline, tail = chunk.rpartition(b"\n")
-                size = size + len(chunk) if not newline else len(tail)
-                if size > _MAX_LINE_BYTES:
+                unfinished_size = len(tail) if newline else unfinished_size + len(chunk)
+                if unfinished_size > _MAX_LINE_BYTES:
                     raise UnavailableError(f"{self._where}: a line of the watch is longer than 16 MiB")
                 if not newline:
                     parts.append(chunk)
@@ -167,10 +167,13 @@ class Client:
         timeout: float | None = None,
         leader_until: LeaderUntil | None = None,
     ) -> Reply:
-        """Send a request. Retry once after a 401, and honor the Retry-After of a 429 while the timeout allows."""
+        """Send a request. Retry once after a 401, and honor the Retry-After of a 429 while the timeout allows.
+
+        A 429 by which a PodDisruptionBudget refuses an eviction is returned at once, because it is no rate limit.
+        """
         loop = asyncio.get_running_loop()
         timeout = self._timeout if timeout is None else timeout
-        if method in ("POST", "PATCH") and path.startswith(_REVIEWED) and not path.endswith("/status"):
+        if _passes_webhooks(method, path):
             timeout = max(timeout, _REVIEW_FACTOR * self._timeout)
         limit = CallDeadline(loop, loop.time() + timeout, leader_until)
         renewed = False
@@ -238,8 +241,12 @@ class Client:
         return response
 
     def _headers(self, body: bytes, kind: str) -> dict[str, str]:
-        user = {"Impersonate-User": self._user} if self._user else {}
-        return {**_HEADERS, **self._connection.headers(), **user, **({"Content-Type": kind} if body else {})}
+        headers = {**_HEADERS, **self._connection.headers()}
+        if self._user:
+            headers["Impersonate-User"] = self._user
+        if body:
+            headers["Content-Type"] = kind
+        return headers
 
     def _no_response(self, verb: str, error: Exception) -> UnavailableError:
         """Count a call that got no response, and return the error to raise."""
@@ -259,12 +266,24 @@ class Client:
         return Reply(response.status, body, retry_after(after, self._now()) if after else None, warnings=warnings)
 
 
+def _passes_webhooks(method: str, path: str) -> bool:
+    """Return whether a request writes a job or a rollout other than its status, which Beehive's webhooks review."""
+    return method in ("POST", "PATCH") and path.startswith(_REVIEWED) and not path.endswith("/status")
+
+
 def _target(path: str, query: Mapping[str, str]) -> str:
     """Return the path with its query string. Parameters with an empty value are left out."""
     encoded = urlencode({key: value for key, value in query.items() if value}) if query else ""
-    return f"{path}{'&' if '?' in path else '?'}{encoded}" if encoded else path
+    if not encoded:
+        return path
+    separator = "&" if "?" in path else "?"
+    return f"{path}{separator}{encoded}"
 
 
 def _verb(method: str, query: Mapping[str, str]) -> str:
     """Return the Kubernetes verb of a request, under which it is counted in the metrics."""
-    return _VERBS.get(method) or ("watch" if "watch" in query else "list" if "limit" in query else "get")
+    if method in _VERBS:
+        return _VERBS[method]
+    if "watch" in query:
+        return "watch"
+    return "list" if "limit" in query else "get"

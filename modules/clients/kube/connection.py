@@ -97,11 +97,10 @@ class Connection:
         settings = await self._read()
         fingerprint = (*_settings_fingerprint(settings), *self._impersonation)
         previous_client = self._client
-        client = (
-            previous_client
-            if previous_client and fingerprint == self._fingerprint
-            else _client(settings, self._impersonation)
-        )
+        if previous_client and fingerprint == self._fingerprint:
+            client = previous_client
+        else:
+            client = _client(settings, self._impersonation)
         if previous_client and client is not previous_client:
             self._retired.append(previous_client)
             if len(self._retired) > _MAX_RETIRED:
@@ -204,7 +203,10 @@ def _in_cluster_server(environment: Mapping[str, str]) -> str:
     """Return the API server's URL if this process runs in a Pod, and otherwise an empty string."""
     host = environment.get("KUBERNETES_SERVICE_HOST")
     port = environment.get("KUBERNETES_SERVICE_PORT", "443")
-    return f"https://{f'[{host}]' if ':' in host else host}:{port}" if host else ""
+    if not host:
+        return ""
+    is_ipv6 = ":" in host
+    return f"https://[{host}]:{port}" if is_ipv6 else f"https://{host}:{port}"
 
 
 def _settings_fingerprint(settings: _Settings) -> tuple[object, ...]:
@@ -215,11 +217,13 @@ def _settings_fingerprint(settings: _Settings) -> tuple[object, ...]:
 
 def _state(path: str | None) -> tuple[str, int, int] | None:
     """Return the file's path, modification time and inode, or None if the file is not accessible."""
+    if not path:
+        return None
     try:
-        status = Path(path).stat() if path else None
+        status = Path(path).stat()
     except OSError:
-        status = None
-    return (path, status.st_mtime_ns, status.st_ino) if path and status else None
+        return None
+    return path, status.st_mtime_ns, status.st_ino
 
 
 def _client(settings: _Settings, headers: list[tuple[str, str]]) -> aiohttp.ClientSession:

@@ -52,7 +52,8 @@ def files(explicit: str, environment: Mapping[str, str]) -> list[Path]:
     if explicit:
         return [Path(explicit).expanduser()]
     if listed := environment.get("KUBECONFIG"):
-        return [path for name in listed.split(os.pathsep) if name and _may_exist(path := Path(name).expanduser())]
+        paths = [Path(name).expanduser() for name in listed.split(os.pathsep) if name]
+        return [path for path in paths if _may_exist(path)]
     try:
         default = Path("~/.kube/config").expanduser()
         return [default] if default.exists() else []
@@ -126,13 +127,15 @@ def _read(path: Path) -> Any:
         raise invalid(f"{path} cannot be used: {error.strerror}") from None
     except (yaml.YAMLError, ValueError, RecursionError) as error:  # The parser's message may quote a token.
         mark = getattr(error, "problem_mark", None)
-        raise invalid(f"{path} cannot be used: it is not YAML{f' at line {mark.line + 1}' if mark else ''}") from None
+        location = f" at line {mark.line + 1}" if mark else ""
+        raise invalid(f"{path} cannot be used: it is not YAML{location}") from None
 
 
 def _absolute(entry: Mapping[str, Any], directory: Path) -> dict[str, Any]:
     """Return an entry without its empty fields, and with its paths resolved."""
     result = {key: value for key, value in entry.items() if value not in (None, "")}
     result |= {key: str(directory / result[key]) for key in _PATHS if key in result}
+    # A credential plugin's command without a slash is looked up on the PATH instead.
     if "/" in result.get("exec", {}).get("command", ""):
         result["exec"] = {**result["exec"], "command": str(directory / result["exec"]["command"])}
     return result

@@ -155,7 +155,9 @@ class Reflector(Generic[T]):
         newest_seen = self.cache.newest
         swaps_at_start = self._swaps
         reply = await self._client.list(self.kind.path, limit, token, timeout=self._config.list_timeout)
-        if newest_seen and not token and swaps_at_start == self._swaps:
+        is_first_page = not token
+        was_overtaken = swaps_at_start != self._swaps
+        if newest_seen and is_first_page and not was_overtaken:
             version = header(reply.body).resource_version
             if version.isdecimal() and int(version) < newest_seen:
                 self.cache.floor = max(self.cache.floor, newest_seen)

@@ -66,8 +66,10 @@ def write_failure(reply: Reply) -> Conflict | NotFound | Rejected | Unreachable 
 def error_message(reply: Reply) -> str:
     """Return the server's error message as one line, or the HTTP status if there is no message."""
     status = status_of(reply.body)
-    plain = "" if status is not _NO_STATUS else shortened(reply.body.decode("utf-8", "replace").strip(), 200)
-    message = " ".join((status.message or plain).split())
+    text = status.message
+    if status is _NO_STATUS:  # The body is not Kubernetes' JSON, so it may be a proxy's plain text.
+        text = shortened(reply.body.decode("utf-8", "replace").strip(), 200)
+    message = " ".join(text.split())
     return message or f"HTTP status {reply.status}"
 
 

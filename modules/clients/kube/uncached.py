@@ -124,8 +124,14 @@ class UncachedObjects:
 
 def is_api_path(path: str) -> bool:
     """Return whether the path is below /api or /apis and has no query, escapes, or empty or dot segments."""
-    plain = path.isascii() and path.isprintable() and not set(path) & set("?#%\\ ")
-    return plain and path.startswith(("/api/", "/apis/")) and not {"", ".", ".."} & set(path[1:].split("/"))
+    if not path.isascii() or not path.isprintable():
+        return False
+    if any(character in path for character in "?#%\\ "):
+        return False
+    if not path.startswith(("/api/", "/apis/")):
+        return False
+    segments = path.removeprefix("/").split("/")
+    return all(segment not in ("", ".", "..") for segment in segments)
 
 
 def _encoded(data: dict[str, bytes]) -> dict[str, str]:

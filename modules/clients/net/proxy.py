@@ -113,17 +113,25 @@ def _matches(entry: str, host: str, address: IPv4Address | IPv6Address | None, p
             return address is not None and address in ip_network(entry, strict=False)
         return False
     name, colon, wanted_port = entry.rpartition(":")
+    # The colons of a bare IPv6 address do not introduce a port.
     if not colon or _address(entry) is not None:
         name = entry
         wanted_port = ""
     if wanted_port not in ("", str(port)):
         return False
-    if (listed := _address(name.removeprefix("[").removesuffix("]"))) is not None:
-        return listed == address
+    listed_address = _address(name.removeprefix("[").removesuffix("]"))
+    if listed_address is not None:
+        return listed_address == address
     if address is not None or not name:
         return False
-    name = name[1:] if name.startswith("*.") else name
-    return host.endswith(name) if name.startswith(".") else host == name or host.endswith(f".{name}")
+    return _is_in_domain(host, name)
+
+
+def _is_in_domain(host: str, domain: str) -> bool:
+    """Return whether a host is the domain or one of its subdomains. A leading `.` or `*.` means only the subdomains."""
+    if domain.startswith((".", "*.")):
+        return host.endswith(domain.removeprefix("*"))
+    return host == domain or host.endswith(f".{domain}")
 
 
 def _address(text: str) -> IPv4Address | IPv6Address | None:
@@ -132,4 +140,6 @@ def _address(text: str) -> IPv4Address | IPv6Address | None:
         address = ip_address(text)
     except ValueError:
         return None
-    return address.ipv4_mapped or address if isinstance(address, IPv6Address) else address
+    if isinstance(address, IPv6Address) and address.ipv4_mapped:
+        return address.ipv4_mapped
+    return address

@@ -68,9 +68,11 @@ def load_system_cas(context: ssl.SSLContext, environment: Mapping[str, str] = os
             break
     searched = directories.split(":") if directories else DIRECTORIES
     for directory in searched:
-        # The distribution's tools link the bundle's certificates here. Regular files are the administrator's additions.
         for path in Path(directory).glob("*"):
-            if directories or not (path.is_symlink() or str(path) in BUNDLES):
+            # In a standard directory, the links lead to the bundle's certificates, and other files are the
+            # administrator's additions. In a directory from `SSL_CERT_DIR`, every file counts.
+            repeats_bundle = not directories and (path.is_symlink() or str(path) in BUNDLES)
+            if not repeats_bundle:
                 with contextlib.suppress(OSError):
                     load(path)
         if Path(directory).is_dir():

@@ -40,10 +40,13 @@ def parse(header: str) -> list[Challenge]:
         parameters: dict[str, str] = {}
         while parameter := _PARAMETER.match(text, at):
             at = parameter.end()
-            quoted = parameter[2]
-            plain = parameter[3]
-            parameters[parameter[1].lower()] = re.sub(r"\\(.)", r"\1", quoted) if plain is None else plain
-        challenges.append(Challenge(scheme[1].lower(), parameters))
+            name, quoted_value, plain_value = parameter.groups()
+            if plain_value is None:
+                parameters[name.lower()] = re.sub(r"\\(.)", r"\1", quoted_value)  # removes the backslash escapes
+            else:
+                parameters[name.lower()] = plain_value
+        (scheme_name,) = scheme.groups()
+        challenges.append(Challenge(scheme_name.lower(), parameters))
     return challenges
 
 

@@ -87,8 +87,11 @@ def _fields(value: object) -> dict[str, Any]:
 
 def _split(key: str) -> tuple[str, str]:
     """Return a key's host, and its path without the API's version."""
-    authority, _, path = re.split("[?#]", key.rpartition("://")[2])[0].partition("/")
-    return canonical(authority.rpartition("@")[2]), re.sub(r"\Av[12](/|\Z)", "", unquote(path))
+    _, _, without_scheme = key.rpartition("://")
+    without_query, *_ = re.split("[?#]", without_scheme)
+    authority, _, path = without_query.partition("/")
+    _, _, host = authority.rpartition("@")
+    return canonical(host), re.sub(r"\Av[12](/|\Z)", "", unquote(path))
 
 
 def applies_to(key: str, host: str, repository: str) -> bool:

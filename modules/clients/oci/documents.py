@@ -33,7 +33,8 @@ def parse(body: bytes, origin: str) -> Document:
     except (msgspec.MsgspecError, UnicodeDecodeError, RecursionError) as error:
         raise RejectedError(f"{origin} has a manifest that cannot be read: {error}") from None
     blobs = (*([fields.config] if fields.config else ()), *(fields.layers or ()))
-    if (not blobs and fields.manifests is None) or any(blob.size < 0 for blob in blobs):
+    refers_to_nothing = not blobs and fields.manifests is None
+    if refers_to_nothing or any(blob.size < 0 for blob in blobs):
         raise RejectedError(f"{origin} has a manifest that is neither a valid OCI nor a Docker schema 2 manifest")
     implied = MANIFEST if fields.manifests is None else INDEX
     return Document(

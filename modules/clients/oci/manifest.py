@@ -31,6 +31,10 @@ _KERNEL_NAMES: Final = {
     "loongarch64": "loong64",
 }
 _USUAL_VARIANT: Final = {"arm": "v7", "arm64": "v8", "amd64": "v1"}
+_VARIANTS_NEWEST_FIRST: Final[dict[str, tuple[str, ...]]] = {
+    "arm": ("v7", "v6", "v5"),
+    "amd64": ("v4", "v3", "v2", "v1"),
+}
 
 
 class Limits(Protocol):
@@ -79,9 +83,11 @@ def read_document(body: bytes, declared: str = "") -> Index | Manifest:
     """
     subject = "The image's manifest"
     kind = decode(_KIND, body, subject)
-    if bool(bytes(kind.manifests)) == bool(bytes(kind.layers)):
+    has_manifests = bool(bytes(kind.manifests))
+    has_layers = bool(bytes(kind.layers))
+    if has_manifests == has_layers:
         raise RejectedError(_unsupported(kind))
-    document = decode(_MANIFEST, body, subject) if bytes(kind.layers) else decode(_INDEX, body, subject)
+    document = decode(_MANIFEST, body, subject) if has_layers else decode(_INDEX, body, subject)
     fitting = INDEX_TYPES if isinstance(document, Index) else MANIFEST_TYPES
     for media_type in filter(None, (kind.media_type, declared)):
         if media_type in INDEX_TYPES + MANIFEST_TYPES and media_type not in fitting:
@@ -97,25 +103,29 @@ def _unsupported(kind: _Kind) -> str:
 
 def choose(index: Index, architecture: str) -> Descriptor:
     """Return the best manifest for this architecture. Raises RejectedError listing the available platforms."""
-    wanted = acceptable(architecture)
-    fitting = [(wanted.index(key), entry) for entry in index.manifests if (key := _key(entry)) in wanted]
-    if not fitting:
-        available = ", ".join(
-            sorted({f"{key[0]}/{key[1]}".rstrip("/") for entry in index.manifests if (key := _key(entry))})
-        )
-        raise RejectedError(f"The image is not built for {architecture}, only for {available or 'no platform at all'}.")
-    return min(fitting, key=lambda pair: pair[0])[1]
+    first_by_platform: dict[tuple[str, str], Descriptor] = {}
+    for entry in index.manifests:
+        platform = _key(entry)
+        if platform is not None:
+            first_by_platform.setdefault(platform, entry)
+    for platform in acceptable(architecture):
+        if platform in first_by_platform:
+            return first_by_platform[platform]
+    available = ", ".join(sorted({f"{name}/{variant}".rstrip("/") for name, variant in first_by_platform}))
+    raise RejectedError(f"The image is not built for {architecture}, only for {available or 'no platform at all'}.")
 
 
 def acceptable(architecture: str) -> tuple[tuple[str, str], ...]:
     """Return the compatible (architecture, variant) pairs, best first. A missing variant means the default one."""
     name, _, variant = architecture.partition("/")
     variant = variant or _USUAL_VARIANT.get(name, "")
-    if name == "arm" and variant in ("v5", "v6", "v7", "v8"):
-        return tuple((name, f"v{number}") for number in range(min(int(variant[1:]), 7), 4, -1))
-    if name == "amd64" and variant in ("v1", "v2", "v3", "v4"):
-        return tuple((name, f"v{number}") for number in range(int(variant[1:]), 0, -1))
-    return ((name, variant),)
+    if name == "arm" and variant == "v8":
+        variant = "v7"  # A 32-bit system on an ARMv8 processor runs the images for v7.
+    variants = _VARIANTS_NEWEST_FIRST.get(name, ())
+    if variant not in variants:
+        return ((name, variant),)
+    same_or_older = variants[variants.index(variant) :]
+    return tuple((name, compatible) for compatible in same_or_older)
 
 
 def can_run(built: PartialPlatform, architecture: str) -> bool:
@@ -175,8 +185,10 @@ def read_config(body: bytes, manifest: Manifest, architecture: str) -> Config:
     """Parse the configuration, and reject it if it is for another platform or does not match the manifest."""
     config = decode(CONFIG, body, "The image's configuration")
     wanted = acceptable(architecture)
-    unspecified = config.os == "linux" and not config.variant and config.architecture == wanted[0][0]
-    if not unspecified and _normal(config.os, config.architecture, config.variant) not in wanted:
+    host_architecture, _, _ = architecture.partition("/")
+    # A configuration that names no variant is accepted for every variant of its architecture.
+    fits_any_variant = config.os == "linux" and not config.variant and config.architecture == host_architecture
+    if not fits_any_variant and _normal(config.os, config.architecture, config.variant) not in wanted:
         built = "/".join(filter(None, (config.os, config.architecture, config.variant)))
         raise RejectedError(
             f"The image's configuration says that it is built for {built}; this host is linux/{architecture}."

@@ -166,8 +166,11 @@ def matches(pattern: str, name: str) -> bool:
 
     `*` matches within one path component and `**` across components.
     """
-    host, slash, _ = pattern.partition("/")
-    full = pattern if slash and ("." in host or ":" in host or "*" in host or host == "localhost") else ""
-    pieces = re.split(r"(\*{1,2})", full or f"{DEFAULT_HOST}/{pattern}")
-    wild = {"*": "[^/]*", "**": ".*"}
-    return re.fullmatch("".join(wild.get(piece, re.escape(piece)) for piece in pieces), name) is not None
+    first, slash, _ = pattern.partition("/")
+    looks_like_host = first == "localhost" or any(character in first for character in ".:*")
+    if not (slash and looks_like_host):
+        pattern = f"{DEFAULT_HOST}/{pattern}"
+    wildcards = {"*": "[^/]*", "**": ".*"}
+    pieces = re.split(r"(\*{1,2})", pattern)
+    expression = "".join(wildcards.get(piece, re.escape(piece)) for piece in pieces)
+    return re.fullmatch(expression, name) is not None

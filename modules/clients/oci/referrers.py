@@ -33,7 +33,8 @@ async def referrers_index(client: RegistryHttp, digest: str, limit: int = oci.MA
             raise RejectedError(f"Page {page} of the referrers cannot be read: {error.reason}") from None
         if sum(map(len, entries)) > limit:
             break
-        if not (path := client.next_page(response)):
+        path = client.next_page(response)
+        if not path:
             return msgspec.json.encode({"schemaVersion": 2, "mediaType": oci.INDEX, "manifests": entries})
     raise RejectedError(f"{client.name} lists more than {_MAX_PAGES} pages or {limit:,} bytes of referrers.")
 

@@ -270,7 +270,8 @@ class RegistryHttp:
 
         url = httpx.URL(address)
         host = url.netloc.decode("ascii")
-        if url.scheme == "http" and not {host, f"{host}:80"} & set(self._endpoint.plain_http):
+        allows_plain_http = host in self._endpoint.plain_http or f"{host}:80" in self._endpoint.plain_http
+        if url.scheme == "http" and not allows_plain_http:
             advice = f"; {self._endpoint.missing_tls}" if self._endpoint.missing_tls else ""
             raise RejectedError(f"{self._name} redirected to {host} without TLS{advice}.")
         if url.scheme not in ("http", "https") or not url.host or url.userinfo or (url.port or 0) > 65535:
@@ -281,7 +282,8 @@ class RegistryHttp:
         """Return the Authorization header that answers a 401 response. A bearer token is preferred to a password."""
         challenges = challenge.parse(", ".join(response.headers.get_list("www-authenticate")))
         login = await anyio.to_thread.run_sync(self._endpoint.login) if self._endpoint.login else None
-        self._secrets |= {login.password, login.identity_token} if login else set()
+        if login:
+            self._secrets |= {login.password, login.identity_token}
         explanation = self._explanation
         for offered in challenges:
             if offered.scheme == "bearer":
@@ -321,13 +323,15 @@ class RegistryHttp:
             return _proxy_error(f"{name} cannot be reached: {self._proxy.refusal(status)}.", str(status))
         wait = response.headers.get("retry-after", "")
         retry_after = float(wait) if wait.isascii() and wait.isdigit() and len(wait) < 6 else None
-        if self._endpoint.is_hub and (reason := response.headers.get(REASON_HEADER, "")[:_MAX_REASON]):
-            text = f"{name} says: {reason.removesuffix('.')}."
+        hub_reason = response.headers.get(REASON_HEADER, "")[:_MAX_REASON]
+        if self._endpoint.is_hub and hub_reason:
+            text = f"{name} says: {hub_reason.removesuffix('.')}."
             if status in _TRANSIENT:
                 return RegistryUnavailableError(text, retry_after)
             return ImageNotFoundError(text) if status == 404 else RejectedError(text)
         if status == 404:
-            return ImageNotFoundError(f"{name} has no such image{self._explanation and f' ({self._explanation})'}.")
+            detail = f" ({self._explanation})" if self._explanation else ""
+            return ImageNotFoundError(f"{name} has no such image{detail}.")
         if status in (401, 403):
             return RejectedError(f"{name} denied the pull ({self._status(response)}); {self._endpoint.denied_login}.")
         if status in _TRANSIENT:
