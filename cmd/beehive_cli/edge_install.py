@@ -18,7 +18,7 @@ from beehive_cli.installer.package import own_package
 from modules.edgehub.config import Config as Uplink
 
 _HOST = r"\[[0-9a-fA-F:]*\]|[A-Za-z0-9.-]+"
-_URL = re.compile(rf"https://({_HOST})(:[0-9]{{1,5}})?/*")
+_URL = re.compile(rf"https://(?P<host>{_HOST})(:[0-9]{{1,5}})?/*")
 _ADDRESS = re.compile(rf"({_HOST}):[0-9]{{1,5}}")
 _ALLOWANCE = re.compile(r"[A-Za-z0-9._:/*-]+=[A-Za-z0-9._:/*-]+")
 _HUB_PORT = 10000
@@ -28,13 +28,13 @@ class ScriptCommand(click.Command):
     """A command to which a shell script passes its arguments. It reports wrong ones as that script would."""
 
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
-        last = args[-1:]
+        last_argument = args[-1] if args else None  # Parsing consumes the list.
         try:
             return super().parse_args(ctx, args)
         except click.NoSuchOption as error:
             raise click.UsageError(f"{error.option_name} is not an option.", ctx) from None
         except click.BadOptionUsage as error:
-            if last != [error.option_name]:
+            if last_argument != error.option_name:
                 raise
             raise click.UsageError(f"{error.option_name} needs a value.", ctx) from None
 
@@ -89,10 +89,13 @@ def install(
         raise click.UsageError("--hub, --token-file and --node require --cloud URL.")
 
     def join(settings: Uplink) -> None:
-        secret = (
-            token.strip() if token and not token_file else edge_join.token(Path(token_file) if token_file else None)
-        )
-        host.say(edge_join.join_cloud(url, secret, node or edge_join.own_name(), settings))
+        if token_file:
+            secret = edge_join.token(Path(token_file))
+        elif token:
+            secret = token.strip()
+        else:
+            secret = edge_join.token(None)
+        host.print_progress(edge_join.join_cloud(url, secret, node or edge_join.own_name(), settings))
 
     cloud = Cloud(_hub(url, hub), join) if url else None
     with _exit_codes():
@@ -143,7 +146,7 @@ def _hub(url: str, given: str) -> str:
         raise click.UsageError(f"{url} is not a URL such as https://cloud.example:10002.")
     if given and not _ADDRESS.fullmatch(given):
         raise click.UsageError(f"{given} is not an address such as cloud.example:10000.")
-    return given or f"{match[1]}:{_HUB_PORT}"
+    return given or f"{match['host']}:{_HUB_PORT}"
 
 
 @contextlib.contextmanager

@@ -40,7 +40,8 @@ def status(where: Cluster, output: str | None, direct: bool, endpoints: str, **f
     config = msgspec.structs.replace(settings["etcdmanager"], **given)
     if given and (problem := next(config.problems(), None)):
         raise click.UsageError(_in_terms_of_flags(": ".join(problem)))
-    report = asyncio.run(probe(config, Environment().now())) if direct or given else _stored_or_probed(where, config)
+    asks_etcd = direct or bool(given)  # Each option about the connection implies --direct.
+    report = asyncio.run(probe(config, Environment().now())) if asks_etcd else _stored_or_probed(where, config)
     now = Environment().now()
     if output:
         show({**msgspec.to_builtins(report), "stale": stale(report, now)}, output)

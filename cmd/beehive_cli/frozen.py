@@ -18,12 +18,14 @@ _SUPERVISOR = "modules.upgrader.host.process_supervisor"
 
 def requested_module(arguments: Sequence[str]) -> tuple[str, list[str]] | None:
     """Return the Beehive module and arguments for `-m NAME …` or `-I -S …/process_supervisor.py …`, otherwise None."""
-    if len(arguments) >= 2 and arguments[0] == "-m" and arguments[1] in _OWN:
-        return arguments[1], list(arguments[2:])
-    if len(arguments) >= 3 and list(arguments[:2]) == ["-I", "-S"]:
-        location = PurePath(arguments[2]).with_suffix("").parts
-        if location[-4:] == tuple(_SUPERVISOR.split(".")):
-            return _SUPERVISOR, list(arguments[3:])
+    match list(arguments):
+        case ["-m", module, *rest] if module in _OWN:
+            return module, rest
+        case ["-I", "-S", script, *rest]:
+            script_parts = PurePath(script).with_suffix("").parts
+            supervisor_parts = tuple(_SUPERVISOR.split("."))
+            if script_parts[-len(supervisor_parts) :] == supervisor_parts:
+                return _SUPERVISOR, rest
     return None
 
 

@@ -55,7 +55,13 @@ def crd(resource: str) -> None:
         click.echo(as_yaml(policy_crd()), nl=False)
         return
     kind = find_kind(resource)
-    click.echo(rollout_crd_yaml() if kind is None else as_yaml(kind_crd(kind)) if kind.work else crd_yaml(), nl=False)
+    if kind is None:  # A rollout is not a kind of job.
+        text = rollout_crd_yaml()
+    elif kind.work:
+        text = as_yaml(kind_crd(kind))
+    else:
+        text = crd_yaml()
+    click.echo(text, nl=False)
 
 
 @click.group()
@@ -109,7 +115,8 @@ def _use_former_names(plain: dict[str, Any]) -> None:
         for former, current in former_paths(kind, name).items():
             *groups, key = current.split(".")
             group = functools.reduce(operator.getitem, groups, plain)
-            group[former.rpartition(".")[2]] = group.pop(key)
+            _, _, former_key = former.rpartition(".")
+            group[former_key] = group.pop(key)
 
 
 @click.command()

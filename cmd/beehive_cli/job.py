@@ -72,8 +72,7 @@ job.add_command(validate)
 @list_options()
 def list_(output: str | None, kind: str | None, options: ListOptions, where: Cluster) -> None:
     """List the jobs, newest first."""
-    # None means all kinds, which is the default for a table. JSON, YAML and names default to upgrades alone.
-    only_kind = find_kind(kind) if kind else None if output in (None, "wide") else UPGRADES
+    only_kind = _kind_to_list(kind, output)
     if options.watch:
         where.connect(lambda client: _watch_list(client, only_kind, options, output))
         return
@@ -86,6 +85,14 @@ def list_(output: str | None, kind: str | None, options: ListOptions, where: Clu
         _print_list(listed_jobs, options, output)
     else:
         click.echo("No job has these labels." if options.selector else render.EMPTY, err=True)
+
+
+def _kind_to_list(short_name: str | None, output: str | None) -> JobKind | None:
+    """Return the one kind to list, or None for all. By default a table has all kinds, and other formats upgrades."""
+    if short_name:
+        return find_kind(short_name)
+    is_table = output in (None, "wide")
+    return None if is_table else UPGRADES
 
 
 async def _watch_list(client: Client, only: JobKind | None, options: ListOptions, output: str | None) -> None:
@@ -234,7 +241,7 @@ def create_jobs(
         if not confirmed("Create it?" if len(manifests) == 1 else f"Create these {len(manifests)} jobs?"):
             return EXIT_USAGE
     for manifest in manifests:
-        build.job_of(manifest)
+        build.job_of(manifest)  # This raises for an invalid manifest, before any job is created.
     as_list = len(manifests) > 1 and output in ("json", "yaml")
 
     async def create_all(jobs: Jobs) -> list[StoredJob]:
@@ -244,7 +251,8 @@ def create_jobs(
                 await jobs.create(manifest, dry=True)
         results = []
         for manifest in manifests:
-            results.append(stored := await jobs.create(manifest, dry=dry))
+            stored = await jobs.create(manifest, dry=dry)
+            results.append(stored)
             created = reference(stored.job)
             if as_list:
                 print_warnings(stored.warnings)
@@ -290,9 +298,8 @@ def delete(names: list[str], yes: bool, dry: bool, output: str | None, where: Cl
         for stored in stored_jobs:
             await jobs.delete(stored.job, dry=dry)
             name = stored.job.metadata.name
-            click.echo(
-                qualified(name, stored.job.kind) if output else f"{'Would delete' if dry else 'Deleted'} job {name}."
-            )
+            verb = "Would delete" if dry else "Deleted"
+            click.echo(qualified(name, stored.job.kind) if output else f"{verb} job {name}.")
 
     stored_jobs = where.do(read)
     if not yes and not dry:

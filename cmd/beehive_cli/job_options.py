@@ -37,11 +37,13 @@ class JobCommand(click.Command):
 
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
         known = {flag for parameter in self.params for flag in parameter.opts}
-        modes = {mode: flag for mode, flag in (("server", "--dry-run"), ("client", _CLIENT_DRY_RUN)) if flag in known}
+        flag_by_mode = {"server": "--dry-run", "client": _CLIENT_DRY_RUN}
+        modes = {mode: flag for mode, flag in flag_by_mode.items() if flag in known}
         rewritten = []
         for argument in args:
             option, equals, mode = argument.partition("=")
-            if option != "--dry-run" or not equals or not modes:
+            is_dry_run_with_mode = option == "--dry-run" and bool(equals)
+            if not is_dry_run_with_mode or not modes:
                 rewritten.append(argument)
             elif mode in modes:
                 rewritten.append(modes[mode])
@@ -73,9 +75,11 @@ class Cluster(NamedTuple):
         is none, raise NotInstalledError if it is `required`, and else return the settings as they are.
         """
         settings = self.settings()
-        is_named = self.namespace or settings["informer"].namespace != ApiConfig().namespace
+        if self.file:
+            return settings
+        has_namespace = self.namespace or settings["informer"].namespace != ApiConfig().namespace
         try:
-            return settings if self.file else await locate(client, settings, search=not is_named)
+            return await locate(client, settings, search=not has_namespace)
         except NotInstalledError:
             if required:
                 raise

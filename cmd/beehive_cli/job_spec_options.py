@@ -198,9 +198,12 @@ def manifests_of(name: str, flags: dict[str, Any], cluster: Cluster | None) -> l
         raise click.UsageError("a job needs --version, --pull or --set, and --selector or --nodes; or -f FILE")
     if len(kinds) > 1:
         raise click.UsageError("give only one of --version, --pull and --set; each is a job of its own")
-    if kinds[0] is not PULLS and any(flag == "pin" or flag.startswith("pull_") for flag in given):
+    (chosen_kind,) = kinds
+    has_pull_options = any(flag == "pin" or flag.startswith("pull_") for flag in given)
+    if has_pull_options and chosen_kind is not PULLS:
         raise click.UsageError("--pull-secret, --pull-policy, --pull-retries and --pin need --pull")
-    return [build.manifest(name, build.spec(version, given) if version else build.fields(given), kinds[0])]
+    spec = build.spec(version, given) if version else build.fields(given)
+    return [build.manifest(name, spec, chosen_kind)]
 
 
 def given_flags(flags: dict[str, Any], cluster: Cluster | None) -> dict[str, Any]:
@@ -220,8 +223,10 @@ def _names_in(file: str, cluster: Cluster | None) -> tuple[str, ...]:
     """Return the node names in a file. Ambiguous names are accepted only if each is a Node of the cluster."""
     try:
         listed = nodes_file.read(text_of(file))
-        if listed.doubt and not (cluster and set(listed.names) <= cluster.do(Jobs.nodes).keys()):
-            raise listed.doubt
+        if listed.doubt:
+            are_all_nodes = cluster is not None and set(listed.names) <= cluster.do(Jobs.nodes).keys()
+            if not are_all_nodes:
+                raise listed.doubt
     except DocumentError as error:
         raise RejectedError(f"{source_of(file)}, line {error.line}: {error}.") from None
     if not listed.names:

@@ -78,7 +78,10 @@ def _listing(policies: list[NodeRebootPolicy]) -> list[str]:
         rows.append([name, status.phase or "new", *counts, since(policy.metadata.creation_timestamp, now())])
         if status.waiting:
             notes.append(f"{name}: {relative(one_line(status.waiting, _MAX_LINE_LENGTH), now())}")
-    return [*table(rows, screen=columns()), *(["", *wrapped(notes, columns())] if notes else [])]
+    listing = list(table(rows, screen=columns()))
+    if notes:
+        listing += ["", *wrapped(notes, columns())]
+    return listing
 
 
 def _policies(client: Client) -> Resource[NodeRebootPolicy]:

@@ -347,7 +347,8 @@ def undo(name: str, keep_data: bool, yes: bool, dry: bool, output: str | None, w
     if not yes and not dry:
         stored = _stored(where, name)
         revision = stored.status.revision
-        actions.undo(stored)  # An invalid rollout has no snapshot.
+        # The patch is discarded. This call raises for an invalid rollout, of which no snapshot can be made.
+        actions.undo(stored)
         snapshot = rollout_plan.snapshot_of(stored, do(where, _read), now())
         lines([*wrapped(actions.would_undo(snapshot, keeps_data=keep_data), columns())], err=True)
         if not confirmed("Undo it?"):

@@ -24,7 +24,8 @@ def run(spec: NodeRolloutSpec, where: Cluster, url: str) -> list[CheckPreview]:
     if url:
         config = replace(config, url=url)
         if problem := next(config.problems(), None):
-            raise click.BadParameter(problem[1], param_hint="--prometheus")
+            _setting, message = problem
+            raise click.BadParameter(message, param_hint="--prometheus")
     return asyncio.run(check_preview.preview(spec, config))
 
 

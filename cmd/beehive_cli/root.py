@@ -45,9 +45,10 @@ class Commands(click.Group):
     def get_command(self, _: click.Context, name: str) -> click.Command | None:
         if name not in COMMANDS:
             return None
-        if not edition.has(COMMANDS[name][0]):
+        module_name, _help = COMMANDS[name]
+        if not edition.has(module_name):
             return edition.placeholder(name)
-        module = importlib.import_module(f"beehive_cli.{COMMANDS[name][0]}")
+        module = importlib.import_module(f"beehive_cli.{module_name}")
         command: click.Command = getattr(module, name.replace("-", "_"))
         return command
 
@@ -58,7 +59,8 @@ class Commands(click.Group):
 
     def format_commands(self, context: click.Context, formatter: click.HelpFormatter) -> None:
         with formatter.section("Commands"):
-            formatter.write_dl([(name, COMMANDS[name][1]) for name in self.list_commands(context)])
+            help_lines = {name: help_line for name, (_, help_line) in COMMANDS.items()}
+            formatter.write_dl([(name, help_lines[name]) for name in self.list_commands(context)])
 
 
 def _nearest(argument: str, known: Sequence[str]) -> str:
@@ -213,9 +215,9 @@ def run(arguments: Sequence[str]) -> int:
 
 def _with_help_as_option(arguments: Sequence[str]) -> Sequence[str]:
     """Turn `help job create` and `job help` into the same words followed by `--help`, as kubectl understands them."""
-    is_help = "help" in arguments[:1] or (list(arguments[1:2]) == ["help"] and arguments[0] in COMMANDS)
-    if not is_help:
-        return arguments
-    words = list(arguments)
-    words.remove("help")
-    return [*words, "--help"]
+    match list(arguments):
+        case ["help", *words]:
+            return [*words, "--help"]
+        case [command, "help", *words] if command in COMMANDS:
+            return [command, *words, "--help"]
+    return arguments

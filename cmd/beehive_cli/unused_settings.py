@@ -21,8 +21,9 @@ def unread_files(path: Path, source: Source) -> Iterator[str]:
     if os.path.lexists(directory) and not (directory.is_dir() and os.access(directory, os.R_OK | os.X_OK)):
         yield f"{directory.name} is not read: it is not a directory that this user can list"
     for file in sorted(directory.glob("*")):
+        name = f"{directory.name}/{file.name}"
         # Kubernetes keeps the content of a mounted ConfigMap in entries that begin with two dots.
-        if (name := f"{directory.name}/{file.name}") not in known and not file.name.startswith(".."):
+        if name not in known and not file.name.startswith(".."):
             yield f"{name} is not read: a drop-in's name ends in .yaml or .yml, and does not begin with a dot"
     for file in (path.with_name(path.stem + suffix) for suffix in (".yml", ".d", ".yml.d", ".yaml.d")):
         if file not in (path, directory) and os.path.lexists(file):
@@ -39,12 +40,12 @@ def unused_settings(settings: Mapping[str, Struct], source: Source) -> Iterator[
             yield name, "it is not a group of settings; write one `name: value` per line"
             continue
         for path, value in _leaves(tree, ""):
-            nested_winners = (
-                source_and_value
-                for known_path, source_and_value in winners.items()
-                if known_path.startswith(f"{path}.")
-            )
-            winner, effective_value = next(nested_winners, None) or winners.setdefault(path, (name, value))
+            # A file of higher rank may have a whole group where this one has a single value.
+            paths_in_group = (known_path for known_path in winners if known_path.startswith(f"{path}."))
+            winning_path = next(paths_in_group, path)
+            if winning_path not in winners:
+                winners[path] = (name, value)
+            winner, effective_value = winners[winning_path]
             if effective_value != value:
                 yield f"{path} in {name}", f"{winner} outranks it; remove one of the two"
         for section in settings.keys() & tree.keys():
@@ -83,8 +84,9 @@ def _unknown_keys(value: object, kind: Any, path: str) -> Iterator[tuple[str, st
         for index, item in enumerate(value):
             yield from _unknown_keys(item, arguments[0], f"{path}[{index}]")
     elif origin is dict and isinstance(value, dict):
+        _, item_type = arguments
         for key, item in value.items():
-            yield from _unknown_keys(item, arguments[1], join(path, str(key)))
+            yield from _unknown_keys(item, item_type, join(path, str(key)))
     elif is_struct(kind) and isinstance(value, dict):
         fields = {field.encode_name: field.type for field in msgspec.structs.fields(kind)}
         for key, item in value.items():

@@ -32,7 +32,7 @@ MOVED: dict[str, str] = {
     "modules.upgrader.host.backup:Backup": "modules.upgrader.host.backups.backup:Backup",
     "modules.upgrader.host.kubeadm:Begun": "modules.upgrader.host.kubernetes.kubeadm:Begun",
     "modules.upgrader.tool.cli:_parser": "modules.upgrader.keadm.cli:_parser",
-    "modules.installer.pod.request:Request": "beehive_cli.installer.pod.request:Request",
+    "modules.installer.pod.request:Request": "beehive_cli.installer.pod.request:DesiredState",
     "modules.installer.pod.trial:_Saved": "beehive_cli.installer.pod.trial:_Saved",
     "modules.installer.pod.trial:_Refusal": "beehive_cli.installer.pod.trial:_Refusal",
 }

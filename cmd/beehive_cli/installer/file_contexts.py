@@ -3,7 +3,7 @@
 import contextlib
 import subprocess
 
-from beehive_cli.installer.host import say
+from beehive_cli.installer.host import print_progress
 from beehive_cli.installer.layout import Layout
 from modules.upgrader.host.program import selinux
 from modules.upgrader.host.services.service import COMMAND_ENVIRONMENT
@@ -15,13 +15,18 @@ _ALIASED = _PROGRAMS.replace("/local", "")
 
 def add_rule(layout: Layout) -> None:
     """Add the rule if the host has SELinux and lacks it. A failure is only reported."""
-    if not (layout.is_this_host and selinux.is_enabled()) or _rules(layout):
+    if not layout.is_this_host or not selinux.is_enabled():
         return
-    if not any(_semanage("--add", "--type", selinux.PROGRAM_TYPE, pattern) for pattern in (_PROGRAMS, _ALIASED)):
-        say(
-            "the program has its SELinux label, but would lose it if the file system were relabelled. "
-            "To prevent that, install semanage (policycoreutils-python-utils), then run this again"
-        )
+    if _rules(layout):
+        return
+    for pattern in (_PROGRAMS, _ALIASED):
+        was_added = _semanage("--add", "--type", selinux.PROGRAM_TYPE, pattern)
+        if was_added:
+            return
+    print_progress(
+        "the program has its SELinux label, but would lose it if the file system were relabelled. "
+        "To prevent that, install semanage (policycoreutils-python-utils), then run this again"
+    )
 
 
 def remove_rule(layout: Layout) -> None:

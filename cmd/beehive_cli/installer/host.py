@@ -15,7 +15,7 @@ class UpgradingError(BeehiveError):
     """keadm is upgrading the host, so its installation must not change."""
 
 
-def say(text: str) -> None:
+def print_progress(text: str) -> None:
     """Print a line of progress."""
     print(f"beehive: {text}", flush=True)
 

@@ -7,7 +7,7 @@ from typing import NamedTuple
 
 from beehive.errors import BeehiveError, RejectedError
 from beehive_cli.installer import file_contexts, host, units, versions
-from beehive_cli.installer.host import say, systemctl
+from beehive_cli.installer.host import print_progress, systemctl
 from beehive_cli.installer.layout import AGENT, COMMANDS, PROGRAM, RECOVER, Layout, link_text
 from beehive_cli.installer.package import Package
 from modules.edgehub.config import Config as Uplink
@@ -43,7 +43,9 @@ def install(
     manages_services = start and host.has_running_systemd(layout)
     if manages_services:
         host.require_idle()
-    changed = package is not None and place_files(files, layout, package)
+    changed = False
+    if package is not None:
+        changed = place_files(files, layout, package)
     changed |= enable_targets(layout, allow)
     joined = False
     if layout.is_this_host:
@@ -53,15 +55,15 @@ def install(
             _join(cloud, settings, joined=joined)
             changed |= _name_hub(files, layout, cloud.hub, settings)
     if not manages_services:
-        say(
+        print_progress(
             "nothing was started. Start it with: systemctl enable beehive-recover beehive-edge && "
             "systemctl restart beehive-recover beehive-edge"
         )
         return
     start_agent(files, layout, changed=changed)
-    say("the agent is running: systemctl status beehive-edge")
+    print_progress("the agent is running: systemctl status beehive-edge")
     if not (joined or cloud):
-        say("this host has not joined a cloud yet: beehive edge install --cloud URL --token-file FILE")
+        print_progress("this host has not joined a cloud yet: beehive edge install --cloud URL --token-file FILE")
 
 
 def place_files(files: Files, layout: Layout, package: Package) -> bool:
@@ -92,7 +94,9 @@ def place_files(files: Files, layout: Layout, package: Package) -> bool:
     for path, text in unit_files(layout, package).items():
         changed |= _put(files, path, text, 0o644)
     previously = f" (previously {previous_version})" if previous_version else ""
-    say(f"version {version} is installed{previously}" if changed else f"version {version} is already installed")
+    print_progress(
+        f"version {version} is installed{previously}" if changed else f"version {version} is already installed"
+    )
     return changed
 
 
@@ -127,16 +131,15 @@ def _content(path: Path) -> bytes:
 def enable_targets(layout: Layout, allow: Sequence[str]) -> bool:
     """Have the installed program enable and list the targets that it finds. Return whether they have changed."""
     before = _content(layout.etc / "targets.yaml")
-    say("jobs can upgrade these targets:")
+    print_progress("jobs can upgrade these targets:")
     command = [str(layout.program), "keadm", "targets", "--detect", "--quiet", "--settings", str(layout.settings)]
-    command += [
-        *(() if layout.is_this_host else ("--root", str(layout.root))),
-        *(f"--allow={allowance}" for allowance in allow),
-    ]
+    if not layout.is_this_host:
+        command += ["--root", str(layout.root)]
+    command += [f"--allow={allowance}" for allowance in allow]
     try:
         enabled = subprocess.run(command, stdin=subprocess.DEVNULL, check=False).returncode == 0
     except OSError as error:
-        say(f"{layout.program} cannot be run: {error.strerror}")
+        print_progress(f"{layout.program} cannot be run: {error.strerror}")
         enabled = False
     if not enabled:
         if layout.is_this_host or allow:  # The machine that builds an image may be unable to run programs from it.
@@ -144,13 +147,13 @@ def enable_targets(layout: Layout, allow: Sequence[str]) -> bool:
                 "the program is installed, but its targets are not enabled. "
                 "Correct the error above, then run this again."
             )
-        say("none is enabled yet. On the host, run: beehive keadm targets --detect")
+        print_progress("none is enabled yet. On the host, run: beehive keadm targets --detect")
     return _content(layout.etc / "targets.yaml") != before
 
 
 def _join(cloud: Cloud, settings: Uplink, *, joined: bool) -> None:
     if joined:
-        say(
+        print_progress(
             f"this host has already joined; its identity is in {settings.identity}. "
             "To join again, move that directory away"
         )
@@ -172,7 +175,7 @@ def _name_hub(files: Files, layout: Layout, hub: str, settings: Uplink) -> bool:
     if PLACEHOLDER in text:
         return _put(files, layout.settings, text.replace(PLACEHOLDER, f'"{hub}"'), 0o600)
     if hub not in settings.servers:
-        say(
+        print_progress(
             f"{layout.settings} lists servers other than {hub} and was not changed. To make the agent connect there, "
             f'set servers: ["{hub}"] and run: systemctl restart beehive-edge'
         )

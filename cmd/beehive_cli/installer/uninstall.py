@@ -71,8 +71,12 @@ def _uninstall(layout: Layout, *, live: bool, purge: bool) -> None:
     _remove(files, layout.pod_copy)
     files.sync_all()
     settings = "" if purge else f"; {layout.etc}, with the settings"
-    host.say(f"removed. Kept: {layout.data}, and the targets' backups{settings}")
+    host.print_progress(f"removed. Kept: {layout.data}, and the targets' backups{settings}")
 
 
 def _remove(files: Files, directory: Path) -> None:
-    (files.remove if directory.is_symlink() else files.remove_tree)(directory)
+    """Remove a directory with its content. If it is a symbolic link, remove only the link."""
+    if directory.is_symlink():
+        files.remove(directory)
+    else:
+        files.remove_tree(directory)

@@ -32,4 +32,5 @@ def adapted(unit: str, version: int | None) -> str:
 def systemd_version(root: Path) -> int | None:
     """Return the version of the systemd below `root`, read from the name of its private library, or None."""
     names = (path.name for directory in _SHARED for path in root.glob(f"{directory}/libsystemd-shared-*.so"))
-    return max((int(match[1]) for name in names if (match := re.search(r"-(\d+)", name))), default=None)
+    matches = (re.search(r"-(?P<version>\d+)", name) for name in names)
+    return max((int(match["version"]) for match in matches if match), default=None)

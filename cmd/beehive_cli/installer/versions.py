@@ -50,16 +50,19 @@ def remove_all(files: Files, lib: Path) -> None:
 def _sweep(files: Files, lib: Path) -> None:
     """Remove the directories that an interrupted installation or removal has left."""
     for left in lib.glob(".*"):
-        if left.name in (".new", ".old") or (left.suffix == ".new" and is_version(left.stem[1:])):
+        is_staged_version = left.suffix == ".new" and is_version(left.stem.removeprefix("."))  # .VERSION.new
+        if left.name in (".new", ".old") or is_staged_version:
             files.remove_tree(left)
 
 
 def _name_for(lib: Path, version: str, digest: str) -> str:
     """Return the name of a build's directory: its version, with its digest if another build has that version."""
     with_digest = f"{version}+{digest.removeprefix('sha256:')[:12]}"
-    if (lib / with_digest).exists() or digest_of_tree(lib / version) not in ("", digest):
+    if (lib / with_digest).exists():
         return with_digest
-    return version
+    installed_digest = digest_of_tree(lib / version)
+    is_taken_by_other_build = bool(installed_digest) and installed_digest != digest
+    return with_digest if is_taken_by_other_build else version
 
 
 def _replace(files: Files, tree: Path, place: Path) -> None:

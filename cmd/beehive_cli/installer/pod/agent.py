@@ -86,20 +86,25 @@ class Agent:
         self.settings = settings
         self.socket = control.socket_path(settings["control"], Path(settings["runtime"].data))
 
-    def problem(self, wait: float = 0.0) -> str:
-        """Return why the agent is not connected after at most `wait` seconds, or an empty string if it is."""
+    def problem(self, wait: float = 0.0) -> str | None:
+        """Return why the agent is not connected after at most `wait` seconds, or None if it is."""
         deadline = time.monotonic() + wait
         while True:
-            try:
-                link = agent_link(self.socket, 10.0)
-                problem = "" if link.connected else link.trouble or "it is not connected"
-            except UnavailableError:
-                problem = f"it does not run; see journalctl -u {AGENT}"
-            if not problem or time.monotonic() >= deadline:
+            problem = self._current_problem()
+            if problem is None or time.monotonic() >= deadline:
                 return problem
             time.sleep(_POLL)
 
-    def await_connection(self) -> str:
+    def _current_problem(self) -> str | None:
+        try:
+            link = agent_link(self.socket, 10.0)
+        except UnavailableError:
+            return f"it does not run; see journalctl -u {AGENT}"
+        if link.connected:
+            return None
+        return link.trouble or "it is not connected"
+
+    def await_connection(self) -> str | None:
         """Like `problem`, with the time that a new version of the agent gets to connect."""
         return self.problem(self.settings["upgrader"].probing.timeout)
 

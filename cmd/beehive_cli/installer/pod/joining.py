@@ -8,7 +8,7 @@ from typing import Any
 
 from beehive.backoff import doubling
 from beehive.errors import RejectedError, UnavailableError
-from beehive_cli.installer.host import say
+from beehive_cli.installer.host import print_progress
 from beehive_cli.installer.pod.request import Pod
 from modules.edgehub import identity, renewal
 from modules.edgehub.config import Config as Uplink
@@ -23,9 +23,11 @@ def has_identity(pod: Pod, uplink: Uplink) -> bool:
 
 def require_this_cloud(pod: Pod, uplink: Uplink) -> None:
     """Raise RejectedError if the host's own settings and identity are those of another cloud."""
-    about = identity.read_or_none(Path(uplink.identity))
-    of_cluster: Any = pod.request.config.get("edgehub", {}).get("servers", ())
-    if about.node and about.ca != pod.ca and not set(uplink.servers) & set(of_cluster):
+    own_identity = identity.read_or_none(Path(uplink.identity))
+    cluster_servers: Any = pod.request.config.get("edgehub", {}).get("servers", ())
+    has_foreign_identity = bool(own_identity.node) and own_identity.ca != pod.ca
+    # Another CA alone proves nothing, because this cloud's CA may have been replaced.
+    if has_foreign_identity and set(uplink.servers).isdisjoint(cluster_servers):
         raise RejectedError(
             f"this host has joined another cloud, at {', '.join(uplink.servers)}. Nothing was changed. "
             "To take it over, remove edgehub.servers from its edge.yaml"
@@ -42,7 +44,7 @@ def join_hub(pod: Pod, uplink: Uplink) -> None:
         except UnavailableError as error:
             errors.append(error.reason)
         else:
-            say(f"{pod.node} has joined {url}")
+            print_progress(f"{pod.node} has joined {url}")
             return
     raise UnavailableError("; ".join(errors))
 

@@ -10,7 +10,7 @@ from beehive.config import Source, load
 from beehive.errors import BeehiveError, ConfigError, RejectedError, UnavailableError
 from beehive.runtime import sections
 from beehive_cli.installer import host
-from beehive_cli.installer.host import say, systemctl
+from beehive_cli.installer.host import print_progress, systemctl
 from beehive_cli.installer.install import enable_targets, place_files, start_agent
 from beehive_cli.installer.layout import AGENT, Layout, link_text
 from beehive_cli.installer.package import Package
@@ -55,12 +55,12 @@ def undo_interrupted(layout: Layout) -> None:
     """Undo a change whose run was ended by a power cut or a kill. It is then tried again."""
     if Trial(Files(), layout).is_open:
         present_agent(layout).require_idle()
-        say("the last change was interrupted, so it is undone first")
+        print_progress("the last change was interrupted, so it is undone first")
         _undo(layout)
 
 
-def _undo(layout: Layout) -> str:
-    """Restore the files from before the trial, and restart the agent. Return why it does not connect, or ""."""
+def _undo(layout: Layout) -> str | None:
+    """Restore the files from before the trial, and restart the agent. Return why it does not connect, or None."""
     files = Files()
     trial = Trial(files, layout)
     trial.restore()
@@ -100,6 +100,7 @@ class Reconciler:
         self._uplink = self.agent.settings["edgehub"]
         self._allow: list[str] = []
         if self._program is Program.WITHOUT_DROP_INS:
+            # This agent would ignore the drop-in, so it keeps its settings and gets only the allow-lists.
             self._allow = _missing_allowances(self.agent.settings, self._before.settings)
             self.agent = self._before
             settings = {}
@@ -126,7 +127,8 @@ class Reconciler:
             self._change()
         elif rejoined or self.agent.problem():
             self.agent.require_idle()
-            if problem := _restarted(self._files, self._layout, changed=rejoined):
+            problem = _restarted(self._files, self._layout, changed=rejoined)
+            if problem:
                 raise RejectedError(f"the agent is installed, but {problem}")
         self._report()
 
@@ -143,13 +145,14 @@ class Reconciler:
         if not joining.has_identity(self._pod, self._uplink):
             joining.join_when_reachable(self._pod, self._uplink, self.agent.settings["upgrader"].probing.timeout)
             return True
-        if self._program is not Program.MISSING and not self._before.problem(_GRACE):
+        is_connected = self._program is not Program.MISSING and not self._before.problem(_GRACE)
+        if is_connected:
             return False
         self._before.require_idle()
         try:  # The certificate may have expired or been revoked, or its CA may have been replaced.
             joining.join_hub(self._pod, self._uplink)
         except UnavailableError as error:
-            say(f"the host keeps its certificate, as it cannot get a new one: {error}")
+            print_progress(f"the host keeps its certificate, as it cannot get a new one: {error}")
             return False
         return True
 
@@ -161,35 +164,49 @@ class Reconciler:
         layout = self._layout
         if self._program is Program.MISSING:  # There is nothing to go back to.
             self._write()
-            if problem := _restarted(self._files, layout) or self.agent.await_connection():
+            problem = self._restart_and_connect()
+            if problem:
                 raise RejectedError(f"the agent is installed, but {problem}")
             return
         self._before.require_idle()
         links = (layout.lib / "current", layout.lib / "tool") if self._installs else ()
         self._trial.begin((*self._changes, *links, enabled_file(self.agent.settings["upgrader"])))
-        systemctl("stop", AGENT, check=False)  # It must not begin an upgrade while its files change.
+        self._stop_agent()
+        try:
+            self._write()
+        except (BeehiveError, OSError):
+            _undo(layout)
+            raise
+        problem = self._restart_and_connect()
+        if problem:
+            raise self._undone(problem)
+        self._trial.end()
+
+    def _stop_agent(self) -> None:
+        """Stop the agent, so that it cannot begin an upgrade while its files change.
+
+        If it has begun one at the last moment, end the trial, start the agent again, and raise UpgradingError.
+        """
+        systemctl("stop", AGENT, check=False)
         try:
             host.require_idle()
         except host.UpgradingError:
             self._trial.end()
             systemctl("start", AGENT, check=False)
             raise
-        try:
-            self._write()
-        except (BeehiveError, OSError):
-            _undo(layout)
-            raise
-        if problem := _restarted(self._files, layout) or self.agent.await_connection():
-            raise self._undone(problem)
-        self._trial.end()
+
+    def _restart_and_connect(self) -> str | None:
+        """Restart the agent and wait for its connection. Return why it did not start or connect, or None."""
+        return _restarted(self._files, self._layout) or self.agent.await_connection()
 
     def _undone(self, problem: str) -> RejectedError:
         """Undo the change, and return the error to raise.
 
         The change is recorded as refused only if the agent connects without it.
         """
-        say(f"the agent does not connect, so the change is undone: {problem}")
-        if problem_without_change := _undo(self._layout):
+        print_progress(f"the agent does not connect, so the change is undone: {problem}")
+        problem_without_change = _undo(self._layout)
+        if problem_without_change:
             return RejectedError(f"the agent connects neither with the change nor without it: {problem_without_change}")
         reason = (
             f"the change was undone, because the agent did not connect with it: {problem}. "
@@ -203,7 +220,7 @@ class Reconciler:
         layout = self._layout
         files = self._files
         for path, text in self._changes.items():
-            say(f"{'removing' if text is None else 'writing'} {path}")
+            print_progress(f"{'removing' if text is None else 'writing'} {path}")
             if text is None:
                 files.discard(path)
             else:
@@ -215,18 +232,20 @@ class Reconciler:
 
     def _report(self) -> None:
         if self._program is Program.WITHOUT_DROP_INS:
-            say("this agent takes only the presets' allow-lists from agent.config, until a job has upgraded it")
+            print_progress(
+                "this agent takes only the presets' allow-lists from agent.config, until a job has upgraded it"
+            )
         elif outranked := wanted.outranked(self._layout, self._pod.request):
-            say(f"{self._layout.settings} outranks these values of agent.config: {', '.join(outranked)}")
-        say(f"agent {link_text(self._layout.lib / 'current')} is installed for {self._pod.node}")
+            print_progress(f"{self._layout.settings} outranks these values of agent.config: {', '.join(outranked)}")
+        print_progress(f"agent {link_text(self._layout.lib / 'current')} is installed for {self._pod.node}")
 
 
 def _missing_allowances(settings: Mapping[str, Any], present: Mapping[str, Any]) -> list[str]:
     """Return the `--allow` values that give the presets' allow-lists to an agent that reads no drop-ins."""
     enabled = load_enabled(present["upgrader"])
-    return [
-        f"{name}={repository}"
-        for name, target in settings["upgrader"].targets.items()
-        if name in PRESET_NAMES and (name not in enabled or enabled[name].allow != target.allow)
-        for repository in target.allow or ()
-    ]
+    allowances = []
+    for name, target in settings["upgrader"].targets.items():
+        is_up_to_date = name in enabled and enabled[name].allow == target.allow
+        if name in PRESET_NAMES and not is_up_to_date:
+            allowances += [f"{name}={repository}" for repository in target.allow or ()]
+    return allowances

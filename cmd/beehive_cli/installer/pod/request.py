@@ -12,7 +12,7 @@ from beehive.errors import RejectedError
 _FILE_NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,99}")
 
 
-class Request(Struct, frozen=True, kw_only=True):
+class DesiredState(Struct, frozen=True, kw_only=True):
     """What the chart asks of each host. It is an annotation of the Pod, so it changes only as the Pods are replaced."""
 
     config: dict[str, Any] = {}
@@ -27,7 +27,7 @@ class Pod(NamedTuple):
 
     node: str
     uid: str
-    request: Request
+    request: DesiredState
     token: str
     """The CA's digest and the ServiceAccount token, in the form of a join token. It is empty for an uninstallation."""
 
@@ -43,7 +43,7 @@ class Pod(NamedTuple):
 def read(directory: Path, node: str) -> Pod:
     """Read the whole volume at once, because it disappears with the Pod. Raises RejectedError or OSError."""
     try:
-        request = msgspec.json.decode((directory / "request").read_bytes(), type=Request)
+        request = msgspec.json.decode((directory / "request").read_bytes(), type=DesiredState)
     except msgspec.MsgspecError as error:
         raise RejectedError(f"the Pod's annotation beehive/request is invalid: {error}") from None
     for name in request.files:

@@ -28,7 +28,7 @@ def run(directory: Path, result: Path, node: str) -> None:
     try:
         outcome = _outcome(Layout(), request.read(directory, node))
     except host.UpgradingError as error:
-        host.say(f"waiting until the upgrade has ended: {str(error).partition('. ')[0]}")
+        host.print_progress(f"waiting until the upgrade has ended: {str(error).partition('. ')[0]}")
         outcome = Result("busy")
     result.write_bytes(msgspec.json.encode(outcome))
 

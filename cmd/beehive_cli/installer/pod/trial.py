@@ -29,7 +29,8 @@ class Trial:
 
     def __init__(self, files: Files, layout: Layout) -> None:
         self._files = files
-        self._record, self._refusal = (layout.data / "installer" / name for name in ("trial.json", "refused.json"))
+        self._record = layout.data / "installer/trial.json"
+        self._refusal = layout.data / "installer/refused.json"
 
     @property
     def is_open(self) -> bool:
@@ -70,13 +71,13 @@ class Trial:
         """Record that the change with this key cut the agent off, so that it is not tried again."""
         self._files.replace(self._refusal, msgspec.json.encode(_Refusal(key, reason)))
 
-    def refusal_of(self, key: str) -> str:
-        """Return why the change with this key was undone, or an empty string if it was not."""
+    def refusal_of(self, key: str) -> str | None:
+        """Return why the change with this key was undone, or None if it was not."""
         try:
             refusal = msgspec.json.decode(self._refusal.read_bytes(), type=_Refusal)
         except (FileNotFoundError, msgspec.MsgspecError):
-            return ""
-        return refusal.reason if refusal.key == key else ""
+            return None
+        return refusal.reason if refusal.key == key else None
 
 
 def _saved(path: Path) -> _Saved:

@@ -18,7 +18,7 @@ from beehive.runtime import sections
 from beehive_cli.installer.install import PLACEHOLDER, unit_files
 from beehive_cli.installer.layout import Layout
 from beehive_cli.installer.package import Package
-from beehive_cli.installer.pod.request import Request
+from beehive_cli.installer.pod.request import DesiredState
 from modules.registry import MODULES
 from modules.upgrader.config import Images
 from modules.upgrader.host.files import digest_of, read_json
@@ -52,7 +52,7 @@ def units(layout: Layout, package: Package) -> Wanted:
     return files
 
 
-def settings(layout: Layout, package: Package, request: Request) -> Wanted:
+def settings(layout: Layout, package: Package, request: DesiredState) -> Wanted:
     """Return the wanted text of each settings file, with None for a file that must be removed.
 
     These are the cluster's drop-in, the files that the Pod delivers, and the record of those deliveries. The host's own
@@ -67,7 +67,9 @@ def settings(layout: Layout, package: Package, request: Request) -> Wanted:
     wanted[layout.drop_in] = _HEAD + yaml.safe_dump(request.config, allow_unicode=True)
     if not layout.settings.exists():
         wanted[layout.settings] = OWN_SETTINGS
-    elif _is_as_shipped(own := layout.settings.read_text(errors="replace"), package):
+        return wanted
+    own = layout.settings.read_text(errors="replace")
+    if _is_as_shipped(own, package):
         # The shipped file spells out some defaults. Nobody chose them, so they must not outrank the cluster's values.
         own = _DEFAULTS.sub("", own)
         wanted[layout.settings] = re.sub(rf"(?m)^  servers: \[{PLACEHOLDER}.*\n", "", own)
@@ -135,7 +137,7 @@ def validated(layout: Layout, wanted: Wanted) -> dict[str, Any]:
     return loaded
 
 
-def outranked(layout: Layout, request: Request) -> list[str]:
+def outranked(layout: Layout, request: DesiredState) -> list[str]:
     """Return the settings for which the host's own file has another value than the cluster."""
     own: dict[str, Any] = {}
     with contextlib.suppress(OSError, ValueError):

@@ -12,7 +12,7 @@ from beehive.errors import ConfigError, RejectedError
 from beehive_cli.installer.layout import Layout
 from beehive_cli.installer.package import Package
 from beehive_cli.installer.pod import joining, reconcile, request, wanted
-from beehive_cli.installer.pod.request import Pod, Request
+from beehive_cli.installer.pod.request import DesiredState, Pod
 from beehive_cli.installer.pod.trial import Trial
 from modules.edgehub import identity
 from modules.edgehub.config import Config as Uplink
@@ -39,7 +39,7 @@ def package(tmp_path):
 
 
 def effective(layout, package, config, **files):
-    return wanted.validated(layout, wanted.settings(layout, package, Request(config=config, files=files)))
+    return wanted.validated(layout, wanted.settings(layout, package, DesiredState(config=config, files=files)))
 
 
 def test_new_host_has_no_setting_that_outranks_the_cluster(layout, package):
@@ -63,10 +63,10 @@ def test_defaults_in_a_shipped_file_do_not_outrank_the_cluster(layout, package, 
 
 def test_edited_file_is_kept_and_outranks_the_cluster(layout, package):
     layout.settings.write_text((TOP / "configs/edge.yaml").read_text().replace("soak: 30s", "soak: 31s"))
-    assert layout.settings not in wanted.settings(layout, package, Request(config=STRICT))
+    assert layout.settings not in wanted.settings(layout, package, DesiredState(config=STRICT))
     assert effective(layout, package, STRICT)["upgrader"].soak == 31
     outranked = ["edgehub.servers", "upgrader.soak", "upgrader.images.requireDigest"]
-    assert wanted.outranked(layout, Request(config=STRICT)) == outranked
+    assert wanted.outranked(layout, DesiredState(config=STRICT)) == outranked
 
 
 def test_invalid_setting_is_refused_even_if_the_host_outranks_it(layout, package):
@@ -76,7 +76,7 @@ def test_invalid_setting_is_refused_even_if_the_host_outranks_it(layout, package
 
 
 def deliver(layout, package, **files):
-    for path, text in wanted.settings(layout, package, Request(files=files)).items():
+    for path, text in wanted.settings(layout, package, DesiredState(files=files)).items():
         put(path, text)
 
 
@@ -84,7 +84,7 @@ def test_only_files_that_are_as_the_pod_delivered_them_are_removed(layout, packa
     deliver(layout, package, ours="key", adopted="key")
     for name in ("theirs", "adopted", "directory/key"):
         put(layout.delivered / name, "the administrator's")
-    changes = wanted.differing(wanted.settings(layout, package, Request()))
+    changes = wanted.differing(wanted.settings(layout, package, DesiredState()))
     assert changes == {layout.delivered / "ours": None, layout.delivery_record: None}
     monkeypatch.setattr(reconcile.Agent, "require_idle", lambda _: None)
     monkeypatch.setattr("os.sync", lambda: None)
@@ -110,7 +110,7 @@ def test_named_files_must_be_delivered_and_usable(layout, package):
 def test_only_files_that_differ_are_changed(layout, package):
     deliver(layout, package, **dict.fromkeys(("same", "edited", "withdrawn"), "one\r\n"))
     files = {"same": "one\r\n", "edited": "two", "new": ""}
-    changes = wanted.differing(wanted.settings(layout, package, Request(files=files)))
+    changes = wanted.differing(wanted.settings(layout, package, DesiredState(files=files)))
     delivered = {path.name: text for path, text in changes.items() if path.parent == layout.delivered}
     assert delivered == {"edited": "two", "new": "", "withdrawn": None}
 
@@ -155,7 +155,7 @@ def test_another_process_can_undo_a_trial(layout):
 def test_host_of_another_cloud_is_left_alone(tmp_path, ca, server, is_foreign):
     identity.store(tmp_path, identity.About("edge-1", ca=ca), b"", b"", b"")
     pod, uplink = (
-        Pod("edge-1", "uid", Request(config=STRICT), "ours.a.b.c"),
+        Pod("edge-1", "uid", DesiredState(config=STRICT), "ours.a.b.c"),
         Uplink(identity=str(tmp_path), servers=(server,)),
     )
     assert joining.has_identity(pod, uplink)
