@@ -1,4 +1,8 @@
-"""Derives defaults from the host's own configuration: the target's unit and the program's own settings."""
+"""Derives defaults from the host's own configuration: the target's unit and the program's own settings.
+
+A *preset* is the built-in description of a known target, such as `k3s`. A setting that still has its preset's value is
+replaced with what the host really uses. One that the user has changed is kept.
+"""
 
 import contextlib
 import re
@@ -42,6 +46,7 @@ def _of_edgecore(config: Config, services: ServiceManager) -> Target:
     default = Target()
     unit = Unit()
     has_default_config = target.config == default.config
+    # The unit is read only if the program's path or that of its configuration has to be taken from it.
     if not target.executable or (_is(target, presets.EDGECORE) and has_default_config):
         with contextlib.suppress(UnavailableError):
             unit = services.unit(Service(target.service))
@@ -218,6 +223,7 @@ def kubelet_probes(layout: Layout, argv: Sequence[str]) -> tuple[ProbeSpec, ...]
 
 
 def _defaults(config: Config, argv: Sequence[str]) -> tuple[ProbeSpec, ...]:
+    """Return the built-in probes of a known program. A user's own service has none."""
     layout = Layout(config)
     if layout.control:
         return (ProbeSpec("cloud", CONNECTED, (str(layout.control),), _AGENT_TIMEOUT),)

@@ -25,6 +25,7 @@ _CHUNK = 1024 * 1024
 _SYNC_TIMEOUT = 60.0
 _SYNC_THREADS = 8
 _MAX_UNSYNCED = 128
+"""How many syncs may be waiting before the caller has to wait too. Each holds an open descriptor."""
 _MAX_SINGLE_SYNCS = 256
 """How many files of one block are synced singly. Syncing a whole file system also waits for other programs' writes."""
 _SMALL = 64 * 1024
@@ -83,6 +84,7 @@ class Files(files.Files):
                 raise OSError(errno.ELOOP, "It has been moved, or replaced by a symlink", str(path.parent))
             yield directory / path.name
         except OSError as error:
+            # The error must name the real path, because the one in /proc means nothing to the user.
             if error.filename and Path(error.filename).parent == directory:
                 error.filename = str(path.with_name(Path(error.filename).name))
             raise
@@ -209,8 +211,10 @@ class _BackgroundSyncs:
     def __init__(self, pool: ThreadPoolExecutor) -> None:
         self._pool = pool
         self.thread = threading.get_ident()
+        """The thread that has entered `syncing_in_background`. Other threads sync their files themselves."""
         self._running: deque[Future[None]] = deque()
         self._count = 0
+        """How many paths have needed a sync so far."""
         self._file_systems: dict[int, Path] = {}
         """For each device that is to be synced as a whole, a path on it."""
 

@@ -51,6 +51,7 @@ class Current(Struct, frozen=True):
 
     version: str
     running: bool
+    """Whether the service runs this version. It is False in a crash loop, and for a script that has changed since."""
 
 
 class Host:
@@ -60,6 +61,7 @@ class Host:
         self.services = services or _services(config, Layout(config))
         self.files = files or Files()
         self._settings = config
+        """The settings as they were given. `refresh` derives `config` from them, with the host's real paths."""
         self.refresh()
 
     def refresh(self) -> None:
@@ -125,10 +127,13 @@ class Host:
         """Return the version of the installed or running program, or of the one in the `staged` version's directory.
 
         Raises RejectedError if it cannot be determined.
+
+        `staged` is the version that `program` was staged for, or empty if the program is not a staged one.
         """
         arguments = self.config.target.version_args
         if arguments == ():  # The program cannot be asked. None would stand for the default arguments.
             return staged or recorded_version(self.layout, program)
+        # Beehive knows how to ask the program of a preset. A user's own program is asked as its unit would start it.
         if not self.layout.is_own and not arguments:
             return version_of(view.seen(program), self.config.version_timeout)
         try:
@@ -192,6 +197,7 @@ class Host:
                     f"{self.service.name} runs {running}, but {self.layout.executable} is {installed}; restart the "
                     "service or put the running version back"
                 )
+        # A service that was restarted automatically counts as running only once it has stayed up for the soak time.
         crash_loop = status.restarts > 0 and self.age(status) < self.config.soak
         return Current(installed, running=not (crash_loop or self.is_script_changed(status)))
 
@@ -213,7 +219,11 @@ class Host:
         return self.program.digest_of(source) if source else self.program.digest()
 
     def replaced_executable(self, status: Status) -> Path | None:
-        """Return a path to the program that still runs, if its file was replaced or renamed without a restart."""
+        """Return a path to the program that still runs, if its file was replaced or renamed without a restart.
+
+        The path is in /proc, and leads to the old content. The result is None if the process runs the installed file or
+        an unrelated program, and always for a target with `link`.
+        """
         if not status.pid or self.layout.link:
             return None
         if self.config.target.format != "elf":
@@ -267,7 +277,11 @@ class Host:
             return ""
 
     def running(self, status: Status) -> str:
-        """Return the running process's version. Raises RejectedError if it is unknown or not the installed binary."""
+        """Return the running process's version. Raises RejectedError if it is unknown or not the installed binary.
+
+        The agent is asked through its control socket. A user's own service, and a target with `versionArgs`, is asked
+        as `version_of` does it. For any other preset, the version is read from the running program.
+        """
         if not self.runs_program(status):
             raise RejectedError(f"{self.service.name} (pid {status.pid}) does not run {self.layout.executable}")
         if self.layout.control:

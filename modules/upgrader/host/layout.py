@@ -17,7 +17,17 @@ JOBS_DROP_IN = "99-beehive"
 
 
 class Layout:
-    """The paths of one host."""
+    """The paths of one host.
+
+    A target is a service that Beehive upgrades. Its program is installed in one of four ways:
+
+    * As a single file, `executable`, which may have `companions`: further files of the same release.
+    * As one directory for each version. `link` is the symlink to the installed one, and `executable` is below it.
+    * As an application's `directory`, which stays in its place while the files in it are replaced.
+    * By the `packages` of the host's package manager.
+
+    Every absolute `Path` here includes `root`, which is `/` unless the host is simulated in a directory.
+    """
 
     def __init__(self, config: Config) -> None:
         self.root = Path(config.root)
@@ -27,6 +37,7 @@ class Layout:
         self.target = config.target.name
         # Where the target is configured, for messages.
         self.setting = f"upgrader.targets.{self.target}" if self.target else "upgrader.target"
+        # The directory that holds the target's backups and staged versions.
         self.home = self.etc / "targets" / checked_name(self.target) if self.target else self.etc
         # Only EdgeCore may find a report at KubeEdge's path, and only its backups include KubeEdge's keadm.
         self.is_kubeedge = not self.target or config.target.preset == "edgecore"
@@ -34,37 +45,46 @@ class Layout:
         self.report = (self.etc if self.is_kubeedge else self.home) / "upgrade_report.json"
         self.lock = self.etc / "idempotency_record"
         self.backups = self.home / "backup"
-        # The files replaced by the last rollback to the already installed version. Hidden, as it is no rollback target.
+        # A rollback first backs up the version that it removes. If it restores the same version that is installed, that
+        # version's directory is in use, so the new backup goes here. It is hidden, because no rollback may choose it.
         self.replaced = self.backups / ".replaced"
-        # A backup that was seen healthy, set aside when one of the same version that was not took its place.
+        # Each version has one backup directory. If that holds a backup that was seen healthy, and the new backup of the
+        # same version was not, the healthy one is moved here instead of being deleted.
         self.last_good = self.backups / ".last-good"
         # A backup that a rollback could not restore, set aside when a newer one of the same version took its place.
         self.unrestored = self.backups / ".unrestored"
         # The next backup, while it is being written.
         self.draft = self.backups / ".draft.new"
+        # The staged versions, which have been extracted from their images and are ready to be installed.
         self.upgrades = self.home / "upgrade"
         self.executable = self.below(config.target.executable or EXECUTABLE)
         self.data_dir = self._optional(config.target.data_dir)
+        # `runs_from` has the path patterns of the copies from which a program such as K3s runs after it has unpacked
+        # itself.
         patterns = (pattern.replace("{dataDir}", config.target.data_dir) for pattern in config.target.runs_from)
         self.runs_from = tuple(str(self.below(pattern)) for pattern in patterns)
         images_dir = config.target.images_dir.replace("{dataDir}", config.target.data_dir)
         self.images_dir = self._optional(images_dir)
         # The packages that install the program, or none if it is replaced as a file.
-        named = config.target.packages or (self.executable.name,)
-        self.packages = named if config.target.install == "package" else ()
+        package_names = config.target.packages or (self.executable.name,)
+        self.packages = package_names if config.target.install == "package" else ()
         self.service = config.target.service
         # Whether the target is a user's own service, which no preset describes.
         self.is_own = not preset_of(config.target)
-        others = dict.fromkeys(name.removesuffix(".service") for name in config.target.also_restart)
-        self.also_restart = tuple(name for name in others if name != self.service)
+        other_services = dict.fromkeys(name.removesuffix(".service") for name in config.target.also_restart)
+        self.also_restart = tuple(name for name in other_services if name != self.service)
         self.companions = () if self.packages else tuple(map(self.below, config.target.companions))
         self.directory = None if self.packages else self._optional(config.target.directory)
         self.excluded = config.target.exclude
+        # `data_patterns` are the target's `files`. `file_patterns` adds the companions, which are backed up in the same
+        # way.
         self.data_patterns = config.target.files
         self.file_patterns = (*self.data_patterns, *map(self.origin, self.companions))
         self.recorded_versions = self.home / "versions.json"
         self.keadm = self.below("/usr/local/bin/keadm")
         self.link = self._optional(config.target.link)
+        # A second symlink beside `link`, through which keadm is started. It moves only after a successful upgrade, so a
+        # version that cannot start never has to roll itself back.
         self.tool_link = self._optional(config.target.tool_link)
         # The name of the binary or its directory within backup and staging directories.
         self.program = (self.link.parent.name or self.link.name) if self.link else self.executable.name
@@ -74,7 +94,9 @@ class Layout:
         )
         self.config = self._optional(config.target.config)
         self.database = self._optional(config.target.database)
+        # The agent's control socket, if the target is Beehive itself.
         self.control = self._optional(config.target.control)
+        # Beehive's own state. All targets share its records and requests.
         self.state = self.below(config.state)
         self.records = self.state / "records"
         self.requests = self.state / "requests"
@@ -82,9 +104,11 @@ class Layout:
         self.package_store = self.state / "packages"
         self.confirmations = self.state / "owner"
         self.downloads = (self.state / "targets" / self.target if self.target else self.state) / "downloads"
-        # The files that rollbacks have replaced or removed.
+        # The single files that rollbacks have overwritten or removed, kept for the administrator. Unlike `replaced`,
+        # this is not a backup that can be restored.
         self.aside = self.downloads.with_name("replaced")
         self.identity = self.below(config.cloud.identity)
+        # The state files of the supervisors that run the services on a host without systemd.
         self.running = self.state / "running"
         self.logs = self.below(config.logs)
 
@@ -96,7 +120,7 @@ class Layout:
         return self.root / path.lstrip("/")
 
     def origin(self, path: Path) -> str:
-        """Reverse `below`."""
+        """Return a path as the host itself names it, without the configured root. This reverses `below`."""
         return str("/" / path.relative_to(self.root))
 
     def backup(self, version: str) -> Path:

@@ -148,6 +148,7 @@ def _take(path: Path, holder: Holder) -> Lock:
 
 
 def _aside(path: Path) -> Path:
+    """Return the name that the lock file has during `lend_lock`."""
     return path.with_name(f"{path.name}.lent")
 
 

@@ -38,10 +38,12 @@ class Download:
         self._report = report
         self._interval = min(REPORT_INTERVAL, timeout / 3)
         self._done = self._total = 0
+        """The bytes that are on this host and the bytes of the whole download, as of the last progress."""
         self._furthest: Counter[int] = Counter()
         """The most bytes that have been present, by total size. A delta and a full download have different totals."""
         self._tries = 1
         self._progress_at = self._reported_at = anyio.current_time()
+        """When the download last got further than ever before, and when its progress was last reported."""
         self._access = replace(
             stager.access_of(host.config, self._progressed),
             on_read=lambda source, size: self._read.update({source: size}),
@@ -61,6 +63,12 @@ class Download:
         return await self._with_retries(lambda access: further_images.stage(self._host, version, access))
 
     async def _with_retries(self, stage: Callable[[Access], Awaitable[_T]]) -> _T:
+        """Call `stage` until it succeeds, for as long as the next try would begin within the timeout.
+
+        The timeout counts from the last progress. Only an unavailable registry is retried. A delay that the registry
+        asks for is granted up to half of the timeout. If another source has a bad image, the final error is a
+        RejectedError.
+        """
         delays = doubling(min(_INITIAL_BACKOFF, self._interval), min(_MAX_BACKOFF, self._timeout / 3))
         while True:
             try:
@@ -81,6 +89,7 @@ class Download:
 
     def _progressed(self, done: int, total: int) -> None:
         now = anyio.current_time()
+        # Bytes that arrive a second time are no progress, or a transfer that keeps starting over would never time out.
         if done > self._furthest[total]:
             self._furthest[total] = done
             self._done = done

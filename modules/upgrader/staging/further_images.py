@@ -145,6 +145,8 @@ def prune(host: Host, versions: Iterable[str]) -> None:
         if not host.layout.images_dir:
             return
         for archive in host.layout.images_dir.glob(f"{_PREFIX}*_*_*.tar"):
+            # The file's name is no proof that Beehive has made it, so the archive must also be one of ours with that
+            # image.
             if archive.name not in kept and archive.name in map(_file_name, written_names(archive)):
                 host.files.discard(archive)
 

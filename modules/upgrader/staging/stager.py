@@ -134,6 +134,7 @@ async def find(host: Host, request: ImageRequest, access: Access | None = None) 
     is returned only with new signatures from a source. Raises RejectedError or UnavailableError.
     """
     staged = await anyio.to_thread.run_sync(load_extracted, host.layout, request.version)
+    # If the version is staged, it is either `acceptable` to the host's present keys, or `refusal` says why it is not.
     refusal: str | None = None
     acceptable: Extracted | None = None
     if staged:
@@ -143,6 +144,7 @@ async def find(host: Host, request: ImageRequest, access: Access | None = None) 
             refusal = error.reason
         else:
             acceptable = staged
+    # A pinned digest identifies the image, so no source has to be asked.
     if acceptable and request.pin and request.pin in (acceptable.manifest_digest, acceptable.index_digest):
         return acceptable
     try:
@@ -155,6 +157,7 @@ async def find(host: Host, request: ImageRequest, access: Access | None = None) 
         raise
     if staged is None or not staged.manifest_digest or staged.manifest_digest != resolved.manifest_digest:
         return resolved
+    # The staged files are from this very image. They are kept, with whatever the source has added to their description.
     evidence = resolved.evidence if resolved.evidence.signatures else staged.evidence
     return replace(staged, index_digest=resolved.index_digest or staged.index_digest, evidence=evidence)
 
@@ -365,23 +368,25 @@ def disk_space(host: Host, version: str, image: int) -> list[DiskSpace]:
     companions_size = sum(
         path.stat().st_size if path.is_file() else size_of_tree(path) for path in _installed_companions(layout)
     )
+    # The backup and the staged program go below `layout.home`. The download and the database's copies are counted for
+    # `layout.state`. The installed program may be on a third file system.
     needs = {
         "backup": size_of_installed(layout, viewer(host)),
         "program": copies * (host.program.size() + keadm + companions_size),
     }
     # One copy is taken after the old version stops, and a temporary one is needed to restore it.
     database = 2 * size_of_data(layout)
-    of_program = []
+    space_for_program = []
     program_directory = (layout.link or view.real(layout.executable)).parent
     if _device(program_directory) != _device(layout.home):
-        of_program.append(_space_on(program_directory, {"program": host.program.size()}))
+        space_for_program.append(_space_on(program_directory, {"program": host.program.size()}))
     if _device(layout.home) == _device(layout.state):
         all_needs = {"image": to_download, **needs, "database": database, "reserve": reserve}
-        return [_space_on(layout.home, all_needs), *of_program]
+        return [_space_on(layout.home, all_needs), *space_for_program]
     return [
         _space_on(layout.home, {**needs, "reserve": reserve}),
         _space_on(layout.state, {"image": to_download, "database": database, "reserve": reserve}),
-        *of_program,
+        *space_for_program,
     ]
 
 
@@ -433,6 +438,9 @@ async def _find_bound(
     `builds` are what the job's first nodes have staged. A source may hold the same program under other digests or under
     none, so a missing digest is no error yet. Without a build of its own architecture, the host follows the index that
     another architecture has resolved.
+
+    The purpose is that all nodes of a job install the same program, even if the tag moves meanwhile. The result is the
+    request that has led to the image, and that image. `_check_bound` decides once the program is staged.
     """
     release = await find(host, request, access)
     own_build = next((build for build in builds if build.architecture == request.architecture), None)
@@ -489,6 +497,7 @@ def check_left_out(host: Host, version: str) -> str | None:
         return None
     installed = {path.name: digest_of_all([view.seen(path)]) for path in layout.companions}
     has_same_companions = installed == {name: digest_of_all([layout.upgrade(version) / name]) for name in installed}
+    # Installing the installed version again is expected to change nothing.
     is_repair = same(host.installed_or_none(), version)
     if staged.program == host.program.digest() and has_same_companions and not is_repair:
         raise RejectedError(

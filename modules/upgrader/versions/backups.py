@@ -43,13 +43,21 @@ _ALL_BUT_PROGRAM = covered.ROLES - covered.OF_RELEASE
 
 
 class Backups(Part):
-    """The backups of one attempt: the program, the configuration, the database and the unit."""
+    """The backups of one attempt: the program, the configuration, the database and the unit.
+
+    An upgrade fills its backup in three rounds, to keep the downtime short. `prepare_upgrade` copies everything while
+    the service runs, `_catch_up` copies what has changed since, and `_complete_backup` copies the rest after the stop.
+
+    A *requested rollback* is one that an operator has asked for. It backs up the version that it replaces, so that it
+    can return to that. It may go on without this backup, unless it keeps the data.
+    """
 
     def __init__(self, attempt: Attempt) -> None:
         super().__init__(attempt)
         if is_any_version(self.plan.to_version):
             attempt.expendable = self.layout.upgrade(self.plan.to_version)
         self._writer: BackupWriter | None = None
+        """The backup that this process is filling, or None. A writer must not be used after a failed update."""
         self.extra_steps: ExtraSteps = [
             (Point.BEFORE_STOP, self._take_snapshot),
             (Point.BEFORE_STOP, self._catch_up),
@@ -168,6 +176,7 @@ class Backups(Part):
                     raise
 
     def _take_snapshot(self) -> None:
+        """Before an upgrade stops the service, mark the backup as healthy if the service is, and save the datastore."""
         plan = self.plan
         if plan.is_rollback:
             return
@@ -239,7 +248,10 @@ class Backups(Part):
         self.files.remove_tree(self.layout.draft)
 
     def restore(self, *, with_program: bool) -> None:
-        """Restore the backup."""
+        """Restore the backup.
+
+        Its name is added to the record's `restored`, so that a fallback does not choose it again.
+        """
         names = (*self.record.section(VersionSection).restored, backup_to_restore(self.layout, self.record).name)
         self.record = self.record.with_section(VersionSection, restored=tuple(dict.fromkeys(names)))
         known = self._writer.saver.known_digests() if self._writer else {}
@@ -284,6 +296,7 @@ class VersionVerifier(Part):
             )
 
     def verify_old(self, on_active: Callable[[], None]) -> None:
+        """Require that the restored version runs and passes its probes, and record the health of its backup."""
         plan = self.plan
         probes = self.record.probes
         # The agent that ran before need not connect, because the cloud may be down.

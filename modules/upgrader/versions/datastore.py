@@ -18,7 +18,12 @@ _FIRST_WITH_ETCD_3_6 = (1, 34)
 
 
 def why_unreadable(host: Host, version: str) -> str | None:
-    """Return the evidence that this earlier version cannot start on etcd's data, or None."""
+    """Return the evidence that this earlier version cannot start on etcd's data, or None.
+
+    Two kinds of version are compared. `minor` and `installed_minor` are those of Kubernetes, such as (1, 33).
+    `data_version`, `snapshot_version` and `readable` are those of etcd, such as (3, 5). etcd does not start on data
+    that is newer than itself.
+    """
     data_version = cluster_version(host.layout.data_dir / ETCD) if host.layout.data_dir else None
     minor = _minor_of(version)
     if data_version is None or not minor:

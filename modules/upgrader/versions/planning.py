@@ -1,4 +1,8 @@
-"""Builds the plan and the initial record of an attempt from its request and the current state of the host."""
+"""Builds the plan and the initial record of an attempt from its request and the current state of the host.
+
+The *request* is the file in which the agent tells keadm what to do. The *record* is the file in which keadm keeps the
+attempt's plan and progress. Either can be lost, and the state of the host must then show how far the attempt has come.
+"""
 
 import contextlib
 from typing import NamedTuple
@@ -38,7 +42,11 @@ class _IntactBackup(NamedTuple):
 
 
 def record_for(host: Host, request: AttemptRequest) -> Record:
-    """Return the record from which keadm continues for a request. Raises RejectedError if a backup is unusable."""
+    """Return the record from which keadm continues for a request. Raises RejectedError if a backup is unusable.
+
+    An existing record is continued, or is reopened if its success has to be reverted. Without a record, an attempt that
+    has already changed the host is rolled back. Otherwise this is a new upgrade or a new rollback.
+    """
     record = load_record(host.layout, attempt_key(request.uid, request.attempt))
     if record:
         return _reopen_for_rollback(host, record) if is_revert_pending(request, record) else record
@@ -48,6 +56,8 @@ def record_for(host: Host, request: AttemptRequest) -> Record:
         return _rollback_without_record(host, request, _LOST)
     if not (request.undo or request.from_backup):
         return Record(plan=plan_of(request, host.current_digest()))
+    # A job that asks for a rollback (`from_backup`) names the backup as its goal. An `undo` returns to where the
+    # upgrade began.
     backup_version = request.to_version if request.from_backup else request.from_version
     installed = host.installed_or_none() or request.to_version
     plan = rollback(host, request.uid, installed, backup_version, job=request.job, attempt=request.attempt)
@@ -69,6 +79,7 @@ def has_lost_record(host: Host, request: AttemptRequest) -> bool:
 
 def is_unverified(host: Host, version: str) -> bool:
     """Return whether the host is at this version although no attempt explains how it got there."""
+    # The last attempt explains the version if it is still unfinished, or if it has ended at that version.
     last = next(reversed(all_records(host.layout).values()), None)
     explained = last is not None and (last.result is None or same(last.result.to_version, version))
     return not explained and same(host.current_or_none().version, version)
@@ -108,6 +119,8 @@ def _begin_rollback(host: Host, record: Record) -> Record:
     plan = record.plan
     status = host.services.status(host.service)
     installed = host.installed_or_none()
+    # The attempt's version is no longer installed. A third version is left alone, and the old version needs no rollback
+    # if it already runs.
     if installed and not same(installed, plan.to_version):
         if not same(installed, plan.from_version):
             return _refuse_rollback(record, f"the host has since moved to {installed}")
@@ -118,6 +131,7 @@ def _begin_rollback(host: Host, record: Record) -> Record:
         record = _with_usable_backup(host, record)
     except RejectedError as error:
         return _refuse_rollback(record, error.reason)
+    # Only what the rollback needs is carried over. All progress of the earlier phases starts afresh.
     reopened = Record(
         plan=record.plan,
         fallback=record.fallback,
@@ -244,7 +258,11 @@ def _backups(host: Host, *, replaced: bool = True) -> list[_IntactBackup]:
 
 
 def begun_from(host: Host, uid: str, attempt: int, version: str) -> str | None:
-    """Return the version from which keadm has already begun this attempt, or None if it has not."""
+    """Return the version from which keadm has already begun this attempt, or None if it has not.
+
+    `version` is the attempt's goal. The best evidence that is left is used: the record, or else the request, or else a
+    backup that was made for this attempt.
+    """
     if record := record_of(host, uid, attempt):
         return record.plan.from_version
     request = load_request(host.layout, uid, attempt)
@@ -283,6 +301,7 @@ def is_complete(host: Host, record: Record | None) -> bool:
         return bool(digest) and digest in (record.plan.old_digest, record.plan.new_digest)
     if digest in backup_digests(host.layout) | extracted_digests(host.layout):
         return True
+    # The program is missing, or there are backups to compare it with and it matches none.
     if not digest or backup_digests(host.layout):
         return False
     return bool(host.installed_or_none())

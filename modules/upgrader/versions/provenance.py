@@ -27,7 +27,12 @@ def find_installation(changes: list[Plan]) -> Installation | None:
 
 
 def find_withdrawn(changes: list[Plan], running: str) -> str:
-    """Return the version that was last taken off the host without a rollout, if nothing was installed since."""
+    """Return the version that was last taken off the host without a rollout, if nothing was installed since.
+
+    That is a version which somebody has rolled back or replaced with an older one. `changes` is the result of
+    `list_changes`, and a change has an `origin` only if a rollout has made it. The result is empty if there is no such
+    version.
+    """
     if not changes or not running:
         return ""
     last = changes[-1]

@@ -62,6 +62,7 @@ def check_provider(host: Host, tool: str, version: str) -> None:
         return
     provider = _provider(host, tool)
     values = placeholders(host.layout, version, "")
+    # `{keadm}` and `{program}` name files from the image. The image is staged only if the provider's `image` is true.
     needed = [name for name in ("keadm", "program") if any(f"{{{name}}}" in argument for argument in provider.run)]
     if provider.image and "keadm" in needed:
         _check_keadm(host, tool, version)

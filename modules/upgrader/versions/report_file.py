@@ -46,6 +46,7 @@ def report_of(plan: Plan, result: AttemptResult) -> Report:
     """
     if result.step == "Upgrade":
         return report("Upgrade", plan.from_version, plan.to_version)
+    # A requested rollback has failed, and the host has returned to the version that it was to remove.
     if is_reverted(plan):
         return report("Rollback", plan.from_version, plan.to_version, result.reason or "unknown error")
     abandoned_version = plan.from_version if plan.is_rollback else plan.to_version

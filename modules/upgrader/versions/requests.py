@@ -1,4 +1,9 @@
-"""The agent's requests to keadm for an upgrade, and for its rollback."""
+"""The agent's requests to keadm for an upgrade, and for its rollback.
+
+keadm runs in a unit of its own. The agent writes a *request* file and starts that unit, and keadm keeps its progress in
+a *record*. A *revert* is the rollback of an upgrade that keadm has already reported as a success. Each `_request_`
+function returns None if keadm is to produce the result.
+"""
 
 import contextlib
 
@@ -58,7 +63,11 @@ def _request_upgrade(keadm: KeadmRunner) -> AttemptResult | None:
 
 
 def _origin_and_digest(keadm: KeadmRunner, current: str) -> tuple[str, str]:
-    """Return the version to start from and the staged program's digest. Raises RejectedError if one is missing."""
+    """Return the version to start from and the staged program's digest. Raises RejectedError if one is missing.
+
+    `current` is the host's version, or empty if it is unknown. The digest is empty if there is no staged program to
+    take it from: for a backup, for packages, and for a provider that obtains the program itself.
+    """
     if keadm.task.spec.from_backup:
         load_backup(keadm.host.layout, keadm.step.version, whole=False)
         return current or keadm.step.version, ""
@@ -109,7 +118,11 @@ def _request_revert(keadm: KeadmRunner) -> AttemptResult | None:
 
 
 def _resume(keadm: KeadmRunner, undo: bool) -> bool:
-    """Start keadm again if it has begun this attempt or has to revert it. Return whether it was started."""
+    """Start keadm again if it has begun this attempt or has to revert it. Return whether it was started.
+
+    There are three such cases: keadm has a record, a revert has been requested, or the host shows that keadm has begun
+    and has lost its record. `undo` asks keadm to roll back the attempt of an existing record.
+    """
     record = keadm.record()
     request = keadm.request()
     if record:

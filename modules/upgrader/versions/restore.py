@@ -1,4 +1,9 @@
-"""Chooses a backup, and restores what `restore_plan.py` plans for it. Restoring is idempotent."""
+"""Chooses a backup, and restores what `restore_plan.py` plans for it. Restoring is idempotent.
+
+Each saved path has a *role*, such as the program, the database or the unit. A *requested rollback* is one that an
+operator has asked for, and it is *reverted* if it fails and returns to the version that it replaced. A *fallback* is an
+older backup, which is tried when the first one does not come up.
+"""
 
 import contextlib
 import functools
@@ -41,6 +46,7 @@ class Restore(Part):
         self._path = backup_to_restore(self.layout, self.record)
         self._occasion = occasion_of(self.record)
         self._changed_roles: set[str] = set()
+        """The roles in which this restore has had a path to write or remove."""
 
     @functools.cached_property
     def _backup(self) -> Backup:
@@ -64,6 +70,7 @@ class Restore(Part):
         if backup.file("tool"):
             sweep_keadm(self.host)
         roles = self._roles()
+        # A program that is a directory is restored only by `_restore_program`, which switches its symlink.
         if self.layout.link or not with_program:
             roles -= {covered.PROGRAM}
         try:
@@ -107,6 +114,7 @@ class Restore(Part):
             self.attempt.save_if_possible()
         # The backup was never updated after the stop, so no other version has run on the present data.
         is_data_intact = self.record.section(VersionSection).saved == RUNNING
+        # Only the backup of a failed upgrade is marked. That of a requested rollback or a fallback has older data.
         if self.plan.is_rollback or self.record.fallback or is_data_intact:
             return
         if not (self._path / UNRESTORED).exists():
@@ -126,7 +134,10 @@ class Restore(Part):
         return roles - {covered.DATABASE} if self.record.data_untouched else roles
 
     def _is_directory_untouched(self) -> bool:
-        """Return whether the first upgrade of an application's directory has failed before it replaced anything."""
+        """Return whether the first upgrade of an application's directory has failed before it replaced anything.
+
+        The list of the release's files is the first entry that an upgrade moves in, so its absence shows that.
+        """
         directory = self.layout.directory
         is_own_change = self._occasion is Occasion.FAILURE and is_builtin(self.plan) and not self.plan.is_rollback
         return bool(directory and is_own_change and not (directory / release_list.NAME).exists())
@@ -177,7 +188,11 @@ class Restore(Part):
         return True
 
     def _newer_data(self) -> Data | None:
-        """Return data that was saved apart from the backup and is restored in place of the backup's data, if any."""
+        """Return data that was saved apart from the backup and is restored in place of the backup's data, if any.
+
+        Such data is a database copy that a release up to 0.4.0 took for this attempt. For a requested rollback, it can
+        also be what an earlier rollback has failed to restore.
+        """
         if is_reverted(self.plan) or self._occasion in (Occasion.FALLBACK, Occasion.REQUEST_KEEPING_DATA):
             return None
         data = copy_beside(self.layout, self.attempt.key, self.record, self._backup)
@@ -268,6 +283,9 @@ def fall_back(host: Host, record: Record, problem: str) -> Record | None:
     The backups that were seen healthy are tried from the newest to the oldest. If none of them comes up, the cause is
     probably not the version. The first backup is then restored again, so that the host is not left with an older
     version and older data.
+
+    `problem` says why the present backup has failed. The record keeps the first plan and the first problem through all
+    fallbacks.
     """
     if record.plan.keeps_data:  # An older backup would bring back its data.
         return None
@@ -286,6 +304,7 @@ def fall_back(host: Host, record: Record, problem: str) -> Record | None:
         plan = replace(first, backup=backup.version, old_digest=backup.executable.sha256)
         fallback = Fallback(directory=path.name, first=first, error=error)
         return replace(record, plan=plan, fallback=fallback, rollback_error="", data_untouched=False)
+    # No backup is left. If an older one has been tried, the first is restored again.
     return replace(record, plan=first, fallback=None, rollback_error="") if record.fallback else None
 
 

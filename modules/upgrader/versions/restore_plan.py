@@ -1,6 +1,9 @@
 """Plans the restore of a backup against the host and the target's settings as they are now. It changes nothing.
 
 The check, the dry run and keadm before the stop all use `preview_rollback`. The restore plans again after the stop.
+
+A saved path has a *role*, which says why it was saved. It is restored only if one of the target's present settings
+still *names* it. A place is *refused* if it cannot be restored, as when its volume is no longer mounted.
 """
 
 import enum
@@ -103,6 +106,7 @@ class RestorePlanner:
             skipped |= covered.UNITS
         if self._occasion is not Occasion.FAILURE:  # Other services use these drop-ins, and may need later edits.
             skipped.add(covered.SHARED_UNIT)
+        # The unit's files in /run belong to one boot.
         if self._backup.boot != boot_id():
             skipped.add(covered.RUNTIME_UNIT)
         tool = self._backup.file("tool")
@@ -161,6 +165,7 @@ class RestorePlanner:
         disk = self.disk()
 
         def includes(path: str, role: str) -> bool:
+            # No setting names the unit's files or KubeEdge's keadm, so they are always included.
             if role in covered.UNITS or role == covered.TOOL:
                 return True
             if role == covered.DIRECTORY and self._is_users_own(disk, path):
@@ -189,6 +194,7 @@ class RestorePlanner:
         preset = presets.PRESETS.get(presets.preset_of(self._host.config.target))
         if preset is None or role not in (covered.CONFIG, covered.FILES):
             return False
+        # What configuration jobs have set is kept in every rollback.
         if Path(path).stem == JOBS_DROP_IN:
             return True
         if not self._occasion.is_requested:
@@ -202,6 +208,7 @@ class RestorePlanner:
 
     def remarks(self) -> list[str]:
         """Return remarks on the paths that the restore leaves as they are. Call this after `differences`."""
+        # A backup that this attempt has just made already covers all that the target names.
         is_backup_new = self._occasion is Occasion.FAILURE and self._backup.paths
         remarks = {
             NOT_RESTORED: [] if is_backup_new else self._unsaved_paths(),
@@ -305,7 +312,10 @@ def cannot_keep_data(cause: str) -> RejectedError:
 
 
 def space_lacking(host: Host, restored: Backup | None) -> int:
-    """Return how many bytes are lacking to back up the installed version, and still restore and run another."""
+    """Return how many bytes are lacking to back up the installed version, and still restore and run another.
+
+    `restored` is the backup that will be restored. The larger of the two versions must fit, besides the reserve.
+    """
     installed_size = covered.size_of_installed(host.layout, preflight.viewer(host))
     size = max(installed_size, restored.paths.size if restored and restored.paths else 0)
     return max(0, size + host.config.limits.reserve_bytes - disk_free(host.layout.backups))

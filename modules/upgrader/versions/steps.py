@@ -146,7 +146,10 @@ async def _already_begun(step: Step) -> Outcome | None:
 
 
 def _check_version(step: Step) -> tuple[str, CheckFailure | None]:
-    """Return the version that counts on this host, and the reason not to change it, if there is one."""
+    """Return the version that counts on this host, and the reason not to change it, if there is one.
+
+    A failure with one of the `SKIP_CODES` means that the host needs no upgrade.
+    """
     spec = step.task.spec
     host = step.host
     if spec.from_backup:  # The current version may be broken, or not run at all.
@@ -161,8 +164,10 @@ def _check_version(step: Step) -> tuple[str, CheckFailure | None]:
     if failure or not current.version:
         return current.version, failure
     downgrade = spec.allow_downgrade or spec.from_backup
+    # A host whose control plane lags behind its kubelet is not at the version yet.
     running = current.running and not kubeadm.lagging_version(host.layout, spec.version)
     skip = check_version(current.version, spec.version, allow_downgrade=downgrade, running=running)
+    # The version may be that of an unfinished attempt, which can still be rolled back. The host is then busy instead.
     if skip:
         step.require_decided()
     return current.version, skip

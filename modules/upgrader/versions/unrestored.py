@@ -31,6 +31,7 @@ class Data(Struct, frozen=True):
     directory: Path
     listing: Listing
     since: float
+    """When it was saved, in seconds since the epoch."""
 
     @property
     def roles(self) -> frozenset[str]:
@@ -48,6 +49,7 @@ def unrestored_data(layout: Layout, backup: Backup) -> Data | None:
             if directory == own_directory:
                 return None
             return Data(directory, manifest.paths, since=(directory / MANIFEST).stat().st_mtime)
+    # No marked backup has the data, but a release up to 0.4.0 may have left a copy of the database.
     for key, record in reversed(all_records(layout).items()):
         restored_version = record.plan.to_version if record.plan.is_rollback else record.plan.from_version
         if record.result and same(restored_version, backup.version):

@@ -20,6 +20,7 @@ class VersionFallbacks(Part, Fallbacks):
 
     def restores_healthy_version(self) -> bool:
         """Return whether the rollback returns to the version that ran well just before, and its backup is intact."""
+        # A failed upgrade and a reverted rollback both return to the version that the attempt has replaced.
         restores_replaced = not self.plan.is_rollback or is_reverted(self.plan)
         if not self.record.was_healthy or not restores_replaced or self.record.fallback:
             return False
@@ -30,6 +31,7 @@ class VersionFallbacks(Part, Fallbacks):
         return True
 
     def replacement_backup(self) -> Record | None:
+        """Return the record with an older backup, if the attempt's own one would only bring back the failed program."""
         if self.record.fallback or not is_pointless(self.layout, self.record):
             return None
         return fall_back(self.host, self.record, f"{self.plan.backup} was never seen healthy")

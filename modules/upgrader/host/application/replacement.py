@@ -50,9 +50,13 @@ class Replacement:
         self._layout = layout
         self._version = version
         self._top = layout.directory.resolve()
+        """The application's directory."""
         self._work = self._top / WORK
+        """The directory within it that holds `new` (the prepared release), `old` (what was moved out) and the renames.
+        """
         self._new = self._work / "new"
         self._survey: Survey | None = None
+        """What `prepare` has found in the directory. It is None unless a release is prepared."""
 
     def installed_digest(self) -> str:
         """Return the digest of the release that is installed, or a word if none is known or the swap is incomplete."""
@@ -130,6 +134,7 @@ class Replacement:
         assert self._survey
         survey = self._survey
         self._survey = None
+        # The service was still running during `prepare`, and may have added or removed files since.
         if not survey.is_current():
             survey = Survey(self._layout, disk_of(self._layout), self._version)
         # The service may have created a path for which the release has a default.
@@ -137,6 +142,7 @@ class Replacement:
         with self._in_work() as work:
             for path in survey.carried:
                 self._make_parents(work / "new", path)
+            # An entry that the new release has is replaced. Any other is only removed.
             replaced = [path for path in (release_list.NAME, *entries) if os.path.lexists(work / "new" / path)]
             removed = sorted(set(entries) - set(replaced))
             renames = Renames(
@@ -156,7 +162,12 @@ class Replacement:
                 self._files.sync((new / parent).parent)
 
     def finish_renames(self) -> None:
-        """Make those of the recorded renames that have not been made yet, if there are any."""
+        """Make those of the recorded renames that have not been made yet, if there are any.
+
+        No progress is recorded. Where each entry is now shows what remains to be done, so this can be repeated after a
+        power cut. First the user's files are carried into the new entries, and then each new entry takes the place of
+        the old one.
+        """
         renames = self._recorded_renames()
         if renames is None:
             return

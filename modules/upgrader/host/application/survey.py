@@ -27,6 +27,7 @@ _PACKAGE = re.compile(r"(?:[^/]++/)*?(?:node_modules/(?:@[^/]++/)?|site-packages
 """The directory of the npm or Python package that a path is in."""
 _VERSIONED_SUFFIXES = (".jar", ".war", ".whl", ".dll", ".dist-info", ".egg-info")
 _RECENT_NS = 2_000_000_000
+"""A directory that has changed within this time could change again without getting another modification time."""
 
 
 class Survey:
@@ -38,10 +39,13 @@ class Survey:
         self._named = layout.origin(layout.directory)
         top = disk.real(self._named)
         self._installed = disk.at(top)
+        """The path by which this process reads the installed directory."""
         self._release = str(layout.staged_directory(version))
         self._executable = str(layout.executable.relative_to(layout.directory))
         self._preserved = [pattern.split("/") for pattern in _preserved_patterns(layout, disk, top)]
+        """The patterns of the settings, data and excluded paths that an upgrade leaves, split into components."""
         self._earlier = release_list.read(f"{self._installed}/{release_list.NAME}")
+        """The list of what the installed release has brought. It is None before the first upgrade."""
         self.replaced: list[str] = []
         """The entries that are replaced as a whole, added or removed."""
         self.carried: list[str] = []
@@ -49,8 +53,11 @@ class Survey:
         self.directories: dict[str, int | None] = {}
         """The replaced directories, with their times. None stands for a time too recent to reveal another change."""
         self._kept: list[str] = []
+        """The entries that no release has brought, and that are outside the replaced ones. They stay where they are."""
         self._edited: list[str] = []
+        """The files that are replaced or removed although the user has written or edited them."""
         self._presumed_old: list[str] = []
+        """The entries that `_presume_old` has taken for parts of the old release."""
         self._visit("")
         self._refuse_mounts([mount.removeprefix(f"{top}/") for mount in disk.mounts if mount.startswith(f"{top}/")])
 
@@ -78,7 +85,12 @@ class Survey:
     # ---- Directories that stay --------------------------------------------------------------------------------------
 
     def _visit(self, directory: str) -> None:
-        """Decide on each entry of a directory that stays, because it holds the program or a preserved path."""
+        """Decide on each entry of a directory that stays, because it holds the program or a preserved path.
+
+        `directory` is empty for the top, and otherwise ends in a slash. An entry is left alone if it is preserved, and
+        is visited in turn if it holds something that stays. Otherwise it is replaced if the old or the new release has
+        it, and is kept if neither does.
+        """
         installed = _listing(f"{self._installed}/{directory}")
         release = _listing(f"{self._release}/{directory}")
         for name in sorted(installed.keys() | release.keys()):
@@ -118,7 +130,10 @@ class Survey:
     # ---- Entries that are replaced ----------------------------------------------------------------------------------
 
     def _examine(self, path: str, old: _Entry, new: _Entry | None) -> None:
-        """Note the user's files, edits and conflicts within an entry that is replaced or removed."""
+        """Note the user's files, edits and conflicts within an entry that is replaced or removed.
+
+        `old` is the installed entry. `new` is that of the release, or None if the release has none at this path.
+        """
         was_brought = self._earlier is not None and path in self._earlier.paths
         if _is_directory(old):
             carried_before = len(self.carried)

@@ -162,6 +162,8 @@ def _verify_paths(path: Path, stored: Backup, backup: Backup, *, whole: bool) ->
         return backup
     if not whole and backup == stored:  # There is nothing to verify, and nothing to update.
         return backup
+    # Each file among the entries is in one of three states. If it is no single file, it has not been verified yet. If
+    # it is one and its digest differs, KubeEdge's keadm has replaced it. Otherwise there is nothing to do.
     verified = {file.name: file for file in (*backup.files, *backup.further)}
     entries = {entry.path: entry for entry in backup.paths.entries}
     for entry in entries_of(path, backup.paths):
@@ -179,6 +181,7 @@ def _verify_paths(path: Path, stored: Backup, backup: Backup, *, whole: bool) ->
 
 def _verify_file(path: Path, backup: Backup, file: SavedFile) -> SavedFile:
     """Return the entry for the file as it is now. Raises RejectedError if the file is damaged."""
+    # Neither the record of an absent file nor the marker `NEEDS_NEWER` has a copy.
     if not file.name or (file == NEEDS_NEWER and backup.paths):
         return file
     copy = path / file.name

@@ -2,6 +2,9 @@
 
 A backup is either complete or absent. KubeEdge's keadm and earlier releases of Beehive find single files in it under
 the names that they know. If it holds more than that, its manifest makes those releases reject it.
+
+The backup is written as a *draft*, which one rename publishes. A *single file* is one that those programs know, such as
+the configuration or the database. A *role* says why a path is saved; `covered.py` lists the roles.
 """
 
 import contextlib
@@ -83,6 +86,7 @@ class BackupWriter:
         }
         """For each real path whose copy is not among the anonymous `COPIES`, the name of that copy."""
         self._taken = {MANIFEST, COPIES, UNRESTORED, NEEDS_NEWER.name, layout.program, *self._names.values()}
+        """The names in the backup's directory that are reserved or in use."""
 
     @classmethod
     def begin(cls, files: Files, layout: Layout, backup: Backup, unit: Unit, source: Path | None) -> "BackupWriter":
@@ -106,7 +110,11 @@ class BackupWriter:
         return cls(files, layout, layout.backup(version), backup, unit) if backup.paths else None
 
     def update(self, roles: Collection[str], *, stopped: bool, source: Path | None = None) -> bool:
-        """Copy what has changed in these roles, atomically, and return whether anything has."""
+        """Copy what has changed in these roles, atomically, and return whether anything has.
+
+        `stopped` says that the service has stopped. `source` is the running program, if it is no longer the installed
+        file.
+        """
         layout = self._layout
         saver = self.saver
         disk = covered.disk_of(layout)
@@ -129,6 +137,8 @@ class BackupWriter:
             return False
         program = self._program(disk) if covered.PROGRAM in roles else self.backup.executable
         self.backup = self._described(program, single_files)
+        # A draft gets its manifest when it is published. In a published backup, replacing the manifest is what switches
+        # to the new copies.
         if saver.directory != layout.draft:
             self._files.replace(saver.directory / MANIFEST, encode_manifest(self.backup))
         saver.commit()
@@ -169,6 +179,8 @@ class BackupWriter:
         layout = self._layout
         old = read_manifest(path)
         last_good = read_manifest(layout.last_good)
+        # A rollback point is a backup to which the host may return by itself. The host must not lose its newest one to
+        # a backup that was not seen healthy.
         if old and old.is_rollback_point and not old.replaced:
             is_newest_good = last_good is None or last_good.number <= old.number
             if is_newest_good and not self.backup.is_rollback_point:
@@ -176,6 +188,7 @@ class BackupWriter:
         if (path / UNRESTORED).exists():
             return layout.unrestored
         if path.exists() and not (path / MANIFEST).exists():  # KubeEdge's keadm or an administrator has made it.
+            # The names are `.VERSION.foreign`, `.VERSION.foreign.foreign`, and so on.
             names = (path.with_name(f".{path.name}{'.foreign' * count}") for count in itertools.count(1))
             return next(candidate for candidate in names if not candidate.exists())
         return None
@@ -237,6 +250,7 @@ class BackupWriter:
         return name
 
     def _program(self, disk: Disk) -> SavedFile:
+        """Return the manifest's record of the program, which is a directory if the target has `link`."""
         layout = self._layout
         origin = layout.origin(layout.executable)
         copy = self.saver.directory / layout.program
@@ -257,7 +271,11 @@ class BackupWriter:
         return SavedFile(role, entry.copy, origin, entry.size, entry.sha256, access)
 
     def _described(self, program: SavedFile, single_files: list[_SingleFile]) -> Backup:
-        """Return the updated manifest. It lists `NEEDS_NEWER` if earlier releases would restore only a part."""
+        """Return the updated manifest. It lists `NEEDS_NEWER` if earlier releases would restore only a part.
+
+        Those releases restore only `files` and `further`. That is everything as long as each saved path of the target's
+        database, configuration and `files` is a single file or a symlink.
+        """
         files = [program]
         further = []
         listed_names = set()

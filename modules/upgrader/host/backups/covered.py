@@ -1,4 +1,7 @@
-"""Says which paths a target's backup covers, and which ones a rollback never rewinds."""
+"""Says which paths a target's backup covers, and which ones a rollback never rewinds.
+
+Each saved path has a *role*, which says why it is saved. A `Scope` holds the paths and patterns of one role.
+"""
 
 import glob
 import os
@@ -20,12 +23,15 @@ from modules.upgrader.host.services.service import Unit
 
 PROGRAM = "executable"
 TOOL = "tool"
+"""The role of KubeEdge's own keadm."""
 DATABASE = "database"
 CONFIG = "config"
 FILES = "files"
 UNIT = "unit"
 RUNTIME_UNIT = "runtime-unit"
+"""The role of the unit's files in /run, which do not outlast the boot."""
 SHARED_UNIT = "shared-unit"
+"""The role of the drop-ins that also apply to other services."""
 COMPANIONS = "companions"
 """A setting whose paths are saved with the role `FILES`."""
 DIRECTORY = "directory"
@@ -34,6 +40,7 @@ RELEASE_LIST = "release-list"
 OF_RELEASE = frozenset({PROGRAM, DIRECTORY, RELEASE_LIST})
 """The roles that the service does not write, so that they need not be saved again once it has stopped."""
 NAMED = frozenset({DATABASE, CONFIG, FILES})
+"""The roles of the settings and the data that the target names."""
 UNITS = frozenset({UNIT, RUNTIME_UNIT, SHARED_UNIT})
 ROLES = NAMED | UNITS | OF_RELEASE | {TOOL}
 
@@ -47,14 +54,15 @@ _BLOCK = 4096
 
 def disk_of(layout: Layout, process: Path = Path("/proc/self")) -> Disk:
     """Return the host's disk without Beehive's own files, the target's `exclude`, and the data of a cluster."""
-    whole = Disk(layout.root, (), process)
-    replaced = [Path(whole.real(layout.origin(path))) for path in (layout.executable, *layout.companions)]
+    unfiltered_disk = Disk(layout.root, (), process)
+    # An upgrade keeps the temporary files `.NAME.new` and `.NAME.previous` beside each file that it replaces.
+    replaced = [Path(unfiltered_disk.real(layout.origin(path))) for path in (layout.executable, *layout.companions)]
     own = (layout.state, layout.logs, layout.identity, layout.lock, layout.report)
     own_in_etc = (layout.etc / name for name in ("backup", "upgrade", "targets"))
     temporary = (f"{path.parent}/.{path.name}.{suffix}" for path in replaced for suffix in ("new", "previous"))
     work = [layout.origin(layout.directory / WORK)] if layout.directory else []
     excluded = (*map(layout.origin, (*own, *own_in_etc)), *temporary, *work, *_cluster_data(layout))
-    return Disk(layout.root, (*excluded, *excluded_paths(layout, whole)), process)
+    return Disk(layout.root, (*excluded, *excluded_paths(layout, unfiltered_disk)), process)
 
 
 def excluded_paths(layout: Layout, disk: Disk) -> Iterator[str]:

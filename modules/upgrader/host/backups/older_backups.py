@@ -46,6 +46,8 @@ def listing_of_files(disk: Disk, directory: Path, files: Iterable[tuple[str, Sav
         present = Path(disk.at(path))
         is_present = disk.type_of(path) == stat.S_IFREG
         is_database = role == covered.DATABASE
+        # A saved file gets an entry and a scope. A database that was absent and exists now gets only a scope, so that
+        # the restore removes it. Any other absent file is left out.
         if copy.is_file():
             entries.setdefault(path, _entry(role, file, path, copy, present if is_present else copy))
         elif not (is_database and is_present):

@@ -1,6 +1,8 @@
 """Establishes, without changing anything, that a target's paths can be saved and put back.
 
 It looks at the disk as keadm's unit does, because the agent's sandbox hides some directories.
+
+A symlink is *untrusted* if it belongs to an ordinary user and leads to another user's file. No backup follows one.
 """
 
 import contextlib
@@ -150,6 +152,7 @@ def _check_companion(host: Host, disk: Disk, named: str) -> None:
         is_this_companion = role == covered.COMPANIONS and Path(path) == Path(named)
         if not is_this_companion:
             must_stay.append(disk.real(path))
+    # A file that the service has open for writing is its data, even if the target does not name it.
     written = set(_open_for_writing(host.services.status(host.service).pid))
     contents = disk.walk([Scope(covered.FILES, (real,))])
     must_stay += [path for path, _, file_status in contents if (file_status.st_dev, file_status.st_ino) in written]
@@ -167,16 +170,16 @@ def _problem_of_named(host: Host, disk: Disk, named: str) -> str | None:
     passed: set[str] = set()
     real = disk.chain(named, passed)[-1]
     layout = host.layout
-    whole = real.removesuffix("/*") or "/"  # Naming all that a directory holds is like naming the directory.
+    named_place = real.removesuffix("/*") or "/"  # Naming all that a directory holds is like naming the directory.
     kind = disk.type_of(real)
     if layout.link:
         link_chain = disk.chain(layout.origin(layout.link), set())
         link = link_chain[0]
         if link in passed or is_within(real, link_chain):
             return f"is below {link}, which an upgrade replaces; move it out, or do not name it if releases bring it"
-        if is_within(link, {whole, *disk.matches(real)}):
+        if is_within(link, {named_place, *disk.matches(real)}):
             return f"holds {link} and the installed versions; name only the data"
-    if whole in SYSTEM_DIRECTORIES:
+    if named_place in SYSTEM_DIRECTORIES:
         return "also holds other programs' files; name only those of this service"
     if real in set(covered.excluded_paths(layout, disk)):
         return "is also in `exclude`; remove one of the two"
@@ -193,6 +196,7 @@ def _problem_of_named(host: Host, disk: Disk, named: str) -> str | None:
 def _check_contents(host: Host, disk: Disk) -> None:
     """Raise RejectedError if anything at or below the paths that the target names could not be put back."""
     scopes = [disk.resolve(scope, set()) for scope in covered.scopes_of(host.layout, disk, Unit())]
+    # A symlink in the database may lead to any of these, because each is either saved too or deliberately left out.
     roots = {path for scope in scopes for path in scope.paths} | disk.excluded
     for scope in scopes:
         for pattern in scope.patterns:
@@ -223,7 +227,11 @@ def _check_link_in_database(host: Host, disk: Disk, path: str, roots: set[str]) 
 
 
 def _check_share(disk: Disk, path: str, status: os.stat_result, tried_owners: set[tuple[int, int, int]]) -> None:
-    """Ask the server of a network share whether root may do what a restore does. With `root_squash`, it may not."""
+    """Ask the server of a network share whether root may do what a restore does. With `root_squash`, it may not.
+
+    A restore writes into a directory, and then sets the owner. `tried_owners` holds each device, user and group for
+    which the second right has been tested, so that a large share needs only one such test for each owner.
+    """
     place = disk.at(path)
     owner = (status.st_dev, status.st_uid, status.st_gid)
     is_directory = stat.S_ISDIR(status.st_mode)
@@ -255,6 +263,8 @@ def _check_flags(path: str, flags_of: Callable[[str], int], *, is_file: bool) ->
     """
     flags = flags_of(path)
     parent = path.rpartition("/")[0] or "/"
+    # An append-only path can change, but cannot be replaced. Nor can an ordinary file in a directory that has one of
+    # the two flags.
     if flags & _APPEND_ONLY:
         culprit = path
     elif is_file and not flags and flags_of(parent):
@@ -381,6 +391,7 @@ def _left_behind_by_link(host: Host, link_path: Path, version: str) -> str:
         in_release = layout.artefact(version) / name
         is_missing_from_release = not os.path.lexists(in_release)
         is_open_for_writing = (file_status.st_dev, file_status.st_ino) in written
+        # A time in the future shows only that the clock is wrong.
         has_changed_since_start = started > 0 and started < file_status.st_mtime <= now + 1
         is_data = is_open_for_writing or (is_missing_from_release and has_changed_since_start)
         if is_data and stat.S_ISREG(file_status.st_mode):
@@ -411,7 +422,10 @@ def _open_for_writing(pid: int) -> Iterator[tuple[int, int]]:
 
 
 def needs_keadm(host: Host) -> bool:
-    """Return whether the backup is left to keadm, because it may be large or the agent's sandbox would spoil it."""
+    """Return whether the backup is left to keadm, because it may be large or the agent's sandbox would spoil it.
+
+    Otherwise the agent makes the backup itself. It does so only for a few single files that it sees as the host does.
+    """
     if host.layout.directory:
         return True
     agent_disk = covered.disk_of(host.layout)

@@ -104,6 +104,9 @@ def kill_processes(find: Callable[[], list[Process]], timeout: float = 5.0) -> l
     """Kill what `find` returns until it returns nothing or `timeout` seconds have passed. Return those processes.
 
     All are stopped before any is killed, because a shell would otherwise continue with its next command.
+
+    Each round sends SIGSTOP to the processes that are new. A round that finds no new one shows that none is left to
+    start another, and only then is SIGKILL sent. At the deadline it is sent in any case.
     """
     stopped: dict[tuple[int, float], Process] = {}
     deadline = time.monotonic() + timeout

@@ -153,6 +153,7 @@ class RootShell:
             raise OSError(errno.EIO, error.reason) from error
 
     def _end_failed(self, unit: Service) -> None:
+        """Kill what a failed command has left running. During a shutdown, wait to be ended instead of reporting it."""
         systemd.kill_unit(unit)
         if self._host.services.is_shutting_down():  # That is no failure: the next boot repeats the command.
             time.sleep(_SHUTDOWN_WAIT)
@@ -165,6 +166,12 @@ class RootShell:
         timeout: float,
         meanwhile: Callable[[], None],
     ) -> Finished:
+        """Start `_SCRIPT` in the transient unit, and wait for the command's result.
+
+        The unit is no child of this process and inherits nothing, so it opens our descriptors through /proc. `script`
+        holds its text, `code` receives the exit code, and the output pipe carries what the command prints. Nothing is
+        written to the presence pipe: its end tells the script that this process no longer reads the output.
+        """
         with contextlib.ExitStack() as opened:
             script = syscalls.memory_file("script")
             code = syscalls.memory_file("code")

@@ -128,6 +128,7 @@ def _rules(*, landlock: bool) -> Iterator[tuple[str, int, _Condition | None]]:
     """Yield the system call, the action and the condition of each rule."""
     for name in _ALLOWED.split():
         yield name, _ALLOW, None
+    # Opening a file only to read it is always allowed. Opening one for writing is left to Landlock, or else is denied.
     modifying = os.O_ACCMODE | os.O_CREAT | os.O_TRUNC
     write_action = _ALLOW if landlock else _ERRNO | errno.EACCES
     for name, flags_index in (("open", 1), ("openat", 2)):
@@ -140,6 +141,8 @@ def _rules(*, landlock: bool) -> Iterator[tuple[str, int, _Condition | None]]:
         yield "fcntl64", _ALLOW, _argument_is(1, command)
     yield "prlimit64", _ALLOW, _argument_is(0, 0)  # The PID 0 stands for the process itself.
     yield "tgkill", _ALLOW, _argument_is(2, signal.SIGURG)  # Go preempts its threads with it; other programs ignore it.
+    # One request of `ioctl` is allowed, and all others fail with ENOTTY. A `_Condition` cannot say "is not equal", so
+    # there is one rule for each bit.
     yield "ioctl", _ALLOW, _argument_is(1, _FIONBIO)
     for position in range(_INT.bit_length()):  # Every other request differs from it in some bit.
         bit = 1 << position

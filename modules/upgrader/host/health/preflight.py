@@ -56,6 +56,11 @@ def check_service(host: Host) -> None:
 
 
 def _check_program_file(host: Host) -> None:
+    """Require that the program's file can be read, and is a binary if the target's `format` says so.
+
+    Neither is required while the service still runs a program that was replaced on the disk. The running program is
+    then the one that counts, and the one that is backed up.
+    """
     executable = host.layout.executable
     setting = host.layout.setting
     try:
@@ -177,6 +182,7 @@ def _other_program(host: Host) -> str | None:
 
     The result is an empty string if it runs the target, and None if it is stopped.
     """
+    # A process that has just started may still be a wrapper, so it gets a moment to execute the program.
     deadline = time.monotonic() + _EXEC_TIMEOUT
     while True:
         status = host.services.status(host.service)
@@ -192,7 +198,11 @@ def _other_program(host: Host) -> str | None:
 
 
 def _starts_target(host: Host, unit: Unit, *, runs_target: bool) -> bool:
-    """Return whether the unit starts the target, directly or through a wrapper that names it or has executed it."""
+    """Return whether the unit starts the target, directly or through a wrapper that names it or has executed it.
+
+    `runs_target` says that the service's process runs the target now. That alone proves nothing about the next start,
+    because the unit may have been edited since.
+    """
     layout = host.layout
     target = view.real(host.layout.executable)
     words = [unit.starts, *unit.argv]

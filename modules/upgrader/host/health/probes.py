@@ -94,6 +94,7 @@ class Prober:
 
     def __init__(self, age: float) -> None:
         self._started = time.monotonic() - age
+        """When this run of the service started, on the monotonic clock."""
         self._leases: dict[ProbeSpec, _Renewal] = {}
         self._has_connected = False
 
@@ -128,6 +129,7 @@ class Prober:
         value = _read_lease(probe)
         now = time.monotonic()
         if probe not in self._leases:
+            # This converts the Lease's wall-clock time to the monotonic clock.
             written = now - (time.time() - value.timestamp())
             # A renewal from before this run, or from the future, does not count.
             is_of_this_run = self._started <= written <= now

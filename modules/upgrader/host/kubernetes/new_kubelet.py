@@ -24,6 +24,7 @@ from modules.upgrader.host.services.invocation import Invocation, next_invocatio
 
 _PACKAGE = "k8s.io/kubernetes/cmd/kubelet"
 _STOP = ("--tls-cert-file=/none", "--tls-private-key-file=/none", "--tls-min-version=none")
+"""The flags that make a kubelet exit right after it has validated its configuration."""
 _REJECTED_FLAG = re.compile(
     r"unknown (?:shorthand )?flag: [^\s\"]+|invalid argument (?:(?!invalid argument ).)* for \S+ flag"
 )
@@ -53,6 +54,7 @@ def check_kubelet(host: Host, program: Path, from_kubeadm: bytes | None = None) 
             advice = kubeadm_advice(host) or f"correct that in {host.service.name}.service or its environment files"
             raise RejectedError(f"the new kubelet would not start: {rejection[0]}; {advice}")
     are_settings_known = from_kubeadm or not host.layout.runs_kubeadm
+    # With incomplete flags, a rejection could be wrong, so the settings are checked only if all flags are known.
     if not invocation.doubt and are_settings_known and _validates(program):
         _check_settings(host, program, invocation, flags, from_kubeadm)
 

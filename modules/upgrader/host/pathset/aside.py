@@ -40,6 +40,7 @@ class Aside:
         self.directory = directory
         self._reserve = reserve
         self._touched: set[Path] = set()
+        """The directories that have new entries and have not been synced yet."""
         self.is_incomplete = False
         """Whether something was given up for lack of space."""
 
@@ -90,6 +91,10 @@ class Aside:
         return any(parent.is_symlink() or parent.is_file() for parent in parents)
 
     def _put(self, source: Path, place: Path, status: os.stat_result, *, by_copy: bool) -> None:
+        """Keep the file at `place`, as a hard link if possible, since that needs no space.
+
+        `by_copy` is for a file that will be overwritten in place, which would change a hard link too.
+        """
         if stat.S_ISLNK(status.st_mode):
             self._files.link(place, os.readlink(source))
             return
@@ -121,7 +126,10 @@ class Aside:
                     self.is_incomplete = True
 
     def leave_reserve(self) -> None:
-        """Free the space that the restored service needs, since the kept files may be what has filled the disk."""
+        """Free the space that the restored service needs, since the kept files may be what has filled the disk.
+
+        Kept files are deleted to free the reserve only if that can succeed. `_LEAST_FREE` bytes are freed in any case.
+        """
         home = self.directory.parent
         if not home.is_dir() or _has_space(home, max(self._reserve, _LEAST_FREE)):
             return

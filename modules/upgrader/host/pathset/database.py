@@ -44,6 +44,8 @@ def _find_damage(database: "Connection") -> str | None:
     """
     import sqlite3  # noqa: PLC0415 - an idle agent does not need sqlite3
 
+    # Each failure for a missing collation adds a stand-in that calls all values equal, and the check is repeated. After
+    # the first failure, only `quick_check` is used, which does not compare indexes.
     check = "integrity_check"
     stand_ins: set[str] = set()
     while True:

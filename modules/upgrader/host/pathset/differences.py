@@ -47,7 +47,9 @@ class Differences:
         self.altered: list[Entry] = []
         """The entries whose path differs only in its owner, mode, time or attributes."""
         self.missing: list[Entry] = []
+        """The entries whose path is gone, or has to be removed first because it is in `added`."""
         self.directories: list[Entry] = []
+        """The saved directories that still exist. Their metadata is compared once their content is restored."""
         self.in_place: set[str] = set()
         """The files that must keep their inode: mount points, and those that also have a name outside the set."""
         self.intact: dict[object, str] = {}
@@ -57,8 +59,11 @@ class Differences:
         self.new_volumes: list[str] = []
         """The volumes among the wanted paths that have been mounted since, and are left as they are."""
         self._owners: dict[tuple[int, int], object] = {}
+        """For each device and inode with several names, the `identity_of` the saved file that it has been assigned to.
+        """
         entries = {entry.path: entry for entry in entries_of(directory, listing)}
         self._with_outside_name = self._find_outside_names(entries.values())
+        """By `Entry.shared`, the inodes of the files that also have a hard link outside the set."""
         self.skipped = self._avoid_obstacles(entries, wanted)
         """All places that are no longer those that were saved, whether or not they concern a wanted path."""
         self._scan(entries, wanted, self.skipped)
@@ -98,6 +103,13 @@ class Differences:
         """Compare each path on the disk with its saved entry, and record the differences.
 
         `unseen` starts with all saved entries by path. Those that remain in it after the walk are missing.
+
+        Each path on the disk is one of four cases:
+
+        * It is not wanted. It stays, and so must the directories above it.
+        * It was saved, and is a directory only if the saved entry is one. The two are compared.
+        * It was not saved, but must stay, as a mount point or an excluded path does.
+        * It is anything else, and has to be removed.
         """
         disk = self.disk
         unsaved_mounts = {path for path in disk.mounts if path not in unseen}
@@ -176,7 +188,11 @@ class Differences:
         self.directories = [entry for entry in self.directories if entry.path not in self.refused]
 
     def _blocking_directory(self, directory: str) -> str | None:
-        """Return what prevents the creation and removal of names in a directory, which may be yet to be created."""
+        """Return what prevents the creation and removal of names in a directory, which may be yet to be created.
+
+        That is a parent which is no longer a directory, or else the nearest existing directory if it is not writable.
+        The result is None if nothing is in the way.
+        """
         existing = "/"
         for path in reversed((directory, *ancestors(directory))):
             kind = self.disk.type_of(path)
@@ -224,7 +240,12 @@ class Differences:
         return {entry.path: entry.role for entry in (*self.wrong, *self.missing)} | self.added
 
     def _compare(self, entry: Entry, status: os.stat_result) -> None:
-        """Classify a path that exists as unchanged, `altered` or `wrong`. Directories are only collected."""
+        """Classify a path that exists as unchanged, `altered` or `wrong`. Directories are only collected.
+
+        A path can stay if it has the saved content and the saved hard links. If only its metadata differs, it is
+        `altered`. A path that cannot stay is `wrong`. It is replaced by a new file, unless it must keep its inode and
+        is therefore overwritten in place.
+        """
         if entry.is_directory:
             self.directories.append(entry)
             return

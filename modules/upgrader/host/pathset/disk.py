@@ -102,7 +102,10 @@ class Disk:
         return next((self._all_mounts[place].file_system for place in places if place in self._all_mounts), "")
 
     def volumes_of(self, scopes: Iterable[Scope]) -> set[str]:
-        """Return the mount points above and within resolved scopes, except for those that only a sandbox has made."""
+        """Return the mount points above and within resolved scopes, except for those that only a sandbox has made.
+
+        A scope is *resolved* if it is a result of `resolve`, so that its paths lead through no symlink.
+        """
         paths: set[str] = set()
         above: set[str] = set()
         for scope in scopes:
@@ -137,25 +140,28 @@ class Disk:
         """Resolve a path. Return each symlink that its last component leads through, followed by the real path.
 
         The symlinks among the parent directories are added to `passed`.
+
+        For example, `/bin` is a symlink to `usr/bin`, and `/usr/bin/sh` is one to `dash`. The chain of `/bin/sh` is
+        then `["/usr/bin/sh", "/usr/bin/dash"]`, and `/bin` is added to `passed`.
         """
         chain = []
         resolved = ""  # The part that is resolved so far. The root is the empty string.
-        links = 0
+        link_count = 0
         remaining_parts = _reversed_parts(path)
         while remaining_parts:
             name = remaining_parts.pop()
-            following = resolved.rpartition("/")[0] if name == ".." else f"{resolved}/{name}"
-            if not following or self.type_of(following) != stat.S_IFLNK:
-                resolved = following
+            next_path = resolved.rpartition("/")[0] if name == ".." else f"{resolved}/{name}"
+            if not next_path or self.type_of(next_path) != stat.S_IFLNK:
+                resolved = next_path
                 continue
-            links += 1
-            if links > _MAX_LINKS:
+            link_count += 1
+            if link_count > _MAX_LINKS:
                 raise OSError(errno.ELOOP, os.strerror(errno.ELOOP), path)
             if remaining_parts:
-                passed.add(following)
+                passed.add(next_path)
             else:
-                chain.append(following)
-            text = self.link_text(following)
+                chain.append(next_path)
+            text = self.link_text(next_path)
             if text.startswith("/"):
                 resolved = ""
             remaining_parts += _reversed_parts(text.removeprefix(f"{self._root}/"))
@@ -227,6 +233,9 @@ class Disk:
         """Return the scope with the places to which its trusted symlinks lead now.
 
         The symlinks among the parent directories are added to `passed`.
+
+        Each named path becomes its real path, followed by the symlinks that lead to it, so that both are saved. Each
+        pattern is kept, and is added again with its directory resolved.
         """
         named = list(scope.paths)
         patterns = list(scope.patterns)
@@ -254,6 +263,8 @@ class Disk:
         taken = {*self.excluded, *skipped}  # The paths to leave out. Each path that a scope names is added to them.
         roots: set[str] = set()  # The directories that a scope has named, with which all below them is covered.
         for scope in scopes:
+            # A path is left out if its parent leads through a symlink, because the resolved scope also has its real
+            # path. It is left out too if it is below a directory that has been covered already.
             is_unvisited_real_directory = functools.cache(
                 lambda parent: self.real(parent) == parent and not is_within(parent, roots)
             )
@@ -272,6 +283,8 @@ class Disk:
                     if is_excluded(parent):  # Below an excluded path, only files can be named.
                         continue
                     roots.add(path)
+                # The scopes of other roles still take their paths above, so a path has the same role whichever roles
+                # are wanted.
                 if roles is None or scope.role in roles:
                     yield path, scope.role, status
                     if is_directory:

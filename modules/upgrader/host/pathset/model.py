@@ -43,6 +43,7 @@ class Entry(Struct, frozen=True, omit_defaults=True, gc=False):
     shared: tuple[int, int, int] | None = None
     """The device, inode and number of names of a file that has several names."""
     copy: str = ""
+    """The path of a regular file's copy, relative to the set's directory. It is empty for other types."""
     size: int = 0
     sha256: str = ""
 
@@ -70,6 +71,7 @@ class Listing(Struct, frozen=True, omit_defaults=True):
     volumes: tuple[tuple[str, str], ...] | None = None
     """The mount point and the identity of each volume that the scopes touch. None in the sets of release 0.5.0."""
     count: int = 0
+    """The number of copies. `size` is their total size in bytes."""
     size: int = 0
 
 

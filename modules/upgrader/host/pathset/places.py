@@ -58,7 +58,10 @@ def find_obstacles(
 
 
 def _missing_volumes(disk: Disk, listing: Listing) -> Iterator[tuple[str, str]]:
-    """Yield the path and the problem for each former mount point that is now missing or an empty directory."""
+    """Yield the path and the problem for each former mount point that is now missing or an empty directory.
+
+    A former mount point that holds files is accepted, because the data is then there without the mount.
+    """
     for path in listing.mounts:
         if path in disk.mounts:
             continue
@@ -68,11 +71,17 @@ def _missing_volumes(disk: Disk, listing: Listing) -> Iterator[tuple[str, str]]:
 
 
 def _moved_parents(disk: Disk, listing: Listing) -> Iterator[tuple[str, str]]:
-    """Yield where it used to lead, and the problem, for each path above the set that now leads elsewhere."""
+    """Yield a place and a problem for each directory or symlink above the set that now leads elsewhere.
+
+    The place is where the parent led at the time of the backup, since the saved paths are below that. For example,
+    `/srv/app` was a directory and is now a symlink to `/data/app`. The place is then `/srv/app`.
+    """
     for parent in listing.parents:
         try:
-            destination = os.path.join(os.path.dirname(parent.path), parent.link)
-            before = disk.real(destination) if parent.link else parent.path
+            # A saved symlink led to its destination, and a saved directory led to itself.
+            link_destination = os.path.join(os.path.dirname(parent.path), parent.link)
+            before = disk.real(link_destination) if parent.link else parent.path
+            # A parent that is missing has not moved. The restore creates it again.
             now = disk.real(parent.path) if disk.stat(parent.path) else before
         except OSError as error:
             yield parent.path, f"{shown(parent.path)} cannot be reached: {error.strerror}; repair it"
@@ -87,6 +96,8 @@ def _other_volumes(disk: Disk, listing: Listing, entries: Mapping[str, Entry]) -
     identities = dict(listing.volumes or ())
     parents = {parent.path for parent in listing.parents}
     for volume in sorted(disk.volumes_of(listing.scopes) - SYSTEM_DIRECTORIES):
+        # There are three cases: a volume was mounted here at the time of the backup, none was, or the backup is too old
+        # to list its volumes.
         if volume in identities:
             is_other = are_different(identities[volume], disk.identity(volume))
         elif listing.volumes is not None:
@@ -100,7 +111,10 @@ def _other_volumes(disk: Disk, listing: Listing, entries: Mapping[str, Entry]) -
 def _would_lose_files(
     disk: Disk, listing: Listing, entries: Mapping[str, Entry], volume: str, is_wanted: Callable[[str, str], bool]
 ) -> bool:
-    """Return whether a restore would overwrite or remove a file on the volume."""
+    """Return whether a restore would overwrite or remove a file on the volume.
+
+    Nothing is lost if each wanted file there has the same type and content as its saved entry.
+    """
     inner_mounts = {path for path in disk.mounts if path.startswith(f"{volume}/")}
     for path, role, status in disk.walk(listing.scopes, skipped=inner_mounts):
         if stat.S_ISDIR(status.st_mode) or not is_within(path, (volume,)) or not is_wanted(path, role):

@@ -35,9 +35,13 @@ class Restorer:
         self._aside = aside
         self._making_space = making_space
         self._touched: set[str] = set()
+        """The directories from which a name has been removed, and that have not been synced yet."""
         self._outdated = {entry.path for entry in differences.wrong}
+        """The paths that have the wrong content and have not been restored yet."""
         self._sources: dict[str, Path] = {}
+        """By path, the copies that are still under their pending name instead of the listed one."""
         self._errors: dict[str, OSError] = {}
+        """The first error of each path that has failed."""
 
     def run(self) -> None:
         """Restore durably. Raises RejectedError before any change if a copy is damaged.
@@ -116,6 +120,7 @@ class Restorer:
             if not path.endswith(f"/{TEMPORARY}"):
                 self._attempt(path, partial(self._keep, path))
         self._aside.sync()
+        # In reverse order, a directory is removed after its content.
         for path in sorted(differences.added, reverse=True):
             if not self._is_log_of_outdated_database(path):
                 self._attempt(path, partial(self._remove, path))
@@ -217,6 +222,7 @@ class Restorer:
         self._files.sync(self._at(path).parent)
 
     def _replace(self, place: Path, entry: Entry) -> None:
+        """Build the entry under a temporary name and rename it, so that the path is never half written."""
         temporary = place.with_name(TEMPORARY)
         self._files.remove(temporary)
         try:
@@ -235,6 +241,7 @@ class Restorer:
         self._sync()
 
     def _create(self, place: Path, entry: Entry) -> None:
+        """Create the entry at `place`, as a hard link if another name of the same file is right already."""
         if intact_path := self._differences.intact.get(identity_of(entry)):
             with self._pinned(intact_path) as source:
                 self._files.hard_link(source, place)

@@ -3,6 +3,10 @@
 A file counts as unchanged without being read only if its change time proves that. A write through `mmap` sets that time
 only when it makes a clean page dirty, so each file, or its whole file system, is flushed before it is read. Some file
 systems, such as tmpfs, may not set it even then, and their files are always compared by content.
+
+A file's *stamp* is its inode with its change time. A file is *settled* if its last change is so old that another one
+would alter the stamp. A copy with a *fixed name* is one that other programs must find. Its new content waits under a
+*pending* name until the new listing is stored, so the stored listing is valid at every moment.
 """
 
 import contextlib
@@ -78,7 +82,9 @@ class Saver:
         self._waiting: list[Path] = []
         """The copies whose new content is pending until `commit`."""
         self._has_new_copies = False
+        """Whether the directory `COPIES` has entries that have not been synced yet."""
         self._flushes = 0
+        """How many files were flushed singly since the last flush of a whole file system."""
         self._flushed_at: dict[int, int] = {}
         """By device, when the last flush of its whole file system began."""
         highest_number = max((int(name) for name in self._copies() if name.isdecimal()), default=0)
@@ -106,6 +112,7 @@ class Saver:
         # The scopes of the other roles stay as they were resolved when they were saved.
         kept = {scope.role: scope for scope in self.listing.scopes if roles is not None and scope.role not in roles}
         scopes = tuple(kept.get(scope.role) or disk.resolve(scope, passed) for scope in selection.scopes)
+        # The scan takes each path that still exists out of `unseen`. Those that remain have been deleted.
         unseen = self.by_role.paths_except(kept)
         self._save_changed(disk, selection, scopes, roles, unseen, stopped=stopped)
         for path in unseen:
@@ -225,12 +232,15 @@ class Saver:
             # The plain file of a database is complete only after its last writer has closed it.
             if path == selection.sqlite and (not stopped or database.has_log(disk.at(path))):
                 return self._store(entry, name, lambda to: database.write_copy(self._files, Path(disk.at(path)), to))
+            # A stamp lets later updates skip the file, but is valid only after a flush. A file that has just changed is
+            # not flushed while the service is down.
             would_add_downtime = stopped and has_changed
             if _is_settled(disk, path, status, now) and not would_add_downtime:
                 with contextlib.suppress(OSError):  # Without a stamp, the file is only read again.
                     self._flush(descriptor, status, stopped=stopped)
                     self._stamps[path] = stamp_of(status)
             content = Path(f"/proc/self/fd/{descriptor}")
+            # A file that is known to have changed is copied without a comparison, unless its copy has a fixed name.
             is_worth_comparing = name or not has_changed
             if is_worth_comparing and (present := self._present(entry, name, content, status.st_size)):
                 return present

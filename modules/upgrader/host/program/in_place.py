@@ -48,6 +48,7 @@ def run_in_place(trial: Trial) -> Printed | str:
 
 
 def _run(trial: Trial) -> Printed:
+    """Mount the trial's files in a new mount namespace of this thread, and run the program there."""
     if ctypes.CDLL(None, use_errno=True).unshare(_CLONE_NEWNS):
         raise RejectedError(f"no mount namespace can be made: {os.strerror(ctypes.get_errno())}")
     _mount("none", Path("/"), _MS_REC | _MS_PRIVATE)
@@ -60,6 +61,8 @@ def _run(trial: Trial) -> Printed:
         if usable != Path(place):
             _mount(str(usable), Path(place), _MS_BIND)
     if is_sandbox_user:
+        # That user must be able to reach the program. If the working directory is above the program, all of it is made
+        # reachable, and otherwise only the program's own directory.
         program = Path(next(iter(trial.sources)))
         directory = Path(trial.launch.directory).resolve()
         own_parents = program.parents[:-2]  # This leaves out the root and a top directory such as /opt.
@@ -90,6 +93,8 @@ def _make_reachable(directory: Path) -> None:
     parents_from_top = reversed(directory.parents[:-1])
     private = next((parent for parent in parents_from_top if not parent.stat().st_mode & stat.S_IXOTH), None)
     if private:
+        # The directory is mounted aside, an empty file system covers the private one, and the directory is mounted back
+        # at its path.
         kept = _SCRATCH / "kept"
         kept.mkdir()
         _mount(str(directory), kept, _MS_BIND | _MS_REC)

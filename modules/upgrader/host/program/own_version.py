@@ -88,6 +88,12 @@ def _ways(host: HostParts, program: Path, question: Question, staged: str) -> It
 
     A single binary is first run on its own, as it mostly needs nothing else. Any other program is first run in its
     place if possible, because it could otherwise report the version of the wrong files.
+
+    There are three ways:
+
+    * `run_alone` runs only the file, without anything of the unit.
+    * `run_as_unit_does` adds the unit's interpreter, directory, variables and user.
+    * `run_in_place` also makes the files appear at their installed paths. That takes mounts, and so needs root.
     """
     layout = host.layout
     timeout = host.config.version_timeout
@@ -136,7 +142,10 @@ def _launch(host: HostParts, unit: Unit, program: Path, question: Question) -> L
 
 
 def _interpreter(words: Sequence[str], directory: Path, program: Path) -> Sequence[str]:
-    """Return the words of the unit's command that precede the program, without a shell that only starts them."""
+    """Return the words of the unit's command that precede the program, without a shell that only starts them.
+
+    For `sh -c exec python3 -u app.py`, these are `python3 -u`. There are none if no word names the program.
+    """
     wanted = view.real(program)
     program_positions = (position for position, word in enumerate(words) if view.real(directory / word) == wanted)
     end = next(program_positions, 0)
@@ -160,6 +169,7 @@ def _as_user(launch: Launch, unit: Unit) -> Launch:
 
 
 def _in_place(host: HostParts, launch: Launch, program: Path, staged: str) -> Printed:
+    """Run the program at its installed path. The agent may not mount anything, so it has a transient unit do that."""
     from modules.upgrader.host.program import in_place  # noqa: PLC0415 - most programs never need it
 
     trial = in_place.Trial(launch, float(host.config.version_timeout), _sources(host, program, staged))

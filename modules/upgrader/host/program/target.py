@@ -35,7 +35,11 @@ class Program(Protocol):
         """Return the size of the installed program in bytes, or 0 if it is missing."""
 
     def prepare(self, source: Path, version: str, *, like_installed: bool) -> None:
-        """Do the slow part of `swap` while the service still runs, without affecting it. Idempotent."""
+        """Do the slow part of `swap` while the service still runs, without affecting it. Idempotent.
+
+        With `like_installed`, as in an upgrade, a file gets the owner, mode and attributes of the installed one.
+        Without it, as in a rollback, it keeps those of `source`.
+        """
 
     def prepared(self, source: Path) -> str:
         """Return the digest of the copy that `prepare` made of `source` in this process, or an empty string."""
@@ -81,6 +85,7 @@ class FileProgram:
         # A hard link to the replaced file, with which a rollback needs neither time nor free space.
         self._previous = self._place.with_name(f".{self._place.name}.previous")
         self._prepared: dict[Path, str] = {}
+        """The digest of the copy that `prepare` has made, by its source. It has at most one entry."""
 
     def digest(self) -> str:
         return digest_of(view.seen(self._place))
@@ -103,6 +108,8 @@ class FileProgram:
         return self._prepared.get(source, "") if self._copy.exists() else ""
 
     def swap(self, source: Path, version: str, *, like_installed: bool) -> str:
+        # The quickest available way is used: renaming the prepared copy, renaming the replaced file back, or else
+        # copying the source now.
         digest: str | None = self.prepared(source)
         self._prepared = {}
         ready_file = self._copy
@@ -147,11 +154,15 @@ class TreeProgram:
         self._files = files
         self._link = layout.link
         self._trees = layout.link.parent.resolve()
+        """The directory that holds the directories of all versions, which are called trees here."""
         self._executable = layout.executable.relative_to(layout.link)
         self._tool = layout.tool_link
+        """The symlink through which keadm is started, if the target has one."""
         self._staging = layout.upgrades
         self._is_agent = self._trees == layout.below(_INSTALLERS_TREES).resolve()
+        """Whether the program is Beehive itself, whose installer names a tree without a digest."""
         self._prepared: dict[Path, tuple[Path, str]] = {}
+        """The tree that `prepare` has provided and its digest, by its source. It has at most one entry."""
 
     def digest(self) -> str:
         installed = self._installed()

@@ -198,6 +198,8 @@ def _version(descriptor: int, name: str, timeout: float, question: Question | No
     """Return the version of an open file, and close it. A descriptor ensures that the inspected file is run."""
     try:
         info = buildinfo.read_build_info(descriptor)
+        # A program of `_QUERIES` is asked in its own way, whatever the question is. The version that is linked into one
+        # of KubeEdge's programs makes even that unnecessary.
         if question and info.package not in _QUERIES:
             query = _VERSION_FLAG._replace(arguments=question.arguments)
             return question.answer(name, timeout, _output(descriptor, name, query, timeout))

@@ -82,6 +82,7 @@ def any_version_in(output: str, *, failed: bool = False) -> str:
     for line in lines:
         if version := _on_line(line[:_MAX_LINE], failed=failed):
             return version
+    # No line has a plausible version. If the program has succeeded, any version with three numbers is accepted.
     return "" if failed else version_in("\n".join(line for line in lines if not _CRASH.search(line[:_MAX_LINE])))
 
 

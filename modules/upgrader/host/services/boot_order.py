@@ -72,6 +72,8 @@ def remove_cycles(host: Host) -> list[str]:
         if not is_in_cycle:
             return []
         for drop_in in drop_ins:
+            # A drop-in is part of the cycle if one of its mounts comes after recovery, or if its service comes before
+            # recovery.
             if drop_in.mounts & after_recovery or _RECOVER_UNIT in systemd.ordered_after([drop_in.unit]):
                 keadm_log.warning("removing %s, because it closes an ordering cycle", drop_in.path)
                 host.files.remove(drop_in.path)
@@ -94,9 +96,11 @@ def _order_before(host: Host, name: str) -> None:
     if _is_ordered(host, files, unit, mounts):
         return
     if host.has_systemd:
+        # If recovery already comes after the service, it cannot also come before it.
         if _RECOVER_UNIT in systemd.ordered_after([unit]):
             keadm_log.info("%s starts too early in the boot for %s to come before it", unit, _RECOVER_UNIT)
             return
+        # Nor can recovery wait for a mount that comes after it or after the service.
         mounts -= systemd.ordered_after([_RECOVER_UNIT, unit])
         if _is_ordered(host, files, unit, mounts):
             return

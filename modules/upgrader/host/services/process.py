@@ -40,8 +40,11 @@ class _State(Struct, frozen=True):
     boot: str = ""
     pid: int = 0
     ticks: int = 0
+    """When the process started, in clock ticks since the boot. It tells the process from a later one with the same PID.
+    """
     restarts: int = 0
     offset: int = 0
+    """The position in the log at which the output of the latest start begins."""
     exit_code: int | None = None
     signal: int = 0
     lasted: float | None = None
@@ -105,6 +108,7 @@ class ProcessServices:
         state = self._load(service)
         if _runs(state.pid, state.ticks):
             return Status(active=True, pid=state.pid, restarts=state.restarts, run=state.run)
+        # The process has ended, but its supervisor has not recorded that yet.
         if state.pid and _runs(state.supervisor, state.supervisor_ticks):
             state = self._wait_for_exit(service, state)
         if state.pid and _runs(state.pid, state.ticks):  # The service has just been restarted.
@@ -188,6 +192,7 @@ class ProcessServices:
             state = msgspec.json.decode(self._state_file(service).read_bytes(), type=_State)
         except (FileNotFoundError, msgspec.MsgspecError):
             return _State()
+        # The PIDs of an earlier boot may now belong to other processes.
         return state if state.boot == boot_id() else msgspec.structs.replace(state, pid=0, supervisor=0, exit_code=None)
 
     def _wait_for_exit(self, service: Service, before: _State) -> _State:

@@ -67,26 +67,32 @@ class SystemdServices:
         self._start_within_limit(service, time.monotonic())
 
     def restart(self, service: Service) -> None:
+        """Restart the service with one request to systemd, which keeps the downtime short.
+
+        If that request fails or takes too long, the status shows how far it has come. Without a new run, the service is
+        stopped and started separately. A new run that is still starting gets the rest of its time. Otherwise the start
+        has failed.
+        """
         self.forget(service)
-        before = self._last_run(service)
+        previous_run = self._last_run(service)
         began = time.monotonic()
         start_limit, _ = self._start_limit(service)
         try:
             _run(("systemctl", "restart", unit_name(service)), min(self._stop_timeout, start_limit))
         except UnavailableError as error:
             status = self.status(service)
-            has_new_run = status.run not in (before, "")
+            has_new_run = status.run not in (previous_run, "")
             if not has_new_run:  # The old process is slow to stop, or systemd has lost the request.
                 self._stop(service, began)
                 self.start(service)
                 return
-            self._report_kill_in_restart(service, before)
+            self._report_kill_in_restart(service, previous_run)
             if status.starting or status.pid:
                 self._start_within_limit(service, began)
             else:
                 self._explain_failed_start(service, error)
         else:
-            self._report_kill_in_restart(service, before)
+            self._report_kill_in_restart(service, previous_run)
 
     def _report_kill_in_restart(self, service: Service, run: str) -> None:
         """Report it if systemd has killed this run. The new run has reset `Result`, so only the journal can tell."""
@@ -141,7 +147,11 @@ class SystemdServices:
             time.sleep(_POLL)
 
     def _stop_limit(self, service: Service) -> tuple[float, str]:
-        """Return how long to wait for a stop, and what sets that limit. systemd enforces the unit's own timeout."""
+        """Return how long to wait for a stop, and what sets that limit. systemd enforces the unit's own timeout.
+
+        A service that may finish saving its data gets the longer of `upgrader.stopTimeout` and the job's limit. Any
+        other gets `upgrader.stopTimeout`, unless its unit asks for more.
+        """
         longest = stop_limit(service, self._stop_timeout)
         if service.may_finish:
             return longest
@@ -196,6 +206,7 @@ class SystemdServices:
         unit = read_unit(_show(_UNIT_PROPERTIES, service))
         if not any("$" in argument for argument in unit.argv):
             return unit
+        # The command line uses variables, which may also come from systemd's own environment.
         inherited = _properties(_query(("systemctl", "show", "--property=Environment"))).get("Environment", "")
         return replace(unit, environment=f"{inherited} {unit.environment}")
 

@@ -131,6 +131,8 @@ def reboot(host: Host, wait: float = 0.0, before: Callable[[], None] = lambda: N
     while True:
         blocker = obstacle(host)
         if not blocker:
+            # The package managers' locks are held until the host goes down, so that no installation begins and is cut
+            # off. If one has begun just now, `blocker` describes it.
             with excluding_managers(host.layout) as blocker:  # logind may delay the shutdown for minutes.
                 if not blocker:
                     before()

@@ -109,10 +109,12 @@ class _Gzip:
         self._padded = padded
         self._member = zlib.decompressobj(wbits=31)
         self._pending = b""
+        """The compressed bytes that have been read from the source, but not decompressed yet."""
 
     def read(self, count: int) -> bytes:
         while True:
             data = self._pending or self._source.read()
+            # After the end of a member, either the stream ends or another member begins.
             if self._member.eof:
                 is_padding = self._padded and not any(data)
                 if not data or is_padding:
@@ -133,6 +135,7 @@ class _Gzip:
         return output
 
     def _last(self, count: int) -> bytes:
+        """Return what zlib still holds at the end of the input. Raises RejectedError if the member is incomplete."""
         output = self._step(b"", count)
         if not output and not self._member.eof:
             raise RejectedError("A layer of the image is truncated.")

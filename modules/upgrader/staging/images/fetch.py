@@ -213,7 +213,12 @@ async def _try_sources(
     limits: Limits,
     use: Callable[[Images], Awaitable[_T]],
 ) -> _T:
-    """Return the result of `use` for the first source that succeeds, or raise the combined errors of all."""
+    """Return the result of `use` for the first source that succeeds, or raise the combined errors of all.
+
+    `use` is given the repository at one source. When all sources have failed, the kind of error tells the caller
+    whether to try again. For that decision, the hub's refusal is remembered, and so is each registry that has answered
+    at all, even if only with a temporary error.
+    """
     repository = parse_repository(request.image)
     request.wanted_tag()  # This raises if the request has no valid tag.
     if request.pin:

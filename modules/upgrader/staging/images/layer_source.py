@@ -1,4 +1,8 @@
-"""Makes an image's layers available locally: from containerd's store, from a delta, or by downloading them."""
+"""Makes an image's layers available locally: from containerd's store, from a delta, or by downloading them.
+
+A *delta* is a set of patches that is published beside an image. Each patch rebuilds one layer from *bases*, which are
+files that this host already has. A `diff_id` is the digest of an uncompressed layer.
+"""
 
 import contextlib
 import re
@@ -44,6 +48,7 @@ class LayerSource:
         self._done = 0
         """The bytes of the layers and patches that are complete."""
         self._total = 0
+        """The bytes of all layers and patches to transfer. It grows if a layer replaces a patch that has failed."""
         self._rebuilt = 0
         """The size of the layers that patches have rebuilt."""
         self.delta: DeltaUse | None = None
@@ -62,6 +67,7 @@ class LayerSource:
         self._total = sum(blob.size for blob in transfers)
         await anyio.to_thread.run_sync(partial.sweep, self._work, (*self._found.manifest.layers, *transfers))
         layers = tuple([await self._layer(blob, diff_id, patches.get(diff_id)) for blob, diff_id in needed])
+        # `delta` is already set if a patch has failed, and that result is the one to report.
         if self._rebuilt and not self.delta:
             origin = next(iter(patches.values())).origin
             size = self._found.image.size
@@ -85,6 +91,7 @@ class LayerSource:
             why = f"the installed program is not one that the delta was made from ({origins})"
             self.delta = DeltaUse("unmatched", f"downloaded in full, because {why}")
             return 0, {}
+        # The delta says below which layer there is only the base image. A layer that has a patch is needed in any case.
         patched = [number for number, (_, diff_id) in enumerate(self._blobs) if diff_id in patches]
         return min(delta.lowest, *patched), patches
 
@@ -104,6 +111,7 @@ class LayerSource:
             with contextlib.suppress(RejectedError, UnavailableError, OSError):
                 extent = await store.layer(blob, self._work)
                 self._access.on_read("store", blob.size)
+                # The progress must advance by the size that `_total` has counted for this layer.
                 self._done += (patch.blob if patch else blob).size
                 return Layer(extent, blob.digest, diff_id)
         if patch:

@@ -36,6 +36,7 @@ class Node:
         self.layer = layer
         """The last layer that contains this path or a path below it."""
         self.place: Place = (0, 0)
+        """Where the content is in the layers."""
         self.size = 0
         self.executable = False
         self.unreadable_for = 0
@@ -64,9 +65,13 @@ class Tree:
         self._root = Node("directory", -1)
         self._layers = 0
         self._nodes = 0
+        """The entries so far, including implied directories. This and the next three counters have limits."""
         self._names = 0
+        """The total length of the names and link targets."""
         self._bytes = 0
+        """The total size of the files."""
         self._steps = 0
+        """The path components that all calls of `_walk` have visited."""
 
     def apply(self, members: Iterable[Member]) -> None:
         """Apply a layer on top of the previous ones. Its whiteouts come first, as they hide only lower layers."""
@@ -183,6 +188,10 @@ class Tree:
             directory.children.pop(mark.removeprefix(_WHITEOUT), None)
 
     def _add(self, layer: int, parts: list[str], number: int, member: Member) -> None:
+        """Put the member with this `number` in its layer at the path `parts`.
+
+        A directory is merged with an existing directory. In every other case, the member replaces what was there.
+        """
         if not parts:
             if member.kind != "directory":
                 raise RejectedError("The image replaces its root directory.")
@@ -201,6 +210,10 @@ class Tree:
         directory.children[parts[-1]] = node
 
     def _node(self, layer: int, number: int, member: Member) -> Node:
+        """Return the node for a member.
+
+        A hard link shares its target's content. It is `missing` if its target does not exist or is a directory.
+        """
         if member.kind == "link":
             link_target = self._walk(self._root, _split(member.target), "", follow_last=False)
             if link_target is not None and link_target.kind != "directory":
@@ -254,6 +267,8 @@ class Tree:
         `follow_last`, a symlink in the last component is not followed.
         """
         stack = [start]
+        # `stack` holds the nodes from the root to the present one, so that `..` can go back. `todo` holds the
+        # components that remain, and a symlink puts those of its target in front of them.
         todo = deque(parts)
         links = 0
         while todo:

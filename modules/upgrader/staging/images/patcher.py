@@ -33,6 +33,7 @@ def memory_needed(patch: Patch, bases: Sequence[Path]) -> int:
     """Return the child's memory limit. The library holds the base, the patch and two copies of the result."""
     base = sum(file.stat().st_size for file in bases)
     while_joining = 2 * base if len(bases) > 1 else 0  # Several files exist both singly and joined for a moment.
+    # `patch.size` is the size of the rebuilt layer, and `patch.blob.size` is that of the patch itself.
     while_patching = base + 2 * patch.size
     return max(while_joining, while_patching) + patch.blob.size + _WORKING_MEMORY
 
@@ -47,6 +48,8 @@ def check_room(patch: Patch, bases: Sequence[Path], work: Path, pending: int, li
     available = resources.mem_available()
     if needed > available:
         raise RejectedError(f"Applying it needs {needed // MIB} MiB of memory, and {available // MIB} MiB are free.")
+    # The patch is stored twice, as the download and as the child's copy. So is the layer, once whole and once as
+    # extracted files.
     space = 2 * (patch.blob.size + patch.size) + pending
     free = resources.disk_free(work) - limits.reserve
     if space > free:

@@ -135,7 +135,10 @@ class RegistryImages:
         return await call()
 
     async def _rest(self, error: UnavailableError, failures: int) -> None:
-        """Wait before a retry, for as long as the registry asks or else with exponential backoff."""
+        """Wait before a retry, for as long as the registry asks or else with exponential backoff.
+
+        `failures` is 0 after a transfer that has brought new bytes, and the retry then follows at once.
+        """
         wait = error.retry_after or self._access.pause * 2 ** (failures - 1)
         await anyio.sleep(min(wait, _MAX_BACKOFF) if failures else 0)
 

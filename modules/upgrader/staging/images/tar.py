@@ -89,7 +89,9 @@ class TarReader:
     def __init__(self, read: Read) -> None:
         self._source = read
         self._left = 0
+        """The data bytes of the current member that have not been read yet."""
         self._padding = 0
+        """The bytes that follow that data and fill its last block."""
 
     def __iter__(self) -> Iterator[Member]:
         while (block := self._next_header()) is not None:

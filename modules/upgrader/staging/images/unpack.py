@@ -71,6 +71,7 @@ def extract(
     singles = {file: tree.find(file.path) for file in single_files}
     nodes = [*singles.values(), *(node for entries in contents.values() for node in entries.values())]
     _check_space(files[0].to.parent, sum(node.size for node in nodes), limits)
+    # `outputs` says where to write each member. One member can have several outputs, because links become files.
     with Staging() as staging, ExitStack() as cleanup:
         outputs: dict[Place, list[_Output]] = defaultdict(list)
         directories = [cleanup.enter_context(closing(StagedDirectory(file, staging.made))) for file in contents]
@@ -168,6 +169,7 @@ def _redirected(file: WantedFile, directories: Iterable[StagedDirectory]) -> Wan
 
 
 def _copy(reader: TarReader, layer: int, wanted: dict[Place, list[_Output]]) -> None:
+    """Read one layer, and write each wanted member to all of its outputs."""
     for number, _ in enumerate(reader):
         outputs = [
             output if isinstance(output, Staged) else FileOfDirectory(*output)

@@ -44,6 +44,7 @@ def route(files: RuntimeFiles, program: str, repository: Repository, data_dir: s
     settings.tidy(files, path)
     for name in (repository.host, "*"):
         if configured := _route(files, settings, name, repository):
+            # With this option, a registry that has mirrors is never asked itself.
             if name in settings.mirrors and is_true(options.get("disable-default-registry-endpoint")):
                 return replace(configured, origins=[])
             return configured

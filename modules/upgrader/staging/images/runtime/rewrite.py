@@ -39,6 +39,8 @@ def replace_all(pattern: str, text: str, replacement: str) -> str:
     """Do what Go's `ReplaceAllString` does. Unlike Python, it ignores an empty match right after another match."""
     compiled = re.compile(_GO_ONLY.sub(_translated, pattern), re.ASCII)
     result = ""
+    # `copied` is the end of the last match, up to which `result` is complete. `position` is where the next search
+    # begins. It always advances, so that an empty match is not found again.
     copied = 0
     position = 0
     while position <= len(text) and (match := compiled.search(text, position)):
