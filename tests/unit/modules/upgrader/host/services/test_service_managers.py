@@ -40,7 +40,7 @@ class TestProcessServices(Contract):
         assert os.getsid(status.pid) != os.getsid(0), "its own session: no terminal's and no agent's end takes it along"
 
     def test_restart_that_fails_leaves_its_reason_in_the_log(self, manager, tmp_path):
-        program = script(tmp_path, 'rm "$0"\nexit 1')
+        program = script(tmp_path, 'rm "$0"\nexit 7')
         service = Service("vanishes", (str(program),), restarts=1)
         manager.start(service)
         reason = f"{program} cannot be started: No such file or directory"
