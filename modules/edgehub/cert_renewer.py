@@ -42,8 +42,11 @@ class CertificateRenewer:
         self._renewed = renewed
         self._directory = Path(config.identity)
         self._draw = environment.random()
+        """This node's random number in [0, 1), which spreads the renewals of a fleet over time."""
         self._other_ca: OtherCa | None = None
+        """The CA that the cloud has last announced. If it is not this node's CA, the certificate is renewed early."""
         self._changed = asyncio.Event()
+        """Set when the cloud announces another CA, to end the pause between two checks."""
         self._offset: float | None = None
         """The offset from the loop's clock to the cloud's, set if the last certificate showed a wrong wall clock."""
 
@@ -107,6 +110,8 @@ class CertificateRenewer:
             else:
                 self._adopt(identity.read(self._directory))
                 return
+
+        # Every request has failed. If a wrong clock explains that, the check raises the more helpful error.
         await self._check_clock(about)
         why = "; ".join(dict.fromkeys(errors))
         raise UnavailableError(f"its certificate expires at {rfc3339(about.ends)} and cannot be renewed: {why}")
@@ -138,6 +143,9 @@ class CertificateRenewer:
         # The next connection announces the cloud's CA again.
         self._offset = None
         self._other_ca = None
+
+        # The certificate has just been issued, so it shows the cloud's time. If the wall clock disagrees, `_now` counts
+        # on from the issue time instead. A clock that is ahead would otherwise cause one renewal after another.
         if renewal.is_wrong(self._environment.now(), new):
             self._offset = renewal.made_at(new) - _steady()
             log.warning("the clock of this host is wrong: the cloud's time is about %s", rfc3339(self._now()))

@@ -94,7 +94,11 @@ class Outbox:
 
 
 def _already_sent(former: Kept | None, report: TaskReport) -> int:
-    """Return how many of the results already sent are also a prefix of the newer report's results."""
+    """Return how many of the results already sent are also a prefix of the newer report's results.
+
+    A CloudCore gets each result of an attempt as a message of its own. When a newer report replaces `former`, sending
+    continues after the results that both have in common.
+    """
     if former is None:
         return 0
     sent_results = wire.legacy_results(former.report)[: former.sent]

@@ -115,7 +115,11 @@ def step(state: State, event: Input, now: float, delays: Delays) -> tuple[State,
 
 
 def _after(link: Connected, spread: float | None, now: float, delays: Delays) -> Waiting:
-    """Return the state after a lost connection. `spread` is the reconnect window that the cloud requested."""
+    """Return the state after a lost connection. `spread` is the reconnect window that the cloud requested.
+
+    A connection of at least `delays.quiet` seconds resets the backoff. One of at least `_NO_LINK` seconds begins a new
+    period of fast retries. A close that the cloud has announced with a `spread` does not count as a failure.
+    """
     connected_seconds = now - link.since
     failures = 0 if connected_seconds >= delays.quiet else link.failures
     lost_at = now if connected_seconds >= _NO_LINK else link.lost_at

@@ -57,11 +57,14 @@ class Session:
         self._counters = counters
         self._ca_announced = ca_announced
         self._boundary = ErrorBoundary("a message from the cloud", environment, log)
-        self._more = asyncio.Event()
+        self._message_queued = asyncio.Event()
+        """Set whenever a message is submitted for the cloud. It wakes the loop that sends the outbox's reports."""
         self._delivering = 0
+        """The number of deliveries to taskmanager in progress. A delivery can keep the socket, and so a pong, unread.
+        """
         self._close_requested = asyncio.Event()
         self._network_changed = asyncio.Event()
-        self._asking: anyio.CancelScope | None = None
+        self._ping_timeout: anyio.CancelScope | None = None
         """The timeout of the ping in progress."""
         self.latency = 0.0
         """The round-trip time of the last ping in seconds, or 0 before the first pong."""
@@ -91,8 +94,8 @@ class Session:
         """Check the peer's liveness now with a short timeout, which also applies to a ping already in progress."""
         self._network_changed.set()
         soon = asyncio.get_running_loop().time() + _SHORT_PING_TIMEOUT
-        if self._asking is not None:
-            self._asking.deadline = min(soon, self._asking.deadline)
+        if self._ping_timeout is not None:
+            self._ping_timeout.deadline = min(soon, self._ping_timeout.deadline)
 
     async def _close_on_request(self) -> None:
         await self._close_requested.wait()
@@ -105,7 +108,7 @@ class Session:
 
         Send errors are ignored, because the read loop detects a broken connection.
         """
-        self._more.set()
+        self._message_queued.set()
         if not self._connection.legacy:
             await self._send(wire.to_cloud(body, self._node, self._environment.new_id(), self._environment.now()))
 
@@ -129,9 +132,12 @@ class Session:
         while True:
             for report in self._outbox.all():
                 await self.send_message(report)
-            self._more.clear()
+            self._message_queued.clear()
+
+            # A new report is sent once by `send_message` itself, so after waking, this loop first waits a whole
+            # interval.
             if not len(self._outbox):
-                await self._more.wait()
+                await self._message_queued.wait()
             await asyncio.sleep(config.resend_interval)
 
     async def _send_to_cloudcore(self, endpoint: Endpoint) -> None:
@@ -139,8 +145,8 @@ class Session:
         while True:
             for report in self._outbox.all():
                 await self._send_results(endpoint, outbox.key(report))
-            await self._more.wait()
-            self._more.clear()
+            await self._message_queued.wait()
+            self._message_queued.clear()
 
     async def _send_results(self, endpoint: Endpoint, of: outbox.Key) -> None:
         """Send one attempt's unsent results to a CloudCore, and acknowledge in its place once the attempt is over."""
@@ -156,6 +162,7 @@ class Session:
 
     async def _heartbeat(self, config: Config) -> None:
         """Send KubeEdge's keepalive and a websocket ping periodically, and abort the connection if no pong arrives."""
+        # A ping follows up to `heartbeat` seconds after the last sign of life, so it has the rest of `dead_after`.
         timeout = max(1.0, config.dead_after - config.heartbeat)
         while True:
             began = asyncio.get_running_loop().time()
@@ -173,7 +180,7 @@ class Session:
         answered = False
         clock = asyncio.get_running_loop().time
         try:
-            with anyio.fail_after(timeout) as self._asking:
+            with anyio.fail_after(timeout) as self._ping_timeout:
                 await self._send(wire.keepalive(self._environment.new_id(), self._environment.now()))
                 pinged = clock()
                 answered = await self._connection.alive()
@@ -182,7 +189,7 @@ class Session:
         except TimeoutError:
             pass
         finally:
-            self._asking = None
+            self._ping_timeout = None
         return answered or self._delivering > 0
 
     # ---- From the cloud ---------------------------------------------------------------------------------------------
@@ -273,3 +280,4 @@ class Session:
 
 
 _NOTHING = wire.Other("", "", wire.Frame())
+"""The placeholder for the body of a message that could not be read, for use in the error response."""

@@ -117,11 +117,13 @@ class Upgrader:
         self._has_connected = False
         """Whether there has been a session with the cloud. Until then, nobody needs a description of the host."""
         self._described: HostDescribed | None = None
+        """The description that was last published in this session with the cloud."""
         self._endpoint: Endpoint | None = None
         self._running: _Runner | None = None
         self._task: Task | None = None
         """The running step."""
         self._scope: anyio.CancelScope | None = None
+        """Cancels the running step."""
         self._next: Task | None = None
         """A rollback that is queued behind the running step, because the host's state is transient until that ends."""
 
@@ -129,6 +131,7 @@ class Upgrader:
         self._describing = anyio.Lock()
         watching = anyio.CancelScope()
         self._sleep = anyio.CancelScope()
+        """The pause before the next observation of the targets. It ends at this scope's deadline, or when cancelled."""
         self._logins = LoginStore()
         self._endpoint = endpoint
         async with anyio.create_task_group() as group:
@@ -268,6 +271,8 @@ class Upgrader:
                 self._changing = None
                 if task.step not in STOPPABLE:  # The next job should find the new version in the inventory.
                     await self._describe(endpoint)
+
+            # Without a result, the step was cancelled: by its job if the inbox is open, and otherwise by the shutdown.
             if done is None and not endpoint.inbox.closed:
                 done = await runner.stopped()
         except NoSuchTargetError as error:

@@ -47,7 +47,9 @@ class Preset(Struct, frozen=True, kw_only=True):
     server_port: int = 0
     """Where a server answers its agents by default."""
     shown_by_node: bool = True
+    """Whether the Node's `kubeletVersion` shows this program's version."""
     kubernetes: bool = True
+    """Whether this program's version is also the Node's Kubernetes version."""
 
 
 def _rancher(program: str, service: str, role: str, *, start_timeout: float, port: int) -> Preset:

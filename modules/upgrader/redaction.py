@@ -124,6 +124,8 @@ def with_last_log_line(text: str, log: Sequence[str]) -> str:
     if not lines:
         return sanitised(text)
     last = without_secrets(lines[-1])
+
+    # The text and the log line share the room. The text gets what the line leaves, but at least half.
     budget = MAX_REASON - len(': ""')
     head = shortened(sanitised(text), max(budget // 2, budget - len(last)))
     return f'{head}: "{shortened(last, budget - len(head))}"'

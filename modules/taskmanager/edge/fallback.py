@@ -27,6 +27,7 @@ def without_unencodable(before: Record, decision: Decision, problem: str, now: M
     attempt = before.attempt
     goes_on = decision.record.attempt is not None
     if attempt is None or (attempt.may_have_changed_host and goes_on):
+        # The decision's record is used if it can be encoded. The fault then lies only in some of the commands.
         record = before if encoding_problem(decision.record) else decision.record
         effects = tuple(effect for effect in decision.effects if not encoding_problem(effect))
         # A new attempt that cannot be saved must not begin.

@@ -1,4 +1,9 @@
-"""The pure handlers for the edge task manager's messages and timer. `step` is the entry point."""
+"""The pure handlers for the edge task manager's messages and timer. `step` is the entry point.
+
+An attempt is one try of one job on this node. It may begin `Upgrade` only while it has a lease from the cloud, and
+`attempt.begun` is False while it waits for that or for the job's build. The revision of its reports rises as it
+progresses. `attempt.owner` is the deadline for the host administrator's confirmation.
+"""
 
 from collections.abc import Callable, Mapping
 from typing import Any
@@ -85,6 +90,7 @@ def _start(record: Record, task: StartTask, now: Moment, policy: Policy) -> Deci
     """
     attempt = record.attempt
     if attempt is not None and attempt.is_of(task.uid, task.attempt):
+        # A repeated command may bring the builds that the job has been bound to since. The rest of the spec is kept.
         needs_build = attempt.spec.needs_build and task.spec.needs_build  # An older cloud may have taken over.
         spec = _replace(attempt.spec, needs_build=needs_build, builds=task.spec.builds)
         renewed = _replace(attempt, spec=spec, lease=lease_of(task.attempt, task.lease_seconds, now))
@@ -94,6 +100,8 @@ def _start(record: Record, task: StartTask, now: Moment, policy: Policy) -> Deci
         return Decision(record, (SendToCloud(body=outcome.report),))
     if _is_superseded(record, task):
         return Decision(record)
+
+    # If this attempt was refused before, its revisions continue from that report, so that they never decrease.
     before = find_kept(record.refused, task.uid, task.attempt)
     revision = before.report.revision if before else 0
     if attempt is None:
@@ -107,6 +115,8 @@ def _renewed(record: Record, attempt: Attempt, now: Moment, policy: Policy) -> D
     record = _replace(record, attempt=attempt)
     if not attempt.begun and attempt.awaits_build:
         return Decision(record)  # The acknowledgement of its report, or the timer, makes it ask again.
+
+    # With a valid lease, `request_lease` asks for nothing, and begins `Upgrade`.
     if not attempt.begun and attempt.lease is not None and attempt.lease.left(now) > 0:
         return request_lease(record, attempt, now, policy)
     return Decision(record, (snapshot(attempt, policy),))
@@ -132,7 +142,12 @@ def _cancel(record: Record, task: CancelTask, now: Moment, policy: Policy) -> De
 
 
 def _cancel_running(record: Record, attempt: Attempt, policy: Policy) -> Decision:
-    """Cancel the running attempt. Once `Upgrade` has begun, it continues, and only its progress is reported."""
+    """Cancel the running attempt, as far as its progress allows.
+
+    * If it waits before `Upgrade`, no action runs, and it is given up at once.
+    * If an earlier action runs, that is told to stop, again if need be. The attempt is given up when it has ended.
+    * If `Upgrade` or `RollBack` has begun, that continues, and only its progress is reported.
+    """
     if not attempt.begun:
         return abandon(record, attempt)
     if attempt.cancelled:
@@ -199,6 +214,7 @@ def _ack(record: Record, seen: ReportAck, now: Moment, policy: Policy) -> Decisi
 
 def _ack_running(record: Record, attempt: Attempt, seen: ReportAck, now: Moment, policy: Policy) -> Decision:
     """Take the new lease that an acknowledgement may grant, and continue an attempt that waits before `Upgrade`."""
+    # There is nothing to do if no lease is granted, or if the task comes from a CloudCore, which has no leases.
     if seen.lease_seconds <= 0 or attempt.lease is None:
         return Decision(record)
     attempt = _replace(attempt, lease=lease_of(attempt.attempt, seen.lease_seconds, now))

@@ -85,8 +85,11 @@ class EdgeTaskManager:
             stop_retry_interval=config.stop_retry_interval,
         )
         self._record = Record()
+        """The current state. It is ahead of `_saved` while the journal cannot be written."""
         self._saved: Record | None = None
+        """The record that the journal holds, or None if it holds none."""
         self._timer_at: float | None = None
+        """When the timer fires, in seconds on the boot clock, or None if it is not set."""
         self.warning = ""
         """For `/readyz?verbose`: why the journal cannot be written at present."""
 
@@ -127,7 +130,10 @@ class EdgeTaskManager:
         return Record(fault=fault)
 
     async def _resume(self, endpoint: Endpoint, restarted: bool) -> None:
-        """Ask the upgrader for the host's state, and continue the current attempt from there."""
+        """Ask the upgrader for the host's state, and continue the current attempt from there.
+
+        `restarted` says that the step in progress was lost. It is False if this module has only missed some events.
+        """
         observed: ObservedState | None = None
         if attempt := self._record.attempt:
             spec = attempt.spec
@@ -172,7 +178,11 @@ class EdgeTaskManager:
         return None
 
     def _discard_stale(self, record: Record) -> None:
-        """Delete a saved record whose attempt has ended early, so that a restart does not go on to upgrade the host."""
+        """Delete the journal's record if it still shows an attempt that has ended before changing the host.
+
+        This is called when `record` could not be saved. A restarted agent would otherwise resume that attempt, and
+        upgrade the host although the cloud was told of a failure. Deleting a file also works on a full disk.
+        """
         saved = self._saved.attempt if self._saved else None
         if saved and record.attempt is None and not saved.may_have_changed_host:
             with contextlib.suppress(OSError):

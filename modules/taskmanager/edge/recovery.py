@@ -56,6 +56,7 @@ def _resumed(
     if not attempt.begun:
         return request_lease(record, attempt, now, policy)
     if attempt.cancelled and attempt.step not in REPLACING_STEPS:
+        # The cancelled action may still run, unless a restart has ended it.
         if not restarted:
             return Decision(record, stop_again(attempt))
         abandoned = abandon(record, attempt)
@@ -87,6 +88,9 @@ def _recorded_result(attempt: Attempt, observed: ObservedState) -> StepDone | No
             to_version=verdict.to_version,
             log=verdict.log,
         )
+
+    # Without a recorded result, a healthy service at the job's version shows that the upgrade has succeeded. Work other
+    # than an upgrade has no version by which to tell.
     upgrading = attempt.step == UPGRADE and not attempt.spec.work
     runs_target = observed.healthy and observed.complete and same(observed.installed, attempt.spec.version)
     keadm_is_done = not observed.unit_runs and not observed.undecided
@@ -101,7 +105,10 @@ def _is_result_for(current_step: str, result_step: str) -> bool:
 
 
 def _again(record: Record, attempt: Attempt, now: Moment, policy: Policy, restarted: bool) -> Decision:
-    """Run the current action again, unless the attempt has been interrupted too often."""
+    """Run the current action again, unless the attempt has been interrupted too often.
+
+    Only a restart counts as an interruption, and not during the wait for a confirmation. A rollback is never given up.
+    """
     if attempt.step == WAITING_CONFIRMATION:
         if attempt.owner is None or attempt.owner.boot != now.boot:  # a reboot restarts the confirmation timeout
             attempt = _replace(attempt, owner=Deadline(now.boot, now.uptime + policy.confirmation_limit))

@@ -44,7 +44,12 @@ class Deadline(Struct, frozen=True):
 
 
 class Attempt(Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """The attempt that the node is running."""
+    """The attempt that the node is running.
+
+    An attempt is one try of one job on this node. Its lease is the time for which the cloud allows it to begin
+    `Upgrade`. A build is the program that the job's image holds for one architecture. If the task needs a build, the
+    cloud binds the job to one, and the attempt waits for that before `Upgrade`.
+    """
 
     job: str
     uid: str
@@ -132,9 +137,13 @@ class Record(Struct, frozen=True, kw_only=True, omit_defaults=True):
 
 
 def stamped(record: Record) -> Record:
-    """Return the record with the schema under which it is saved.
+    """Return the record with the schema number under which it is saved.
 
-    Once keadm has the attempt, its request names the target, and any release can wait for the result and report it.
+    An agent refuses a record whose schema is newer than it knows. The number is therefore the lowest one with which an
+    older agent, as after a rollback of the agent, would still continue the attempt correctly.
+
+    An attempt for a named target needs `TARGET_SCHEMA` only until it begins to change the host. From then on, keadm's
+    request names the target, and any release can wait for the result and report it.
     """
     attempt = record.attempt
     if attempt and attempt.spec.work:

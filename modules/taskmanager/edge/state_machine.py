@@ -87,7 +87,11 @@ def begin(record: Record, task: StartTask, revision: int, now: Moment, policy: P
 
 
 def revert(record: Record, task: RollBackTask, now: Moment, policy: Policy) -> Decision:
-    """Reopen an attempt that had succeeded, and roll it back. If another attempt is running, fail instead."""
+    """Reopen an attempt that had succeeded, and roll it back. If another attempt is running, fail instead.
+
+    The cloud asks for this when it finds the Node unhealthy after the upgrade. The attempt is rebuilt from its final
+    report, or from the task alone if that report is no longer kept.
+    """
     former = find_kept(record.finished, task.uid, task.attempt)
     report = former.report if former else None
     earlier_results = report.results if report else ()
@@ -96,6 +100,7 @@ def revert(record: Record, task: RollBackTask, now: Moment, policy: Policy) -> D
         uid=task.uid,
         attempt=task.attempt,
         spec=task.spec,
+        # The success of `Upgrade` is withdrawn. A failure with the cloud's reason takes its place.
         results=tuple(result for result in earlier_results if result.action != UPGRADE),
         revision=max(task.revision, report.revision if report else 0),
         revert=task.reason or "the cloud found the Node unhealthy",
@@ -165,10 +170,10 @@ def finished(record: Record, done: StepDone, now: Moment, policy: Policy) -> Dec
     if attempt.step in REPLACING_STEPS:
         if done.step not in REPLACING_STEPS:
             return Decision(record)
-        return _replaced(record, _with_versions(attempt, done), done, now, policy)
+        return _after_replacing_step(record, _with_versions(attempt, done), done, now, policy)
     if done.step != attempt.step:
         return Decision(record)
-    return _prepared(record, _with_versions(attempt, done), done, now, policy)
+    return _after_preparing_step(record, _with_versions(attempt, done), done, now, policy)
 
 
 def _with_versions(attempt: Attempt, done: StepDone) -> Attempt:
@@ -187,7 +192,7 @@ def _with_versions(attempt: Attempt, done: StepDone) -> Attempt:
     return _replace(attempt, from_version=source, to_version=source)
 
 
-def _prepared(record: Record, attempt: Attempt, done: StepDone, now: Moment, policy: Policy) -> Decision:
+def _after_preparing_step(record: Record, attempt: Attempt, done: StepDone, now: Moment, policy: Policy) -> Decision:
     """Handle the end of an action that replaces nothing, such as `Check`: go on to the next one, or end the attempt."""
     if attempt.cancelled:
         return abandon(record, attempt)
@@ -220,12 +225,20 @@ def _host_busy(record: Record, attempt: Attempt, done: StepDone) -> Decision:
     )
 
 
-def _replaced(record: Record, attempt: Attempt, done: StepDone, now: Moment, policy: Policy) -> Decision:
-    """Handle the end of `Upgrade` or `RollBack`."""
+def _after_replacing_step(record: Record, attempt: Attempt, done: StepDone, now: Moment, policy: Policy) -> Decision:
+    """Handle the end of `Upgrade` or `RollBack`.
+
+    `attempt.step` is the action that the agent waits for, and `done.step` is the one that the result is about. They may
+    differ. `Decision(record)` ignores the result, and keeps waiting.
+    """
     if done.code == codes.BUSY:  # a rollback never reports Busy; it waits for the host
         return _host_busy(record, attempt, done) if attempt.step == UPGRADE else Decision(record)
+
+    # These failures end the attempt without a rollback, such as a hook that has refused the change.
     if done.code in codes.NOT_UNDONE and not attempt.revert:
         return end(record, with_result(attempt, UPGRADE, False, done.reason, now), done.code, done.reason, log=done.log)
+
+    # If the cloud has asked to undo a success, only the result of that rollback can end the attempt.
     if attempt.revert:
         return _reverted(record, attempt, done, now) if done.step == ROLL_BACK else Decision(record)
     return _judge_result(record, attempt, done, now, policy)
@@ -235,15 +248,21 @@ def _judge_result(record: Record, attempt: Attempt, done: StepDone, now: Moment,
     """Decide from keadm's result whether the change has succeeded, was rolled back, or must be rolled back now."""
     target = attempt.spec.version
     is_upgrade = attempt.spec.work is None
+
+    # A rollback has taken place: either keadm has made one by itself, or the step `RollBack` has run.
     if done.code in (ROLLED_BACK, ROLLBACK_FAILED):
         return _rolled_back(record, attempt, done, now)
     if done.step == ROLL_BACK and not _found_change_complete(attempt, done):
         return _rolled_back(record, attempt, done, now)
+
+    # If the change is in place, that success replaces any failure of `Upgrade` that the agent has already recorded.
     running_version = done.to_version or target
     if done.ok and (not is_upgrade or same(running_version, target)):
         attempt = _replace(attempt, results=tuple(result for result in attempt.results if result.action != UPGRADE))
         attempt = with_result(attempt, UPGRADE, True, done.reason, now)
         return end(record, _replace(attempt, to_version=target), "", "")
+
+    # The upgrade has failed, or has left another version running, and nothing has rolled it back yet.
     if attempt.step == ROLL_BACK:
         return Decision(record)  # a late result of the upgrade that is being rolled back
     reason = f"{done.to_version} runs instead of {target}" if done.ok else done.reason
@@ -284,6 +303,8 @@ def _rolled_back(record: Record, attempt: Attempt, done: StepDone, now: Moment) 
     """End the attempt after a rollback, with the code RolledBack or RollbackFailed."""
     is_restored = done.code == ROLLED_BACK or (done.ok and done.code != ROLLBACK_FAILED)
     code = ROLLED_BACK if is_restored else ROLLBACK_FAILED
+
+    # If keadm has rolled back within the step `Upgrade`, the failure of that step has not been recorded yet.
     if attempt.step == UPGRADE:
         attempt = with_result(attempt, UPGRADE, False, done.reason, now)
     why = done.reason or attempt.results[-1].reason

@@ -27,13 +27,18 @@ class _Boot(Struct, frozen=True):
 
 
 class BootHistory:
-    """The current boot. Nothing is stored until a target has been changed or the host has been shut down."""
+    """The current boot. Nothing is stored until a target has been changed or the host has been shut down.
+
+    A boot is unclean if the agent was not stopped in order before it, as after a crash or a power cut. Such boots are
+    counted for each change, which is a text that identifies the last upgrade or other change of a target.
+    """
 
     def __init__(self, host: Host, path: Path, now: float) -> None:
         self._host = host
         self._path = path
         self._began = now
         self._saved = self._load()
+        """What the file holds, or None without a file. Until the first save, it describes the agent's previous run."""
         boot_id = host.boot()
         self.is_new = self._saved is not None and self._saved.id != boot_id
         """Whether the host has booted since the agent last ran."""

@@ -1,4 +1,8 @@
-"""Tells the crashes of a service from the ends of its runs that are part of ordinary life."""
+"""Tells the crashes of a service from the ends of its runs that are part of ordinary life.
+
+A run is the life of the service from one start to its end, and `Status.run` identifies it. An end is the service
+manager's record of how a run has finished.
+"""
 
 import math
 import signal
@@ -19,7 +23,12 @@ class CrashDetector:
     """Examines each end of one service once. It asks the service manager only after the process has changed."""
 
     def __init__(self, host: Host, *, has_changed: bool, judged_run: str) -> None:
-        """With `has_changed`, restarts before the first observation count too, as the change has reset the count."""
+        """Create the detector.
+
+        `has_changed` says that keadm has changed the service. It has then started it explicitly, which resets the count
+        of automatic restarts. All restarts in that count have followed the change, so they count as crashes even if
+        they happened before the first observation. `judged_run` is the value that an earlier detector has saved.
+        """
         self.judged_run = judged_run
         """The last run that has ended in a crash, or has followed one. It is saved, so that no crash counts twice."""
         self._was_stopped = False
@@ -27,8 +36,11 @@ class CrashDetector:
         self._host = host
         self._counts_earlier_restarts = has_changed
         self._previous: Status | None = None
+        """The status at the last call of `find_crash` that saw a difference, or None before the first call."""
         self._examined_until = -math.inf
+        """The time of the latest end that has been examined."""
         self._exit_times: list[float] = []
+        """The times of the clean exits within the last `_EXIT_PERIOD`."""
 
     def find_crash(self, status: Status) -> str | None:
         """Describe the latest crash since the last call, if there was one. Blocks."""
@@ -40,6 +52,8 @@ class CrashDetector:
         ends = [end for end in all_ends if end.run != current_run]
         self._previous = status
         new_ends = self._select_new(ends, status, is_first=previous is None)
+
+        # The records say why each run has ended. If some are missing, only the status can be judged.
         if not _records_all_runs(ends, previous, status):
             return self._judge_status(status, is_first=previous is None)
         crash = None
@@ -67,10 +81,15 @@ class CrashDetector:
         self._examined_until = max((end.at for end in new_ends), default=self._examined_until)
         if not is_first:
             return new_ends
+
+        # Work out how many of the latest ends matter. Each automatic restart has followed one end, and a service
+        # without a process has had one more.
         count = status.restarts if self._restarts_count(status) else 0
         if not status.pid:
             count += 1
         new_ends = new_ends[max(0, len(new_ends) - count) :]
+
+        # Skip the ends up to the crash that an earlier run of the agent has counted.
         for index, end in enumerate(new_ends):
             if end.run + _ENDED == self.judged_run:
                 return new_ends[index + 1 :]
@@ -85,12 +104,15 @@ class CrashDetector:
 
     def _judge_end(self, end: RunEnd, status: Status, *, is_last: bool) -> str | None:
         """Describe the end of a run if it counts as a crash. A clean exit counts if it repeats or is final."""
+        # The end is current if the service has had no process since.
         is_current = is_last and not status.pid
         if end.cause is EndCause.FAILED:
             if is_current and status.has_exited:
                 return describe_exit(status)
             how = describe_exit(end.exit) if end.exit else "failed"
             return how if is_current else f"{how}, and was restarted"
+
+        # Any other end is no crash, unless the service has exited cleanly by itself.
         if end.cause is not EndCause.EXITED:
             return None
         self._exit_times = [at for at in self._exit_times if end.at - at <= _EXIT_PERIOD]
@@ -107,6 +129,7 @@ class CrashDetector:
 
     def _judge_status(self, status: Status, *, is_first: bool) -> str | None:
         """Judge a service whose manager has no record of its ends. Each automatic restart then counts as a crash."""
+        # The service runs. If it was restarted automatically, the run before this one has crashed, which counts once.
         if status.pid:
             if not status.restarts or status.run == self.judged_run:
                 return None
@@ -114,6 +137,8 @@ class CrashDetector:
             if is_first and not self._restarts_count(status):
                 return None
             return "exited, and was restarted"
+
+        # The service has no process. Its exit is a crash, unless it looks like a stop or has been counted already.
         self._was_stopped = status.has_exited and not status.active and _is_clean(status)
         if not status.has_exited or self._was_stopped or self.has_crashed(status):
             return None

@@ -5,6 +5,9 @@ the cloud asks, so a service that keeps crashing causes no further writes.
 
 A boot, or a change of another target, may take a service down for reasons that are not its own. It then gets a grace
 period in which to come back.
+
+A change is an attempt of keadm that has touched a target's service, and `_identify` gives it a text. A question is a
+`WatchHealth` that needs an answer. The answer says since when the target has run undisturbed.
 """
 
 import contextlib
@@ -46,6 +49,7 @@ class _Failure(Struct, frozen=True):
     at: int = 0
     """When it was noticed, by the host's clock."""
     run: str = ""
+    """The `CrashDetector.judged_run` at that time, so that a restarted agent does not count the same crash again."""
 
 
 class _Disturbance(NamedTuple):
@@ -62,10 +66,14 @@ class _Followed:
     def __init__(self, host: Host, record: Record | None, saved: _Failure) -> None:
         self.change = _identify(record)
         self.saved = self.latest = saved if saved.change == self.change else _Failure()
+        """`saved` is the failure that is on disk and is reported. `latest` is the newest one, which may not be saved
+        yet. A failure from before the last change is dropped.
+        """
         self.target = TargetHealth(host, record, has_failed=bool(self.saved.text), judged_run=self.saved.run)
         self.handled: WatchHealth | None = None
         """The last request for which `saved` was brought up to date."""
         self.answered: WatchHealth | None = None
+        """The last question that has been answered."""
         self.steady_since = 0
         """The `Health.steady_since` of that answer."""
         self.has_unclean_boot = False
@@ -81,12 +89,15 @@ class HealthMonitor:
         self._clock = clock
         self._followed: dict[str, _Followed] = {}
         self._watched_until: dict[str, float] = {}
+        """By target, until when on `clock` the cloud watches it. Its command probes run until then."""
         self._requests: dict[str, WatchHealth] = {}
+        """By target, the cloud's last request, whether or not it needs an answer."""
         self._questions: dict[str, WatchHealth] = {}
         """By target, the last request of this session that needs an answer."""
         self._offset = 0
         """Seconds by which the cloud's clock is ahead of this host's."""
         self._signature: object = None
+        """The inode and change time that the directory of keadm's records had when they were last read."""
         self._records: dict[str, Record] = {}
         """By `Layout.target`, the last record of an attempt that has restarted the service or left it broken."""
         self._open: set[str] = set()
@@ -95,7 +106,9 @@ class HealthMonitor:
         """The number of the host's newest record, or None before the records have been read."""
         self._boots: BootHistory | None = None
         self._disturbances: dict[str, _Disturbance] = {}
+        """By target, the boot or other change for which its next observation is to grant a grace period."""
         self._steady_since = clock()
+        """The last time on `clock` at which a boot, a change, a restart of a target or a new session was seen."""
         self._is_shutting_down = False
         self.interval = IDLE_INTERVAL
         """Seconds until the next observation is due."""
@@ -138,6 +151,8 @@ class HealthMonitor:
         is_keadm_running = bool(self._open and current_holder(self._hosts.layout.lock))
         # An empty name means the default target, whereas None means that no target is changing.
         changing = self._hosts.targets.default if changing == "" else changing
+
+        # This also notices an attempt that has begun and ended between two observations.
         has_new_attempt = earlier_attempt not in (None, self._last_attempt)
         self._follow_boot(installed)
         self.interval = IDLE_INTERVAL
@@ -146,6 +161,8 @@ class HealthMonitor:
             has_running_attempt = is_keadm_running and host.layout.target in self._open
             is_changing = name == changing or has_running_attempt
             is_other_changing = is_keadm_running and not is_changing
+
+            # Every target is noted as disturbed. `_apply_disturbance` drops the note of the one that keadm has changed.
             if has_new_attempt or is_other_changing:
                 last_change = _identify(earlier_records.get(host.layout.target))
                 self._disturbances.setdefault(name, _Disturbance(_OTHER_CHANGE, last_change))
@@ -201,6 +218,8 @@ class HealthMonitor:
         if was_in_grace or target.runs != earlier_runs:
             self._steady_since = now
         self._remember(name, host, followed, failure or boot_failure)
+
+        # A fault may still pass, so look again soon, and leave the question open until then.
         if target.is_undecided:
             self.interval = min(self.interval, host.config.probing.period)
         elif question and needs_answer:
@@ -231,6 +250,8 @@ class HealthMonitor:
         """Save the target's first failure, or the fact that a crash was excused.
 
         A later failure is saved only after a new request from the cloud.
+
+        A crash is excused if it causes no failure, as during a grace period. Only its run is then saved.
         """
         judged_run = followed.target.crashes.judged_run
         request = self._requests.get(name)
@@ -284,6 +305,8 @@ def _is_change(record: Record) -> bool:
     """Return whether the attempt has ended and has touched the service.
 
     A reboot does not count as a change, because it does not replace a version that has failed.
+
+    The service counts as touched if keadm has stopped it, if the attempt has succeeded, or if its rollback has failed.
     """
     result = record.result
     if result is None or record.plan.work == _REBOOT:

@@ -33,7 +33,10 @@ _REBOOT_CAUSES = (*reboots.FLAGS, *reboots.RPM_DATABASES)
 
 
 class _Known(NamedTuple):
-    """The result of a target's last inspection."""
+    """The result of a target's last inspection.
+
+    It holds while `_signature` gives the same value for the process `pid`, and at most until the time `expires`.
+    """
 
     pid: int
     signature: object
@@ -48,9 +51,12 @@ class Describer:
         self._hosts = hosts
         self._known: dict[str, _Known] = {}
         self._owners: dict[str, tuple[object, str]] = {}
+        """By target, the program's path with its inode and change time, and the package that owned it then."""
         self._reboot_pending: bool | None = None
         self._reboot_signature: object = None
+        """The state of the files in `_REBOOT_CAUSES` when `_reboot_pending` was determined."""
         self._reboot_retry_at = math.inf
+        """When to ask again because `_reboot_pending` could not be determined."""
 
     def describe(self, health: Mapping[str, Health] | None = None) -> HostDescribed:
         """Return the current description, with this health of each target. Blocks."""

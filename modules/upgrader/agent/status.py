@@ -112,7 +112,12 @@ def _last(host: Host) -> LastAttempt | None:
 
 
 def _result(record: Record) -> str:
-    """Return the name of a finished attempt's outcome, such as `upgrade_failed_rollback_success`."""
+    """Return the name of a finished attempt's outcome, such as `upgrade_failed_rollback_success`.
+
+    A result has the step `Upgrade` if the attempt has reached its job's goal, even if that goal is a rollback.
+    Otherwise a job that asks for a rollback has failed, whether or not the host could return to the version it had. The
+    remaining cases are another requested rollback, and the automatic one after a failed upgrade.
+    """
     assert record.result
     if record.result.step == "Upgrade":
         return "rollback_success" if record.plan.operation.is_rollback_job else "upgrade_success"

@@ -62,6 +62,8 @@ class StepRunner:
             return outcome
         if not outcome.code:  # A check that passes with a code has found that there is nothing to do.
             await anyio.to_thread.run_sync(self._check_probes)
+
+        # Tell the cloud for how long hooks and a reboot may keep the host silent beyond the job's timeout.
         extra_seconds = outcome.wait_seconds + self._total_hook_timeout()
         if kind.may_reboot(self._host):
             extra_seconds += await anyio.to_thread.run_sync(self._check_reboot)
@@ -90,6 +92,7 @@ class StepRunner:
         is_agent = bool(host.layout.control)
         is_repair = is_upgrade and (is_agent or not host.current_or_none().running)
         for drop_in in self._invalid:
+            # The file is invalid, so only its name and raw text can be searched. Without a text, it may hold anything.
             may_require_signatures = drop_in.text is None or "signature" in f"{drop_in.name} {drop_in.text}".lower()
             if may_require_signatures or not is_repair:
                 advice = "run `beehive config check` on the host, correct the file, and restart beehive-edge"

@@ -1,4 +1,8 @@
-"""Follows one target's health since its last change: whether it runs, whether it has crashed, and its probes."""
+"""Follows one target's health since its last change: whether it runs, whether it has crashed, and its probes.
+
+The health is the present state. A failure is an event, such as a crash, which the caller saves and reports even after
+the service has recovered. A run is the life of the service from one start to its end.
+"""
 
 import math
 from collections import Counter
@@ -18,9 +22,11 @@ from modules.upgrader.redaction import describe_error, sanitised
 
 _SEVERITY = (HEALTHY, DEGRADED, UNKNOWN_HEALTH, UNHEALTHY, DOWN)
 _MIN_HOLD = 30.0
+"""The least time in seconds for which a service must be better after a relapse, before that is reported."""
 _MAX_HOLD = 300.0
+"""The longest such time."""
 _CALM = 3600.0
-"""In seconds: the bounds of the time for which a service must be better after a relapse, and when that is forgotten."""
+"""A worsening is a relapse if it follows the previous one within so many seconds."""
 _MAX_COMMAND_INTERVAL = 300.0
 
 
@@ -35,6 +41,11 @@ class TargetHealth:
     """The health of one target between two changes. `now` is always on a monotonic clock."""
 
     def __init__(self, host: Host, change: Record | None, *, has_failed: bool = False, judged_run: str = "") -> None:
+        """Begin to follow a target.
+
+        `change` is keadm's record of its last change, if any. `has_failed` and `judged_run` are what an earlier run of
+        the agent has saved since that change: whether there was a failure, and which crash was counted last.
+        """
         self.health = Health(reason="it has not been observed yet")
         self.is_undecided = False
         """Whether the last observation has found a fault that may still pass, so that another should follow soon."""
@@ -46,6 +57,7 @@ class TargetHealth:
         """The probes that have passed before the change or since."""
         is_proven = change is None or bool(change.result and change.result.ok and not change.ignored_probes)
         self._is_recovering = has_failed or not is_proven
+        """Whether the target has yet to show that it is healthy. Its command probes then run even if nobody watches."""
         self._status = Status()
         self._ticks = 0
         """The start time of the service's process, which tells it from a later process with the same ID."""
@@ -53,14 +65,19 @@ class TargetHealth:
         self._passed: set[ProbeSpec] = set()
         """The probes that have passed in the service's current run."""
         self._errors: dict[ProbeSpec, UnavailableError] = {}
+        """The probes that are failing, with their last error."""
         self._failures: Counter[ProbeSpec] = Counter()
+        """How many times in a row each probe has failed."""
         self._stops = 0
         """How many observations in a row have found the service stopped."""
         self._worsened_at = self._commands_at = -math.inf
+        """When `health` last became worse, and when the command probes last ran to check for a recovery."""
         self._began = self._better_since = math.inf
+        """When the first observation was made, and since when all observations have been better than `health`."""
         self._hold = 0.0
         """The seconds for which a better state must last before it is reported."""
         self._failure: str | None = None
+        """The failure that the observation in progress has found, which `observe` returns."""
         self._grace: _Grace | None = None
 
     @property
@@ -77,6 +94,8 @@ class TargetHealth:
         """Update `health`, and return a new crash or failure, if any. Blocks.
 
         With `is_verified`, keadm has just finished with the service, which therefore gets no more time to start.
+
+        With `is_watched`, the cloud is waiting for this target's health, so its command probes run too.
         """
         self._failure = None
         self._began = min(self._began, now)
@@ -118,6 +137,8 @@ class TargetHealth:
         timeout = self._host.config.probing.timeout
         if now - self._grace.began < timeout:
             return _health(UNKNOWN_HEALTH, f"it has yet to recover from {cause}") if is_broken else health
+
+        # The time is up. The grace period ends with the first observation that has a clear result.
         if health is None:
             return None
         self._grace = None
@@ -143,6 +164,7 @@ class TargetHealth:
         # The state has never worsened, so there is no reason to wait.
         elif self._worsened_at == -math.inf:
             self.health = observed
+        # The state is no better, or is unknown, which proves no recovery. The wait for an improvement begins anew.
         elif severity_increase == 0 or observed.state == UNKNOWN_HEALTH:
             self._better_since = math.inf
         else:
@@ -166,6 +188,8 @@ class TargetHealth:
             return _health(UNKNOWN_HEALTH, "it is starting or stopping")
         if is_verified:
             self._passed.update(self._probes)
+
+        # Command probes start programs, so an idle agent runs them only to find out whether the target has recovered.
         with_commands = is_watched
         if not is_watched and self._is_recovery_due(now):
             self._commands_at = now
@@ -207,6 +231,8 @@ class TargetHealth:
         if status.active and not self.crashes.has_crashed(status):
             return _health(UNKNOWN_HEALTH, "it is restarting")
         self._stops += 1
+
+        # A service that was working must be found stopped several times in a row. Any other counts as down at once.
         is_certain = not self.health.is_working or self._stops >= self._host.config.probing.failure_threshold
         if not is_certain:
             return None
@@ -253,6 +279,8 @@ class TargetHealth:
         if worst := by_state.get(UNHEALTHY):
             if self._host.services.status(self._host.service).stopping:  # A slow stop outlasts the probes.
                 return _health(UNKNOWN_HEALTH, "it is starting or stopping")
+
+            # Only the step to `Unhealthy` is a new failure.
             return worst if self.health.state == UNHEALTHY else self._fail(UNHEALTHY, worst.reason)
         if None in results:
             return None
@@ -261,6 +289,8 @@ class TargetHealth:
     def _judge(self, probe: ProbeSpec, error: UnavailableError, status: Status) -> Health | None:
         """Return the health that one failing probe implies, or None if it has not failed often enough to tell."""
         probing = self._host.config.probing
+
+        # A probe that has never passed says nothing against the change, so it only degrades the target.
         if probe.name not in self._required:
             return _health(DEGRADED, f"fails probe {probe.name}: {error.reason}")
         if isinstance(error, CannotRunError):

@@ -71,6 +71,8 @@ def _of_own_target(
     others = [name for name in installed or enabled if name != own]
     # The advice names the first other target, and the agent itself only if there is no further one.
     example = min(others, key=lambda name: name == presets.BEEHIVE, default="NAME")
+
+    # An entry of the same name in `upgrader.targets` or in the installer's file overrides these settings.
     used = _given(targets.entry(own))
     has_only_other_targets = bool(others) and own not in installed
     for key, (path, value) in given.items():
@@ -136,7 +138,12 @@ def _of_signatures(images: Images, hosts: Mapping[str, Host]) -> Unused:
 
 
 def _may_overlap(images: Images, pattern: str, allowed: str) -> bool:
-    """Return whether a signature pattern and an entry of `allow` may match the same repository."""
+    """Return whether a signature pattern and an entry of `allow` may match the same repository.
+
+    Two patterns with wildcards are taken to overlap if their fixed beginnings agree, and if they can match paths of the
+    same depth. Otherwise an example repository is made from each, and is tried against the other. `images` must have
+    `pattern` as its only entry of `signatures`.
+    """
     if "*" in pattern and "*" in allowed:
         prefixes = (expression.partition("*")[0] for expression in (pattern, allowed))
         shorter, longer = sorted(prefixes, key=len)

@@ -177,6 +177,9 @@ class Executor(Attempt):
         self.workflow.resume(undo=undo)
         record = assign_number(self.host.layout, self.record)
         self.record = replace(record, began=record.began or self._now())
+
+        # A record that already has a start time is that of a resumed attempt. A new one must not begin without a
+        # record.
         if record.began:  # The service may be stopped, so continue even if the disk is full.
             self.save_if_possible()
         else:

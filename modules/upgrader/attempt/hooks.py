@@ -45,6 +45,7 @@ class HookRunner(Part):
     def run(self, point: str, host: Host | None = None) -> None:
         """Run the hooks of the attempt's target, or those of `host`. Raises HookError, or OSError from the record."""
         for hook in hooks_of(host or self.host, self.plan)[point]:
+            # Record the hook before it starts, so that a restarted keadm can kill it.
             self.record = replace(self.record, hook=point)
             if self.record.phase in UNDO | TERMINAL:  # A rollback runs its hooks even if the disk is full.
                 self.attempt.save_if_possible()
@@ -87,6 +88,8 @@ class HookRunner(Part):
             keadm_log.info("%s: %s", point, line)
         lines = (*self.record.hook_log, *(f"{point}: {line}" for line in output))
         self.record = replace(self.record, hook_log=log_excerpt(lines))
+
+        # Exit code 75 is a failure too, but an orderly one, so what the hook has started is left running.
         if ended.code not in good_codes:
             self._kill(point)
         if ended.failure:

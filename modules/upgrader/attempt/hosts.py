@@ -73,6 +73,8 @@ def host_of(host: Host, record: Record) -> Host:
         _, config = read_request(host.layout.request(unit_key(plan.uid, plan.attempt)))
         if config.root == host.config.root and config != host.config:
             return Host(config, files=host.files, services=None)
+
+    # The request is lost, or has the same settings. Use today's settings of the attempt's target.
     if record.target == host.layout.target:
         return host
     targets = Targets(host.config)

@@ -26,7 +26,11 @@ def replaced_backup(layout: Layout, plan: Plan) -> Path:
 
 
 def begin_revert(record: Record, problem: str) -> Record:
-    """Return the record changed to restore the version that was installed before the requested rollback."""
+    """Return the record changed to restore the version that was installed before the requested rollback.
+
+    The rollback phases restore the version `backup`, whose program has `old_digest`. Pointing these at the replaced
+    version makes the same phases undo the rollback.
+    """
     plan = record.plan
     back = replace(
         plan,

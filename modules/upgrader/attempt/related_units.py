@@ -55,6 +55,9 @@ class RelatedUnits(Part):
         """Stop the target's service so that it stays stopped, and return its status."""
         if self._may_block:
             activation.block()
+
+        # Triggers are the units that can start the service, such as its sockets and timers. Their stop is queued first,
+        # and is waited for only after the services have stopped.
         triggers = activation.triggers_of(self._services()) if self.host.has_systemd and self.record.dependents else []
         systemd.stop_units(triggers, wait=False)  # A unit whose stop is queued starts nothing.
         for sibling in self._siblings():
@@ -88,6 +91,7 @@ class RelatedUnits(Part):
             self.host.services.launch(sibling)
         self.host.services.start(service)
         for sibling in self.sharing():
+            # Its start was only queued above. This call waits for it, within the time limit of the target's service.
             if self.host.services.status(sibling).starting:
                 self.host.services.start(replace(service, name=sibling.name))
 

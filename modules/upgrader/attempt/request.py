@@ -68,7 +68,11 @@ def settings_of(config: Config) -> msgspec.Raw:
 
 
 def request_of(plan: Plan, config: Config) -> AttemptRequest:
-    """Convert a plan into a request for keadm's unit."""
+    """Convert a plan into a request for keadm's unit.
+
+    A rollback is requested as the undoing of an upgrade from the backup's version. It installs no new program, so both
+    of its versions are that of the backup, and it has no digest.
+    """
     undo = plan.is_rollback
     return AttemptRequest(
         job=plan.job,

@@ -109,6 +109,8 @@ class KeadmRunner:
         if result:
             return self._outcome_of(result)
         result, status = await self._watch()
+
+        # No result means that keadm has kept exiting. If it has left a record, the host may be partly changed.
         if result is None and self.record():
             await anyio.to_thread.run_sync(self._request_undo)
             result, status = await self._watch()
@@ -117,7 +119,11 @@ class KeadmRunner:
         return self._outcome_of(result)
 
     async def roll_back(self, request: Ask, request_revert: Ask) -> Outcome:
-        """Roll back, unless the attempt has a result. With the task's `revert`, a success is rolled back as well."""
+        """Roll back, unless the attempt has a result. With the task's `revert`, a success is rolled back as well.
+
+        `request_revert` makes the request that withdraws a success, and `request` starts keadm for the rollback. If
+        either returns a result, that is the outcome, and keadm is not waited for.
+        """
         refusal = await anyio.to_thread.run_sync(request_revert, self) if self.task.revert else None
         result = refusal or self._result()
         if result is None and not (await self._status()).active:
@@ -131,11 +137,18 @@ class KeadmRunner:
         return self._outcome_of(result)
 
     def _outcome_of(self, result: AttemptResult) -> Outcome:
-        """Convert keadm's result, and append the ignored probes, the kind's notes and the downtime to its reason."""
-        # A successful rollback is a failure of `Upgrade` but a success of `RollBack`.
+        """Convert keadm's result to the outcome of the agent's step.
+
+        `result.step` is `Upgrade` if the job's goal was reached, and `RollBack` otherwise. `result.ok` says whether
+        that step has succeeded. If the service was down and has been started again, `_full_reason` extends the reason.
+        """
+        # The step `Upgrade` succeeds only with a successful `Upgrade` result, so a successful rollback fails it. The
+        # step `RollBack` succeeds with any successful result, including that of an upgrade which had already finished.
         ok = result.ok and self.task.step in (result.step, ROLL_BACK)
         outcome = Outcome(ok, result.code, result.reason, result.from_version, result.to_version, result.log)
         record = self.record()
+
+        # keadm sets `down` when it begins to verify the restarted service. Without it, there is no downtime to report.
         if record is None or not record.down:
             return outcome
         if outcome.code in (ReasonCode.ROLLBACK_FAILED, ReasonCode.CONTROL_PLANE_HALTED):
@@ -143,18 +156,27 @@ class KeadmRunner:
         return replace(outcome, reason=self._full_reason(outcome, record))
 
     def _full_reason(self, outcome: Outcome, record: Record) -> str:
-        """Return the cause, the notes, the remarks on processes and the downtime, shortened to fit a job's status."""
+        """Return the reason for a job's status, which has at most `MAX_REASON` characters.
+
+        Its form is `cause; notes; ending`. The cause is keadm's own reason. The notes are the ignored probes and what
+        the kind adds. The ending consists of the remarks on killed or leftover processes, and the downtime.
+        """
         downtime = _describe_downtime(record, self.host.service.name)
         all_notes = (describe_ignored_probes(record), *self._notes(self.step, record, outcome))
         notes = "; ".join(filter(None, all_notes))
+
+        # The ending gets its room first, and is not cut later. Its remarks may take half of the total.
         remarks = _fitting(remarks_on_processes(record), MAX_REASON // 2)
         ending = "; ".join((*remarks, downtime))
-        # Shorten the cause rather than the notes, since the log repeats only the cause. The reason of a fallback keeps
-        # its full length, because it ends with the backup that was restored.
+
+        # The cause gives way to the notes, because the log repeats only the cause, but it keeps a quarter of the total.
+        # After a fallback to an older backup, it does not give way, because its last words name the restored backup.
         cause = outcome.reason
         if notes:
             room_for_cause = max(MAX_REASON // 4, MAX_REASON - len(f"; {notes}; {ending}"))
             cause = shortened(cause, MAX_REASON if record.fallback else room_for_cause)
+
+        # If the cause and the notes are still too long, their end is cut off. That affects the notes before the cause.
         reason = "; ".join(filter(None, (cause, notes)))
         reason = shortened(sanitised(reason), MAX_REASON - len(f"; {ending}"))
         return f"{reason}; {ending}" if reason else ending
@@ -224,18 +246,22 @@ class KeadmRunner:
             if await anyio.to_thread.run_sync(self.host.services.is_shutting_down):
                 continue  # keadm has not failed. The next boot starts it again.
             has_record = self.record() is not None
-            if status.exit_code == EXIT_BUSY and await self._is_locked(changed=changed or has_record):
+            if status.exit_code == EXIT_BUSY and await self._wait_if_locked(changed=changed or has_record):
                 continue
             if starts == _MAX_STARTS:
                 return None, status
             starts += 1
             await anyio.to_thread.run_sync(self.start)
 
-    async def _is_locked(self, *, changed: bool) -> bool:
-        """Return whether the host lock is still held after keadm failed to acquire it.
+    async def _wait_if_locked(self, *, changed: bool) -> bool:
+        """Pause briefly if the host lock is still held, after keadm has exited because it could not take that lock.
 
-        The holder may be `keadm recover` finishing this attempt, and any other holder also finishes a started attempt
-        first. Raises Busy if another holder has the lock and this attempt has not changed the host yet.
+        Return True after such a pause. The caller then keeps polling, and does not use up one of keadm's starts. Return
+        False if the lock is free, so that keadm can be started again.
+
+        `changed` says that this attempt may have changed the host. Waiting is then worthwhile: the holder may be `keadm
+        recover` finishing this attempt, and any other holder also finishes a started attempt first. Without `changed`,
+        nothing is lost by giving up, so this raises Busy if the holder is not this attempt.
         """
         holder = current_holder(self.host.layout.lock)
         if not changed and self.step.is_other(holder):

@@ -138,6 +138,11 @@ class ServiceWorkflow(Part):
         return self.record.phase in _ON_DISK
 
     def advance(self, error: Exception | None) -> None:
+        """Move the record to the phase that follows the one that has just ended. Raises DeferredError.
+
+        The attempt is deferred if an inhibitor blocks its reboot, or if a `beforeStop` hook asks for that and the
+        earlier hooks can be reversed. Any other failure of such a hook ends it as refused.
+        """
         problem = sanitised(describe_error(error)) if error else None
         state = next_state(self.record, _result_of_phase(error), self._observe(problem=problem), problem)
         if state.effect is Effect.DEFER and isinstance(error, reboots.BlockedError):
@@ -182,6 +187,11 @@ class ServiceWorkflow(Part):
         return None
 
     def conclude(self) -> AttemptResult:
+        """Finish the work of the terminal phase, and return the attempt's result.
+
+        A failing `afterRollback` hook still turns a successful rollback into a failed one. A failed rollback names the
+        command that repairs the host.
+        """
         repair = ""
         self._related.finish(has_failed=self.record.phase is Phase.ROLLBACK_FAILED)
         if self.record.phase is Phase.ROLLBACK_FAILED:
@@ -237,6 +247,8 @@ class ServiceWorkflow(Part):
         was_running = self.host.current_or_none().running
         self.change.prepare()
         order_recovery(self.host)
+
+        # Find out which probes pass now. Only those are required of the version that is started later.
         goes_forward = not is_requested_rollback
         probes, ignored = baseline(self.host, wait=goes_forward, by_job=goes_forward and bool(plan.job))
         was_running = was_running or self.host.current_or_none().running  # It may have been starting.
@@ -246,6 +258,7 @@ class ServiceWorkflow(Part):
         if plan.changes_program and self.host.config.target.reboot != "Never":
             reboots.check_possible(self.host.config)
         # Hooks cannot veto a rollback that repairs an unhealthy service or undoes a job's upgrade.
+        # A rollback in a job's name undoes that job's upgrade, unless the job itself asks for a rollback.
         undoes_job = bool(plan.job) and not plan.operation.is_rollback_job
         if is_requested_rollback and (undoes_job or not self.record.was_healthy):
             self._before_repair()
@@ -282,6 +295,8 @@ class ServiceWorkflow(Part):
             self._stop_service()
         if self.record.phase is Phase.STOP:
             self._stopping.begin_release()
+
+        # `previous_run` is the run that an earlier stop has recorded. Another run shows a start between the two stops.
         was_started_since = self.record.last_run not in ("", previous_run)
         if was_started_since:  # That may have been the new version, which may have written to the data.
             self.record = replace(self.record, data_untouched=False)
@@ -295,6 +310,9 @@ class ServiceWorkflow(Part):
         """Apply the change, and run the `afterInstall` hooks while the service is stopped."""
         if not self._is_applied:
             self._apply()
+
+        # The service may have kept running during the change. The hooks may alter the data, which a rollback must then
+        # restore.
         if self.hooks.has(AFTER_INSTALL):
             self._stop_service()
             self.record = replace(self.record, data_untouched=False)
@@ -330,6 +348,8 @@ class ServiceWorkflow(Part):
         service = self._stopping.service()
         status = services.status(service)
         is_old_run = status.active and status.run == self.record.last_run
+
+        # The change was applied while the old process kept running. The downtime begins only now, with one restart.
         if is_old_run and self.record.phase is Phase.START and self.change.applies_while_running:
             self.record = replace(self.record, stopped_at=uptime(), stopped_boot=boot_id())
             self._stopping.begin_release()
@@ -350,6 +370,8 @@ class ServiceWorkflow(Part):
         if requesting_boot:  # The reboot has been requested already.
             reboots.check_rebooted(self.host, requesting_boot)
             return
+
+        # An upgrade and a requested rollback install a version, so they reboot if the target's `reboot` asks for that.
         # An automatic rollback reboots only if the host has booted with the new version.
         installs = record.plan.changes_program and (forward or record.plan.is_rollback)
         has_booted_new = not forward and record.reboot_from not in ("", boot)
@@ -387,6 +409,8 @@ class ServiceWorkflow(Part):
         """Stop the version that is being rolled back, after reading its log while it is still the latest."""
         if not self.record.log:
             self.record = replace(self.record, log=log_excerpt(self.host.log_tail(self.host.service, MAX_LOG_LINES)))
+
+        # A running service gets its `beforeStop` hooks again, unless their effect from the way forward still lasts.
         if self.hooks.has(BEFORE_STOP) and not self.record.prepared_by_hooks and self.host.status().active:
             self._before_repair()
         self._stop()

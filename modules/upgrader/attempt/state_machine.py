@@ -73,6 +73,9 @@ def next_state(record: Record, result: Result, observed: Observations, problem: 
     changed = _with_effect(record, row.effect, problem or "")
     reason = changed.reason or _reason(record, result, row, problem)
     changed = replace(changed, phase=following, reason=reason)
+
+    # An incomplete restore would have set `rollback_error`. Without one, a failure in a rollback phase means that the
+    # files are back, and that only the service does not work.
     if row.following is Phase.ROLLBACK_FAILED and problem and not changed.rollback_error:
         has_restored = record.phase in UNDO
         return NextState(replace(changed, rollback_error=problem), row.effect, is_restored=has_restored)

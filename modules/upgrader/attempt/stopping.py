@@ -2,6 +2,10 @@
 
 A healthy version may finish saving. Before a restore, the workers of a failed release are killed if they could touch
 what is restored. No other process is ever killed, and whatever is killed or left is reported in a remark.
+
+A release is the version that an attempt puts in place. A process belongs to it if the process, and its ancestors in the
+service's unit, started after the recorded `release_began`. `layout.is_own` holds for a user's own service, which no
+preset describes.
 """
 
 import contextlib
@@ -116,9 +120,14 @@ class Stopping(Part):
         record = self.record
         if not record.was_healthy:
             return False
+
+        # The healthy version is still in place on the way forward, and before a requested rollback has replaced
+        # anything.
         is_first_stop_of_rollback = self.plan.is_rollback and not record.section(StopSection).release_boot
         if record.phase not in UNDO or is_first_stop_of_rollback:
             return True
+
+        # Later in a rollback, it is the one being stopped only if its run has never ended.
         healthy_run = record.section(StopSection).healthy_run
         return record.phase is Phase.UNDO_STOP and bool(healthy_run) and self.host.status().run == healthy_run
 

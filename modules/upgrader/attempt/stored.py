@@ -62,6 +62,8 @@ def encode_stored(value: Struct, *, runs_kubeadm: bool) -> bytes:
     """Encode a record or a request for its file."""
     stored = flatten(value)
     plan = _plans_in(stored)[0]
+
+    # `reboot` is False only for an upgrade or a configuration update. It is None for work that 0.3.0 lacks.
     is_plain = plan["reboot"] is False and not (plan["config"] or plan["packages"] or runs_kubeadm)
     return msgspec.json.encode(stored if is_plain else _Envelope(stored, stored.get("number", 0)))
 

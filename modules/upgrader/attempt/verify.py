@@ -64,6 +64,8 @@ def _find_failing(
             if error := _failure(run, probe):
                 failed[probe] = error
         remaining = list(failed)
+
+        # All probes have passed, except for those that do not apply to this service, which no retry would change.
         if all(isinstance(error, NotApplicableError) for error in failed.values()):
             return failed
         has_tried_enough = tries >= probing.failure_threshold
@@ -117,6 +119,8 @@ def _was_restarted_on_request(host: Host, run: str) -> bool:
         time.sleep(_EXEC_POLL)
         status = host.status()
     runs_again = status.active and status.run != run
+
+    # `restarts` counts only automatic restarts, which follow a crash.
     if not run or not runs_again or status.restarts:
         return False
     ends = list(itertools.dropwhile(lambda end: end.run != run, host.services.ends(host.service)))
@@ -163,9 +167,13 @@ class _Health:
         self._host = host
         self._version = version
         self._first = first
+        """The service's status when this run was first seen. Any other process or restart count means that it has
+        failed.
+        """
         self._probing = host.config.probing
         self._run = host.prober(first)
         self._due = dict.fromkeys(probes, 0.0)
+        """When each probe is to run next, on the monotonic clock. One that has not passed yet is always due."""
         self._pending = dict.fromkeys(probes, "")
         """The probes that have not passed yet, with their last error."""
         self._failures = dict.fromkeys(probes, 0)
@@ -227,7 +235,11 @@ def _failure(run: Callable[[ProbeSpec], None], probe: ProbeSpec) -> UnavailableE
 
 
 def _until_active(host: Host, version: str, *, runs_target: bool = True) -> Status:
-    """Wait until the service's process runs, and return its status. Raises RejectedError if it exits or is late."""
+    """Wait until the service's process runs, and return its status. Raises RejectedError if it exits or is late.
+
+    With `runs_target`, it also waits for the process to execute the target's program. If that has not happened in time,
+    the status is returned anyway, and the caller's later checks decide. `version` only names the subject of an error.
+    """
     deadline = time.monotonic() + host.config.start_timeout
     while True:
         status = host.services.status(host.service)

@@ -73,6 +73,8 @@ def finish(host: Host, executor: Executor, *, undo: bool = False) -> AttemptResu
         report = report_of(executor.record.plan, result)
         if changes_program and not is_report_written(executor.record, report):
             write_report(host.files, host.layout, report)
+
+        # The installed version has been verified, so keadm may be started from it in future.
         if changes_program and result.ok:
             host.program.trust()
         executor.record = replace(executor.record, reported=True)

@@ -71,13 +71,22 @@ class Response(Struct, frozen=True):
 
 
 def body_of(node: str, plan: Plan, result: AttemptResult) -> ResultBody:
-    """Convert a result to KubeEdge's format. `HistoryID` identifies the attempt."""
+    """Convert a result to KubeEdge's format. `HistoryID` identifies the attempt.
+
+    The cloud expects the versions of the job: `from_version` is the one before the job, and `to_version` is its goal.
+    """
     if result.step == "Upgrade":
         status = "upgrade_success"
     else:
         status = f"upgrade_failed_rollback_{'success' if result.ok else 'failed'}"
+
+    # A plan goes from the version that it replaces to the one that it installs. For an upgrade, and for a job that asks
+    # for a rollback (`is_rollback_job`), that is also the direction of the job.
     before = plan.from_version
     target = plan.to_version
+
+    # Any other rollback runs against its job: it leaves the job's version, and restores the backup of the version
+    # before the job. Its versions are therefore swapped.
     if plan.is_rollback and not plan.operation.is_rollback_job:  # It undoes the job's upgrade.
         before = plan.backup
         target = plan.from_version

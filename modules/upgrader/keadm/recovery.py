@@ -56,6 +56,9 @@ def command(arguments: argparse.Namespace, config: Config) -> int:
     why = trigger(os.environ)
     if why is Trigger.BOOT:
         _marker(os.environ["RUNTIME_DIRECTORY"]).touch()
+
+        # This is the unit's first run since the boot. If a service already runs, it is too late for the work of a boot,
+        # and the run is treated like one after a failure of keadm.
         if not _target_is_running(host):
             return at_boot(host)
         why = Trigger.TOOL_FAILED

@@ -76,6 +76,8 @@ def _wait_for_result(host: Host, plan: Plan) -> AttemptResult:
             return record.result
         if not status.active:
             raise_if_deferred(host, plan.uid, plan.attempt)
+
+        # Whoever holds the lock finishes an interrupted attempt first, so any holder is a reason to keep waiting.
         if status.active or current_holder(host.layout.lock):
             last_seen_alive = time.monotonic()
         if not status.active and status.exit_code == EXIT_BUSY and record is None:

@@ -27,7 +27,12 @@ _MAX_LAUNCHER_SIZE = 64 * 1024
 
 
 def find_application(service: RunningService, report: Report) -> NamedTarget:
-    """Return a target with the settings that say which files a release replaces. Raises RejectedError."""
+    """Return a target with the settings that say which files a release replaces. Raises RejectedError.
+
+    A release always has the program. The first of these that applies adds to it: a symlink to the installed version
+    (`link`), a project's directory (`directory`), or the libraries of a virtual environment (`companions`). The format
+    `any` marks a program that is a script or an archive.
+    """
     entry, evidence = _program(service)
     executable = Path(entry.executable or "")
     report.state(Finding(executable, evidence), "the program")
@@ -228,7 +233,12 @@ def _site_packages(executable: Path, *, follow: bool = True) -> Path | None:
 
 
 def _project(service: RunningService, executable: Path, *, is_script: bool) -> Finding | None:
-    """Return the directory that holds the program together with other code of its application."""
+    """Return the directory that holds the program together with other code of its application.
+
+    Only the program's parent directories below a common one, such as `/opt`, are candidates. The evidence is tried in
+    this order: a project file such as `package.json`, the service's own virtual environment, a library that the process
+    has loaded, and further code beside a script. Without any, the result is None.
+    """
     real = executable.resolve()
     directories = list(itertools.takewhile(lambda parent: not is_common_directory(parent), real.parents))
     if not directories or _site_packages(executable):

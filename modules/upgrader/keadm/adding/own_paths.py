@@ -41,6 +41,7 @@ class OwnPaths:
         self._program = Path(entry.executable or "")
         self._directory = Path(entry.directory).resolve() if entry.directory else None
         self._names = list(dict.fromkeys((service.name.partition("@")[0], self._program.stem)))
+        """The names under which the service's files are expected: that of its unit, and that of its program."""
 
     # ---- Configuration ----------------------------------------------------------------------------------------------
 
@@ -99,7 +100,12 @@ class OwnPaths:
     # ---- Data -------------------------------------------------------------------------------------------------------
 
     def data(self, configuration: Sequence[Path]) -> list[Finding] | None:
-        """Return all places in which the service keeps its state, or None if only a part of that is known."""
+        """Return all places in which the service keeps its state, or None if only a part of that is known.
+
+        A store is a directory or an SQLite file that holds state as a whole. The stores that the unit and the
+        configuration point to come first. Each file that the service writes outside them must then lead to a further
+        store.
+        """
         candidates = [*self._declared_stores(), *self._configured_stores(configuration)]
         stores = self._own(
             finding
@@ -210,6 +216,7 @@ class OwnPaths:
             if re.search("CONF|DATA|STATE|STOR|DB", variable):
                 named.append((variable, value, f"the variable {variable} names it"))
         for before, argument, evidence in named:
+            # The flag is either part of the argument, as in `--config=FILE`, or the word before it.
             flag, _, value = argument.rpartition("=")
             path = service.find(value)
             if path is None:

@@ -116,7 +116,13 @@ class ConfigChange(Part, Fallbacks):
             raise RejectedError(f"with the new configuration, {error.reason}") from error
 
     def _verify_in_use(self) -> None:
-        """Require that the new process uses the values. Its start may have rewritten its flags or its files."""
+        """Require that the new process uses the values. Its start may have rewritten its flags or its files.
+
+        `expected` is what the job's edit should give under the flags of the new process. `after.effective` is what the
+        files give now, and `after.answer` is what the process itself reports. All three must agree on the job's fields.
+
+        The list of changes is recorded only if this run of keadm has also observed the old process.
+        """
         config = self._config
         name = self.host.service.name
         after = observe(self.host, self._program())
@@ -157,6 +163,9 @@ class ConfigChange(Part, Fallbacks):
         source = self.layout.config_copy(key, BEFORE)
         with contextlib.suppress(RejectedError, OSError):  # Without a usable file, the backup is restored as it is.
             content = read(self._config.location)
+
+            # Somebody has edited the file. Only the first such content is kept, as a repeated rollback finds its own
+            # result.
             if content not in (edit.before, edit.after):
                 if not self.layout.config_copy(key, _EDITED).exists():
                     save_copy(self.host, key, _EDITED, content)

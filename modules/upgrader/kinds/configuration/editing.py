@@ -1,4 +1,8 @@
-"""Computes the new content of a configuration file for a job's fields, and for undoing an earlier change."""
+"""Computes the new content of a configuration file for a job's fields, and for undoing an earlier change.
+
+`own` is the settings of the file that a job edits. The effective configuration is what the program makes of all its
+files, flags and defaults. An origin, such as a flag or a later drop-in, outranks the edited file if it overrides that.
+"""
 
 import contextlib
 import itertools
@@ -83,7 +87,8 @@ def _set(own: Tree, keys: Keys, value: Any, program: Program) -> Tree:
     changed = program.assign(own, keys, value)
     after = program.effective(changed)
     for field in program.conflicts(after, keys, value):
-        # Removing the file's own value uncovers that of an earlier file.
+        # A conflict is acceptable in one case only: the job has removed the file's own value, and that has uncovered
+        # the value of an earlier file.
         if value is not None or changed == own or program.outranks(after.origin(field)):
             raise program.refusal(after, field)
     # A flag with a zero value causes no conflict above. It would still override the value that a rollback puts back.
@@ -119,7 +124,11 @@ def _without_index(keys: Keys) -> Keys:
 
 
 def undo(content: bytes, earlier: Edit, rules: Rules) -> Edit:
-    """Take back an earlier change for a rollback job. Raises RejectedError if one of its fields has changed since."""
+    """Take back an earlier change for a rollback job. Raises RejectedError if one of its fields has changed since.
+
+    `content` is today's file. `old` and `new` are the effective configurations with the file as it was before and after
+    the earlier change. Each value that the change has touched is taken back, and must still be allowed and take effect.
+    """
     program = rules.program
     current = tree.load(content)
     old = program.effective(tree.load(earlier.before))
@@ -138,10 +147,14 @@ def undo(content: bytes, earlier: Edit, rules: Rules) -> Edit:
                 if not kept_default:
                     shown = tree.shown(change.keys, tree.disclosed(change.keys, value, program.root))
                     raise RejectedError(f"it was changed to {shown} after that job; set it with a new job instead")
+
+                # The job never asked for this field, so the later edit stays.
                 wanted = tree.put(wanted, change.keys, value)
                 continue
             if not kept_default:
                 _check_allowed(change.keys, rules, any_item=True)
+
+            # If a flag or a later file decides the field either way, it must happen to give the value to be restored.
             is_outranked = program.outranks(old.origin(field)) and program.outranks(new.origin(field))
             if is_outranked and not _is_result_of(change, old, program):
                 raise program.refusal(old, field)
@@ -177,6 +190,8 @@ def take_back(content: bytes, earlier: Edit) -> bytes:
     before = tree.load(earlier.before)
     for change in differences(earlier):
         old = change.old
+
+        # Remove only the items that the change has appended, so that those appended since stay.
         if added := _appended(change):
             old = [item for item in tree.items(tree.get(wanted, change.keys)) if item not in added] or None
         wanted = _put_like(wanted, change.keys, old, before)

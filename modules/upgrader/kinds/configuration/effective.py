@@ -61,7 +61,11 @@ class Sources(Struct, frozen=True, kw_only=True):
 
 
 class Program:
-    """How a program reads its configuration."""
+    """How a program reads its configuration.
+
+    Throughout, the parameter `own` has the settings of the one file that a job edits. The other files stay as they were
+    found.
+    """
 
     root = schema.ANY
     """The section of `schema` that describes the file."""
@@ -70,6 +74,7 @@ class Program:
     served: Keys = ()
     """The section that `/configz` shows."""
     hides_flags = False
+    """Whether the program's flags cannot be read from its running process, as with K3s and RKE2."""
     rewrites_for = 0.0
     """For how many seconds after its start the program may write to its own file."""
 
@@ -120,15 +125,28 @@ class Program:
     def equal(self, keys: Keys, left: Any, right: Any) -> bool:
         """Return whether two values of a field mean the same to the program."""
         kind = schema.type_at(self.root, keys)
+
+        # A member is a field of a section, which is a struct in Go, as opposed to an entry of a map or a list. Go
+        # cannot tell a member's zero value from an unset one, so 0, false and None are equal there. In a map they
+        # differ.
         is_member = bool(schema.fields_of(schema.type_at(self.root, keys[:-1])))
         return tree.same(*(values.normalised(value, kind, is_member=is_member) for value in (left, right)))
 
     def conflicts(self, effective: Effective, keys: Keys, value: Any) -> Iterator[Keys]:
-        """Yield the fields at or below `keys` that do not have the value. Defaults may complete a map or a section."""
+        """Yield the fields at or below `keys` whose effective value is not the one that `value` asks for.
+
+        If `value` is a map, each single value in it is compared. A further field that it does not mention is a conflict
+        too, unless that field only has its default.
+        """
         wanted = dict(tree.leaves(value, keys))
+
+        # Visit each field that is wanted or in effect. Only the keys of the union are used.
         for field in wanted | dict(tree.leaves(effective.get(keys), keys)):
+            # `field` is a path from the top of the file, whereas `value` begins at `keys`.
             expected = tree.get(value, field[len(keys) :])
             is_default = expected is None and effective.origin(field) == DEFAULT
+
+            # A field that is a map on either side is not compared as a whole. The values within it have their own turn.
             is_parent = isinstance(effective.get(field), dict) or isinstance(expected, dict)
             if not (is_default or is_parent or self.equal(field, effective.get(field), expected)):
                 yield field

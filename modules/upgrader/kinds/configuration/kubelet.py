@@ -30,6 +30,7 @@ class Kubelet(Program):
     """A kubelet. One whose version the table lacks is taken to be like the nearest that it has."""
 
     def __init__(self, sources: Sources) -> None:
+        """Take the fields of the kubelet's version. An unknown field is an error only if the table has that version."""
         super().__init__(sources)
         version = numbers(sources.version)
         major, minor = version[:2] if version else (0, kubelet_fields.NEWEST)
@@ -94,6 +95,9 @@ class Kubelet(Program):
             exact = schema.exact_case(self.root, keys)
             if exact == keys:
                 continue
+
+            # `keys` is a field spelled in the wrong case, and `exact` is its proper spelling. The value takes effect if
+            # it is decoded after the proper key, or if the text lacks that key.
             is_decoded_later = show(keys) > show(exact)
             if is_decoded_later or not self._is_encoded(effective, exact):
                 effective.put(exact, value, effective.origin(keys))
@@ -116,6 +120,8 @@ class Kubelet(Program):
         """Give each unset field its default. Some defaults depend on another field or on a feature gate."""
         update_frequency = effective.get(("nodeStatusUpdateFrequency",))
         parallel_pulls = effective.get(("maxParallelImagePulls",))
+
+        # These replace the table's defaults. None means no default: `_of_main` has dealt with the eviction thresholds.
         dependent_defaults: dict[Keys, Any] = {_EVICTION: None}
         if values.seconds(update_frequency):
             dependent_defaults["nodeStatusReportFrequency",] = update_frequency
@@ -125,6 +131,8 @@ class Kubelet(Program):
         gates = gates_of_flag | (effective.get(_GATES) or {})
         for keys, field in self._fields.items():
             default = dependent_defaults.get(keys, field.default)
+
+            # `field.gate` is the gate's name, and its state if nothing sets it.
             is_enabled = field.gate is None or gates.get(*field.gate)
             if default is not None and is_enabled and _is_unset(effective.get(keys), field):
                 effective.put(keys, default, DEFAULT)

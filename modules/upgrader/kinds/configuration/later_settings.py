@@ -107,6 +107,9 @@ class LaterSettings(Part, Restorer):
         section = self.record.section(_Section)
         if not section.later_files:
             return
+
+        # A rollback that is itself being reverted puts back the content that it found. Otherwise the later fields are
+        # tried first, and are left out once that has failed, or once an older backup is being restored.
         if is_reverted(self.plan):
             name = _FOUND
         elif section.later_fields_undone or self.record.fallback:

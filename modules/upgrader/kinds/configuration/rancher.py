@@ -72,6 +72,11 @@ class Rancher(Program):
         return _texts(left) == _texts(right)
 
     def conflicts(self, effective: Effective, keys: Keys, value: Any) -> Iterator[Keys]:
+        """Yield the field if it does not have the value. For `option+`, it is enough that each item is in effect.
+
+        An item such as `max-pods=50` is in effect if the list has it, and no later item that the job does not ask for
+        has the same name.
+        """
         field = self.field_of(keys)
         if not is_append(keys):
             yield from super().conflicts(effective, field, value)

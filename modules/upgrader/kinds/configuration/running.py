@@ -61,9 +61,13 @@ def observe(host: Host, planned: Program) -> Running:
     sources = planned.sources
     if not (status.active and status.pid):
         return Running(planned, planned.as_found(), is_active=False)
+
+    # The process may have other flags than its next start would. If they cannot be read, the planned ones stand in.
     seen = None if planned.hides_flags else running_invocation(host, sources.invocation)
     program = program_of(host, sources.own, seen, sources.version) if seen else planned
     effective = program.as_found()
+
+    # Collect the files in which an edit after the start would mean that the process uses other values.
     paths = [Path(path) for path in program.sources.files]
     paths += [path.parent for path in paths if str(path) != program.sources.main]  # A drop-in may have been removed.
     if planned.hides_flags or sources.invocation.is_wrapped:

@@ -1,4 +1,8 @@
-"""Resolves the path of a field, in any form that KubeEdge's keadm accepts, to its keys and its type."""
+"""Resolves the path of a field, in any form that KubeEdge's keadm accepts, to its keys and its type.
+
+A type, also called a kind, is a text. `[T]` is a list of T, `{T}` is a map with values of T, and `any` is unknown. A
+section is a type with named fields, which `fields_of` returns. All other types are scalars, such as `bool`.
+"""
 
 import difflib
 import functools

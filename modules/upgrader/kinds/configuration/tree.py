@@ -122,6 +122,9 @@ def put(tree: Any, keys: Keys, value: Any, depth: int = 0) -> Any:
     """Return a copy with the value at `keys` set, or removed if it is None. Raises RejectedError.
 
     Missing sections are created, and a list is padded with empty items, as keadm does.
+
+    `depth` is for the recursion only: `tree` is then the part that the first `depth` keys lead to. The value `NULL`
+    writes an explicit `null`.
     """
     if depth == len(keys):
         return value

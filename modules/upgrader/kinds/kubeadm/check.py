@@ -70,7 +70,12 @@ def _check_control_plane(tool: Kubeadm, report: Callable[[str], None]) -> None:
 
 
 def version_problem(wanted: str, cluster: str, api_server: str) -> str | None:
-    """Return why the node cannot go to this version, or None. A worker has no `api_server`."""
+    """Return why the node cannot go to this version, or None. A worker has no `api_server`.
+
+    `cluster` is the version that kubeadm has recorded for the cluster, and `api_server` is the one in this node's
+    manifest. A worker must not get ahead of the cluster's minor version. A control-plane node can neither go back nor
+    skip a minor version, judged by both of these versions.
+    """
     wanted_numbers = numbers(wanted)
     recorded = numbers(cluster)
     if not (wanted_numbers and recorded):

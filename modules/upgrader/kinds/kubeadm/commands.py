@@ -134,6 +134,8 @@ class Kubeadm:
         proxies_by_component = [
             _proxies(kubeadm.container(self.layout, component).get("env")) for component in kubeadm.COMPONENTS
         ]
+
+        # For each variable, collect its value in every manifest that is not ignored. A missing one is an empty string.
         values: dict[str, list[str]] = {name: [] for own in proxies_by_component for name in own}
         for component, section, own in zip(kubeadm.COMPONENTS, _SECTIONS, proxies_by_component, strict=True):
             extra = _proxies((self.cluster.get(section) or {}).get("extraEnvs"))

@@ -97,6 +97,9 @@ class Baseline:
 
         A missing parent directory is created only with `is_last`. Until then, the package manager may still create it
         with the right mode.
+
+        A path is skipped if it is unchanged, if it was or is a directory or a special file, or if an untrusted symlink
+        now leads to it. An empty fingerprint in `before` means that the file did not exist.
         """
         wanted = set(paths)
         for number, (name, before) in enumerate(self._saved.before.items()):

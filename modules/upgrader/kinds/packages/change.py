@@ -144,6 +144,9 @@ class PackageChange(Part):
         """
         plan = self.plan
         transaction = self._transaction
+
+        # A requested rollback has a transaction of its own, which installs the earlier packages. An automatic rollback,
+        # or the revert of a requested one, undoes the attempt's transaction instead.
         if plan.is_rollback and not is_reverted(plan):
             differences = self._packages.install(transaction)
             self._note_differences(differences)

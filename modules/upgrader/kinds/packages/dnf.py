@@ -1,4 +1,9 @@
-"""Resolves and downloads rpms with dnf 4 or dnf 5, under the host's excludes, version locks and priorities."""
+"""Resolves and downloads rpms with dnf 4 or dnf 5, under the host's excludes, version locks and priorities.
+
+A plan is the output of a `dnf install` that is declined at its prompt. A hold is an exclude or a version lock. A job
+overrides the holds on the target's own packages, and respects all others. A build is one package version that matches
+the job's version, such as `1.30.4-150500.1.1`.
+"""
 
 import configparser
 import contextlib
@@ -51,6 +56,9 @@ class Dnf(Rpm):
     # ---- Resolving --------------------------------------------------------------------------------------------------
 
     def resolve(self, names: Sequence[str], version: str, offered: Mapping[Package, Path] | None) -> list[Package]:
+        """Return what must be installed. If a hold hides a wanted package, the plan is made again with that hold
+        lifted.
+        """
         if offered is not None:
             wanted = [builds[0] for builds in self._builds(names, version, offered, "the image's /packages")]
             return self._with_dependencies(wanted, offered)
@@ -93,9 +101,13 @@ class Dnf(Rpm):
         if len(builds) > 1:
             lift_excludes = self._without_excludes_of + ",".join(repositories)
             visible = {package for package, _ in self._available([name], lift_excludes)}
+
+            # Prefer the builds that no hold affects, and then those that only a repository's own excludes hide.
             builds = self._allowed(builds) or [build for build in builds if build in visible] or builds
         if len(builds) == 1:
             return builds[0]
+
+        # Give dnf a pattern for the remaining builds, and see which one it would install.
         plan = self._plan([Package(name, _pattern([build.version for build in builds]))], *self._without_holds)
         return next((package for package in _rows(plan, removing=False) if package in builds), builds[0])
 
@@ -122,10 +134,14 @@ class Dnf(Rpm):
 
         dnf cannot lift one package's hold. So all are lifted, and an allowed version of each held dependency is named.
         """
+        # `options` lifts only the excludes of the repositories that hide the wanted packages. That may be enough.
         if options:
             plan = self._plan(wanted, *options)
             if not _excluded(plan, wanted):
                 return plan
+
+        # Otherwise plan without any hold. Each round finds the held dependencies in the plan, names the newest allowed
+        # version of each, and plans again.
         named = list(wanted)
         plan = self._plan(wanted, *self._without_holds)
         while True:

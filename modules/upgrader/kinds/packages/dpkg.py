@@ -180,6 +180,8 @@ class Dpkg:
         """
         pending = dict(files)
         output = Output(0, "")
+
+        # There are at most as many runs as files. A failed run is repeated with the same files.
         for _ in files:
             output = self._dpkg("--auto-deconfigure", "--force-overwrite", "--install", *pending.values())
             if output.code:

@@ -1,4 +1,9 @@
-"""Fetches, installs and rolls back a set of packages. Every method blocks, and may run again after a power cut."""
+"""Fetches, installs and rolls back a set of packages. Every method blocks, and may run again after a power cut.
+
+A transaction is a stored change of packages, with the files that make it and those that undo it. A reversal is a
+transaction that undoes an earlier one, for a requested rollback. A baseline is the state just before a transaction: the
+packages' entries and the files that installing the earlier packages would not bring back.
+"""
 
 import contextlib
 import shutil
@@ -260,6 +265,9 @@ class Packages:
             baseline = self._take_baseline(transaction)
             is_repair = self._store.unfinished() is not None
             with self._changing(transaction, transaction.install):
+                # A reversal restores the files of the earlier baseline that nobody has edited since that transaction. A
+                # repair installs by force, because a change was left unfinished. Otherwise the package manager installs
+                # as usual.
                 if transaction.reverses:
                     earlier = self._store.baseline(transaction.reverses)
                     self._force(
@@ -295,7 +303,12 @@ class Packages:
         return baseline
 
     def _mark(self, transaction: Transaction, baseline: Baseline) -> None:
-        """Restore the packages' holds, and mark the newly added dependencies as automatically installed."""
+        """Restore the packages' holds, and mark the newly added dependencies as automatically installed.
+
+        For each package, `latest` is its entry just before this transaction. `original` is its entry before the
+        transaction that this one reverses, or a blank entry if this is no reversal. The target's own packages get the
+        mark of `original`, so an upgrade leaves them marked as installed by hand.
+        """
         earlier = self._store.baseline(transaction.reverses).entries if transaction.reverses else {}
         added = [name for name in transaction.added if name not in earlier]
         wanted = {}

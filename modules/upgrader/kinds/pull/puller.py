@@ -36,6 +36,7 @@ _ERRORS = (RejectedError, UnavailableError, OSError)
 _INITIAL_BACKOFF = 1.0
 _MAX_BACKOFF = 30.0
 _REPORT_SHARE = 0.4
+"""The interval between progress reports during a try, as a share of the job's timeout."""
 _POLL = 0.05
 _PIN_TIMEOUT = 3.0
 _REPIN_TIMEOUT = 20.0
@@ -190,6 +191,7 @@ class Puller:
         raise problem
 
     async def _from_hub(self, image: PodImage, label: str, scope: anyio.CancelScope) -> None:
+        """Download the image from the hub, and import it. Each progress moves the deadline of `scope` further away."""
         reported = anyio.current_time()
         furthest = 0
 

@@ -41,7 +41,10 @@ class RebootWorkflow(Part):
         self.phases: dict[Phase, Callable[[], None]] = {Phase.PREPARE: self._prepare, Phase.START: self._start}
         self._hooks = HookRunner(attempt)
         self._gives_up = False
+        """Whether the attempt is to be undone or was interrupted too often, so that no reboot may be prepared."""
         self._may_reboot = False
+        """Whether this run of keadm has prepared the reboot. It is not recorded, so the host cannot reboot in a loop.
+        """
         self._code = ""
         """The reason code of the failure, or empty while there is none."""
         self._reason = ""
