@@ -176,7 +176,8 @@ class KeadmRunner:
             room_for_cause = max(MAX_REASON // 4, MAX_REASON - len(f"; {notes}; {ending}"))
             cause = shortened(cause, MAX_REASON if record.fallback else room_for_cause)
 
-        # If the cause and the notes are still too long, their end is cut off. That affects the notes before the cause.
+        # The cause and the notes may still be too long together, even after a fallback. They are then shortened as one
+        # text, which loses its middle and keeps mostly its end.
         reason = "; ".join(filter(None, (cause, notes)))
         reason = shortened(sanitised(reason), MAX_REASON - len(f"; {ending}"))
         return f"{reason}; {ending}" if reason else ending
