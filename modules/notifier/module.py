@@ -79,6 +79,7 @@ class Notifier:
         self._due_since: dict[NoticeKey, float] = {}
         """When each message that has not been sent was first called for. Its delay counts from then."""
         self._queued: set[NoticeKey] = set()
+        """The messages that are in the receivers' queues, and that no receiver has got yet."""
         self._queues: dict[str, asyncio.Queue[_Delivery]] = {}
         """By URL, the queue of each receiver that has messages to send."""
         self._is_loading = True

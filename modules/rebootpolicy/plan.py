@@ -61,6 +61,8 @@ def decide(policy: NodeRebootPolicy, observed: Observed) -> Decision:
     if problems := api.policy_problems(policy.spec):
         status = _with_phase(policy, status, api.INVALID, "; ".join(problems), observed.now)
         return _close(Decision(status=status), open_job)
+
+    # Count the hosts. Those without an obstacle are `due`. The `stuck` ones stay pending until a person acts.
     template = api.job_spec(policy.spec)
     by_obstacle = _sort_pending_hosts(status, observed)
     due = by_obstacle.pop(None, [])
@@ -77,6 +79,8 @@ def decide(policy: NodeRebootPolicy, observed: Observed) -> Decision:
     # A stopped policy keeps its jobs, because they show why it has stopped.
     prunable = () if phase == api.STOPPED else _find_prunable(policy, jobs)
     decision = Decision(status=status, delete=prunable)
+
+    # Close the open job if it must not go on. Its successor is created in a later pass, once it is gone.
     if open_job:
         must_close = phase != api.REBOOTING or _is_outdated(policy, open_job, due, observed.now)
         return _close(decision, open_job) if must_close else decision

@@ -39,7 +39,9 @@ class Checks:
         self._on_result = on_result
         self._slots = asyncio.Semaphore(_MAX_CONCURRENT_QUERIES)
         self._tasks: dict[str, dict[tuple[str, float], anyio.TaskHandle[None]]] = {}
+        """By UID of a rollout, and then by query and end of the soak, the polling task. A new end restarts the task."""
         self._results: dict[str, dict[str, CheckResult]] = {}
+        """By UID of a rollout and by query, the latest result."""
 
     def results(self, uid: str) -> Mapping[str, CheckResult]:
         """Return the latest result of each of the rollout's queries."""

@@ -27,6 +27,7 @@ class FleetView:
         """By connected node, the inventory of its current session, or an empty string before the first."""
         self.requests = HealthRequests()
         self._epochs: dict[str, int] = {}
+        """By connected node, the number that identifies its session. It changes when the agent connects again."""
         self.has_all_sessions = False
         """Whether every hub had reported its sessions when they were last listed."""
         self._node_events: dict[str, Node | None] | None = None
@@ -49,6 +50,7 @@ class FleetView:
             case NodeOffline(node=name) if self._session_events is not None:
                 self._session_events[name] = None
             case PresenceChanged():
+                # Without `open_since`, some hub's sessions are unknown. They are listed whenever that begins or ends.
                 stays_known = event.open_since and self.has_all_sessions
                 if event.relist or not stays_known:
                     self._session_events = None

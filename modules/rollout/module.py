@@ -198,10 +198,11 @@ class RolloutModule:
                 self._schedule(_URGENT_DELAY)
 
     def _reached_milestone(self, job: NodeUpgradeJob) -> bool:
-        """Record the job's state, and return whether its change needs an urgent pass. New counts alone do not.
+        """Record the job's state, and return whether its change needs an urgent pass.
 
-        A job's completion is not urgent while another job of the rollout still has enough nodes to start. A pass
-        follows anyway when that job runs out of nodes.
+        It does if one of the job's `_Milestones` has changed, and not for new counts alone. The exception is the
+        completion of a job that had already run out of nodes. That is not urgent while another job of the rollout still
+        has enough nodes to start, because a pass follows anyway when that job runs out.
         """
         status = job.status
         rollout = (job.metadata.labels or {})[UID_LABEL]

@@ -83,6 +83,7 @@ class Reconciler:
         self.rollouts: Sequence[NodeRollout] = ()
         self.node_count = 0
         self._waits_left = _WAITS_FOR_HUBS
+        """How many more times this leader may postpone its first pass until the hubs have reported their sessions."""
         self.problem = ""
         """Why rollouts cannot be watched."""
         self.error = ""

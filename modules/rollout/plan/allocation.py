@@ -1,4 +1,12 @@
-"""Divide the nodes among the stages. A started node stays in its stage, and every other follows today's spec."""
+"""Divide the nodes among the stages. A started node stays in its stage, and every other follows today's spec.
+
+A stage with a size has that many slots. A node uses one once it has got the version, and while it is being upgraded or
+has failed. It keeps the slot even if its Node is deleted, so that a release which destroys nodes gets no further ones.
+
+The nodes that still wait for the version are grouped into pools. All nodes of a pool fit the same stages and have the
+same priority, so they can be counted without visiting them. A stage's candidates are the waiting nodes that it may put
+into its next job.
+"""
 
 import math
 from collections import Counter
@@ -16,7 +24,7 @@ from modules.rollout.plan.classify import CHANGED, OFFLINE, QUEUED, RETURNED, ST
 from modules.rollout.plan.spread import Spread
 from modules.rollout.plan.state_index import Pool
 
-_HOLD_A_PLACE = (classify.IN_PROGRESS, classify.FAILED, classify.SILENT, classify.RETRYING)
+_HOLD_A_SLOT = (classify.IN_PROGRESS, classify.FAILED, classify.SILENT, classify.RETRYING)
 """The states of the nodes that use up the size of their stage although they may not have the version."""
 
 
@@ -31,7 +39,7 @@ class Share(NamedTuple):
     counts: Counter[str]
     """The number of its members, which are those two kinds of node, by state."""
     reached: int
-    """The value for `StageStatus.reached`."""
+    """The most nodes that it is known to have given the version, including those whose Nodes were deleted since."""
     queued: tuple[str, ...] = ()
     """The nodes that wait in its jobs, as far as they still belong to it."""
     pools: tuple[Pool, ...] = ()
@@ -57,7 +65,9 @@ class _FreeNodes:
     def __init__(self, snapshot: Snapshot) -> None:
         self._nodes = snapshot.index.nodes
         self.counts = {pool: len(nodes) for pool, nodes in snapshot.index.pools.items() if nodes}
+        """By pool, how many of its nodes are left."""
         self.taken: set[str] = set()
+        """The nodes that were taken by name. Those that `take_any` has counted off are not among them."""
 
     def take(self, names: Iterable[str]) -> None:
         for name in names:
@@ -86,24 +96,29 @@ def allocate(snapshot: Snapshot, *, exact: bool = False) -> list[Share]:
     orphaned = _find_of_removed_stages(snapshot)
     free = _FreeNodes(snapshot)
     shares = []
-    covered = 0
+    in_earlier_stages = 0
     for stage, row in zip(stages, rows, strict=True):
-        size = None if stage is stages[-1] else _find_size(stage, len(snapshot.selected), covered)
-        limit = len(snapshot.nodes) if size is None else size
-        share = _find_members(snapshot, stage, row, orphaned, limit)
+        # The last stage takes all remaining nodes. A stage without a size has a slot for every node.
+        size = None if stage is stages[-1] else _find_size(stage, len(snapshot.selected), in_earlier_stages)
+        slots = len(snapshot.nodes) if size is None else size
+        share = _find_members(snapshot, stage, row, orphaned, slots)
         orphaned = [name for name in orphaned if name not in share.adopted]
-        # How much of the stage's size is used: by nodes that got the version, and by those that keep a place.
-        used = max(0, share.reached - count_vacated(snapshot, share))
-        used += sum(share.counts[state] for state in _HOLD_A_PLACE)
+
+        # A slot is used by each node that has got the version, unless it has vacated the slot since, and by each node
+        # whose upgrade is in progress, has failed or will be repeated.
+        used_slots = max(0, share.reached - count_vacated(snapshot, share))
+        used_slots += sum(share.counts[state] for state in _HOLD_A_SLOT)
+
+        # A stage that has yet to pass fills its free slots. Later stages cannot have those nodes.
         if row.phase != api.PASSED:
-            share = _fill(snapshot, share, row, free, max(0, limit - used))
+            share = _fill(snapshot, share, row, free, max(0, slots - used_slots))
             free.take(share.queued)
             if exact:
                 free.take(choose(snapshot, share))
             else:
                 free.take_any(share.pools, share.wanted)
         shares.append(share)
-        covered += used + len(share.queued) + share.wanted
+        in_earlier_stages += used_slots + len(share.queued) + share.wanted
     return shares
 
 
@@ -113,7 +128,7 @@ def count_vacated(snapshot: Snapshot, share: Share) -> int:
 
 
 def _find_of_removed_stages(snapshot: Snapshot) -> list[str]:
-    """Return the nodes that were started by a stage which no longer exists."""
+    """Return the nodes whose stage was renamed or removed after it had started them."""
     labels = {*RESERVED_STAGES, *(stage.name for stage in snapshot.rollout.spec.all_stages())}
     removed = (by_state for label, by_state in snapshot.index.by_stage.items() if label not in labels)
     names: list[str] = []
@@ -134,13 +149,24 @@ def _find_members(snapshot: Snapshot, stage: Stage, row: StageStatus, orphaned: 
     fitting = (name for name in orphaned if stage.name in snapshot.find_stages(name))
     adopted = {name: snapshot.state_of(name) for name in islice(fitting, room)}
     counts.update(adopted.values())
+
+    # The number of nodes that have got the version must not fall when Nodes or jobs are deleted. Three sources know it:
+    # the stored row, the present nodes, and the labels of the jobs. Each may have missed some nodes, so the highest
+    # number counts.
     reached = counts[UPDATED] + counts[CHANGED] + counts[RETURNED] + counts[classify.SUPERSEDED]
     reached += _count_deleted(snapshot, stage)
     return Share(stage, own, adopted, counts, max(row.reached, reached, _count_from_jobs(snapshot, stage)))
 
 
 def _count_from_jobs(snapshot: Snapshot, stage: Stage) -> int:
-    """Count the nodes that have used up the stage's size, including those whose Node and job are both deleted."""
+    """Return how many nodes the stage has given the version, as far as its remaining jobs show that.
+
+    Each job has a label with that number at the time of its creation. The label plus the successes of that job and of
+    all later ones is therefore a lower bound. The highest of these bounds is the best, because it also covers nodes
+    whose Node and job are both deleted.
+
+    For example, job 1 upgrades three nodes and is deleted. Job 2 has the label 3 and upgrades two, so the count is 5.
+    """
     if stage.size is None:
         return 0
     count = 0
@@ -162,18 +188,31 @@ def _count_deleted(snapshot: Snapshot, stage: Stage) -> int:
 
 
 def _fill(snapshot: Snapshot, share: Share, row: StageStatus, free: _FreeNodes, room: int) -> Share:
-    """Give a stage as many nodes as it has room for. Those that wait in its jobs keep their place."""
+    """Return the share with the nodes for the stage's `room` free slots.
+
+    The nodes that already wait in its jobs come first. The remaining slots are for candidates, which are only counted
+    here. `choose` picks them.
+    """
     stage = share.stage
     nodes = snapshot.index.nodes
     pools = {pool for pool in free.counts if stage.name in pool.stages}
+
+    # `in_jobs` are all nodes that wait in the stage's jobs. `queued` are those of them that may stay there, because
+    # they still fit the stage and no earlier stage has taken them.
     in_jobs = [name for name in snapshot.find(QUEUED) if _queued_for(snapshot, name) == stage.name]
     queued = [name for name in in_jobs if nodes[name].pool in pools and name not in free.taken]
+
     # A stage that soaks, or that replaces offline nodes, takes only available ones. Otherwise it would wait again.
     replaces_offline = stage.size is not None and share.counts[OFFLINE] > 0
     if row.soak_start_time or replaces_offline:
         pools = {pool for pool in pools if pool.is_available}
-    already_queued = sum(nodes[name].pool in pools for name in queued)
-    candidates = sum(free.counts[pool] for pool in pools) - already_queued
+
+    # The pools also contain the queued nodes, which are no candidates for another job.
+    queued_in_pools = sum(nodes[name].pool in pools for name in queued)
+    candidates = sum(free.counts[pool] for pool in pools) - queued_in_pools
+
+    # `wanted` leaves a slot for each node of `in_jobs`. Even one that may not stay can be started until its job has
+    # been closed, and the stage must not exceed its size.
     return share._replace(
         queued=tuple(queued[:room]),
         pools=tuple(sorted(pools, key=lambda pool: (_priority(pool, stage), pool))),
@@ -200,13 +239,19 @@ def is_candidate(snapshot: Snapshot, share: Share, name: str) -> bool:
 
 
 def choose(snapshot: Snapshot, share: Share, limit: int | None = None) -> list[str]:
-    """Return the candidates that the stage takes, or the first `limit` of them, in the order in which they start."""
+    """Return the candidates that the stage takes, or the first `limit` of them, in the order in which they start.
+
+    Pools of a higher priority are used up first. Within one priority, `Spread` orders the nodes so that the stage
+    covers the architectures and the disruption groups evenly. A node's `place` is its architecture and its group.
+    """
     index = snapshot.index
-    taken = index.places[share.stage.name].copy()
-    taken.update(index.nodes[name].place for name in chain(share.adopted, share.queued))
-    waiting = sum((index.pools[pool].by_architecture for pool in share.pools), Counter[str]())
-    waiting.subtract(index.nodes[name].place.architecture for name in share.excluded)
-    spread = Spread(taken, waiting, share.excluded)
+    members_by_place = index.places[share.stage.name].copy()
+    members_by_place.update(index.nodes[name].place for name in chain(share.adopted, share.queued))
+    candidates_by_architecture = sum((index.pools[pool].by_architecture for pool in share.pools), Counter[str]())
+    candidates_by_architecture.subtract(index.nodes[name].place.architecture for name in share.excluded)
+    spread = Spread(members_by_place, candidates_by_architecture, share.excluded)
+
+    # The pools are sorted by priority. The names are generated lazily, so only those that are needed get ordered.
     by_priority = groupby(share.pools, lambda pool: _priority(pool, share.stage))
     names = (name for _, pools in by_priority for name in spread.take(index.pools[pool] for pool in pools))
     return list(islice(names, share.wanted if limit is None else min(limit, share.wanted)))
@@ -217,6 +262,8 @@ def _find_size(stage: Stage, total: int, covered: int) -> int | None:
 
     A percentage of `total` is rounded up, and includes the `covered` nodes of the earlier stages. It always leaves
     the stage at least one node.
+
+    For example, with 100 nodes and a first stage of 3, a second stage of 20 % has 17 nodes.
     """
     share = percentage(stage.size)
     if share is None:

@@ -1,4 +1,8 @@
-"""Upgrade nodes outside the stages: before them those that return from an abandoned release, and after them all."""
+"""Upgrade nodes outside the stages: before them those that return from an abandoned release, and after them all.
+
+A release is abandoned if it was undone, or replaced before it completed. The catch-up follows the last stage, and
+upgrades the nodes that were offline or have joined since.
+"""
 
 from msgspec.structs import replace
 
@@ -56,6 +60,8 @@ def revert(snapshot: Snapshot) -> Step | None:
 def advance(snapshot: Snapshot) -> Step:
     """Return the next step once all stages have passed."""
     counts = snapshot.count()
+
+    # If people have taken the version off every node that had it, no further node gets it.
     if not (counts[UPDATED] or counts[IN_PROGRESS]) and (changed := snapshot.find(CHANGED)):
         message = f"no node runs {snapshot.status.version} any more; these were changed by hand: {listed(changed)}"
         failure = Failure(stage=CATCH_UP_STAGE, reason=model.NODES_CHANGED, message=message)
@@ -100,6 +106,8 @@ def _continue(snapshot: Snapshot, names: list[str]) -> Step | None:
 
     Only available nodes get a job, so an offline node causes none until it returns. The tolerance is a share of all
     selected nodes, because a catch-up job often has a single node.
+
+    `spare` is how many more nodes may fail. Silent nodes use the tolerance as if they had failed.
     """
     total = len(snapshot.selected)
     failed = sorted(name for name in snapshot.index.by_stage[CATCH_UP_STAGE][FAILED] if name in snapshot.selected)
@@ -152,7 +160,11 @@ def _explain_unreturned(snapshot: Snapshot) -> str | None:
 
 
 def _find_withdrawn(snapshot: Snapshot, *states: str) -> list[str]:
-    """Return the nodes in these states that must go back to the template's version from a later release."""
+    """Return the nodes in these states that must go back to the template's version from a later release.
+
+    Such a node either runs a newer version although the template allows no downgrade, or is returning from an abandoned
+    release.
+    """
 
     def is_withdrawn(name: str) -> bool:
         is_lower = not snapshot.template.allow_downgrade and is_newer(

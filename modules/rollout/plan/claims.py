@@ -21,9 +21,12 @@ class Claims:
 
     def __init__(self) -> None:
         self._selections: list[tuple[object, ...]] = []
+        """What each rollout selected at the last update, oldest rollout first."""
         self._by_uid: dict[str, Claim] = {}
         self._control_plane: dict[str, Node] = {}
+        """The control-plane Nodes by name. All claims share this dictionary."""
         self._server_rollouts: dict[str, NodeRollout] = {}
+        """By name, the rollouts that upgrade Kubernetes on one of those Nodes. All claims share this dictionary too."""
 
     def update(
         self, rollouts: Iterable[NodeRollout], nodes: Mapping[str, Node], changed: Collection[str]

@@ -1,4 +1,10 @@
-"""Give each observed node one state, from what it runs now and from today's spec and labels."""
+"""Give each observed node one state, from what it runs now and from today's spec and labels.
+
+A revision is the rollout of one release, and each retry begins a new attempt within it. A node's record describes the
+last upgrade or rollback that this rollout has started on it. A revision is abandoned if it was undone, or replaced
+before it completed. `spec.via` lists the versions that no node may skip, and such an entry is proved once it has passed
+all stages.
+"""
 
 from collections import Counter
 from collections.abc import Iterable, Sequence
@@ -43,11 +49,15 @@ OFFLINE = "Offline"
 RETURNED = "Returned"
 """The rollout has rolled the node back."""
 CHANGED = "ChangedByHand"
+"""The node had the version until something other than a rollout took it off."""
 DECLINED = "Declined"
 """The node was skipped for a reason that another job would meet too."""
 HELD = "Held"
+"""An operator has put a hold on the Node."""
 NEWER = "Newer"
+"""The node runs a newer version, and may not be downgraded."""
 NO_TARGET = "NoTarget"
+"""The host does not have the program that the rollout upgrades."""
 SILENT = "Silent"
 """The host went away during its upgrade, and has not said how that ended."""
 RETRYING = "Retrying"
@@ -100,10 +110,12 @@ class Snapshot:
         self.status = status
         self.template = rollout.spec.template
         self.owned = owned
+        """All jobs of the rollout, of any revision, oldest first."""
         self.other_jobs = other_jobs
         self.claim = claim
         self.observed = observed
         self.nodes = indexes.facts.nodes
+        """The facts about the selected nodes, and about all others that the rollout has started or put into a job."""
         self.selected = claim.nodes
         self.is_paused = rollout.spec.suspend or status.held
         self.jobs = [
@@ -114,6 +126,7 @@ class Snapshot:
         """The jobs of the current attempt."""
         self._revision = as_revision(status)
         self._reinstall = frozenset(status.reinstall or ())
+        """The nodes that get the version again although they were changed by hand."""
         self._is_at_version = cache(lambda version: same(version, status.version))  # A fleet has few versions.
         self._is_newer = cache(lambda version: is_newer(version, status.version))
         self._stages = rollout.spec.all_stages()
@@ -126,6 +139,8 @@ class Snapshot:
         """Whether the revision's version is an entry of `via`, and a later revision will follow."""
         self.only_moves_forward = rollout.spec.follow is not None or self.is_on_the_way
         """Whether the controller has chosen the version, so that a lower one is no request to go back."""
+        # Every node's state depends on these values. If one of them has changed, all nodes are classified again.
+        # Otherwise a node is classified only if its facts have changed, or if it has joined or left `status.reinstall`.
         inputs = (
             self.via.entries,
             self.via.proved if self.via.entries else (),
@@ -172,6 +187,8 @@ class Snapshot:
         node = self.nodes[name].node
         fitting = []
         is_reserved = False
+
+        # Go backwards, so that the selectors of the later stages are known when a stage without one is reached.
         for stage in reversed(self._stages):
             if stage.selector is None:
                 fits = not is_reserved
@@ -195,8 +212,13 @@ class Snapshot:
     def is_of_attempt(self, record: Installation) -> bool:
         """Return whether the record is from the current revision and attempt, so that no retry has followed it."""
         status = self.status
+
+        # The record is from an earlier rollout of this name, whose numbers cannot be compared with this one's. It
+        # counts until the first retry.
         if record.uid != self.rollout.metadata.uid:
             return status.attempt == 1 and self.is_of_revision(record)
+
+        # After a restore of etcd, a record may have higher numbers than the status.
         return (record.revision, record.attempt) >= (status.revision, status.attempt) and self.is_of_revision(record)
 
     def find_unstarted(self, name: str) -> JobEntry | None:
@@ -223,6 +245,9 @@ class Snapshot:
             return ""  # A release up to 0.5.0 has run a rollback that keeps the data as a downgrade.
         if not any(is_part_of(record, revision, uid) for revision in (self._revision, *(self.status.abandoned or ()))):
             return ""
+
+        # The node must still run what the attempt has left, or else somebody has changed it since. An attempt that has
+        # not succeeded may have left either version.
         has_succeeded = record.result == installation.SUCCEEDED
         installed = (record.runs,) if has_succeeded else (record.version, record.from_version)
         return record.way_back if any(same(seen.version, version) for version in installed) else ""
@@ -250,8 +275,11 @@ class Snapshot:
         seen = self.nodes[name]
         wanted = self.status.version
         for record in filter(None, (seen.record, seen.last_success)):
+            # The attempt has taken the node directly from the wanted version to its present one.
             if same(seen.version, record.runs or record.version) and same(wanted, record.from_version):
                 return True
+            # Or the node runs a version that the attempt may have left, and the attempt either failed to install the
+            # wanted version, or names it as the one from before an abandoned release.
             is_from_record = any(
                 same(seen.version, version) for version in (record.version, record.from_version, record.runs)
             )
@@ -310,6 +338,8 @@ class Snapshot:
         # The stage that had upgraded the host before it was installed anew. The release may be why that was done, so
         # the host gets its place in that stage back, and no other node does.
         vacated = seen.erased.stage if seen.erased and self.is_of_attempt(seen.erased) else None
+
+        # A node that waits for the version belongs to a pool, from which the stages take their nodes.
         pool = None
         if state in (QUEUED, DUE) and not is_reverting:
             former = vacated or ""
@@ -321,7 +351,12 @@ class Snapshot:
         return Classified(state, stage, place, pool, is_selected, is_reverting, vacated if takes_place else None)
 
     def _classify(self, name: str, seen: ObservedNode) -> tuple[str, str | None]:
-        """Return the node's state, and the stage in which it got that state."""
+        """Return the node's state, and the stage in which it got that state.
+
+        The stage is None if the node belongs to none. The first of these decides: a job that has the node in progress,
+        a record from this revision, the version that the node runs, and a change by hand. Any other node has yet to be
+        started.
+        """
         record = seen.record
         stage = record.stage if record and self.is_of_revision(record) else None
         if seen.is_in_progress:
@@ -329,6 +364,7 @@ class Snapshot:
         if record is not None and stage is not None:
             state = self._classify_recorded(seen, record)
             if state is not None:
+                # After too many retries the node leaves its stage, so that another can take its place.
                 has_lost_place = state == RETRYING and record.retries >= retries.RETRIES_IN_PLACE
                 return state, None if has_lost_place else stage
         elif self._is_at_version(seen.version):
@@ -339,15 +375,21 @@ class Snapshot:
 
     def _classify_recorded(self, seen: ObservedNode, record: Installation) -> str | None:
         """Return the state of a node that has a record from this revision, or None if that does not decide it."""
-        # A retry of the rollout cancels the results of its earlier attempts.
+        # A retry of the rollout cancels the results of its earlier attempts, so this is empty for those.
         attempt_result = record.result if self.is_of_attempt(record) else ""
+
+        # The node runs the version. That is a success, unless its attempt has failed and it has not recovered.
         if self._is_at_version(seen.version):
             if attempt_result != installation.FAILED or _has_recovered(seen, record):
                 return UPDATED
             return SILENT if seen.may_still_report else FAILED
+
+        # A node that was rolled back stays so until a retry. It also does while a later attempt repeats the undo.
         if record.rollback:
             is_undoing = self.status.failure is not None and self.status.failure.returns_nodes
             return RETURNED if record.result == installation.SUCCEEDED and (attempt_result or is_undoing) else None
+
+        # The node lacks the version because of how its attempt has ended. None lets it be started again.
         if attempt_result and retries.is_temporary(record):
             return RETRYING if seen.is_backing_off else None
         if attempt_result == installation.FAILED and seen.was_out_of_touch:
@@ -362,6 +404,8 @@ class Snapshot:
         control_plane = self.control_plane
         if self._explain_reach(seen):
             return OUT_OF_REACH
+
+        # If this rollout upgrades the servers itself, its jobs put them first.
         if control_plane.is_selected:
             return None
         waits = servers.awaits_rollout(template, seen, control_plane)
@@ -380,6 +424,9 @@ class Snapshot:
             return NEWER, None
         if state := self._classify_skew(seen):
             return state, None
+
+        # Nothing keeps the node from the version. What remains is whether a job of this attempt already has it: as a
+        # Pending entry, or as one that a gate of the task manager has ended before its start.
         unstarted = self.find_unstarted(name)
         if unstarted is None or unstarted.owned.stage == api.ROLLBACK_STAGE:
             return DUE, None
@@ -408,7 +455,11 @@ class Snapshot:
         return DECLINED if lasts.get(code, code not in _PASSING_CODES) else DUE
 
     def _has_skew(self, seen: ObservedNode) -> bool:
-        """Return whether a node that was skipped for version skew would probably be skipped again."""
+        """Return whether a node that was skipped for version skew would probably be skipped again.
+
+        The Nodes may show the cause. If there can also be a cause that they do not show, it is assumed to last for a
+        while after the skip, and another job then tests it.
+        """
         if servers.explain_lead(self.template, seen.node, self.control_plane):
             return True
         return seen.is_skip_recent and not servers.shows_all_skew(self.template, seen.node, self.control_plane)

@@ -26,14 +26,18 @@ class FactIndex:
         self.silent: set[str] = set()
         """The nodes that have fallen silent without a shutdown, and have not returned healthy."""
         self._stale: set[str] = set()
+        """The nodes that the next update must observe."""
         self._claim: Claim | None = None
         self._unrecorded = ""
+        """The version that Beehive 0.2.0 installed without a record. If it or the claim changes, all nodes are stale.
+        """
         self._jobs: dict[str, OwnedJob] = {}
         self._entries: dict[str, dict[str, NodeEntry]] = {}
         """By node and by the name of a job, the node's entry."""
         self._expiring: dict[float, set[str]] = {}
         """The nodes whose facts can change through time alone, by the second from which they can."""
         self._recheck_at: dict[str, float] = {}
+        """By node, when its facts are expected to change. Unlike the times in `_expiring`, these cause a pass."""
         self._deleted: set[str] = set()
         """The nodes that have an entry but no Node."""
 

@@ -43,7 +43,11 @@ def find_broken(snapshot: Snapshot, names: Iterable[str]) -> dict[str, str]:
 
 
 def find_silent(snapshot: Snapshot, stage: str | None = None) -> list[str]:
-    """Return the nodes that have fallen silent during or after their upgrade, and so use the tolerance."""
+    """Return the nodes that have fallen silent during or after their upgrade, and so use the tolerance.
+
+    These are the upgraded nodes that are silent now, and the nodes that have not reported how their upgrade ended. A
+    host that has announced its shutdown does not count, and neither does a held node.
+    """
     by_state = snapshot.index.by_state if stage is None else snapshot.index.by_stage[stage]
     unreported = (name for name in by_state[SILENT] if snapshot.nodes[name].presence is not Presence.AWAY)
     return without_held(snapshot, sorted((snapshot.facts.silent & by_state[UPDATED]).union(unreported)))

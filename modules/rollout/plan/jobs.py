@@ -134,7 +134,12 @@ def build_job(
     annotations: dict[str, str],
     reached: int = 0,
 ) -> NodeUpgradeJob:
-    """Return the job that follows the attempt's `earlier` jobs. `tolerated` more nodes of its stage may fail."""
+    """Return the job that follows the attempt's `earlier` jobs. `tolerated` more nodes of its stage may fail.
+
+    The tolerance is stored twice. The label limits the failures of all of the stage's jobs together, so it includes the
+    earlier ones. `failureTolerate` limits those of this job alone. `reached` is the number of nodes that the stage has
+    given the version so far.
+    """
     sequence = status.last_job + 1
     tolerated = _UNLIMITED if tolerated is None else tolerated
     labels = {
@@ -179,6 +184,9 @@ def is_outdated(owned: OwnedJob, jobs: Sequence[OwnedJob], status: RolloutStatus
     pending = [entry.node_name for entry in list_entries(job) if entry.phase == PENDING]
     if not pending:
         return False
+
+    # The job's label allows `max_failures` in the whole stage. That is wrong if the stage now tolerates fewer. It also
+    # is if the failures exceed it although the stage goes on, because the job would then start no node.
     tolerates_more = step.tolerated is not None and owned.max_failures > failures + step.tolerated
     if tolerates_more or failures > owned.max_failures or not has_template(job, status):
         return True
@@ -205,6 +213,8 @@ def next_job_at(open_jobs: Sequence[OwnedJob], concurrency: int, now: float) -> 
         return now
     if len(active) >= MAX_OPEN or any(job.spec.suspend or job.status.phase != IN_PROGRESS for job in active):
         return None
+
+    # Only a full job suggests that more nodes were left over for the next one.
     newest = active[-1]
     if sum(job.status.pending for job in active) < concurrency and newest.status.total == JOB_SIZE:
         return now
@@ -221,6 +231,8 @@ def _free_since(open_jobs: Sequence[OwnedJob], free: int) -> float:
     busy rollout nearly always has some free slots, because another job can take a slot only after the result that
     freed it is stored.
     """
+    # For each job, take the time of its latest results, once for each node that ended then. Each of those nodes has
+    # freed a slot, and the `free` most recent ones are taken for the slots that are still free.
     freed_at: list[str] = []
     for owned in open_jobs:
         ends = [entry.since for entry in list_entries(owned.job) if entry.phase in (SUCCESSFUL, FAILURE, UNKNOWN)]
@@ -234,6 +246,9 @@ def change_of(owned: OwnedJob, *, close: bool, suspend: bool) -> JobChange | Non
 
     A job is closed in two steps, because an abort alone would also stop the nodes in progress. A job that somebody else
     has suspended is not resumed.
+
+    To close a job, the rollout first suspends it. It aborts the job once the task manager has seen that and no node is
+    in progress.
     """
     job = owned.job
     stopped = owned.stopped

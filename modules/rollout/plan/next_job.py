@@ -72,7 +72,12 @@ def build_upgrade_spec(snapshot: Snapshot, names: Sequence[str]) -> NodeUpgradeJ
 
 
 def annotate_job(snapshot: Snapshot, names: Sequence[str]) -> dict[str, str]:
-    """Return the annotations of a job for these nodes."""
+    """Return the annotations of a job for these nodes.
+
+    They hold what the task manager needs for the nodes' records: the release, the version to which an undo returns each
+    node, and the number of its retries. The revision's builds are left out if the job installs an entry of `via`, which
+    has another image.
+    """
     status = snapshot.status
     previous = defaultdict(list)
     for name in names:

@@ -87,6 +87,7 @@ def observe_node(
 
     `unrecorded` is the status's `unrecordedVersion` if the rollout selects the node, and otherwise empty.
     """
+    # Find the newest entry that has started the node, and any later one that has skipped it or has yet to start it.
     started = None
     unstarted = None
     for job_entry in sorted(entries, key=_job_order):
@@ -108,7 +109,15 @@ def _job_order(job_entry: JobEntry) -> tuple[int, int, str]:
 
 
 def _with_delays(seen: ObservedNode, observed: Observed) -> ObservedNode:
-    """Return the node's facts with its running delays: a retry's backoff, a recent skip, or an awaited report."""
+    """Return the node's facts with its running delays: a retry's backoff, a recent skip, or an awaited report.
+
+    Each delay has an end, which is None if the delay does not apply to the node:
+
+    * `retry_at` is when an attempt that met a temporary fault may be repeated.
+    * `ask_at` is when another job may try a node that was skipped.
+    * `report_by` is until when a host that was out of touch may report how its attempt ended. It is infinite while the
+      host is absent. Only an agent that reports the state of its host gets this delay.
+    """
     now = observed.now
     report_by = None
     retry_at = retries.find_retry_time(seen.record)
@@ -132,7 +141,11 @@ def _with_delays(seen: ObservedNode, observed: Observed) -> ObservedNode:
 
 
 def _has_started(entry: NodeEntry) -> bool:
-    """Return whether the node was given a slot, as opposed to being ended by a gate."""
+    """Return whether the node was given a slot, as opposed to being ended by a gate.
+
+    A gate is a rule of the task manager that can fail or skip a node before its start. Such an entry has neither the
+    version from before the upgrade nor the revision of a report.
+    """
     return entry.phase not in (job_api.FAILURE, job_api.SKIPPED) or bool(entry.historic_version or entry.revision)
 
 
@@ -172,16 +185,21 @@ def _observe_node(
     shown = running_version(node, wanted)[: 2 * MAX_VERSION_LENGTH]
     history = history_of(node, wanted)
 
+    # Find the last attempt, and the version that the node runs after it.
     on_node = installation_on(node, installation_key(node, wanted))
     on_host = target.installation if target else None
     record = _newest_record(node, on_node, on_host, started, shown) or _infer_record(name, history, unrecorded)
     freshness = _find_freshness(node, record, target, observed)
     version = shown if record is None else _find_version(node, record, target, shown, history, freshness)
+
+    # Nothing that was recorded applies to a host that has been installed anew.
     erased = _find_erased(record, started, target, shown, freshness)
     if erased:
         record = None
         history = []
 
+    # Once the inventory counts as current, `version` may change without any event. That needs a pass of its own only if
+    # the inventory names another version.
     is_in_doubt = record is not None and target is not None and not same(target.version, version)
     settles_later = freshness.settles_at > observed.now
     health, can_answer = _find_health(node, wanted, version, record, observed)
@@ -215,6 +233,9 @@ def _find_health(
     meta = node.metadata
     reported = observed.reported.get(meta.name, "")
     inventory = latest_inventory(node, reported)
+
+    # An agent that knows the named target, or has reported health before, is not too old. Its missing health is
+    # unknown, which holds up a soak, whereas None does not.
     if inventory is None:
         if wanted or _has_lost_inventory(node, record, observed):
             return Health(reason="its inventory is missing or damaged"), False
@@ -225,6 +246,8 @@ def _find_health(
         if wanted or any(listed.health for listed in inventory.targets):
             return Health(reason="its agent no longer reports the target"), False
         return None, False
+
+    # The health of another version says nothing about this one.
     if health and target.version and target.version != version and not same(target.version, version):
         return Health(reason=f"its agent reports {target.version}", host=health.host), bool(reported)
     return health, bool(reported and health)
@@ -253,7 +276,12 @@ def _own_record(record: Installation | None, rollout: str) -> Installation | Non
 def _newest_record(
     node: Node, on_node: Installation | None, on_host: Installation | None, started: JobEntry | None, shown: str
 ) -> Installation | None:
-    """Return the record of the last attempt. Of several records of one attempt, prefer the one that knows the most."""
+    """Return the record of the last attempt. Of several records of one attempt, prefer the one that knows the most.
+
+    There are three sources: the Node's annotation (`on_node`), the entry of the newest job that has started the node
+    (`started`), and the host's inventory (`on_host`). For the same attempt, the host's record is used only if the
+    others lack the result. `shown` is the version that the Node has for the target.
+    """
     record = on_node
     if started and (on_node is None or on_node.order <= started.owned.order):
         record = _merge_entry(node, on_node, started, shown)
@@ -315,25 +343,36 @@ def _find_version(
     """
     from_agent = target.version if target else ""
     recorded = record.runs
+
+    # The attempt has not ended, or the host has not said what it ran at the end.
     if not recorded:
         return from_agent if from_agent and freshness.is_settled else shown
     # The Node showed the attempt's version when it ended, so any other version is a later change.
     if record.shown and shown and not same(shown, recorded):
         return shown
+
+    # The inventory is from after the attempt.
     if from_agent and freshness.is_reported:
         return from_agent
     # The agent has had the time to report, and the Node does not confirm the record either.
     if from_agent and freshness.is_settled and not same(shown, recorded):
         return from_agent
+
+    # An attempt that was recorded as failed may have installed its version after all, which the Node then shows.
     if record.result != SUCCEEDED:
         return shown if same(shown, record.version) else recorded
     if record.shown or same(from_agent, recorded):
         return recorded
+
+    # Neither the Node nor the agent confirms the record, so only the Node's history can show a later upgrade.
     return _latest_in_history(node, history, recorded)
 
 
 def _latest_in_history(node: Node, history: Sequence[tuple[str, str]], recorded: str) -> str:
-    """Return the last version in the Node's history, or `recorded` while the history does not include that yet."""
+    """Return the last version in the Node's history, or `recorded` while the history does not include that yet.
+
+    The history gets its line with the uncordon, so it is not used while the Node has the cordon annotation.
+    """
     upgrades = [new for _, new in history]
     is_written = CORDON not in (node.metadata.annotations or {}) and any(
         same(version, recorded) for version in upgrades
@@ -346,6 +385,7 @@ def _find_erased(
 ) -> Installation | None:
     """Return the last attempt if it succeeded and the host was installed anew since, with or without a new Node."""
     if record is None:
+        # A Node that was created again has no record, but the job's entry still describes the attempt.
         record = installation_of(started.owned.job, started.entry) if started else None
     elif not freshness.is_settled:
         # The inventory may be from before the attempt. It counts only if the Node has shown the version and lost it.
@@ -366,7 +406,11 @@ def _was_reinstalled(target: TargetInfo | None, record: Installation) -> bool:
 def _find_withdrawn(
     record: Installation | None, target: TargetInfo | None, history: Sequence[tuple[str, str]], version: str
 ) -> str:
-    """Return the version from which the node was last rolled back, unless a rollout did that."""
+    """Return the version from which the node was last rolled back, unless a rollout did that.
+
+    An agent that lists its backups reports that version itself. For an older agent it is inferred from the Node's
+    history, if the last line there is a downgrade to the present `version`. The result is empty if there is none.
+    """
     if target and target.backups is not None:
         return target.withdrawn
     if not history or (record and record.result == SUCCEEDED and same(record.runs, version)):

@@ -63,6 +63,8 @@ def update(rollout: NodeRollout, releases: Releases, observed: Observed) -> tupl
         kept = [offer for offer in releases.offered or () if not is_later(offer.version, latest)]
     if all(offer.version != latest for offer in kept):
         kept = [*kept[: _MAX_OFFERS - 1], Offer(version=latest, since=rfc3339(observed.now))]
+
+    # Only the releases after the goal, which the rollout has already taken, are still on offer.
     offered = tuple(offer for offer in kept if is_later(offer.version, releases.goal))
     return replace(releases, offered=offered or None), SourceState(None)
 

@@ -43,10 +43,13 @@ class _Passed(NamedTuple):
     row: StageStatus
     share: Share
     crashes: dict[str, str]
+    """By node whose target has crashed or failed a probe, the reason."""
 
 
 def review(snapshot: Snapshot, rows: Sequence[StageStatus], shares: Sequence[Share]) -> Review:
     """Judge the stages that have passed."""
+    # Collect the crashes of each passed stage. A stage fails if its nodes were changed by hand and none of them has the
+    # version any more.
     passed = []
     for row, share in zip(rows, shares, strict=True):
         if row.phase != api.PASSED:
@@ -59,6 +62,9 @@ def review(snapshot: Snapshot, rows: Sequence[StageStatus], shares: Sequence[Sha
         passed.append(_Passed(stage.count_nodes(snapshot, row, share), share, crashes))
     if not passed:
         return Review(list(rows))
+
+    # The tolerance is a share of all nodes that have had their upgrade so far, in any stage, or of the passed stages'
+    # size if that is larger. `spare` is what the failed and rolled back nodes of those stages leave of it.
     upgraded = sum(share.counts[state] for share in shares for state in (UPDATED, SILENT, FAILED))
     base = max(upgraded, sum(earlier.row.total for earlier in passed))
     spare = tolerance(snapshot.template.failure_tolerate).max_failures(base)
@@ -79,7 +85,10 @@ def _check_crashes(snapshot: Snapshot, passed: Sequence[_Passed], spare: int, up
 
 
 def _fail(snapshot: Snapshot, rows: Sequence[StageStatus], unhealthy: Mapping[str, int]) -> list[StageStatus]:
-    """Mark these stages as failed, so that a retry repeats their soaks, and reset those that have not passed."""
+    """Return the rows with the stages in `unhealthy` marked as failed, so that a retry repeats their soaks.
+
+    `unhealthy` maps each of those stages to its number of unhealthy nodes. The stages that have not passed are reset.
+    """
     now = rfc3339(snapshot.observed.now)
     failed = []
     for row in rows:
@@ -117,14 +126,20 @@ def _follow_recovery(snapshot: Snapshot, earlier: _Passed) -> Step:
     length = earlier.share.stage.soak_seconds
     now = snapshot.observed.now
     stored = {clock.name: clock for clock in row.soaks or ()}
+
+    # The unhealthy nodes with which the stage has passed were tolerated then, and hold up nothing now.
     names = health.without_held(snapshot, (name for name in earlier.crashes if name not in (row.unhealthy_nodes or ())))
     clocks = []
+
+    # By node that has yet to recover, when its repeated soak ends. That is infinite while it is away or broken.
     ends = {}
     for name in names:
         clock = _advance_recovery(snapshot, stored.get(name), name, length)
         clocks.append(clock)
         if not clock.recovered:
             ends[name] = max(soak_clock.find_end(clock, length), clock.failed_at + length)
+
+    # A host whose soak is over must confirm its health before it counts as recovered.
     due = {name: end for name, end in ends.items() if end <= now}
     requests = health.build_requests(snapshot, names, now + length, due)
     step = Step(reason="", row=replace(row, soaks=tuple(clocks) or None), health_requests=requests)

@@ -56,6 +56,8 @@ def _decide_revision(snapshot: Snapshot) -> Decision:
     """Plan the revision whose version the snapshot's template has."""
     shares = allocate(snapshot)
     status = snapshot.status
+
+    # `_advance` may set a failure, which is then handled in the same pass.
     step = Step(reason="")
     if status.failure is None:
         status, step = _advance(snapshot, shares)
@@ -101,6 +103,9 @@ def _advance(snapshot: Snapshot, shares: Sequence[Share]) -> tuple[RolloutStatus
     """Return the status with the stages' phases and any new failure, and the next step."""
     rows = list(snapshot.status.stages or ())
     is_complete = all(row.phase == api.PASSED for row in rows)
+
+    # The first of these that has a step decides: an undo that the nodes show, the return from an abandoned release, the
+    # stages, and the catch-up of the nodes that are left after them.
     step = _find_earlier_undo(snapshot) or catch_up.revert(snapshot)
     if step is None and not is_complete:
         step = _advance_stages(snapshot, rows, shares)
@@ -121,6 +126,8 @@ def _advance_stages(snapshot: Snapshot, rows: list[StageStatus], shares: Sequenc
         row = rows[index]
         if row.phase == api.PASSED:
             continue
+
+        # The stage waits until the jobs of other stages, attempts and revisions have ended.
         current = snapshot.find_open_jobs(row.name)
         earlier = [owned for owned in snapshot.owned if owned.is_open and owned not in current]
         step = wait_for_jobs(earlier) if earlier else stage.advance(snapshot, row, share)
@@ -140,7 +147,10 @@ def _reset_unless_passed(row: StageStatus) -> StageStatus:
 
 
 def _pause(step: Step, pause: Step, former: StageStatus) -> Step:
-    """Return the stage's step under a pause: its soak and its checks go on, but it neither starts a node nor passes."""
+    """Return the stage's step under a pause: its soak and its checks go on, but it neither starts a node nor passes.
+
+    `former` is the stage's row from before this step. It is kept if the stage would otherwise pass.
+    """
     would_pass = step.row is not None and step.row.phase == api.PASSED
     # A step that names a stage wakes the rollout in order to open a job, which the pause forbids.
     own_wake_at = None if step.stage else step.wake_at
@@ -169,7 +179,10 @@ def _find_earlier_undo(snapshot: Snapshot) -> Step | None:
 
 
 def _complete_failure(snapshot: Snapshot, failure: Failure, rows: Sequence[StageStatus]) -> Failure:
-    """Complete a new failure. A failed catch-up is not rolled back, because the version has passed every stage."""
+    """Complete a new failure. A failed catch-up is not rolled back, because the version has passed every stage.
+
+    This adds the rollback that `spec.onFailure` asks for, if the failure is evidence against the release.
+    """
     row = next((row for row in rows if row.name == failure.stage), None)
     on_failure = snapshot.rollout.spec.on_failure
     is_wanted = on_failure in (api.ROLL_BACK, api.ROLL_BACK_KEEPING_DATA) and failure.reason in _ROLLED_BACK_FOR
@@ -228,6 +241,9 @@ def _wait_for_other_jobs(snapshot: Snapshot, step: Step) -> Step:
 
 
 def _change_jobs(snapshot: Snapshot, step: Step) -> Iterator[JobChange]:
+    """Yield the changes to the open jobs. Those that the step no longer needs are closed, and the others follow a
+    pause.
+    """
     current = snapshot.find_open_jobs(step.stage)
     for owned in snapshot.owned:
         if owned.is_open:

@@ -38,6 +38,8 @@ def plan_prefetch(snapshot: Snapshot, status: RolloutStatus, shares: Sequence[Sh
     ]
     rows = status.stages or ()
     index = _next_stage(snapshot, status)
+
+    # The `current` jobs prefetch for that stage, with the present revision and template. All others are deleted.
     wanted = None if index is None else (str(status.revision), rows[index].name)
     current = [job for job in own if (_label(job, api.REVISION_LABEL), _stage_of(job)) == wanted]
     current = [job for job in current if has_template(job, status)]
@@ -72,6 +74,8 @@ def _build_next_job(
         return None
     rollout = snapshot.rollout
     revision = snapshot.status.revision
+
+    # Among one more number than there are jobs, at least one gives an unused name.
     taken = {job.metadata.name for job in own}
     names = (prefetch_job_name(rollout, revision, number) for number in range(1, len(taken) + 2))
     labels = {

@@ -25,6 +25,10 @@ def find_prunable(snapshot: Snapshot) -> tuple[NodeUpgradeJob, ...]:
 
 
 def _is_needed(snapshot: Snapshot, owned: OwnedJob, unresolved: set[str]) -> bool:
+    """Return whether a finished job is kept regardless of the history limit, as `find_prunable` describes.
+
+    `unresolved` are the nodes that have failed, were skipped or have not reported.
+    """
     if owned.revision != snapshot.status.revision:
         return False
     if owned.sequence >= snapshot.status.last_job:

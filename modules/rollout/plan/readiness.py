@@ -2,6 +2,8 @@
 
 A Node is also not Ready while its host is off, boots, has no link or is changed by another job. That is evidence
 against the release only if the host's agent answers that none of these has happened lately.
+
+A lapse is a time during the soak in which a Node is not Ready, whether or not it has become Ready again.
 """
 
 from collections.abc import Mapping
@@ -31,7 +33,11 @@ class Lapses(NamedTuple):
 
 
 def find_lapses(snapshot: Snapshot, starts: Mapping[str, str]) -> Lapses:
-    """Find the Nodes that have not stayed Ready. `starts` maps each node to the start of its soak."""
+    """Find the Nodes that have not stayed Ready. `starts` maps each node to the start of its soak.
+
+    A Node with a lapse is neither certain nor suspected in two cases: its host is away or its service is stopped, or it
+    is Ready again and its agent's answer has explained the lapse.
+    """
     now = snapshot.observed.now
     periods = {start: (rfc3339(seconds(start) + _CLOCK_SKEW), rfc3339(now)) for start in set(starts.values())}
     lapses = Lapses(set(), [])
@@ -39,13 +45,15 @@ def find_lapses(snapshot: Snapshot, starts: Mapping[str, str]) -> Lapses:
         seen = snapshot.nodes[name]
         if not _has_lapsed(seen.node, *periods[start]):
             continue
-        if seen.health is None or not seen.health.host:  # An older agent cannot explain it.
+        if seen.health is None or not seen.health.host:
+            # An agent older than 0.6.0 does not report the state of its host, so it cannot explain the lapse.
             lapses.certain.add(name)
         elif not is_soaking(seen):
-            continue
-        elif _is_unexplained(seen, now):
+            continue  # The host is away or its service is stopped, which pauses its soak instead.
+        elif _blames_release(seen, now):
             lapses.certain.add(name)
         elif not seen.is_ready or not _has_answered(seen, now):
+            # The answer is missing, or it excuses the Node only for now. The agent is asked again.
             lapses.suspected.append(name)
     return lapses
 
@@ -59,23 +67,36 @@ def _has_lapsed(node: Node, start: str, now: str) -> bool:
 
 
 def _has_answered(seen: ObservedNode, now: float) -> bool:
-    """Return whether the agent has answered since the Node's readiness changed, and lately if it is still not Ready."""
+    """Return whether the agent's latest answer is recent enough to judge the lapse.
+
+    An answer is dated by `asked_at`, the time at which the cloud sent the request for it. For a Node that is Ready
+    again, that must be after it became Ready. A Node that is still not Ready is asked about in every `ANSWER_INTERVAL`,
+    and needs a recent answer.
+    """
     assert seen.health
     changed_at = seconds(ready_changed_at(seen.node))
     needed_from = changed_at
     if not seen.is_ready:
-        # An answer from the last interval always counts, and one that is older than two intervals never does.
+        # A request from the last interval always counts, and one from before the last two never does. One in between
+        # counts if it was sent after the Node stopped being Ready.
         needed_from = max(min(changed_at, now - ANSWER_INTERVAL), now - 2 * ANSWER_INTERVAL)
     return seen.can_answer and seen.health.asked_at >= needed_from
 
 
-def _is_unexplained(seen: ObservedNode, now: float) -> bool:
-    """Return whether the agent's answer rules out that a recent boot, change or lost link has caused the lapse."""
+def _blames_release(seen: ObservedNode, now: float) -> bool:
+    """Return whether the agent's answer leaves the release as the only cause of the lapse.
+
+    The answer says since when the host has been steady, which means without a boot, a change, a planned restart or a
+    lost link. The release is to blame if nothing has happened since the upgrade, or if the Node was still not Ready
+    `_SETTLING` seconds after the last such event.
+    """
     assert seen.health
     if not _has_answered(seen, now):
         return False
     steady_since = seen.health.steady_since
     if seen.record and steady_since <= seconds(seen.record.ended) + _CLOCK_SKEW:  # Only the upgrade has happened.
         return True
-    lapsed_at = seconds(ready_changed_at(seen.node)) if seen.is_ready else seen.health.asked_at
-    return lapsed_at - steady_since >= _SETTLING
+
+    # The lapse has lasted until the Node became Ready again, or else at least until the agent was asked.
+    not_ready_until = seconds(ready_changed_at(seen.node)) if seen.is_ready else seen.health.asked_at
+    return not_ready_until - steady_since >= _SETTLING

@@ -1,6 +1,14 @@
 """Choose the version of a rollout that follows releases, or that has versions which no node may skip.
 
 The choice is stored in `status.releases`. The rest of the planner sees a rollout whose template has that version.
+
+These terms are used:
+
+* `start` is the version in the template, as the user wrote it.
+* An offer is a later release that the followed channel or image has.
+* `goal` is the latest release that the rollout has taken.
+* `version` is what nodes get now: the goal, or an entry of `spec.via` on the way to it.
+* A version is proved once it has passed all stages.
 """
 
 from collections.abc import Iterator
@@ -94,6 +102,8 @@ def _carry_over(rollout: NodeRollout, claim: Claim) -> Releases | None:
         return None
     releases = stored or Releases(start=start, target=target, goal=start)
     goal = max((start, *_list_taken(rollout, stored, claim)), key=release_order)
+
+    # The status proves a version only if it is about this target, and not about one from before an edit.
     is_own = stored is not None or _is_release(rollout, status.version, status.release)
     return replace(releases, start=start, goal=goal, proved=_list_proved(rollout, releases) if is_own else None)
 
@@ -137,7 +147,10 @@ def _find_last_installed(rollout: NodeRollout, claim: Claim) -> str | None:
 
 
 def _list_proved(rollout: NodeRollout, releases: Releases) -> tuple[str, ...] | None:
-    """Return the versions that have passed all stages and were not undone, oldest first."""
+    """Return the versions that have passed all stages and were not undone, oldest first.
+
+    The entries of `via` are always kept. Of the other versions, only the last `_MAX_PROVED` are.
+    """
     status = rollout.status
     proved = set(releases.proved or ())
     if status.failure and status.failure.returns_nodes:
@@ -177,6 +190,9 @@ def _follow(rollout: NodeRollout, releases: Releases, claim: Claim, observed: Ob
         return Choice(releases, tuple(lookups), source)
     explanations = []
     wake_times = []
+
+    # Try the newest offer first. It may begin if it is not refused, has reached its minimum age, has an image, and has
+    # its turn. For each offer that may not, the first obstacle goes into the status.
     for offer in reversed(releases.offered or ()):
         obstacle = _explain_refusal(rollout, offer, releases, claim)
         due_at = seconds(offer.since) + min_age
@@ -187,6 +203,7 @@ def _follow(rollout: NodeRollout, releases: Releases, claim: Claim, observed: Ob
             image = offers.image_of(rollout, offer.version)
             lookups.append(image)
             answer = observed.lookups.get(image)
+            # An older offer must not be taken while it is unknown whether this one is available.
             if answer is None:
                 return Choice(releases, tuple(lookups))
             if answer.error:
@@ -263,6 +280,8 @@ def _next_version(rollout: NodeRollout, releases: Releases, claim: Claim, observ
             return stored.version
     if not steps:
         return releases.goal
+
+    # An entry is needed only if some node is still below it. Otherwise no node could prove it.
     present = _list_present_versions(rollout, claim, observed)
     needed = (step for step in steps if any(is_newer(step, version) for version in present))
     return min(needed, key=release_order, default=releases.goal)

@@ -60,6 +60,9 @@ def find_report_deadline(record: Installation | None, node: Node, *, is_absent: 
     """Return until when to wait for the report of a host that was out of touch when its attempt failed.
 
     Return None if the attempt has not failed, or if the host's absence cannot have been the cause.
+
+    The deadline is infinite while the host is absent or its Node is still being verified. Once the host has connected
+    again after the failure, it has `_REPORT_DELAY` seconds.
     """
     if record is None or record.result != installation.FAILED:
         return None

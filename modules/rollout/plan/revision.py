@@ -52,7 +52,12 @@ def as_revision(status: RolloutStatus) -> Revision:
 
 
 def is_part_of(record: Installation, revision: Revision, uid: str) -> bool:
-    """Return whether a record of the rollout with this UID, or of an earlier one of its name, is from the revision."""
+    """Return whether a record of the rollout with this UID, or of an earlier one of its name, is from the revision.
+
+    A record with the revision's number must also have its release, because a number can be used again after a restore.
+    Any other record counts only if the revision has adopted the nodes that already got its release. A record from
+    Beehive 0.2.0 names no release.
+    """
     if (record.uid, record.revision) == (uid, revision.revision):
         return record.release in ("", revision.release)
     is_same_release = record.release == revision.release if record.release else same(record.version, revision.version)
@@ -93,6 +98,9 @@ def _take_over(rollout: NodeRollout, owned: Sequence[OwnedJob], nodes: Nodes) ->
     else:  # The rollout is new, or its status was lost.
         status = replace(_recover_status(rollout, owned, nodes), held=_is_restored(rollout))
     status = replace(status, uid=meta.uid, adopted=True)
+
+    # The nodes that were changed by hand get the version again, as in a new revision. Those are left out whose record
+    # shows that they were changed after this revision had upgraded them.
     revision = as_revision(status)
     others = {
         name: seen for name, seen in nodes.items() if not (seen.record and _installed(seen.record, revision, meta.uid))
@@ -113,7 +121,10 @@ def _find_former_spec(rollout: NodeRollout, owned: Sequence[OwnedJob]) -> NodeUp
 
 
 def _is_same_release(spec: NodeUpgradeJobSpec, rollout: NodeRollout) -> bool:
-    """Return whether a job has the template's release. It may carry digests that the template only looks up."""
+    """Return whether a job has the template's release.
+
+    If the template only names a registry, the job carries the digests that were looked up there. Those are ignored.
+    """
     pins = rollout.spec.template.image_digest_gatter
     comparable = replace(spec, image_digest_gatter=pins) if pins and not pins.by_architecture() else spec
     return api.release_id(comparable) == api.release_id(rollout.spec.template)
@@ -123,8 +134,8 @@ def _recover_status(rollout: NodeRollout, owned: Sequence[OwnedJob], nodes: Node
     """Return the first status. If an earlier one was lost, continue the revision that the jobs and the nodes name."""
     template = rollout.spec.template
     release = api.release_id(template)
-    revision, attempt, last = max(_list_attempts(rollout, owned, nodes), default=(0, 0, ""))
-    if last != release:
+    revision, attempt, last_release = max(_list_attempts(rollout, owned, nodes), default=(0, 0, ""))
+    if last_release != release:
         revision = max(revision, rollout.status.revision) + 1
         attempt = 1
     return RolloutStatus(revision=revision, attempt=attempt, release=release, version=canonical(template.version))
@@ -178,9 +189,12 @@ def _list_abandoned(status: RolloutStatus, coming: str) -> tuple[Revision, ...]:
 
     A version that has passed all stages, with any image, is left out. Undoing a later version returns to it.
     """
+    # An undo also takes off the earlier revisions in the list, so none of them counts as completed after it.
     is_undone = status.failure is not None and (status.failure.returns_nodes or status.failure.reason == model.UNDONE)
     earlier = [replace(revision, completed=revision.completed and not is_undone) for revision in status.abandoned or ()]
     last = replace(as_revision(status), completed=bool(status.stages) and not status.stage and not is_undone)
+
+    # A completed revision of the `coming` version itself stays listed, because an undo must take that version off.
     proven = {
         revision.version for revision in (*earlier, last) if revision.completed and not same(revision.version, coming)
     }
@@ -212,6 +226,9 @@ def _apply_requests(
     is_busy = rolls_back and (status.phase == api.ROLLING_BACK or any(owned_job.is_open for owned_job in owned))
     if api.is_requested(rollout, status, api.RETRY) and not is_busy:
         return _retry(_next_attempt(rollout, status, owned, nodes), nodes, from_start=rolls_back)
+
+    # A repeated undo begins a new attempt, so that the nodes whose rollback has failed are tried again. A first undo
+    # applies only if no rollback has begun.
     request = api.requested_undo(rollout, status, api.AGAIN)
     if request:
         status = _next_attempt(rollout, status, owned, nodes)
@@ -227,6 +244,7 @@ def _apply_requests(
 def _next_attempt(
     rollout: NodeRollout, status: RolloutStatus, owned: Sequence[OwnedJob], nodes: Nodes
 ) -> RolloutStatus:
+    """Return the status with an attempt number above any that the revision's jobs or nodes have seen."""
     seen = (attempt for revision, attempt, _ in _list_attempts(rollout, owned, nodes) if revision == status.revision)
     return replace(status, attempt=max((status.attempt, *seen)) + 1)
 

@@ -37,6 +37,8 @@ def advance(snapshot: Snapshot, failure: Failure) -> Step:
     `failure` may be new, and so not yet in the snapshot's status.
     """
     versions = find_returning(snapshot, is_undo=failure.undone)
+
+    # Each node that must return and is not in progress waits in a job, is due for one, or has an obstacle.
     queued = []
     due = {}
     obstacles = defaultdict(list)
@@ -55,6 +57,9 @@ def advance(snapshot: Snapshot, failure: Failure) -> Step:
         return continue_jobs(
             snapshot, ROLLBACK_STAGE, queued, None, (lambda: _build_spec(snapshot, due, failure)) if due else None
         )
+
+    # No job is left. A Node that still shows its agent as connected is probably only reconnecting, as after a change of
+    # leader, so the rollback does not count as incomplete yet.
     if reconnecting := [name for name in obstacles.get(_OFFLINE, ()) if is_connected(snapshot.nodes[name].node)]:
         return Step(reason=model.UPGRADING, waiting=f"waiting for these to connect: {listed(reconnecting)}")
     if silent := [name for name in snapshot.nodes if name not in versions and _is_silent(snapshot, name)]:
@@ -195,6 +200,8 @@ def _build_spec(snapshot: Snapshot, due: Mapping[str, str], failure: Failure) ->
             allow_not_ready=True,
             rollback_keeping_data=RollbackKeepingData(job=undone_job),
         )
+
+    # The job names the most common version, and lists only the nodes that return to another.
     [(usual_version, _)] = Counter(due[name] for name in names).most_common(1)
     other_versions = {name: due[name] for name in names if due[name] != usual_version}
     rollback = Rollback(job=undone_job, node_versions=other_versions or None)

@@ -1,6 +1,9 @@
 """Keep the nodes of a Kubernetes release behind their servers, and name those that cannot reach it in one step.
 
 A job would skip such a node. Deciding here instead means that the node is due again as soon as the cause has ended.
+
+A server is a control-plane Node. A version has a gap if a node would skip a minor version to reach it, and a lead if it
+would be newer than a server.
 """
 
 from typing import NamedTuple

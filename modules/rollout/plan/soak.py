@@ -34,12 +34,14 @@ def advance(snapshot: Snapshot, stage: Stage, row: StageStatus, watched: Sequenc
     `watched` are the nodes whose health counts. At most `tolerated` of the stage's nodes may fail or have an
     unknown health.
     """
+    # Find the unhealthy nodes, and fail the stage if there are too many or if a check fails. A node that was unhealthy
+    # once stays so for this soak, because the row keeps up to `_MAX_NAMED` of their names.
     starts = {name: max(row.soak_start_time or "", _find_upgrade_time(snapshot, name)) for name in watched}
     findings = health.find_evidence(snapshot, row, snapshot.facts.troubled.intersection(watched))
     lapses = readiness.find_lapses(snapshot, starts)
-    known = lapses.certain.union(row.unhealthy_nodes or ())
-    known.update(findings)
-    unhealthy = [name for name in watched if name in known]
+    known_unhealthy = lapses.certain.union(row.unhealthy_nodes or ())
+    known_unhealthy.update(findings)
+    unhealthy = [name for name in watched if name in known_unhealthy]
     row = replace(
         row,
         phase=api.SOAKING,
@@ -52,7 +54,9 @@ def advance(snapshot: Snapshot, stage: Stage, row: StageStatus, watched: Sequenc
     if failure:
         return Step(reason=failure.reason, row=row, failure=failure)
 
-    judged = _find_judged(snapshot, [name for name in watched if name not in known])
+    # Time the soak of the other nodes. `spare` of them need not complete it: that is the tolerance which is left after
+    # the unhealthy, failed and rolled back nodes, and those that have not reported how their upgrade ended.
+    judged = _find_judged(snapshot, [name for name in watched if name not in known_unhealthy])
     unreported = health.without_held(snapshot, sorted(snapshot.index.by_stage[stage.name][SILENT]))
     spare = tolerated - len(unhealthy) - row.failed - row.rolled_back - len(unreported)
     progress = soak_clock.measure(snapshot, row, {name: starts[name] for name in judged}, stage.soak_seconds, spare)
@@ -61,6 +65,8 @@ def advance(snapshot: Snapshot, stage: Stage, row: StageStatus, watched: Sequenc
     # A step without a reason means that the stage passes.
     step = _wait_or_pass(snapshot, stage, row, watched, progress.end)
 
+    # Before the stage passes, its hosts must confirm their health. `questions` maps each host that must answer to the
+    # earliest time of a request whose answer counts.
     now = snapshot.observed.now
     questions = dict.fromkeys(lapses.suspected, now)
     # The jobs of a last stage have verified its nodes, and no other stage depends on it.
@@ -70,13 +76,19 @@ def advance(snapshot: Snapshot, stage: Stage, row: StageStatus, watched: Sequenc
         questions = dict.fromkeys(judged, progress.end) | questions
     if not step.reason:
         return step
+
+    # The stage goes on waiting, so its hosts must go on watching the target.
     step = _name_absent(snapshot, step, [*judged, *unreported], progress)
     watched_until = min(progress.end, now + stage.soak_seconds + 1)
     return health.with_requests(step, health.build_requests(snapshot, watched, watched_until, questions), now)
 
 
 def _find_judged(snapshot: Snapshot, names: Sequence[str]) -> Sequence[str]:
-    """Leave out the held nodes that are away or stopped, so that an operator can let the stage go on without them."""
+    """Return the nodes whose soak the stage waits for.
+
+    Held nodes that are away or stopped are left out, so that an operator can let the stage go on without them. If that
+    would leave no node, all are returned, because a stage cannot pass without evidence.
+    """
     absent = {name for name in names if not soak_clock.is_soaking(snapshot.nodes[name])}
     excused = absent.difference(health.without_held(snapshot, absent))
     return [name for name in names if name not in excused] or names
@@ -120,10 +132,14 @@ def _confirm(
     assert passing.row
     now = snapshot.observed.now
     end = passing.soak_end
+
+    # `doubts` are the unknown hosts with a specific reason. The others have merely not answered yet.
     doubts = {name: why for name, why in unknown.items() if why != health.UNANSWERED}
     row = replace(row, asked_time=max(row.asked_time or rfc3339(now), rfc3339(end)))
     answers_due = seconds(row.asked_time) + _ANSWER_DELAY
     is_early = now < answers_due
+
+    # Whatever the tolerance is, at least one host must have confirmed its health.
     is_tolerated = len(unknown) <= spare and len(unknown) < len(names)
     awaits_answers = is_early and len(doubts) < len(unknown)
     if is_tolerated and not awaits_answers:
@@ -151,7 +167,12 @@ def _name_absent(snapshot: Snapshot, step: Step, names: Sequence[str], progress:
 
 
 def _wait_or_pass(snapshot: Snapshot, stage: Stage, row: StageStatus, watched: Sequence[str], end: float) -> Step:
-    """Return what a healthy stage whose soak lasts until `end` still waits for, or else that it has passed."""
+    """Return what a healthy stage whose soak lasts until `end` still waits for, or else that it has passed.
+
+    A step without a reason means that it has passed. `end` is infinite while too many hosts are away. The stage waits,
+    in this order, for checks that have no result, the end of the soak, a run of each check after that end, its
+    approval, and any other job that is taking the version off its nodes.
+    """
     now = snapshot.observed.now
     is_paused = end == math.inf
     queries = tuple(check.query for check in stage.checks or ())
@@ -191,7 +212,12 @@ def _find_upgrade_time(snapshot: Snapshot, name: str) -> str:
 
 
 def _find_change(snapshot: Snapshot, names: Container[str]) -> str | None:
-    """Name a job that is taking the version off one of these nodes, which its Node may not show yet."""
+    """Name a job that is taking the version off one of these nodes, which its Node may not show yet.
+
+    That is a job outside this rollout which gives the same target another version. It counts if it has the node in
+    progress, if it has succeeded on the node within `_CHANGE_DELAY` and after the rollout's own upgrade, or if it is a
+    running rollback that has yet to start the node.
+    """
     recent = rfc3339(snapshot.observed.now - _CHANGE_DELAY)
     for job in snapshot.other_jobs:
         is_open = job.status.phase not in (job_api.COMPLETED, job_api.FAILURE)
@@ -219,7 +245,11 @@ def check_health(
     observed: int,
     tolerated: int,
 ) -> Failure | None:
-    """Fail the stage if its failed and unhealthy nodes together exceed the tolerance, or if none stayed healthy."""
+    """Fail the stage if its failed and unhealthy nodes together exceed the tolerance, or if none stayed healthy.
+
+    `observed` is the number of nodes that were judged. `findings` has the reason for each of the `unhealthy` nodes on
+    which the target, and not the Node, is at fault.
+    """
     if len(unhealthy) + row.failed + row.rolled_back <= tolerated and len(unhealthy) < observed:
         return None
     return health.fail_stage(snapshot, row.name, unhealthy, findings, observed)

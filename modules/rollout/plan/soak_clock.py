@@ -1,4 +1,8 @@
-"""Measure for how long each host has soaked. Time in which it is away or its service is stopped does not count."""
+"""Measure for how long each host has soaked. Time in which it is away or its service is stopped does not count.
+
+A host gets a clock in the status at its first interruption. The clock holds the `seconds` that the host had soaked
+until its last interruption, and the time `since` when it soaks again. A stopped clock has no `since`.
+"""
 
 import math
 import zlib
@@ -37,14 +41,25 @@ def measure(snapshot: Snapshot, row: StageStatus, starts: Mapping[str, str], len
 
     `starts` says when each host began to soak. A host that joined late does not prolong the soak, but at least one
     host must soak for the full length.
+
+    Three times decide when the soak ends:
+
+    * `common_end` is when it ends if no host is interrupted: `length` seconds after the first host began.
+    * `ends` has that time for each host, postponed if the host must make up for an interruption.
+    * `first_full` is when the first host will have soaked for the full length, counted from its own start.
+
+    The soak ends when all but the excused hosts have reached their end, and not before `first_full`.
     """
     now = snapshot.observed.now
     common_end = seconds(min(starts.values())) + length
     if not length:
         return SoakProgress(None, common_end, {})
-    # In a large stage, time only a sample. The hash of the name selects the same hosts in every pass.
+
+    # In a large stage, time only one host in `stride`. The hash of the name selects the same hosts in every pass.
     stride = 2 ** max(0, math.ceil(math.log2(len(starts) / _MAX_TIMED)))
     timed = [name for name in starts if stride == 1 or zlib.crc32(name.encode()) % stride == 0] or list(starts)
+
+    # Advance the clocks, and find the end of each timed host.
     stored = {clock.name: clock for clock in row.soaks or ()}
     clocks = []
     ends = {}
@@ -59,11 +74,14 @@ def measure(snapshot: Snapshot, row: StageStatus, starts: Mapping[str, str], len
         clock = advance(stored.get(name) or NodeSoak(name=name, since=starts[name]), seen, now)
         clocks.append(clock)
         ends[name] = max(common_end, find_end(clock, length))
-    # This is when the first host will have soaked for the full length.
+
+    # The first host to soak in full either has a clock, or is the earliest of those without an interruption.
     first_full = min((ends[clock.name] for clock in clocks), default=math.inf)
     if uninterrupted_starts:
         first_full = min(first_full, seconds(min(uninterrupted_starts)) + length)
-    # Scale `spare` to the sample. The soak ends when all but that many hosts have completed it.
+
+    # Scale `spare` to the sample: if a quarter of the hosts are timed, a quarter as many are excused. One host always
+    # remains. Without the `excused` latest ends, the latest remaining one is the end of the soak.
     excused = min(len(timed) - 1, max(0, spare) * len(timed) // len(starts))
     end = max(first_full, sorted(ends.values())[-1 - excused])
     return SoakProgress(tuple(clocks) or None, end, {name: at for name, at in ends.items() if at > max(now, end)})
@@ -80,6 +98,9 @@ def advance(clock: NodeSoak, seen: ObservedNode, now: float) -> NodeSoak:
         return clock if clock.since else replace(clock, since=rfc3339(now))
     if not clock.since:
         return clock
+
+    # The host has left since the last pass. Add the stretch that it has soaked, up to the time at which it was last
+    # heard from. A short stretch counts for nothing if the host falls silent repeatedly.
     is_silent = seen.presence is Presence.SILENT
     departure = None if seen.can_answer else find_departure(seen.node)
     left_at = min(now, seconds(departure)) if departure else now

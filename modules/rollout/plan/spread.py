@@ -70,14 +70,20 @@ class Spread:
     def __init__(self, taken: Mapping[Place, int], waiting: Counter[str], excluded: Container[str]) -> None:
         self._excluded = excluded
         self._of_architecture: Counter[str] = Counter()
+        """By architecture, how many nodes have been taken. `_of_group` counts them by disruption group."""
         self._of_group: dict[_Group, int] = defaultdict(int)
         for place, count in taken.items():
             self._of_architecture[place.architecture] += count
             self._of_group[place.group] += count
         self._totals = self._of_architecture + waiting
+        """By architecture, the number of taken and waiting nodes together."""
 
     def take(self, pools: Iterable[ShuffledNodes]) -> Iterator[str]:
-        """Yield the nodes of these pools in order."""
+        """Yield the nodes of these pools in order.
+
+        Each architecture has a heap with the next node of each of its groups. Each round picks the architecture of
+        which the smallest share has been taken, yields the top of its heap, and pushes the next node of that group.
+        """
         heaps: dict[str, list[_Next]] = defaultdict(list)
         for pool in pools:
             for place, nodes in pool.by_place.items():

@@ -70,16 +70,22 @@ def advance(snapshot: Snapshot, row: StageStatus, share: Share) -> Step:
     A stage that soaks still takes the nodes that join it, but they neither restart its soak nor hold it up.
     """
     open_jobs = snapshot.find_open_jobs(share.stage.name)
-    # `delay` keeps the soak from beginning, and `pause` keeps further nodes from starting.
+
+    # A stage is upgrading until its soak begins: while it has open jobs, wants more nodes, or has a `delay`, which is a
+    # wait for nodes that cannot be started yet.
     delay = None if row.soak_start_time else _wait_for_members(snapshot, share)
     is_upgrading = not row.soak_start_time and bool(open_jobs or share.wanted or delay)
     watched = [] if is_upgrading else _find_watched(snapshot, row, share)
     row = count_nodes(snapshot, _begin_unless_soaking(snapshot, row, share, watched), share)
+
+    # Fail if too many nodes have failed. Nodes that were changed by hand use the same tolerance.
     failure, tolerated = check_failures(snapshot, row, share)
     if failure is None and row.failed + row.rolled_back > tolerated:
         failure = fail_by_hand(snapshot, share)
     if failure:
         return Step(reason=failure.reason, row=row, failure=failure)
+
+    # A `pause` keeps further nodes from starting, because too many upgraded ones are down or silent.
     silent = health.find_silent(snapshot, row.name)
     pause = wait_for_targets(snapshot, row) or _wait_for_silent(snapshot, row, silent, tolerated)
     jobs = None if pause else _continue_jobs(snapshot, share, open_jobs, tolerated - row.failed - len(silent))
@@ -100,7 +106,11 @@ def _observe(
     jobs: Step | None,
     pause: Step | None,
 ) -> Step:
-    """Begin or continue the soak. `jobs` is the step for nodes that join late, and `pause` says why none may start."""
+    """Begin or continue the soak of the `watched` nodes, and return the stage's step.
+
+    `jobs` is the step of the jobs for nodes that join the stage late, or None if there are none. `pause` says why no
+    further node may start. It also keeps the stage from passing.
+    """
     stage = share.stage
     if not row.soak_start_time:
         if step := jobs or _end_without_soak(snapshot, row, share, watched):
@@ -142,7 +152,11 @@ def wait_for_servers(snapshot: Snapshot) -> Step | None:
 
 
 def _begin_unless_soaking(snapshot: Snapshot, row: StageStatus, share: Share, watched: list[str]) -> StageStatus:
-    """Return the row as Upgrading, unless its soak has begun, has nodes to observe, and was not extended by an edit."""
+    """Return the row unchanged if its soak goes on, and otherwise a new row in the phase Upgrading.
+
+    A soak that has begun is given up if no node is left to watch, or if an edit of the stage's size or selector has
+    added nodes. It begins again after the further upgrades.
+    """
     was_extended = share.wanted > 0 and row.scope not in ("", _hash_scope(share.stage))
     if row.soak_start_time and watched and not was_extended:
         return row
@@ -161,7 +175,10 @@ def _merge_steps(step: Step, jobs: Step, open_jobs: list[OwnedJob], row: StageSt
 
 
 def check_failures(snapshot: Snapshot, row: StageStatus, share: Share) -> tuple[Failure | None, int]:
-    """Return the failure that the stage's nodes or jobs amount to, if any, and how many nodes may fail."""
+    """Return the failure that the stage's nodes or jobs amount to, if any, and how many nodes may fail.
+
+    No failure of a control-plane node is tolerated.
+    """
     failed = share.find(FAILED) if row.failed else []
     tolerated = tolerance(snapshot.template.failure_tolerate).max_failures(row.total)
     if any(snapshot.nodes[name].is_control_plane for name in failed):
@@ -178,7 +195,10 @@ def _check_crashes(snapshot: Snapshot, row: StageStatus, tolerated: int) -> Step
 
 
 def wait_for_targets(snapshot: Snapshot, row: StageStatus) -> Step | None:
-    """Start no further node while the service is down on too many of the stage's hosts. That may be maintenance."""
+    """Start no further node while the service is down on too many of the stage's hosts. That may be maintenance.
+
+    The limit is the one that would fail a soak. Return None while the stage is within it.
+    """
     troubled = health.without_held(snapshot, health.find_troubled(snapshot, row.name))
     broken = health.find_broken(snapshot, troubled)
     if not broken:
@@ -227,6 +247,8 @@ def _find_watched(snapshot: Snapshot, row: StageStatus, share: Share) -> list[st
     upgraded = share.find(UPDATED)
     if upgraded and not snapshot.template.starts_not_ready():
         return upgraded
+
+    # Nodes that already had the version stand in only if the stage has no unproven node of its own.
     names = upgraded
     if not upgraded and not any(name in snapshot.selected for name in share.find(*_UNPROVEN)):
         names = _find_in_scope(snapshot, share.stage, UPDATED)
@@ -264,6 +286,7 @@ def _end_empty_stage(snapshot: Snapshot, row: StageStatus) -> Step | None:
     The stage passes if some node runs the version. It waits instead if nodes run a newer version, and either this
     rollout has given them that version, or no stage has had any node.
     """
+    # Nodes that are returning from an abandoned release belong to no stage, so they do not count as left.
     waiting = snapshot.find(DUE, QUEUED, RETRYING)
     if not all(map(snapshot.is_reverting, waiting)):
         return None
@@ -308,6 +331,7 @@ def _explain_lost_nodes(snapshot: Snapshot, share: Share) -> str | None:
 
 
 def _explain_no_upgrade(snapshot: Snapshot, share: Share) -> str:
+    """Say why the stage has upgraded no node. The first cause that applies is named."""
     stage = share.stage
     start = "no node was upgraded"
     if offline := share.find(OFFLINE):

@@ -68,7 +68,11 @@ def summarise_invalid(rollout: NodeRollout, problems: Sequence[str], claim: Clai
 
 
 def _find_phase(rollout: NodeRollout, status: RolloutStatus, step: Step) -> tuple[str, str, str]:
-    """Return the phase, its reason and the waiting message."""
+    """Return the phase, its reason and the waiting message.
+
+    The first state that applies decides. A rollout whose nodes are all up to date is Completed even while it is
+    suspended.
+    """
     resume = f"run: beehive rollout resume {rollout.metadata.name}"
     if status.held:
         stopped = f"; it had stopped: {status.failure.message}" if status.failure else ""

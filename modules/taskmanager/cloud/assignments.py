@@ -1,4 +1,8 @@
-"""Act on the stored assignments: take each node through the preparation steps, and then start or cancel it."""
+"""Act on the stored assignments: take each node through the preparation steps, and then start or cancel it.
+
+A node is assigned when its entry is stored as InProgress. Its owner is the job and the attempt of that entry. The
+preparation steps, such as the cordon and the drain, are listed in `features/table.py`.
+"""
 
 from collections.abc import Mapping, Sequence
 from itertools import chain
@@ -27,6 +31,7 @@ class Assignments:
         self._needed_steps = self._steps
         """The steps that apply to at least one job with work left, or all steps if there is no such job."""
         self._unprepared: set[str] = set()
+        """The assigned nodes that have yet to pass all steps."""
         self._prepared_at: dict[str, float] = {}
         """The wall-clock time at which this leader finished preparing each node."""
         self._startable: dict[str, Start] = {}
@@ -61,6 +66,8 @@ class Assignments:
             if not state.deleting
             if state.uid not in suspended or cache.cordon_for(entry.node_name, state.uid)
         }
+
+        # Forget the nodes that are no longer assigned. A node with a new owner must be prepared again.
         self._prepared_at = {node: at for node, at in self._prepared_at.items() if node in cache.owners}
         self._unprepared &= cache.owners.keys()
         self._unprepared.update(
@@ -86,6 +93,7 @@ class Assignments:
         owners = self._cache.owners
         for step in self._needed_steps:
             step.prepare(owners)
+            # Only the nodes that have passed this step go on to the next.
             owners = {node: owner for node, owner in owners.items() if step.is_ready(node, owner)}
         for node in self._unprepared & owners.keys():
             self._record_prepared(node)

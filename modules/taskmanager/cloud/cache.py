@@ -33,6 +33,7 @@ class ClusterCache:
 
     def __init__(self, config: CloudConfig) -> None:
         self.states: dict[str, JobState] = {}
+        """All jobs by UID."""
         self.unsettled: dict[str, JobState] = {}
         """The jobs that had work left when the last reconcile began. A large rollout leaves hundreds that have none."""
         self.beginning: dict[str, JobState] = {}
@@ -44,15 +45,26 @@ class ClusterCache:
         """The nodes that carry Beehive's cordon annotation, in the order in which the annotation was first observed."""
         self.index = NodeIndex()
         self.sessions: dict[str, Session] = {}
+        """The session of each connected node."""
         self._duplicates: frozenset[str] = frozenset()
+        """The nodes whose identity two hosts use."""
         self._features: dict[str, tuple[str, ...]] = {}
+        """By connected node, the protocol features that its agent announced."""
         self.open_since = 0.0
+        """Since when the hubs have been open for connections, so that a node without a session is really absent.
+
+        It is 0.0 while a hub is closed or unreachable. This and the times below are in seconds since the epoch.
+        """
         self._watching_since = 0.0
+        """When this leader learned that the hubs are open. For a new leader, that is later than `open_since`."""
         self._lost: dict[str, float] = {}
+        """By node, when this leader saw its session end."""
         self._refused: dict[str, float] = {}
+        """By node, when a full hub last refused it. That excuses its silence, so it is kept after the node connects."""
         self._without_room: OrderedDict[str, float] = OrderedDict()
-        """The refused nodes that have not connected since, with their last refusal, oldest first."""
+        """The part of `_refused` that is still trying to connect, oldest first. Its size shows a congestion."""
         self._congested_at = 0.0
+        """When more than `_MANY_REFUSED` nodes were last trying to connect. That excuses the silence of any node."""
         self._config = config
 
     # ---- jobs --------------------------------------------------------------------------------------------------
@@ -115,6 +127,7 @@ class ClusterCache:
     # ---- nodes -------------------------------------------------------------------------------------------------
 
     def adopt_node(self, node: Node) -> None:
+        """Cache the Node, unless a newer version of the same object is cached."""
         name = node.metadata.name
         known = self.nodes.get(name)
         if known is not None and known.metadata.uid == node.metadata.uid and is_older(node, known):
@@ -225,7 +238,11 @@ class ClusterCache:
         self.set_open_since(online.open_since, now)
 
     def set_open_since(self, open_since: float, now: float) -> None:
-        """Record since when a node without a session is known to be absent, or with 0.0 that this is unknown."""
+        """Record since when the hubs have been open for connections. It is 0.0 while one is closed or unreachable.
+
+        When they become open, also record that this leader's own observation begins now. It has not seen the sessions
+        before that, so it counts no node's absence from an earlier time.
+        """
         if open_since and not self.open_since:
             self._watching_since = now
         self.open_since = open_since

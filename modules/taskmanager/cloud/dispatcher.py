@@ -61,14 +61,21 @@ class Dispatcher:
         self._metrics = metrics
         self._yielder = yielder
         self._upstream_starts = upstream_starts
+        """The starts that KubeEdge's own EdgeCore, whose sessions are `legacy`, may have received. It would upgrade
+        twice if it got one again.
+        """
         self._last_command: dict[str, _Sent] = {}
+        """By node, the last start or cancel that it was sent."""
         self._started_at: dict[str, tuple[Start, float]] = {}
         """By node, its last start and the wall-clock time at which that was first sent."""
         self._measured: dict[str, tuple[Start, set[str]]] = {}
         """By node, an attempt and its steps that were measured. The agent and keadm both send a final report."""
 
     def observe_steps(self, node: str, report: TaskReport) -> None:
-        """Record the step durations in the final report of an upgrade."""
+        """Record the step durations in the final report of an upgrade.
+
+        Each step of an attempt is recorded once, although the agent and keadm both report it.
+        """
         attempt = Start(report.uid, node, report.attempt)
         started, sent_at = self._started_at.get(node, (None, None))
         measured_attempt, measured = self._measured.get(node, (None, set()))
@@ -167,7 +174,11 @@ class Dispatcher:
     async def acknowledge(
         self, message: NodeMessage, report: TaskReport, state: JobState | None, outcome: str = "seen"
     ) -> None:
-        """Acknowledge a report that is stored or irrelevant, and renew the node's lease if its entry is InProgress."""
+        """Acknowledge a report that is stored or irrelevant, and renew the node's lease if its entry is InProgress.
+
+        A message with a ticket came by HTTP POST, and gets `outcome` as its response instead. The lease is the time in
+        which the node may still begin its upgrade.
+        """
         if message.ticket:
             await self.send(PostResult(ticket=message.ticket, outcome=outcome))
             return

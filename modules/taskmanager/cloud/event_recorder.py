@@ -32,6 +32,7 @@ class EventRecorder:
         self._requests = term.requests
         self._boundary = ErrorBoundary("the Events of a job", term.environment, log)
         self._unlogged: deque[Iterator[Line]] = deque()
+        """For each status write, its log lines that have yet to be written, oldest write first."""
         self._in_order = anyio.Lock(fast_acquire=True)
 
     def inherit(self, now: float) -> None:

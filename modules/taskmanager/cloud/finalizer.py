@@ -71,6 +71,7 @@ class FinalizerWriter:
                 state.write.stored(state.job)
             if not state.has_finalizer or self._timer.postpone_until(state.write.not_before):
                 continue
+            # The finalizer stays until the job's last node is uncordoned. `waits` watches that node.
             if node := self._last_cordoned(state):
                 self._awaited[state.uid] = node
             elif free > 0:

@@ -56,10 +56,12 @@ class JobState:
         self.write = WriteState(job, config, now)
         self.finalizer_removal = FinalizerRemoval.NOT_BEGUN
         self.pending: dict[str, deque[PendingReport]] = {}
+        """By node, its reports that no stored status holds yet, oldest first."""
         self.quarantined_generation: int | None = None
         """The generation for which the job is quarantined because planning raised an exception."""
         self.incident = ""
         """The incident ID under which that exception was logged."""
+        # The remaining attributes cache what follows from the stored entries. `adopt` resets them when those change.
         self._indexes: dict[str, int] | None = None
         self._in_flight: list[NodeEntry] | None = None
         self._reported = 0

@@ -90,6 +90,7 @@ class CloudTaskManager:
         self._leadership = Leadership()
         self._lasting = LastingState()
         self._terms = 0
+        """How many terms have begun. Before the first, there is neither a term nor a reconciler."""
         self.metrics = ModuleMetrics(*ALL)
         for metric, labels in INITIAL_SERIES:
             self.metrics.begin(metric, *labels)

@@ -44,6 +44,8 @@ def classify(state: JobState, node: str, body: TaskReport | LeaseRequest) -> Dis
         entry = state.entry(node)
         changes_entry = isinstance(body, TaskReport) and entry is not None and applies(entry, body, state.job)
         return Disposition.ORPHAN if changes_entry else Disposition.ACKNOWLEDGE
+
+    # No node is started before the job has a status, so the cached job must be out of date.
     if state.job.status.phase == NEW:
         return Disposition.LIST_JOBS
     entry = state.entry(node)
@@ -55,6 +57,8 @@ def classify(state: JobState, node: str, body: TaskReport | LeaseRequest) -> Dis
     if isinstance(body, TaskReport) and body.final and body.attempt > 0 and not state.job.status.observed_generation:
         # Beehive started this attempt, so the ended job was read under a CRD that lacks fields.
         return Disposition.DEFER
+
+    # An earlier attempt no longer matters. A later one means that the cached job is out of date.
     if not legacy and body.attempt != entry.attempt:
         return Disposition.ACKNOWLEDGE if body.attempt < entry.attempt else Disposition.LIST_JOBS
     if isinstance(body, LeaseRequest):
@@ -74,7 +78,9 @@ class ReportHandler:
         self._features = features
         self._orphans = orphans
         self._unmatched: list[tuple[NodeMessage, TaskReport | LeaseRequest]] = []
+        """The messages about a job or an attempt that the cache lacks. They wait for the next list of all jobs."""
         self._listing_for: list[tuple[NodeMessage, TaskReport | LeaseRequest]] = []
+        """The messages for which a list is running. It began after they arrived, so it can show that a job is gone."""
         self._began = self._not_before = 0.0
         """When the last list of all jobs began, and when the next may begin, on the event loop's clock."""
 

@@ -23,7 +23,9 @@ class RequeueTimer:
         self._wall = wall
         self._loop = asyncio.get_running_loop()
         self._reconcile_at: float | None = None
+        """The earliest time for which a reconcile has been requested, on the event loop's clock."""
         self._not_before = 0.0
+        """The earliest time at which one may begin. That is `_delay_ends_at`, or earlier after `hurry`."""
         self._delay_ends_at = 0.0
         """The time at which the pauses earned by all reconciles so far are over."""
 

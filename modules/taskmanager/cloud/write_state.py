@@ -44,7 +44,9 @@ class WriteState:
         self.error: str | None = None
         """Why writes have failed since the last success, if an operator should know."""
         self.last_rejection: str | None = None
+        """The reason of the last rejection, so that the same one is reported only once."""
         self.not_before = 0.0
+        """The end of the backoff, before which no write may begin."""
         self.bucket = Bucket(config.burst, config.flush, now)
         self._backoff = config.initial_backoff, config.max_backoff
         self._delays = doubling(*self._backoff)

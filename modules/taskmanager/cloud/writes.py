@@ -168,7 +168,11 @@ class JobWriter:
     # ---- their outcomes ---------------------------------------------------------------------------------------------
 
     async def handle_response(self, response: StatusWritten | JobWritten) -> None:
-        """Move the job's write to its next state."""
+        """Move the job's write to its next state.
+
+        A conflict has three cases. If the job's version has gone back, etcd was restored. If the job has changed, the
+        newer one is cached and planned again. Any other conflict is treated like a write without a response.
+        """
         state = self._cache.states.get(response.uid)
         included = self._included.pop(response.uid, {})
         self._timer.soon()
@@ -211,7 +215,11 @@ class JobWriter:
         await self._follow_up(state, before, self._reports.count_stored(state))
 
     async def _follow_up(self, state: JobState, before: JobStatus, included: Mapping[str, int]) -> None:
-        """Acknowledge the reports in a stored status, cancel the nodes that the controller ended, and emit Events."""
+        """Acknowledge the reports in a stored status, cancel the nodes that the controller ended, and emit Events.
+
+        `before` is the status that it has replaced. `included` says, by node, how many of the oldest pending reports it
+        holds.
+        """
         stored = state.take_reports(included)
         finals = [pending for pending in stored if pending.report.final and state.job.kind == KIND]
         async for pending in self._term.yielder.between(finals):
@@ -221,6 +229,7 @@ class JobWriter:
             # The controller has taken the node out of InProgress, so its host may still be working.
             if old.phase == IN_PROGRESS and new.phase != IN_PROGRESS and not _is_reported_by_node(old, new):
                 await self._term.dispatcher.cancel(state, new, "the deadline has passed")
+            # The success came after the node had left InProgress, so no uncordon will add it to the Node's history.
             if new.phase == SUCCESSFUL and old.phase not in (IN_PROGRESS, SUCCESSFUL):
                 self._cordons.succeeded_late(state, new)
         self._events.record(before, state.job)

@@ -39,6 +39,8 @@ def control_plane_in_order(job: NodeUpgradeJob, entry: NodeEntry, context: PlanC
     if not runs_kubeadm(job.spec, node):
         return ALLOW
     is_server = upgrades_control_plane(job.spec, node)
+
+    # A control plane cannot go back to an earlier version. A worker can, and need not wait for anything.
     if job.spec.is_rollback or is_newer(version_of(node), job.spec.version):
         return End(SKIPPED, codes.CONTROL_PLANE_KEPT, NO_WAY_BACK) if is_server else ALLOW
     state = context.once((_ControlPlane, job.metadata.uid), lambda: _observe(job, context))
@@ -49,11 +51,13 @@ def control_plane_in_order(job: NodeUpgradeJob, entry: NodeEntry, context: PlanC
     if state.unfinished and name not in state.unfinished:
         unfinished_node, version = next(iter(state.unfinished.items()))
         return _after_unfinished(job, unfinished_node, version, context)
+
+    # A new minor version of the API server must not leave any kubelet of the cluster too far behind.
     if not (is_server and changes_minor(job.spec, node)) or job.spec.allow_version_skew:
         return ALLOW
-    old = context.once((_too_old, job.spec.version), lambda: _too_old(job.spec.version, context))
-    reason = f"these kubelets would be more than {_MAX_KUBELET_LAG} minor versions behind: {some(old)}"
-    return End(SKIPPED, codes.VERSION_SKEW, codes.one_line(reason)) if old else ALLOW
+    lagging_nodes = context.once((_too_old, job.spec.version), lambda: _too_old(job.spec.version, context))
+    reason = f"these kubelets would be more than {_MAX_KUBELET_LAG} minor versions behind: {some(lagging_nodes)}"
+    return End(SKIPPED, codes.VERSION_SKEW, codes.one_line(reason)) if lagging_nodes else ALLOW
 
 
 def _observe(job: NodeUpgradeJob, context: PlanContext) -> _ControlPlane:

@@ -64,10 +64,14 @@ def _expire_entry(job: NodeUpgradeJob, entry: NodeEntry, context: PlanContext) -
     name = entry.node_name
     due_at = context.fleet.excused_until(entry.node_name)
     unprepared = name in context.updates.preparation.unfinished
-    is_closed = not window_of(job, context.nodes.get(name), context.now).is_open
-    is_needed = endangers_quorum(job, name, context.facts(EtcdFacts).quorum)
+    is_window_closed = not window_of(job, context.nodes.get(name), context.now).is_open
+    is_needed_by_etcd = endangers_quorum(job, name, context.facts(EtcdFacts).quorum)
     has_lost_drain = unprepared and is_drain_aborted(job, context.nodes.get(name))
-    is_cut_short = not entry.action_flow and (is_closed or is_needed or has_lost_drain)
+    is_cut_short = not entry.action_flow and (is_window_closed or is_needed_by_etcd or has_lost_drain)
+
+    # `due_at` is so far the time until which the cloud itself may be the cause of the node's silence. The entry's
+    # deadline counts from its assignment or last report. Once that has passed, the node still gets its full timeout
+    # from the end of its preparation.
     if not (is_cut_short and unprepared):
         due_at = max(due_at, deadline(entry, job.spec))
         if due_at <= context.now:
@@ -96,6 +100,8 @@ def _overdue(entry: NodeEntry, spec: NodeUpgradeJobSpec, context: PlanContext) -
 
     It fails if the node could not be prepared, and succeeds if an upstream EdgeCore shows the new version. If the
     node has never reported and is disconnected, `onOffline` decides. Any other entry times out.
+
+    An entry's `revision` is that of the node's last report, so it is 0 if there has been none.
     """
     rejection = context.updates.preparation.rejections.get(entry.node_name)
     unstarted = entry.node_name in context.updates.preparation.unfinished

@@ -40,7 +40,10 @@ class _Unavailable:
         self._keys = keys
         self._groups: defaultdict[Group, dict[str, _Cause]] = defaultdict(dict)
         self._taken = 0
+        """How many nodes of `PlanContext.taken` have been added to the groups."""
         self._visited: set[Group] = set()
+        """The groups to which the nodes that are unavailable without a job have been added. That is done on first use.
+        """
         for name, cause in _find_unreported(job, context):
             self._groups[group_of(context.nodes[name], keys)][name] = cause
 
@@ -80,7 +83,9 @@ def within_disruption_budget(job: NodeUpgradeJob, entry: NodeEntry, context: Pla
     unavailable = context.once((_Unavailable, uid), lambda: _Unavailable(job, keys, context)).in_group(group, context)
     own = unavailable.get(entry.node_name)
     may_serve = own is not None and own.kind != _OUT
-    # Share the decision between the nodes of the group, until another node becomes unavailable.
+
+    # The nodes of a group share one decision, until `count` shows that another node has become unavailable. For a node
+    # that may be serving, `unavailable` cannot show that: a node in doubt that starts is already in it.
     count = len(context.taken) if may_serve else len(unavailable)
     key = Wait, uid, group, may_serve, count
     return context.once(key, lambda: _decide(budget, group, unavailable, may_serve=may_serve))

@@ -142,6 +142,9 @@ def _progress(
     failed_before = before.failed + before.unknown
     if not failures:
         return
+
+    # The first few failures get an Event each. Later ones share an Event: one when that limit is passed, and one for
+    # each further tenth of the job's nodes.
     if failed <= _MAX_SINGLE_FAILURE_EVENTS:
         for entry in failures:
             yield job_event(job, "NodeFailed", f"{entry.node_name}: {_message(entry, job)}", warning=True)

@@ -143,6 +143,8 @@ def evaluate(gates: Iterable[Gate], job: NodeUpgradeJob, entry: NodeEntry, conte
         decision = gate(job, entry, context)
         if decision is ALLOW or not isinstance(decision, Wait | End):
             continue
+
+        # The etcd gates are overruled if the job does not disrupt this node, as in an upgrade of the agent.
         if gate not in _FOR_RESTARTS or disrupts(job.spec, context.nodes[entry.node_name]):
             return decision
     return ALLOW

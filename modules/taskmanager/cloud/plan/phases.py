@@ -114,6 +114,8 @@ def _open(job: NodeUpgradeJob, context: PlanContext) -> JobStatus:
     clear_quorum_risk(job, entries, context)
     record_prefetches(job, entries, context)
     _skip_pending(job, entries, context.now)
+
+    # Gates may fail nodes during the assignment and so exceed the budget, which is why the skip is repeated.
     notes = [] if job.spec.suspend or job.spec.abort else assign(job, entries, context)
     _skip_pending(job, entries, context.now)
     # Show failed prefetches in `status.waiting` too.

@@ -127,6 +127,9 @@ class Planner:
         uid = job.metadata.uid
         if job.spec.abort or job.metadata.deletion_timestamp or job.status.phase != IN_PROGRESS:
             return
+
+        # `later` are the statuses that may replace the stored one. An assignment is closed if one of them has ended or
+        # requeued it, or if its host has already reported success.
         later = [*self._updates.unanswered.get(uid, ())]
         if uid in self._statuses:
             later.append(self._statuses[uid])

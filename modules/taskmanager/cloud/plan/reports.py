@@ -117,6 +117,9 @@ def _applies_after_success(entry: NodeEntry, report: TaskReport) -> bool:
 
     Success does not count again once the verification has failed. keadm's own report has revision 0, but if it reports
     a failure after a rollback was requested, it is about that rollback.
+
+    A progress report counts only if it is about a rollback. A final report counts during the verification if it is
+    newer, and afterwards only if it is a failure.
     """
     is_newer = report.revision > entry.revision
     verifying = entry.reason_code == codes.VERIFYING
@@ -128,6 +131,7 @@ def _applies_after_success(entry: NodeEntry, report: TaskReport) -> bool:
 
 
 def _merge_after_success(entry: NodeEntry, report: TaskReport, job: NodeUpgradeJob) -> NodeEntry:
+    """Merge a report that `_applies_after_success` has accepted. One that is not final means that a rollback runs."""
     flow = flow_of(report.results, kind_of(job))
     if report.final:
         return replace(_apply_final_report(entry, report, flow, job), revision=max(entry.revision, report.revision))
@@ -261,6 +265,11 @@ def _wait(seconds: float) -> int:
 
 
 def _applies_legacy(entry: NodeEntry, report: TaskReport, job: NodeUpgradeJob) -> bool:
+    """Return whether a report from an upstream EdgeCore changes the entry.
+
+    It must be from after the node's start. A final report also changes an entry that has timed out, and any other must
+    bring the result of a further action.
+    """
     if entry.phase not in (IN_PROGRESS, UNKNOWN) or entry.reason_code in _AFTER_SUCCESS:
         return False
     if not _later_than_dispatch(entry, report, job):
@@ -295,7 +304,11 @@ def _later_than_dispatch(entry: NodeEntry, report: TaskReport, job: NodeUpgradeJ
 
 
 def _estimate_dispatch_time(entry: NodeEntry, job: NodeUpgradeJob) -> float:
-    """Estimate when the node was dispatched. `since` is not enough, as each report and the timeout advance it."""
+    """Estimate when the node was dispatched. `since` is not enough, as each report and the timeout advance it.
+
+    If the node has reported, the estimate is the time of its check, or else the job's start. If it has not, `since` is
+    still the time of the assignment, unless the entry has timed out one timeout later.
+    """
     if entry.revision:
         checked = next((result.time for result in entry.action_flow or () if result.action == CHECK), "")
         return min(from_rfc3339(checked or job.status.start_time or ""), from_rfc3339(entry.since))

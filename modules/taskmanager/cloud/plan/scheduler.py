@@ -57,6 +57,8 @@ def assign(job: NodeUpgradeJob, entries: list[NodeEntry], context: PlanContext) 
     for index, entry in enumerate(entries):
         if slots <= 0 or budget.exceeded:
             break
+
+        # The jobs of a rollout's stage have together used up the stage's tolerance.
         if budget.failed > shared.failures:
             break
         if entry.phase != PENDING or entry.reason_code == codes.VERIFYING:

@@ -45,6 +45,9 @@ def fitted(entry: NodeEntry, job: NodeUpgradeJob, total: int, share: int) -> Nod
 
     Drop the changes and the pulled images first, then the action flow, the failed images, a version equal to the
     job's, and the message.
+
+    `total` is the job's number of nodes, and `share` is in bytes. The first two steps apply to a large job even if the
+    entry would fit.
     """
     if total > _LARGE and entry.phase not in (FAILURE, UNKNOWN) and (entry.action_flow or entry.reason):
         reason = "; ".join(find_warnings(entry.reason)) if entry.phase == SUCCESSFUL else entry.reason

@@ -42,6 +42,8 @@ def needs_auto_suspension(job: NodeUpgradeJob, now: float) -> bool:
         return False
     if is_copy(job.metadata):
         return (meta.annotations or {}).get(HELD_UID) != meta.uid and not _has_own_status(job)
+
+    # Only Beehive writes an observed generation, so it has seen this job before.
     if status.observed_generation or any(stored.observed_generation for stored in status.conditions or ()):
         return False
     if HELD_AT in (meta.annotations or {}):

@@ -50,6 +50,9 @@ def eligible(job: NodeUpgradeJob, entry: NodeEntry, context: PlanContext) -> Dec
         return skip
     if work_of(job.spec):
         return ALLOW
+
+    # From here on, the node is allowed wherever its known version cannot be trusted, so that its host decides. So is a
+    # node with an unfinished upgrade, which may already show the version.
     target = target_of(node, job.spec.target)
     is_shown_by_node = target is None or target.shown_by_node
     is_current = is_ready(node) if is_shown_by_node else is_connected(node)

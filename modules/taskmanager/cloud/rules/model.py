@@ -37,7 +37,11 @@ class Fleet(Struct, frozen=True):
     """When so many refused nodes were last trying to connect that others may not have reached a hub at all."""
 
     def excused_until(self, node: str) -> float:
-        """Return the time until which the node's silence may be the cloud's fault, such as a closed or full hub."""
+        """Return the time until which the node's silence may be the cloud's fault, such as a closed or full hub.
+
+        That is `offline_after` seconds after the hubs opened, last refused the node, or were last congested. A
+        congestion after the node's session began does not excuse it.
+        """
         session = self.sessions.get(node)
         congested_at = min(self.congested_at, session.since) if session else self.congested_at
         return max(self.open_since, self.refused.get(node, 0.0), congested_at) + self.offline_after

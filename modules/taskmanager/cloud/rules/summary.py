@@ -70,7 +70,10 @@ def counted(status: JobStatus, entries: Sequence[NodeEntry]) -> JobStatus:
 
 
 def waiting(job: NodeUpgradeJob, entries: Sequence[NodeEntry], notes: Sequence[Note]) -> str:
-    """Describe in one line what an open job is waiting for. Ignore notes about nodes that have since finished."""
+    """Describe in one line what an open job is waiting for. Ignore notes about nodes that have since finished.
+
+    The line names the running nodes with their steps, then a suspension, and then the noted nodes, grouped by reason.
+    """
     if is_auto_suspended(job):
         return suspension_message(job)
     parts = []

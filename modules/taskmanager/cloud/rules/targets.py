@@ -59,6 +59,9 @@ def _hides_kubernetes(job: NodeUpgradeJob, node: Node, context: PlanContext) -> 
     """Return whether the inventory on the Node may be too old to show that the target is part of Kubernetes.
 
     The rules for kubeadm and for version skew read that inventory, so the node must wait until it is current.
+
+    If the session has sent an inventory, the two must agree on the target's role. If it has not, only a control-plane
+    Node without any inventory waits, provided that its agent will send one.
     """
     name = node.metadata.name
     if work_of(job.spec) or job.spec.is_rollback or name not in context.fleet.sessions:

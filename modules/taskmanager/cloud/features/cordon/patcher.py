@@ -78,9 +78,12 @@ class CordonPatcher(PreparationStep):
         self._queue: OrderedDict[str, None] = OrderedDict()
         """The nodes that are waiting to be reconciled, in order."""
         self._pending: dict[str, PendingPatch] = {}
+        """By node, the patch that is in flight, oldest first."""
         self._failures: dict[str, PatchFailure] = {}
         self._window = _FIRST_WINDOW
+        """How many patches may be in flight, apart from those that hang. It grows with each response."""
         self._awaits_hang = False
+        """Whether a timer is running that starts more patches once those in flight count as hanging."""
         self._assigned = False
         """Whether `prepare` has been called. Until then, every cordon would appear to be orphaned."""
 
@@ -153,6 +156,7 @@ class CordonPatcher(PreparationStep):
         if not self._pending:
             self._window = _FIRST_WINDOW
         elif self._queue and len(self._pending) < self._term.config.max_concurrent_cordons and not self._awaits_hang:
+            # Only the window holds up the queue. If no response arrives, continue when the newest patch hangs.
             hangs_at = next(reversed(self._pending.values())).hangs_at
             self._awaits_hang = True
             self._term.requests.look_up(partial(anyio.sleep, hangs_at - now), self._continue_after_hang)
@@ -166,6 +170,9 @@ class CordonPatcher(PreparationStep):
         """Return how many patches may be in flight now, including those that hang.
 
         Return 0 until half of the window is free, because patches that are started in batches cost less CPU.
+
+        A patch hangs if it has had no response for `_HANG_SECONDS`. It then leaves the window, but still counts towards
+        `max_concurrent_cordons`.
         """
         hanging = len(list(takewhile(lambda patch: patch.hangs_at <= now, self._pending.values())))
         window = min(self._window, self._term.config.max_concurrent_cordons - hanging)
@@ -229,6 +236,8 @@ class CordonPatcher(PreparationStep):
         entry = state.entry(node.metadata.name) if state else None
         if cordon is None or state is None or entry is None or work_of(state.job.spec):
             return None
+
+        # The host has reported success, and the deletion of the job means that no verification will follow.
         unverified = state.deleting and entry.reason_code == codes.VERIFYING
         if not (entry.phase == SUCCESSFUL or unverified) or entry.attempt != cordon.attempt:
             return None
@@ -267,7 +276,11 @@ class CordonPatcher(PreparationStep):
             self._timer.soon()
 
     def _back_off(self, name: str, why: str, rejected: bool) -> None:
-        """Record a failed patch, and set the time of its next try."""
+        """Record a failed patch, and set the time of its next try.
+
+        `rejected` says that the patch was refused, as opposed to getting no response. That fails the node only after
+        its deadline.
+        """
         former = self._failures.get(name)
         tries = former.tries + 1 if former else 1
         delays = doubling(self._term.config.initial_backoff, self._term.config.max_backoff)

@@ -60,6 +60,9 @@ def _cordoned(node: Node, owner: Owner) -> Patch:
     """Return the patch that writes the cordon annotation and, for a disruptive job, makes the node unschedulable."""
     cordon = cordon_of(node)
     is_unschedulable = node.spec.unschedulable
+
+    # The annotation remembers whether somebody else had made the node unschedulable, so that it stays so afterwards.
+    # `lifted` says that Beehive has no cordon of its own to remove.
     was_unschedulable = is_unschedulable and not owns_flag(cordon)
     value = Cordon(
         job=owner.job,

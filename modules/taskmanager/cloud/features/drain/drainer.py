@@ -83,6 +83,7 @@ class Drainer(PreparationStep):
         return drain is not None and drain.owner == owner and self._polls.peek(drain) == OK
 
     def obstacles(self) -> Iterator[tuple[str, Obstacle]]:
+        """Yield what each drain waits for. One that has timed out also fails its node, unless the job is stopped."""
         for drain, result in self._polls.results():
             if not isinstance(result, Ok) and result.reason:
                 yield drain.node, Wait(f"draining: {result.reason}")

@@ -20,6 +20,7 @@ class QuorumTracker(Feature):
         """Since when no etcd Node has been InProgress, as far as this leader has seen."""
 
     def observe(self) -> EtcdFacts:
+        """Return the latest verdict, and since when no etcd Node has been in progress. That is now while one is."""
         self._verdict = self._term.lasting.quorum or self._verdict
         now = self._term.environment.now()
         states = (state for state in self._cache.unsettled.values() if kind_of(state.job).disrupts)

@@ -6,6 +6,9 @@ count a member that has stopped since.
 
 If etcd comes to need a Node that has been assigned, its host is cancelled. Unless it has begun `Upgrade`, the host then
 reports that it is free, which requeues it.
+
+A verdict is the etcd manager's result of one probe of the members. Its critical nodes are those without which etcd
+would lose its quorum.
 """
 
 from collections.abc import Mapping
@@ -101,14 +104,17 @@ def keeps_etcd_quorum(job: NodeUpgradeJob, entry: NodeEntry, context: PlanContex
     node = context.nodes[entry.node_name]
     if not runs_etcd(node, verdict):
         return ALLOW
-    too_old = version_objection(job.spec, node, verdict)
-    if job.spec.allow_quorum_loss and not too_old:
+
+    # `allowQuorumLoss` does not lift the rule for etcd's version. That rule decides last, so that it uses a recent
+    # probe too.
+    version_problem = version_objection(job.spec, node, verdict)
+    if job.spec.allow_quorum_loss and not version_problem:
         return ALLOW
     if wait := objection(entry.node_name, job.spec, verdict, context.now):
         return wait
     if verdict.observed_at is not None and verdict.observed_at < _due_at(entry, context):
         return Wait("waiting for the next probe of the etcd members", verdict.valid_until)
-    return too_old or ALLOW
+    return version_problem or ALLOW
 
 
 def _due_at(entry: NodeEntry, context: PlanContext) -> float:

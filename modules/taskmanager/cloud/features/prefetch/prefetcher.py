@@ -47,8 +47,10 @@ class _Download:
     uid: str
     job: str
     epoch: int
+    """The session in which the task was sent."""
     resend_at: float = 0.0
     unanswered: int = 0
+    """How many times the task has been sent since the node last reported."""
 
 
 class _Backoff(NamedTuple):
@@ -67,6 +69,7 @@ class Prefetcher(Feature):
         self._results: dict[str, dict[str, Ok[None] | Failed]] = {}
         """By job UID and Pending node, the result of its last prefetch."""
         self._backoffs: dict[str, dict[str, _Backoff]] = {}
+        """By job UID and node whose prefetch has failed, when to try again."""
 
     def observe(self) -> PrefetchFacts:
         """Return the results for the planner. Forget those of nodes that have started, which a retry asks again."""
@@ -80,7 +83,10 @@ class Prefetcher(Feature):
         return PrefetchFacts(self._results)
 
     async def on_prefetch_report(self, node: str, report: PrefetchReport) -> bool:
-        """Record a node's progress or result, and stop a download that this leader has not asked for."""
+        """Record a node's progress or result, and stop a download that this leader has not asked for.
+
+        A report without a result means that the download is still running. A task without a spec stops it.
+        """
         download = self._downloads.get(node)
         if download is None or download.uid != report.uid:
             if not report.result:

@@ -65,6 +65,9 @@ def _check_against_servers(
     """Fail if the new version is ahead of the oldest API server.
 
     With `leads`, the node upgrades its own API server, and may be one minor version ahead.
+
+    Otherwise the version of the API server that responds is needed too, unless the servers run K3s or RKE2, whose Nodes
+    show it. The result is pending while that version is unknown.
     """
     versions = describe_servers(servers)
     # This kubelet is compared only with the API server, or else no control-plane kubelet could go first.
@@ -101,6 +104,9 @@ def keeps_version_skew(job: NodeUpgradeJob, entry: NodeEntry, context: PlanConte
         return Wait("the API server's version is not known yet")
     if isinstance(result, Ok):
         return ALLOW
+
+    # The upgrade would break the policy now. A worker waits instead of being skipped if another job is about to change
+    # a server, which may remove the cause.
     others = (name for name in servers if context.taken_by_other(name, job) or context.wanted_by_older(name, job))
     if not is_control_plane(node) and (busy := sorted(others)):
         return Wait(f"another job is upgrading the control plane: {some(busy)}")

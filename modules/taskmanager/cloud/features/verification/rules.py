@@ -98,7 +98,12 @@ def verify(job: NodeUpgradeJob, entries: list[NodeEntry], context: PlanContext) 
 def _advance_verification(
     job: NodeUpgradeJob, entry: NodeEntry, seen: Observation, context: PlanContext
 ) -> tuple[NodeEntry, str | None]:
-    """Return the updated entry and, if the verification continues, what it is waiting for."""
+    """Return the updated entry and, if the verification continues, what it is waiting for.
+
+    A failure that the agent reports for the target ends the verification at once. A problem of the Node or its Pods has
+    until the timeout to go away. After that, the host is rolled back only if the problem is certain and the host's
+    absence does not explain it.
+    """
     settings = job.spec.verification()
     node = context.nodes.get(entry.node_name)
     if failure := target_health.find_failure(job, entry, context):
@@ -108,6 +113,8 @@ def _advance_verification(
         problem = _pod_problem(seen)
     if problem is None:
         return _finish_if_stable(job, entry, seen, context)
+
+    # A lookup without a response never fails a node. One that the API server forbids does so at the timeout.
     if not problem.certain and not seen.forbidden:
         return entry, f"{problem.message}: {seen.error}" if seen.error else problem.message
     message = problem.message if problem.certain else seen.error
@@ -137,7 +144,11 @@ def _await_return(
 def _finish_if_stable(
     job: NodeUpgradeJob, entry: NodeEntry, seen: Observation, context: PlanContext
 ) -> tuple[NodeEntry, str | None]:
-    """End the verification once the Node has been healthy for `minReadySeconds`, even if that is after the timeout."""
+    """End the verification once the Node has been healthy for `minReadySeconds`, even if that is after the timeout.
+
+    The Pods must have been listed after that period, and the agent must confirm the target's health. If it does not
+    within another timeout, the entry fails without a rollback, because nothing is known against the release.
+    """
     settings = job.spec.verification()
     until = 0.0
     if seconds := settings.min_ready_seconds:
@@ -171,6 +182,8 @@ def node_problem(
     wanted = job.spec.version_for(entry.node_name)
     has_version = same_tag(shown, wanted)
     ready = is_ready(node)
+
+    # A Ready Node passes if it shows the new version, or if the version that it shows is that of another program.
     if ready and (has_version or not _reports_target(entry, shown)):
         return None
     # A Node without a Lease has no kubelet that would update its status, so Auto does not wait for that.
@@ -189,6 +202,8 @@ def _liveness_problem(job: NodeUpgradeJob, node: Node, has_lease: bool | None, i
 
     A Node stays Ready for a while after its kubelet has stopped, so its Lease must also have been renewed.
     """
+    # With Auto, a Node that was not Ready before the job need not become Ready, provided that it has no Lease. It then
+    # has no kubelet that would update its status.
     is_excused = job.spec.verification().node == "Auto" and not is_ready(node) and _was_not_ready(job, node)
     if not (is_ready(node) or is_excused):
         return Problem("the Node is not Ready")
@@ -257,6 +272,8 @@ def _await_rollback(job: NodeUpgradeJob, entry: NodeEntry, context: PlanContext)
     requested = entry.reason_code == codes.ROLLBACK_REQUESTED
     if requested and fleet.cannot_roll_back(entry.node_name):
         return _unhealthy(entry, f"{entry.reason}; the agent is too old to roll back on request", context)
+
+    # While the hubs are not open, the host cannot report, so nothing times out.
     if not fleet.open_since:
         return entry
     seconds = (job.spec.timeout_seconds or DEFAULT_TIMEOUT) + entry.wait_seconds
@@ -272,7 +289,11 @@ def _unhealthy(entry: NodeEntry, reason: str, context: PlanContext) -> NodeEntry
 
 
 def _time_after(start: float, seconds: float, context: PlanContext) -> float:
-    """Return the time at which `seconds` have passed since `start`, without counting the outages."""
+    """Return the time at which `seconds` have passed since `start`, without counting the outages.
+
+    Each outage that overlaps the period extends it by the part that lies after `start`. The extended period may then
+    reach the next outage. The result is infinite during an outage that has not ended.
+    """
     end = start + seconds
     for began, ended in context.facts(VerificationFacts).outages:
         if ended > start and began < end:

@@ -115,6 +115,8 @@ class Verifier(Feature):
                     current.add((state.uid, entry.node_name))
                     with self._term.guarding(state):
                         self._observe_node(state, entry)
+
+        # Keep a subject while its entry is being verified, or while its node's report has yet to be stored.
         observations: dict[str, dict[str, Observation]] = {}
         for (uid, node), subject in list(self._subjects.items()):
             owner = self._cache.states.get(uid)
@@ -172,6 +174,9 @@ class Verifier(Feature):
         if subject is None or subject.attempt != entry.attempt:
             subject = self._subjects[state.uid, name] = _Subject(state.uid, name, entry.attempt, self._timer.now)
         node_state = _state_of(node)
+
+        # A change of the Node restarts its stable period and discards the list of Pods. What is known about its Lease
+        # still holds.
         if node_state != subject.node_state:
             self._lookups.expire(subject)
             subject.node_state = node_state
@@ -215,6 +220,7 @@ class Verifier(Feature):
                     updated, unready_pods=None, error=result.reason or "", forbidden=isinstance(result, Failed)
                 )
             case Ok(str(renewal)):
+                # The Lease counts as renewed once it differs from the first lookup. It is empty if there is no Lease.
                 subject.renewal = subject.renewal or renewal
                 updated = replace(updated, has_lease=bool(renewal), is_renewed=renewal != subject.renewal)
             case Ok(bool(has_lease)):

@@ -52,6 +52,9 @@ def workloads_ready(job: NodeUpgradeJob, entry: NodeEntry, context: PlanContext)
         )
     if not spec.wait_for:
         return ALLOW
+
+    # Only a check that began after the pause counts, because it must see what the last node did to the workloads. A
+    # node that has to wait asks for the next check.
     answer = context.facts(WorkloadFacts).workload_answers.get(job.metadata.uid)
     if answer and not _is_current(answer, earliest, context.now):
         answer = None
