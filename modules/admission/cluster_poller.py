@@ -48,7 +48,7 @@ class ClusterPoller:
     async def access_error(self, permission: Permission) -> str | None:
         """Return why Beehive lacks the permission, or None if it has it.
 
-        The result is also empty if no answer arrives in time. That is safe because the controller checks again.
+        The result is also None if no answer arrives in time. That is safe because the controller checks again.
         """
         try:
             response = await self._ask(ListPods() if permission == "pods" else CheckDrainAccess(), _POD_ACCESS_TIMEOUT)

@@ -96,6 +96,8 @@ class Admission:
         server_socket = self._listening.dup()
         try:
             endpoint.ready()
+            # There are two task groups because they end differently. The maintenance is cancelled, while the server is
+            # asked to stop and is waited for.
             async with anyio.create_task_group() as serving:
                 async with anyio.create_task_group() as maintenance:
                     maintenance.start_soon(self._start, endpoint, server_socket, serving)
@@ -122,6 +124,8 @@ class Admission:
         """Maintain the registration and certificate until cancelled.
 
         A new CA is added to the caBundle, next to the old one, before a certificate that it issued is served.
+
+        The old CA stays in the bundle for one more interval. `before` holds the keys that are being served.
         """
         trusted: tuple[bytes, ...] = (before.ca,)
         while True:

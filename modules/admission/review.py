@@ -66,14 +66,18 @@ def _kind_of(request: AdmissionRequest) -> JobKind | None:
 
 
 def find_permissions(request: AdmissionRequest) -> dict[str, Permission]:
-    """Return, by field, the optional permissions that a new job, or the new template of a rollout or policy, needs."""
+    """Return, by field, the optional permissions that a new job, or the new template of a rollout or policy, needs.
+
+    For a rollout or a policy, only the fields that the old template lacked are returned, so that a missing permission
+    does not block other edits. For a job, only the permission to list Pods is checked.
+    """
     if rollout_review.is_rollout(request) or rollout_review.is_policy(request):
         old, new = rollout_review.read_templates(request)
-        known = _list_permissions(old, "spec.template")
+        already_needed = _list_permissions(old, "spec.template")
         return {
             field: permission
             for field, permission in _list_permissions(new, "spec.template").items()
-            if field not in known
+            if field not in already_needed
         }
     is_new_job = request.operation == "CREATE" and not request.sub_resource and _kind_of(request) is not None
     if not is_new_job:
@@ -107,6 +111,7 @@ def _created(request: AdmissionRequest, view: ClusterView) -> Response:
         return _denied(request, ["validation failed with error: the request has no object"])
     spec = _spec(request, new)
     problems = [*creation_problems(spec), *_name_problems(request, new), *_dropped_labels(new, spec)]
+    # The size and the expressions are checked only for a spec that is otherwise valid.
     problems = problems or [*size_problems(spec, new.metadata or ObjectMeta()), *expression_problems(spec)]
     if problems:
         return _denied(request, problems)

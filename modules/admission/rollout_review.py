@@ -64,7 +64,9 @@ def _evaluate_policy(request: AdmissionRequest, policy: NodeRebootPolicy) -> Res
 def _evaluate_rollout(request: AdmissionRequest, rollout: NodeRollout, *, has_new_stages: bool) -> Response:
     problems = [*stored_problems(rollout.metadata.name, rollout.spec), *_dropped_labels(rollout)]
     stage_problems = _dropped_stage_labels(rollout) or unlimited_stages(rollout.spec)
-    if has_new_stages:  # Those that an earlier release accepted may stay.
+    # Problems of the stages deny the request only if it changes the stages. Otherwise they become warnings,
+    # because an earlier release may have accepted them.
+    if has_new_stages:
         problems += stage_problems
     problems = problems or list(expression_problems(rollout.spec.template, "spec.template"))
     if problems:
@@ -100,6 +102,8 @@ def record_approvers(request: AdmissionRequest) -> Iterator[dict[str, Any]]:
         return
     for request_key, companion_key in _find_companion_keys(new).items():
         value = new.get(request_key)
+        # `wanted` is what the companion must hold: nothing without a request, the current user for a new or changed
+        # request, and its old value for an unchanged one.
         if not value:
             wanted = None
         elif value != old.get(request_key):

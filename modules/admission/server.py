@@ -73,6 +73,7 @@ class _Protocol(H11Protocol):
         super().connection_lost(exc)
 
     def _close_unless_reviewing(self) -> None:
+        """Close the connection. If a request has arrived in full and awaits its response, look again later instead."""
         cycle: Any = self.cycle  # None before the first request, despite uvicorn's annotation
         is_reviewing = cycle is not None and not cycle.response_complete and not cycle.more_body
         if is_reviewing:

@@ -43,6 +43,7 @@ class Connection:
         self.subject = ""
         """The subject to subscribe to, or empty for none. It may be changed at any time."""
         self._cause = ""
+        """The kind of the current problem, by which `_fail` avoids logging it again for each server."""
         self.problem = "the first connection to NATS is not established yet"
         """Why there is no connection, or what NATS has refused. It is empty if all is well."""
         self._config = config
@@ -52,6 +53,7 @@ class Connection:
         self._servers = itertools.cycle((*config.servers[start:], *config.servers[:start]))
         self._client: Client | None = None
         self._last_error = ""
+        """The last error that nats-py reported to its callback during this attempt."""
         self._before_eof: Exception | None = None
         """The server's reason for closing, which nats-py overwrites when it reads the end of the stream."""
         self._silent_polls = 0
@@ -72,7 +74,11 @@ class Connection:
         self._closed = True
 
     async def run(self) -> None:
-        """Stay connected until `close` is called."""
+        """Stay connected until `close` is called.
+
+        Each pass of the loop is one connection to one server. If it ends while the client is still connected, it was
+        ended on purpose, by `close` or because the server was silent, and no problem is recorded.
+        """
         delays = doubling(0.05, 1.0)
         while not self._closed:
             client = Client()

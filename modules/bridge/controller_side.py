@@ -140,7 +140,12 @@ class ControllerBridge:
 
 
 class _Term:
-    """What one leader term knows about the hubs."""
+    """What one leader term knows about the hubs.
+
+    A *link* is the connection to one hub. A hub counts as *linked* once it has listed its sessions on that link, and
+    for as long as it responds. The *presence* of nodes, meaning which of them are connected, is known only while all
+    hubs are linked.
+    """
 
     def __init__(self, bridge: ControllerBridge) -> None:
         self._endpoint = bridge._endpoint
@@ -154,20 +159,27 @@ class _Term:
         self._directory = Directory(bridge._epochs.__next__, bridge._clock, self._endpoint.publish, self._send)
         self._roster = Roster()
         self._links: dict[str, Link] = {}
+        """The current link of each hub, by the hub's ID."""
         self._refused: list[str] = []
+        """The nodes that full hubs have refused, until `_announce_refused` publishes them."""
         self._listing: dict[str, list[Session]] = {}
         """By hub whose list of sessions is incomplete, the part that has arrived."""
         self._leaving: set[str] = set()
         """The hubs that have announced their shutdown."""
         self._hubs: tuple[str, ...] = ()
-        self._return: FleetReturn | None = None
-        """None while the presence of some nodes is unknown."""
+        """The IDs of all known hubs, reachable or not, as last sent to the hubs."""
+        self._fleet_return: FleetReturn | None = None
+        """Tracks from when a node's absence counts. It is None while the presence of some nodes is unknown."""
         self._relist: asyncio.TimerHandle | None = None
+        """The timer of `_announce_relist`, while one is running."""
         self._posts: dict[int, tuple[Link, int]] = {}
         """By the fleet's ticket for a POSTed report, the link that it came from and the hub's own ticket."""
         self._tickets = bridge._epochs
+        """The source of the fleet's tickets. They only need to be unique, so they share the counter of the epochs."""
         self._calls: set[anyio.CancelScope] = set()
+        """The cancel scopes of the hubs' requests that are being served."""
         self.problem = "no hub is linked"
+        """Why the presence of nodes is unknown, or empty if it is known."""
         self.hubs_by_state: dict[Labels, float] = {("linked",): 0, ("unreachable",): 0}
 
     def end(self) -> None:
@@ -185,7 +197,7 @@ class _Term:
 
     @property
     def _open_since(self) -> float:
-        return self._return.since if self._return else 0.0
+        return self._fleet_return.since if self._fleet_return else 0.0
 
     # ---- links ------------------------------------------------------------------------------------------------------
 
@@ -206,6 +218,7 @@ class _Term:
         elif header.token:
             reset = codec.pack(Header(hub, header.link, header.token, reset=True))
             self._group.create_task(self._connection.publish(codec.hub_subject(hub), reset))
+        # A request with a number that is not higher is a repeat or is outdated, and is ignored.
         elif link is None or link.number < header.link:
             if link:
                 self._drop(link)
@@ -222,11 +235,12 @@ class _Term:
         link.close()
         del self._links[link.hub]
         self._listing.pop(link.hub, None)
-        nodes = self._directory.drop_hub(link.hub)
+        nodes_without_session = self._directory.drop_hub(link.hub)
         if link.hub in self._leaving:
             self._leaving.remove(link.hub)
-        elif nodes or link.hub not in self._roster.missing:
-            self._roster.lost(link.hub, nodes)
+        # The wait for a hub that is already missing does not start again, unless this link had nodes.
+        elif nodes_without_session or link.hub not in self._roster.missing:
+            self._roster.lost(link.hub, nodes_without_session)
         self._assess()
         self._announce_relist()
 
@@ -242,9 +256,9 @@ class _Term:
                 log.warning("hub %s has not returned, and its nodes count as disconnected from now on", hub)
         self._directory.expire()
         self._assess()
-        if self._return is None:
+        if self._fleet_return is None:
             return
-        has_changed = self._return.observe(len(self._directory), self._environment.now())
+        has_changed = self._fleet_return.observe(len(self._directory), self._environment.now())
         if has_changed:
             self._endpoint.publish(PresenceChanged(open_since=self._open_since))
 
@@ -262,15 +276,18 @@ class _Term:
             self.problem = f"waiting for hub {', '.join(unreachable)}"
         else:
             self.problem = "" if hubs else "no hub is linked"
+
+        # The hubs split the mirror's bandwidth by this list, and pass it on to the next leader.
         if hubs != self._hubs:
             self._hubs = hubs
             for hub in self._links.keys() - self._listing.keys():  # The others have yet to send their own list.
                 self._send(hub, codec.Hubs(hubs))
-        was_known = self._return is not None
+
+        was_known = self._fleet_return is not None
         is_known = not self.problem
         if is_known != was_known:
             log.info("the presence of nodes is %s", f"unknown: {self.problem}" if self.problem else "known")
-            self._return = None if self.problem else FleetReturn(self._environment.now(), len(self._directory))
+            self._fleet_return = None if self.problem else FleetReturn(self._environment.now(), len(self._directory))
             self._endpoint.publish(PresenceChanged(open_since=self._open_since, relist=self._relist is not None))
 
     def _announce_relist(self) -> None:
@@ -294,6 +311,7 @@ class _Term:
                 origin, hub_ticket = pending
                 origin.send(replace(body, ticket=hub_ticket))
         else:
+            # After `Lagged`, a change of any Secret may have been missed, so all of them are announced.
             names = [name for name in self._access.secrets if isinstance(body, Lagged) or name == body.name]
             for name, link in itertools.product(names, self._links.values()):
                 link.send(SecretChanged(name=name), urgent=True)
@@ -316,6 +334,8 @@ class _Term:
                 now = self._environment.now()
                 directory.online(hub, Session(node, epoch, now, message.legacy, message.features, message.duplicate))
                 self._roster.found(node)
+            # This epoch means that a full hub has refused the node. The first refusal starts the task that announces
+            # them all.
             case NodeOffline(epoch=codec.REFUSED_EPOCH):
                 if not self._refused:
                     self._group.create_task(self._announce_refused())
@@ -365,6 +385,9 @@ class _Term:
 
         Each hub numbers its own sessions and POST tickets, so those numbers are replaced by ones that are unique in the
         fleet.
+
+        A message with a ticket was POSTed. It belongs to no session, and its response must find the way back to this
+        link. Any other message came over the node's websocket, and its epoch identifies that session.
         """
         if message.ticket:
             ticket = next(self._tickets)

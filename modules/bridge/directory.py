@@ -31,6 +31,7 @@ class _Place(Struct, gc=False):
     flagged: bool
     """Whether the hub itself has seen two hosts."""
     session: Session
+    """The session as the leader's modules see it. It gets the fleet's epoch when it becomes the current one."""
 
 
 class _Contest(Struct):
@@ -62,8 +63,11 @@ class Directory:
         self._publish = publish
         self._send = send
         self._places: dict[str, _Place] = {}
+        """The current session of each node."""
         self._contests: dict[str, _Contest] = {}
+        """By node that has sessions on two hubs, the check of which of them is alive."""
         self._duplicates: dict[str, float] = {}
+        """By node whose identity two hosts have used, the time until which it counts as a duplicate."""
         self._probes = itertools.count(1)
         self._features: dict[tuple[str, ...], tuple[str, ...]] = {}
         """One copy of each list of features, which all sessions share."""
@@ -81,7 +85,11 @@ class Directory:
         return place.session.epoch if place and place.epoch == epoch and place.hub == hub else 0
 
     def route(self, command: SendToNode) -> None:
-        """Send a command to the node's hub. Without a session, drop it; the next session gets it again."""
+        """Send a command to the node's hub. Without a session, drop it; the next session gets it again.
+
+        A command that changes the host is also dropped if the node is a duplicate, and waits while that is being
+        checked.
+        """
         node = command.node
         if isinstance(command.body, StartTask | RollBackTask):
             if node in self._duplicates:
@@ -95,28 +103,37 @@ class Directory:
     # ---- what the hubs report ---------------------------------------------------------------------------------------
 
     def online(self, hub: str, session: Session, *, announce: bool = True) -> None:
-        """Record a hub's new session, or a change of the duplicate flag of one that is known."""
+        """Record a hub's new session, or a change of the duplicate flag of one that is known.
+
+        A new session from the hub that has the current one simply replaces it, because that hub checks for duplicates
+        itself. A session from another hub starts a contest between the two. A contest that is running starts again, and
+        keeps its held commands.
+        """
         node = session.node
         if known := self._find(hub, node, session.epoch):
             known.flagged = session.duplicate
             self._refresh(node)
             return
+
         features = self._features.setdefault(session.features, session.features)
         place = _Place(hub, session.epoch, session.duplicate, replace(session, features=features))
-        current = self._places.get(node)
+        previous = self._places.get(node)
         contest = self._contests.get(node)
         rival = contest.rival if contest else None
+
         # Another hub has a session for this node. The later session becomes current, and the other becomes the rival
         # that is pinged. There is only one rival at a time, so an earlier one is evicted.
-        if current and current.hub != hub:
+        if previous and previous.hub != hub:
             if rival:
                 self._send(rival.hub, EvictSession(node=node, epoch=rival.epoch))
-            if session.since >= current.session.since:
-                rival = current
+            if session.since >= previous.session.since:
+                rival = previous
             else:
                 rival = place
-                place = current
-        if place is not current:
+                place = previous
+
+        # Now `place` is the session that must be current, and `rival` is the one to ping, if any.
+        if place is not previous:
             self._install(place, announce=announce)
         if rival:
             held = contest.held if contest else []

@@ -128,7 +128,9 @@ class _Run:
         self._is_synced = False
         """Whether the sessions have been listed on this link. Earlier events are older than that list."""
         self._hubs: tuple[str, ...] = ()
+        """The IDs of all hubs, as last sent by a leader. They tell the next leader which hubs to wait for."""
         self._calls: dict[int, Envelope] = {}
+        """The local requests that wait for the leader's response, by the number of their `Call`."""
         self._numbers = itertools.count(1)
 
     @property
@@ -173,6 +175,7 @@ class _Run:
             self._counters["invalid"] += 1
             return
         link = self._link
+        # Ignore a message for an earlier link, for one that is about to be replaced, or with another leader's token.
         if header.link != link.number or link.is_dead or link.token not in ("", header.token):
             return
         if header.reset:
@@ -207,6 +210,7 @@ class _Run:
                 self._start_link()
             seconds_before_tick = seconds_without_nats
             seconds_without_nats = 0.0 if self.connection.is_connected else seconds_without_nats + TICK
+            # This holds only in the tick that crosses the limit, so it happens once in each outage.
             if seconds_before_tick < ISOLATED_AFTER <= seconds_without_nats:
                 self._start_link()
                 self._tell_hub(HandOverNodes())

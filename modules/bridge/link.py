@@ -50,8 +50,11 @@ class Link:
     def __init__(self, side: Side, hub: str, number: int, token: str = "") -> None:
         self.hub = hub
         self.number = number
+        """The hub's number for this link. A higher one replaces a lower one."""
         self.token = token
+        """The leader's ID for this link. On the hub's side, it is empty until the leader has responded."""
         self.silence = 0.0
+        """The seconds since the last message from the other side. The link's owner adds to it at each tick."""
         self.stream = Stream(aligns_heartbeats=side.pacer is not None)
         self._side = side
         self._closed = False
@@ -92,6 +95,7 @@ class Link:
         except ValueError as error:
             self._count_invalid(str(error))
             self.close()
+        # The acknowledgement may have cleared the way for the next batch. A full one does not wait for the pacer.
         if self.stream.backlog:
             self._wake_sender(at_once=self.stream.backlog >= MAX_BATCH)
 

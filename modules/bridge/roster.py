@@ -23,6 +23,7 @@ class Roster:
         """Record that a hub has listed its sessions. Start waiting for `others`, the hubs of an earlier leader."""
         self._seen.add(hub)
         self.forget(hub)
+        # Only a hub that is new to this leader is added, so that one which it has given up on is not awaited again.
         self.missing |= {other_hub: 0.0 for other_hub in others if other_hub not in self._seen}
         self._seen.update(self.missing)
 

@@ -112,6 +112,7 @@ class Stream:
 
         Raise ValueError if a line is longer than `MAX_LINE`.
         """
+        # Only the batch after the last handled one is new, and not if it has arrived before and is still being handled.
         if batch != self.handled + 1 or batch == self._received:
             return None
         self._received = batch

@@ -39,6 +39,7 @@ class CertStore:
         self._config = config
         self._environment = environment
         self._server: bytes = b""
+        """The hub's current certificate in DER, which is kept to notice when it changes."""
         self.ends: dict[str, float] = {}
         """When the CA (`hub_ca`) and the hub's own certificate (`hub`) expire, in seconds since the epoch."""
 

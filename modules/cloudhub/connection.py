@@ -106,6 +106,7 @@ class NodeConnection(WSListener):
         # The node name that the peer states. It is checked against the certificate before the peer is admitted.
         self.claims = headers.get("node_id", "")
         self.legacy = headers.get(wire.PROTOCOL_HEADER) != wire.PROTOCOL
+        """Whether the peer is KubeEdge's own EdgeCore instead of a Beehive agent."""
         announced = headers.get(wire.FEATURES_HEADER, "").split(",")
         shared_features = tuple(feature for feature in FEATURES if feature in announced)
         self.features = FEATURES if shared_features == FEATURES else shared_features
@@ -128,9 +129,13 @@ class NodeConnection(WSListener):
         self._registry = registry
         self._transport: WSTransport | None = None
         self._parts: list[bytes] = []
+        """The fragments of a message that is not complete yet."""
         self.paused = False
+        """Whether reading is paused because the task manager's inbox is full."""
         self._retired = False
+        """Whether a newer connection of the same node has replaced this one."""
         self._throttled = False
+        """Whether reading is paused because the node has used up its allowance."""
 
     # ---- lifecycle --------------------------------------------------------------------------------------------------
 

@@ -40,6 +40,7 @@ class DuplicateDetector:
         self._clock = clock
         self._probes: dict[str, _Probe] = {}
         self._until: dict[str, float] = {}
+        """By node that is a duplicate, the time until which it counts as one."""
 
     def __contains__(self, node: str) -> bool:
         return node in self._until
@@ -59,6 +60,8 @@ class DuplicateDetector:
         """Withhold the command if two hosts may be using the node's identity, and return whether it was withheld.
 
         While a ping to the replaced connection is pending, the command is queued until the ping is decided.
+
+        For a known duplicate, the command is dropped.
         """
         if probe := self._probes.get(command.node):
             probe.held.append(command)

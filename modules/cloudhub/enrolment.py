@@ -71,9 +71,13 @@ class Enrolment:
         other.
         """
         self._tokens: tokens.TokenList | None = None
+        """The token list as it was last read, which `_screen` uses."""
         self._tokens_until = 0.0
+        """The event loop time until which that list may be used."""
         self.rereads_revocations = False
-        """Whether a renewal distrusts the cached revocations. A new certificate would escape one that they lack."""
+        """Whether a renewal reads the revocations from their Secret instead of relying on the cached ones. If the cache
+        had missed a revocation, the node would get a new certificate to which that revocation does not apply.
+        """
 
     def tokens_changed(self) -> None:
         """Invalidate the cached token list."""
@@ -111,6 +115,7 @@ class Enrolment:
         log.info("node %s has a new certificate", node)
         authority = self._cert_store.authority
         assert authority is not None
+        # Certificates are backdated. This one must not begin before the node's last revocation, or it would be revoked.
         begins = self._cert_store.revocations.not_before(node)
         return Issued(pki.sign_node(authority.ca, csr, node, self._environment.now(), self._lifetime, begins))
 
@@ -177,6 +182,7 @@ class Enrolment:
         Anyone can send tokens, so invalid ones should not each cost a call to the API server.
         """
         if asyncio.get_running_loop().time() < self._tokens_until:
+            # A token that is signed correctly but not listed may be newer than the cached list, so it is let through.
             with contextlib.suppress(tokens.UnlistedTokenError):
                 tokens.redeem(
                     self._tokens, text, use, self._environment.now(), self._cert_store.revocations.not_before(use.node)

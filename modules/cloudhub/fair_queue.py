@@ -66,6 +66,7 @@ class FairQueue(Generic[T]):
             return arrival
         self._waiting.setdefault(address, deque()).append(arrival)
         if self._all_waiting >= self._capacity.queue:
+            # One item has been added and one is removed, so the total stays the same.
             return self._drop(address)
         self._all_waiting += 1
         return None
@@ -79,9 +80,9 @@ class FairQueue(Generic[T]):
         waiting = self._waiting
         capacity = self._capacity
         longest = max(map(len, waiting.values()))
-        is_free = self._all_served < capacity.places and self._served[newest] < capacity.places_each
+        has_slot_for_newest = self._all_served < capacity.places and self._served[newest] < capacity.places_each
         address = newest
-        if is_free or len(waiting[newest]) < longest:
+        if has_slot_for_newest or len(waiting[newest]) < longest:
             address = next(candidate for candidate, queue in waiting.items() if len(queue) == longest)
         last = waiting[address].pop()
         if not waiting[address]:

@@ -38,9 +38,11 @@ class _Protocol(H11Protocol):
         """Set when the connection no longer needs its slot."""
         self.when_lost: list[Callable[[], None]] = []
         self.is_trusted = False
+        """Whether the client has presented a certificate, which TLS has verified."""
         self.is_lost = False
         self._contexts = contexts
         self._retirements = contexts.retirements
+        """How often a CA had lost its trust when this connection began. A higher count later voids its handshake."""
 
     def connection_made(self, transport: Any) -> None:
         certificate = transport.get_extra_info("peercert")

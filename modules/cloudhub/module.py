@@ -172,12 +172,16 @@ class Running:
             self._pod_join,
         )
         self._register_metrics(hub.metrics)
-        self._reserved = 0
+        self._highest_reserved_epoch = 0
+        """The highest session epoch that the journal covers. An epoch numbers a session, and grows across restarts."""
         self._return: FleetReturn | None = None
-        """None while the hub is closed."""
+        """Tracks from when a node's absence counts. It is None while the hub is closed."""
         self._next_sweep = 0.0
+        """When the sessions are next checked for timeouts, on the event loop's clock."""
         self._draining = False
+        """Whether the process is shutting down, so that the hub must not open again."""
         self._one_opening = asyncio.Lock()
+        """Makes a new `_lead` task wait until a cancelled one has ended."""
         self._opening: anyio.TaskHandle[None] | None = None
         """The task that opens the hub and keeps its certificates current, or None while the hub is closed."""
         self._lease_changed = asyncio.Event()
@@ -187,6 +191,7 @@ class Running:
         self._web: HttpsServer | None = None
         self._mirror: Mirror | None = None
         self._bandwidth_shares = 1
+        """The number of hubs that share the mirror's bandwidth limit."""
         self._mirror_usage = metrics.MirrorUsage()
         self._mirror_usage.register(hub.metrics)
 
@@ -250,6 +255,7 @@ class Running:
                 self._enrolment.tokens_changed()
             case SecretChanged(name=name) if name not in self._cert_store.names:
                 pass
+            # A Secret with certificates or revocations has changed, or such a change may have been missed.
             case SecretChanged() | Lagged():
                 self._trust.stale.set()
                 for watcher in self._watchers:
@@ -275,7 +281,10 @@ class Running:
     # ---- timers -----------------------------------------------------------------------------------------------------
 
     async def _check_periodically(self) -> None:
-        """Run the periodic checks in their own task, so that a burst of messages does not read the clock for each."""
+        """Run the periodic checks in their own task, so that a burst of messages does not read the clock for each.
+
+        An open hub wakes for its next sweep, or at the moment when its leadership expires if that is sooner.
+        """
         while True:
             self._lease_changed.clear()
             if self._opening is None:
@@ -296,14 +305,14 @@ class Running:
             self._registry.sweep(self._config.keepalive, self._config.write_timeout)
             if self._return and self._return.observe(len(self._registry.sessions), self._environment.now()):
                 self._announce_presence()
-        unused_epochs = self._reserved - self._registry.sessions.last_epoch
+        unused_epochs = self._highest_reserved_epoch - self._registry.sessions.last_epoch
         if unused_epochs < BLOCK // 2:
             self._reserve()
 
     def _reserve(self) -> None:
         """Reserve a block of epochs in the journal before issuing them, so that a later process starts above them."""
-        self._reserved = self._registry.sessions.last_epoch + BLOCK
-        self._journal.save(_EPOCHS, Epochs(self._reserved))
+        self._highest_reserved_epoch = self._registry.sessions.last_epoch + BLOCK
+        self._journal.save(_EPOCHS, Epochs(self._highest_reserved_epoch))
 
     # ---- opening and closing ----------------------------------------------------------------------------------------
 

@@ -106,6 +106,7 @@ class NodeRegistry:
         self._clock = asyncio.get_running_loop().time
         self.duplicates = DuplicateDetector(self._clock)
         self._peers: dict[str, NodeConnection] = {}
+        """The connection of each node's newest session."""
         self._sent_to_legacy: dict[str, tuple[str, int]] = {}
         """The job UID and attempt last sent to each upstream EdgeCore, which must never get the same task twice."""
         self._left: dict[str, tuple[float, float]] = {}
@@ -115,6 +116,7 @@ class NodeRegistry:
         self._without_room: set[str] = set()
         """The nodes that were refused since the last sweep, because the hub was full."""
         self._logged_at: dict[str, float] = {}
+        """When `warn` last logged about each peer. `sweep` removes the entries that are older than a minute."""
         self._edgecores: set[str] = set()
         """The nodes whose current session is from an upstream EdgeCore."""
         self._edgecore_logged = False
@@ -236,6 +238,7 @@ class NodeRegistry:
         if peer is None or peer.epoch != command.epoch:
             return
         self.counters["replaced"] += 1
+        # If both sessions have answered the leader's pings, treat this one like a replaced connection that responded.
         if command.duplicate:
             self.still_alive(peer)
         else:
@@ -277,12 +280,12 @@ class NodeRegistry:
         it has sent nothing for `keepalive` seconds.
         """
         now = self._clock()
-        wall = self._environment.now()
+        wall_clock_now = self._environment.now()
         elapsed = min(1.0, now - self._refilled_at)
         self._refilled_at = now
         for peer in list(self._peers.values()):
             peer.refill(elapsed * self._limit.rate, self._limit.burst)
-            if wall > peer.ends:
+            if wall_clock_now > peer.ends:
                 self._close_session(peer, "cut_expired", identity.EXPIRED)
             elif peer.unread_since and now - peer.unread_since > unread:
                 self.counters["cut_slow"] += 1
@@ -307,7 +310,10 @@ class NodeRegistry:
             self.gone(peer)
 
     async def hand_over(self, why: str) -> None:
-        """Close the sessions a few at a time, so that the other hubs keep up and each node is away only briefly."""
+        """Close the sessions a few at a time, so that the other hubs keep up and each node is away only briefly.
+
+        For example, 2,000 nodes leave at 100 a second within 20 seconds, and 10,000 at 250 a second within 40 seconds.
+        """
         per_step = math.ceil(max(_HANDOVER_PER_SECOND, len(self._peers) / _MAX_HANDOVER) * _HANDOVER_STEP)
         next_step_at = self._clock()
         while self._peers:
@@ -355,6 +361,8 @@ class NodeRegistry:
             self._answer(peer, read, wire.RESPONSE, "ack")
             return
         self.counters["unknown_operations"] += 1
+        # An upstream EdgeCore reads no responses. A response or an error is never answered, or the two sides could keep
+        # answering each other.
         if not peer.legacy and message.operation not in (wire.RESPONSE, wire.ERROR):
             self._answer(peer, read, wire.ERROR, f"the operation {message.operation[:60]!r} is unknown")
 

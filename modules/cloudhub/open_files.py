@@ -22,15 +22,15 @@ def make_room(max_nodes: int) -> int:
     The result is at most `max_nodes`, unless that is 0, which means no limit.
     """
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
-    files = _at_most_enough(soft)
-    allowed = _at_most_enough(hard)
-    if files < allowed:
+    file_limit = _at_most_enough(soft)
+    highest_limit = _at_most_enough(hard)
+    if file_limit < highest_limit:
         with contextlib.suppress(ValueError, OSError):
-            resource.setrlimit(resource.RLIMIT_NOFILE, (allowed, hard))
-            files = allowed
-    room = files - min(_RESERVED, files // 4)
+            resource.setrlimit(resource.RLIMIT_NOFILE, (highest_limit, hard))
+            file_limit = highest_limit
+    room = file_limit - min(_RESERVED, file_limit // 4)
     if room < (max_nodes or _USUAL_NODES):
-        log.warning("the limit of %d open files allows only %d nodes; for more, raise LimitNOFILE", files, room)
+        log.warning("the limit of %d open files allows only %d nodes; for more, raise LimitNOFILE", file_limit, room)
     return min(room, max_nodes or room)
 
 

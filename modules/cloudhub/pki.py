@@ -75,11 +75,14 @@ def with_predecessor(authority: Authority, earlier: Authority, now: float) -> Au
     """Return `authority` as if it had been rotated from `earlier`, so that it serves the nodes of both.
 
     The CA of `earlier` cross-signs the oldest CA of `authority`, and all CAs of `earlier` become trusted.
+
+    The hub presents the cross-signed certificates with its own. A node that trusts only an earlier CA can then follow
+    that chain up to the CA that it knows.
     """
     old, old_key = _opened(earlier.ca)
     oldest_of_authority = authority.trusted[-1] if authority.trusted else authority.ca.certificate
-    new = x509.load_der_x509_certificate(oldest_of_authority)
-    builder = _builder(new.subject, old.subject, _ec(new), _ALWAYS, now + CA_LIFETIME)
+    oldest_certificate = x509.load_der_x509_certificate(oldest_of_authority)
+    builder = _builder(oldest_certificate.subject, old.subject, _ec(oldest_certificate), _ALWAYS, now + CA_LIFETIME)
     identifier = x509.AuthorityKeyIdentifier.from_issuer_public_key(_ec(old))
     cross = _signed(_as_ca(builder).add_extension(identifier, critical=False), old_key)
     trusted = (*authority.trusted, earlier.ca.certificate, *earlier.trusted)

@@ -62,6 +62,8 @@ class SecretStore:
         """
         if stored := read_authority(await self.read(self.names.ca), self.names.ca):
             return stored
+
+        # The CA is missing. The hub's stored certificate shows whether there was one, and whether `known` is that CA.
         if known or not may_replace:
             hub_certificate = (await self.read(self.names.server)).get(SERVER_CERTIFICATE)
             # `known` may have been retired since this process read it.
@@ -69,6 +71,7 @@ class SecretStore:
             if hub_certificate and not is_known_current:
                 # This raises RejectedError, unless another replica has restored the CA in the meantime.
                 return self._authority(await self.read(self.names.ca))
+
         if known:
             content = {**write_authority(known), RESTORED: rfc3339(now).encode()}
         else:

@@ -156,6 +156,7 @@ def redeem(stored: TokenList | None, text: str, use: Use, now: float, revoked: f
         raise RejectedError(f"{_FAILURE}err: the token has expired")
     if token.node and token.node != use.node:
         raise RejectedError(f"{_FAILURE}err: the token is for another node")
+    # The added second makes up for the rounding, so that a token created just after the revocation is accepted.
     if token.made + 1 < revoked:
         raise RejectedError(f"{_FAILURE}err: the token is older than the revocation of {use.node}; it needs a new one")
     use = replace(use, node=abbreviated(use.node))  # `create` has reserved room for no more

@@ -66,6 +66,7 @@ class TrustMonitor:
         names = self._store.names
         if self.stale.is_set() or not self._stored:
             self.stale.clear()
+            # If a read below fails, this stays empty, so that the next comparison reads the Secrets again.
             self._stored = {}
             with contextlib.suppress(RejectedError):  # What then remains wrong is a finding.
                 await self._store.restore_revocations(self._now())

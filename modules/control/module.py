@@ -58,6 +58,7 @@ class Control:
         self._path = path
         self._group = group_id(config.group)
         self._busy = 0
+        """The number of connections that are being served."""
 
     async def run(self, endpoint: Endpoint) -> None:
         """Serve until the inbox is closed. A failure to listen is reported and retried, and does not block upgrades."""
@@ -113,6 +114,7 @@ class Control:
     async def _serve(self, endpoint: Endpoint, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         self._busy += 1
         try:
+            # Allow one timeout each for reading the request, asking the modules and writing the response.
             with anyio.fail_after(3 * self._config.timeout):
                 response = await self._read_and_handle(endpoint, reader, writer)
                 if response:

@@ -67,6 +67,9 @@ def choose_action(
     """Choose this cycle's change and evaluate removal requests. Promotions come first, as they add a voter.
 
     `leaving` holds the members whose removal has no known outcome yet. Nothing is changed while there are any.
+
+    The removal of a stalled learner comes second, and a removal that a Node requests comes last. Learners are left
+    alone unless `limits.managed` is set. `clocks` has each learner's last progress.
     """
     plan = evaluate_removals(observed, known)
     if leaving or not known.has_quorum:
@@ -85,7 +88,11 @@ def choose_action(
 
 
 def evaluate_removals(observed: ClusterSnapshot, known: Facts) -> RemovalPlan:
-    """Evaluate every requested removal, and choose an action for at most one of them."""
+    """Evaluate every requested removal, and choose an action for at most one of them.
+
+    A request is refused, is fulfilled if the member has left the list, or yields the action. It gets no result in this
+    cycle if the member's absence is not confirmed, or if an earlier request already has the action.
+    """
     refused: dict[str, str] = {}
     fulfilled: dict[str, str] = {}
     action: Action | None = None

@@ -71,13 +71,15 @@ class Changes:
         if oldest:
             put = rpc.PutRequest(key=self._config.progress_key.encode(), value=write_k3s(oldest, clocks[oldest]))
             puts.append(rpc.RequestOp(request_put=put))
-        known = {key(member_id) for member_id in clocks}
-        gone = [
+
+        current_keys = {key(member_id) for member_id in clocks}
+        deletions = [
             rpc.RequestOp(request_delete_range=rpc.DeleteRangeRequest(key=name.encode()))
-            for name in sorted(listing.own.keys() - known)
+            for name in sorted(listing.own.keys() - current_keys)
         ]
-        if not puts and not gone:
+        if not puts and not deletions:
             return None
+
         # The transaction fails if another observer has written K3s's record since it was read.
         guard = rpc.Compare(
             result=rpc.Compare.EQUAL,
@@ -85,7 +87,7 @@ class Changes:
             key=self._config.progress_key.encode(),
             mod_revision=listing.k3s_revision,
         )
-        request = rpc.TxnRequest(compare=[guard], success=[*puts, *gone])
+        request = rpc.TxnRequest(compare=[guard], success=[*puts, *deletions])
         try:
             response = await self._channels.call(
                 leader.client_urls[0], rpc.KVStub, "Txn", request, float(self._config.probe_timeout)
@@ -106,6 +108,10 @@ def _request(action: Action) -> tuple[Callable[[Any], Any], str, Any]:
 
 
 def _outcome(action: Action, error: EtcdError) -> Outcome:
+    """Return what an error means for a change. A member that is already gone counts as removed.
+
+    After a timeout or a change of etcd's leader, the change may still have been applied, so its outcome is unknown.
+    """
     if error.kind == GONE:
         return Outcome(DONE) if isinstance(action, Evict | Remove) else Outcome("refused", error.message)
     if error.kind == WAIT:

@@ -33,9 +33,11 @@ class Listing(Struct, frozen=True):
     fenced: bool
     """True if a majority confirmed the list: the same member served a linearizable read just before it."""
     k3s: bytes | None = None
+    """The learner progress record in K3s's format, if there is one."""
     k3s_revision: int = 0
     """The revision at which the K3s record last changed, or 0 if there is no record."""
     own: Mapping[str, bytes] = {}
+    """Beehive's own learner progress records, by their keys in etcd."""
     responder: int = 0
     """The ID of the member that returned a confirmed list."""
 
@@ -51,8 +53,11 @@ class _Responses(Struct):
     """The responses of all endpoints to the request for a confirmed member list."""
 
     listings: dict[str, Listing] = {}
+    """The confirmed member lists, by the URL that returned each."""
     problems: dict[str, str] = {}
+    """Why no list was returned, by configured endpoint."""
     refusal: str = ""
+    """Why etcd refuses Beehive's requests, if an endpoint has responded in that way."""
 
     def rivals(self, listing: Listing) -> list[str]:
         """Return the URLs whose member list is from another cluster than `listing`.
@@ -87,7 +92,8 @@ class EtcdClient:
     def __init__(self, config: Config) -> None:
         self._config = config
         self._seconds = float(config.probe_timeout)
-        self._known: tuple[str, ...] = ()
+        self._learned_urls: tuple[str, ...] = ()
+        """The client URLs that the previous probe learned. They are asked in addition to the configured endpoints."""
         self.channels = Channels(config)
         self._inspector = Inspector(config, self.channels)
         self.suspects_data = False
@@ -100,9 +106,15 @@ class EtcdClient:
     async def probe_cluster(
         self, nodes: Mapping[str, str], removals: frozenset[str], leaving: frozenset[int]
     ) -> ProbeResult:
-        """Probe the cluster. Raise UnavailableError with each endpoint's error if none returns a member list."""
+        """Probe the cluster. Raise UnavailableError with each endpoint's error if none returns a member list.
+
+        A list that a majority confirms (`fenced`) is preferred. Without a quorum, a member's last known list is used.
+
+        `nodes` has the member name of each etcd Node, and `removals` the Nodes that request their member's removal.
+        Both are only passed on in the snapshot. `leaving` has the members whose removal may be under way.
+        """
         await self.channels.refresh()
-        urls = tuple(dict.fromkeys((*self._config.endpoints, *self._known)))
+        urls = tuple(dict.fromkeys((*self._config.endpoints, *self._learned_urls)))
         responses = _Responses()
         async with anyio.create_task_group() as requests:  # Slower endpoints finish too, so that their errors show.
             listing = await _first(requests, urls, lambda url: self._listing(url, responses))
@@ -130,8 +142,8 @@ class EtcdClient:
 
         # The next probe asks these URLs too, in case the configured endpoints are down.
         voter_urls = _urls(member for member in probed_members if not member.is_learner)
-        self._known = (*voter_urls, *rivals)
-        await self.channels.keep_only(frozenset((*self._config.endpoints, *self._known, *_urls(probed_members))))
+        self._learned_urls = (*voter_urls, *rivals)
+        await self.channels.keep_only(frozenset((*self._config.endpoints, *self._learned_urls, *_urls(probed_members))))
 
         observed = ClusterSnapshot(
             listing.members,
@@ -231,7 +243,11 @@ class EtcdClient:
         return {member.id: result for member, result in zip(members, results, strict=True)}
 
     async def probe(self, member: Member) -> Probe:
-        """Request the member's status at all its client URLs concurrently. Errors are returned in the Probe."""
+        """Request the member's status at all its client URLs concurrently. Errors are returned in the Probe.
+
+        The most informative result is returned. In order, that is a response from the member itself, a response from
+        another member that now has its address, a failure that shows it to be busy or starting, or any failure.
+        """
         responses = await anyio.gather(*(self._probe(member, url) for url in member.client_urls))
         successful = [probe for probe in responses if not probe.problem]
         own = [probe for probe in successful if probe.member_id == member.id]
@@ -261,6 +277,7 @@ class EtcdClient:
                 result = await self._status(url)
             except EtcdError as error:
                 result = error
+            # Wait for the diagnosis only if the call has failed and the diagnosis has already begun.
             if isinstance(result, Probe) or not diagnosing:
                 fallback.cancel_scope.cancel()
         if isinstance(result, Probe):
@@ -287,7 +304,10 @@ class EtcdClient:
         )
 
     async def _diagnose_unresponsive(self, url: str) -> tuple[str, str]:
-        """Return the state and an explanation for a member that does not respond to `Status`."""
+        """Return the state and an explanation for a member that does not respond to `Status`.
+
+        It is BUSY if it responds to `MemberList`, STARTING if its port is open but silent, and otherwise SILENT.
+        """
         # Half of the probe's timeout is left. Both checks together must end within it.
         listing_timeout = self._seconds * 0.25
         handshake_timeout = self._seconds * 0.175
@@ -305,6 +325,7 @@ class EtcdClient:
 
     async def _describe_problem(self, url: str, error: EtcdError) -> str:
         """Describe the error. Use a TLS handshake to distinguish three causes that gRPC reports with the same text."""
+        # A handshake adds nothing if our own settings are invalid, the call timed out or the port is closed.
         if error.ours or error.timed_out or is_port_closed(error.details):
             return error.message
         try:

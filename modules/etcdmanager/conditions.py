@@ -55,6 +55,7 @@ def due(state: MemberState, old: NodeCondition | None, now: float, heartbeat: fl
     transition_time = moment
     if old is not None and _member_state(old) == state:
         age = now - ObservedCondition(old, marked=False).heartbeat
+        # A heartbeat that lies further in the future than the clocks can differ is written again, like an old one.
         if -SKEW <= age < heartbeat:
             return None
         transition_time = old.last_transition_time or moment
@@ -87,7 +88,11 @@ def foreign_writer(
 
 
 def _is_from_another_writer(observed: ObservedCondition, last_written: NodeCondition | None) -> bool:
-    """Return whether another controller wrote a Node's condition. `last_written` is this process's last write."""
+    """Return whether another controller wrote a Node's condition. `last_written` is this process's last write.
+
+    If this process has not written to the Node, only Beehive's annotation shows whose condition it is. Otherwise the
+    condition must differ from the last write and be newer, since an older one only means that the cache is behind.
+    """
     if last_written is None:
         return not observed.marked
     is_newer = observed.heartbeat > ObservedCondition(last_written, marked=True).heartbeat

@@ -68,6 +68,7 @@ class Executor:
 
     def adopt(self, data: Mapping[str, str]) -> None:
         """Take over what the observers have stored in the report's ConfigMap."""
+        # Keep one finding for each member and check. This process's own come last, so they replace the stored ones.
         standing = {(finding.id, finding.check): finding for finding in (*stored_findings(data), *self.memory.findings)}
         self.shared = data
         self.memory = msgspec.structs.replace(self.memory, findings=tuple(standing.values()))
@@ -85,12 +86,17 @@ class Executor:
         probed = await self._etcd.probe_cluster(nodes, removals, self.memory.leaving)
         now = self._environment.now()
         listing = probed.listing
+        # With one process on each server, add what the others have stored about their own members' links.
         if self._config.local_endpoint:
             probed = ProbeResult(with_shared_links(probed.observed, self.shared or {}, began), listing)
+
+        # The learners' progress is also stored in etcd, so that their stall time survives a change of the observer.
         k3s_clocks, k3s_error = read_k3s(listing.k3s, now) if listing.k3s is not None else ({}, "")
         own_clocks, own_error = read_own(listing.own, now)
-        known = msgspec.structs.replace(self.memory, clocks=merged(self.memory.clocks, k3s_clocks, own_clocks))
-        evaluation = evaluate(probed.observed, known, now, self.limits)
+        memory_with_stored_clocks = msgspec.structs.replace(
+            self.memory, clocks=merged(self.memory.clocks, k3s_clocks, own_clocks)
+        )
+        evaluation = evaluate(probed.observed, memory_with_stored_clocks, now, self.limits)
         self.memory = msgspec.structs.replace(self.memory, findings=evaluation.memory.findings)
         return probed, evaluation, tuple(problem for problem in (k3s_error, own_error) if problem)
 
@@ -107,13 +113,17 @@ class Executor:
             problems = (*problems, f"progress record not written: {write_error}")
         if evaluation.action is None:
             return await self.observe(probed, evaluation, problems)
-        reprobed, fresh, _ = await self.probe_cluster(probed.observed.nodes, probed.observed.removals)
-        leader = next((member for member in reprobed.observed.members if member.id == fresh.facts.leader), None)
-        is_confirmed = fresh.action == evaluation.action and reprobed.observed.fenced
+
+        # Probe again, and go ahead only if a confirmed member list leads to the same decision.
+        reprobed, reevaluation, _ = await self.probe_cluster(probed.observed.nodes, probed.observed.removals)
+        leader = next((member for member in reprobed.observed.members if member.id == reevaluation.facts.leader), None)
+        is_confirmed = reevaluation.action == evaluation.action and reprobed.observed.fenced
         if not is_confirmed or leader is None or not may_act():
-            return await self.observe(reprobed, fresh, problems)
+            return await self.observe(reprobed, reevaluation, problems)
+
         outcome = await self._changes.apply_change(evaluation.action, leader)
         self._log_outcome(evaluation.action, outcome)
+        # A `Status` call can crash a member that has just been removed, so remember not to probe it.
         if isinstance(evaluation.action, Evict | Remove) and outcome.kind in (DONE, "unknown"):
             self.memory = msgspec.structs.replace(self.memory, leaving=self.memory.leaving | {evaluation.action.id})
         return await self._probe_after_change(probed, evaluation.action, outcome, problems)
@@ -135,6 +145,10 @@ class Executor:
         return Result(last.observed, evaluation, action, outcome, problems)
 
     async def _save_progress(self, probed: ProbeResult, evaluation: Evaluation) -> str | None:
+        """Store the learners' progress in etcd, and return the error, if any.
+
+        Nothing is written if Beehive does not manage learners, or if etcd could not commit a write now.
+        """
         leader = next((member for member in probed.observed.members if member.id == evaluation.facts.leader), None)
         if not self.limits.managed:
             return None

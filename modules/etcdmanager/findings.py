@@ -61,6 +61,8 @@ def findings(
     """Return the most serious finding of each voter by member ID, and the findings to keep for the next cycle.
 
     A finding in `earlier` still counts if its check could not be repeated in this cycle.
+
+    Only a finding that names its `check` is kept. The others are established anew in every probe.
     """
     differing = _different_data(observed.inspections)
     most_serious = {}
@@ -86,6 +88,7 @@ def _not_checked_again(member: Member, earlier: Iterable[Standing], has_result: 
     """Yield the member's earlier findings whose checks have no result in this cycle."""
     for standing in earlier:
         if standing.id == f"{member.id:x}" and not has_result.get(standing.check, True):
+            # A stored finding lacks this flag. Of the checks that are stored, only that of the links leaves it unset.
             prevents_restarts = standing.check != _LINKS
             yield Finding(standing.text, prevents_restarts, figures="as last checked", check=standing.check)
 
@@ -95,6 +98,7 @@ def _checks_made(member: Member, observed: ClusterSnapshot, known: Facts) -> dic
     own = observed.inspections.get(member.id, Inspection())
     compared = sum(inspection.hash is not None for inspection in observed.inspections.values())
     return {
+        # Agreeing hashes clear a finding only if a majority of the voters was compared.
         DATA: own.hash is not None and compared >= known.needed,
         _LINKS: bool(own.links and own.links.complete is not None),
         _FLAGS: own.forces_new_cluster is not None,
@@ -113,6 +117,8 @@ def unchecked(observed: ClusterSnapshot, known: Facts) -> str:
     why = ""
     for member in known.voters:
         links = observed.inspections.get(member.id, Inspection()).links
+        # This deployment can read the member's heartbeat counter, but it has given no result. An error is reported in
+        # preference to a count that only needs more time.
         if links and links.is_served and links.complete is None:
             if links.problem:
                 return f"the links of {label(member)} could not be checked ({links.problem})"
@@ -139,6 +145,7 @@ def _of_member(member: Member, observed: ClusterSnapshot, known: Facts, now: flo
         knows_ca = port == "server" or _knows_peer_ca(observed)
         if why := _why_unusable(result, now, knows_ca=knows_ca):
             yield Finding(f"its {port} certificate {why}", prevents_restarts=True, check=port)
+        # The member works over its existing connections, so the obstacle may affect only this observer.
         if result.unreachable and follows:
             text = f"Beehive cannot open a new connection to {result.url} ({result.unreachable})"
             yield Finding(text, prevents_restarts=True, is_uncertain=True)
@@ -160,6 +167,7 @@ def _knows_peer_ca(observed: ClusterSnapshot) -> bool:
 
 
 def _ports(inspection: Inspection) -> list[tuple[str, Handshake]]:
+    """Return the handshakes that were made, each with its name in findings. The client port's is `server`."""
     return [
         (port, handshake) for port, handshake in (("server", inspection.client), ("peer", inspection.peer)) if handshake
     ]
@@ -171,6 +179,7 @@ def _why_unusable(result: Handshake, now: float, *, knows_ca: bool) -> str | Non
     A certificate from another CA counts only with `knows_ca`, which says that the right CA is known.
     """
     if validity := result.validity:
+        # A certificate that is about to expire counts as expired, because it must outlast the restart.
         if now >= validity.ends - min(_RESTART, (validity.ends - validity.begins) / 10):
             return _expiry(validity, now)
         if now < validity.begins:
@@ -190,6 +199,8 @@ def _missing_links(member: Member, observed: ClusterSnapshot, known: Facts) -> I
     Followers that reach only the leader could not elect a new one. Counting heartbeats is reliable but slow. etcd's
     gauge of active peers reacts sooner and names the peer, so it counts too if both ends report the link as down.
     """
+    # For each member whose gauge was read and that keeps up with the leader, the peers that either source shows as
+    # connected.
     connected_peers = {
         member_id: inspection.connected | _peers_with_heartbeats(inspection)
         for member_id, inspection in observed.inspections.items()
@@ -223,6 +234,9 @@ def _different_data(inspections: Mapping[int, Inspection]) -> dict[int, Finding]
 
     With etcd's initial corruption check, which kubeadm and K3s turn on, a member may refuse to start beside such a
     peer.
+
+    For example, if A and B agree and C differs, C has two disagreements and the others have one each, so only C gets a
+    finding. If all have equally many, all get one.
     """
     # Each member was read twice, and so has an earlier and a later revision.
     earlier: dict[int, int] = {}
@@ -230,14 +244,14 @@ def _different_data(inspections: Mapping[int, Inspection]) -> dict[int, Finding]
     for member_id, inspection in inspections.items():
         if inspection.revisions:
             earlier[member_id], later[member_id] = inspection.revisions
-    differs: dict[int, list[int]] = {}
+    differs_from: dict[int, list[int]] = {}
     for first, second in combinations(earlier, 2):
         # With the same data, the two members' ranges of revisions overlap.
         overlap = earlier[first] <= later[second] and earlier[second] <= later[first]
         if not overlap or inspections[first].hash != inspections[second].hash:
-            differs.setdefault(first, []).append(second)
-            differs.setdefault(second, []).append(first)
-    most = max(map(len, differs.values()), default=0)
+            differs_from.setdefault(first, []).append(second)
+            differs_from.setdefault(second, []).append(first)
+    most_disagreements = max(map(len, differs_from.values()), default=0)
     return {
         member_id: Finding(
             "its data differs from that of the other members",
@@ -245,8 +259,8 @@ def _different_data(inspections: Mapping[int, Inspection]) -> dict[int, Finding]
             figures=f"revision {later[member_id]} against {later[others[0]]}",
             check=DATA,
         )
-        for member_id, others in differs.items()
-        if len(others) == most
+        for member_id, others in differs_from.items()
+        if len(others) == most_disagreements
     }
 
 

@@ -49,24 +49,34 @@ class Hasher:
         self._channels = channels
         self._revision = revision
         self._compacted = 0
+        """The revision of the latest compaction that has been seen, or 0."""
         self._compacted_at = 0.0
+        """When that compaction was first seen, on the event loop's clock."""
         self._unusable = 0
         """The compaction for which the members have no common hash."""
         self._scanned: object = None
+        """The epoch and the URLs of the databases in the last scan, or None if no scan may be reused."""
         self._scanned_at = 0.0
+        """When that scan ended, on the event loop's clock."""
         self._problem = ""
+        """Why that scan gave no hashes, or empty if it gave some."""
 
     async def compare(self, databases: Databases, seconds: float, *, is_suspect: bool) -> Comparison:
         """Compare the hashes of the members' databases.
 
         The hashes that etcd stored at its last compaction are used if possible. With `is_suspect`, the members scan
         their data instead, because the suspected difference may be newer than that compaction.
+
+        A recent scan of the same databases is not repeated. The result then has no hashes, so that earlier findings
+        stand. `seconds` is the timeout of one call, which is extended for a large database.
         """
         urls = databases.urls
         size = databases.size
+        # A single member has nothing to differ from, so any value serves as its hash.
         if len(urls) < 2:
             return Comparison(dict.fromkeys(urls, 0))
         seconds += size // _SLOWEST_SCAN
+
         compaction = self._usable_compaction(databases.compacted)
         if compaction and not is_suspect:
             hashes = await self._stored(urls, compaction, seconds)
@@ -75,13 +85,15 @@ class Hasher:
             if hashes:
                 self._scanned = None
                 return Comparison(hashes)
+
         # A scan blocks the member's writes, so the larger the database, the longer the last result is reused.
-        pause = size / _HASHED_PER_SECOND
+        scan_interval = size / _HASHED_PER_SECOND
         if is_suspect or self._problem:
-            pause /= _URGENCY
+            scan_interval /= _URGENCY
         are_same_databases = self._scanned == (databases.epoch, urls)
-        if are_same_databases and anyio.current_time() < self._scanned_at + pause:
+        if are_same_databases and anyio.current_time() < self._scanned_at + scan_interval:
             return Comparison(problem=self._problem)
+
         result = await self._scan(urls, seconds)
         self._scanned = (databases.epoch, urls)
         self._scanned_at = anyio.current_time()

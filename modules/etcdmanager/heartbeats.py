@@ -55,8 +55,11 @@ class HeartbeatCounter:
     def __init__(self) -> None:
         self._samples: list[Sample] = []
         self._conditions: object = None
+        """The peers and the gauge's active peers at the time of these samples."""
         self._result = False
+        """The last conclusive result, which says whether all heartbeats arrived."""
         self._result_until = -math.inf
+        """The monotonic time until which that result is returned in place of an inconclusive one."""
 
     def count(self, sample: Sample, peers: Mapping[int, Link], active: frozenset[int]) -> Links:
         """Add a sample of the received bytes, and return whether the heartbeats of all `peers` arrive.
@@ -90,13 +93,21 @@ class HeartbeatCounter:
 
 
 def _all_arrived(first: Sample, last: Sample, links: Collection[Link]) -> bool | None:
-    """Return whether the bytes received between two samples show heartbeats on all links, or None if undecided."""
+    """Return whether the bytes received between two samples show heartbeats on all links, or None if undecided.
+
+    The counter is a sum over all links, so it is compared with two bounds. Fewer bytes than working links must have
+    sent prove that one is down. More bytes than could have arrived without the smallest contribution prove that all
+    work. A number between the two needs a longer window.
+    """
     arrived = last.received - first.received
+    # Each sample was taken at some moment during its request, so only the limits of the window's length are known.
     shortest = last.asked - first.answered - _LATE
     longest = last.answered - first.asked + _EARLY
+
     least_from_all_links = sum(link.size * math.floor(shortest / link.interval) for link in links)
     if arrived < least_from_all_links:
         return False
+
     most_from_each_link = [link.size * math.ceil(longest / link.interval) for link in links]
     most_with_one_link_down = sum(most_from_each_link) - min(most_from_each_link)
     if arrived > most_with_one_link_down:

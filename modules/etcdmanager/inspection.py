@@ -44,8 +44,11 @@ class Inspector:
         self._hasher = Hasher(channels, self._common_revision)
         self._links = LinkWatcher(config)
         self._connections: dict[int, Inspection] = {}
+        """The results of the last handshakes, by member ID."""
         self._connected_to: tuple[list[Member], dict[int, str]] | None = None
+        """The voters, and those that followed the leader, at that time. If they change, the results are not reused."""
         self._connect_at = 0.0
+        """When the handshakes must be repeated in any case, on the event loop's clock."""
 
     @property
     def _seconds(self) -> float:
@@ -53,7 +56,11 @@ class Inspector:
         return max(1 + self._election_timeout, float(self._config.probe_timeout))
 
     async def inspect(self, observed: ClusterSnapshot, *, suspects_data: bool) -> ClusterSnapshot:
-        """Return the snapshot with an inspection of each voter, except for those whose probe timed out."""
+        """Return the snapshot with an inspection of each voter, except for those whose probe timed out.
+
+        Each step applies to fewer members. New connections are opened to all of these voters. Those that follow the
+        leader are asked for linearizable reads. Those that serve the reads have their links and hashes checked.
+        """
         known = facts(observed)
         probes = observed.probes
         voters = [voter for voter in known.voters if voter.id in probes and not probes[voter.id].timed_out]
@@ -77,18 +84,19 @@ class Inspector:
                 inspections[member_id] = replace(inspections[member_id], behind=read)
             else:
                 inspections[member_id] = replace(inspections[member_id], revisions=read)
-        current = {member_id: url for member_id, url in following.items() if inspections[member_id].revisions}
+        up_to_date = {member_id: url for member_id, url in following.items() if inspections[member_id].revisions}
 
         own = own_certificates(self._config)
         has_peer_ca = as_peer(self._config) is not None
         observed = replace(observed, inspections=inspections, own_certificates=own, has_peer_ca=has_peer_ca)
-        return await self._with_links_and_hashes(observed, current, suspects_data)
+        return await self._with_links_and_hashes(observed, up_to_date, suspects_data)
 
     async def _with_links_and_hashes(
         self, observed: ClusterSnapshot, urls: Mapping[int, str], suspects_data: bool
     ) -> ClusterSnapshot:
         """Complete the inspections of these voters, which keep up with the leader."""
         readings = await self._links.read(urls, _CHECK_TIMEOUT)
+        # Later probes use the shortest election timeout that a member's flags show, within fixed limits.
         if timeouts := [reading.flags.election_timeout for reading in readings.values() if reading.flags]:
             self._election_timeout = min(max(ELECTION_TIMEOUT, min(timeouts)), _MAX_ELECTION_TIMEOUT)
         links = self._links.count(observed, readings)
@@ -120,6 +128,9 @@ class Inspector:
         """Return two revisions of each member, or why it is behind.
 
         With the same data, no member's second read can show a lower revision than any member's first.
+
+        That holds because the second round begins only when all members have answered the first. A member whose first
+        read fails is not asked again.
         """
         outcomes: dict[int, tuple[int, int] | str] = {}
         first: dict[int, int] = {}

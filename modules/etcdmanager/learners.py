@@ -67,14 +67,15 @@ def _clock(member: Member, observed: ClusterSnapshot, old: LearnerClock | None, 
     progress = observed.progress
     applied = probe.applied if probe and state_of(member, observed) == ANSWERED else 0
     match = progress.match.get(member.id, 0) if progress else 0
-    in_flight = progress is not None and member.id in progress.snapshot
+    is_being_sent_snapshot = progress is not None and member.id in progress.snapshot
     if old is None or old.name != member.name:
-        return LearnerClock(member.name, match, applied, now, now if in_flight else 0.0)
-    snapshot = (old.snapshot or now) if in_flight else 0.0
+        return LearnerClock(member.name, match, applied, now, now if is_being_sent_snapshot else 0.0)
+    transfer_began = (old.snapshot or now) if is_being_sent_snapshot else 0.0
     has_replicated = match > old.match or applied > old.applied
-    is_receiving = in_flight and now - snapshot < MAX_SNAPSHOT_SECONDS
+    is_receiving = is_being_sent_snapshot and now - transfer_began < MAX_SNAPSHOT_SECONDS
+    # `min` keeps the time of the last progress out of the future if the wall clock was set back.
     since = now if has_replicated or is_receiving else min(old.since, now)
-    return LearnerClock(member.name, max(match, old.match), max(applied, old.applied), since, snapshot)
+    return LearnerClock(member.name, max(match, old.match), max(applied, old.applied), since, transfer_began)
 
 
 def lag(member: Member, observed: ClusterSnapshot, known: Facts) -> int | None:
@@ -117,6 +118,7 @@ def why_not_evicted(
     state = state_of(member, observed)
     if state == BUSY:
         return "it is busy"
+    # A learner that receives a snapshot looks like a hung one, and only the leader's progress tells them apart.
     if state == STARTING and observed.progress is None:
         return "it does not respond, and the leader's /debug/vars does not show whether it is receiving a snapshot"
     return None

@@ -22,7 +22,9 @@ class Reading(Struct, frozen=True):
     flags: Flags | None = None
     problem: str = ""
     is_served: bool = True
+    """False if this deployment has no access to the member's metrics, as opposed to a request that has failed."""
     is_local: bool = False
+    """Whether the member runs on this observer's server, and no other observer can read its metrics."""
 
 
 _ON_LOOPBACK = Reading(problem="only an observer on the same server can read the metrics", is_served=False)
@@ -39,15 +41,21 @@ class LinkWatcher:
         self._only_local = bool(metrics_url) and "{host}" not in config.metrics_url
         """Whether the metrics are served on loopback, so that only those of this server's member can be read."""
         self._local_url = config.metrics_url
+        """Where this server's member has its metrics if `_only_local` holds. It is empty if that is not known."""
         if not self._local_url and config.local_endpoint == LOCAL_ENDPOINT:
             self._local_url = default_url
         self._served: set[str] = set()
+        """The URLs that have served metrics before, so that a failure there is an error."""
         self._local_member = 0
         """The member whose metrics were last read at the local URL. The other observers learn of a failure for it."""
         self._counters: dict[int, HeartbeatCounter] = {}
 
     async def read(self, urls: Mapping[int, str], seconds: float) -> dict[int, Reading]:
-        """Return a reading for each of the members with these client URLs."""
+        """Return a reading for each of the members with these client URLs.
+
+        Usually each member is asked for its own metrics. If they are served on loopback only, one request goes to the
+        local URL, and the response says which member runs on this server. All others count as not served.
+        """
         if not self._only_local:
             readings = await anyio.gather(
                 *(self._of_member(member_id, url, seconds) for member_id, url in urls.items())
@@ -69,6 +77,8 @@ class LinkWatcher:
     async def _of_member(self, member_id: int, client_url: str, seconds: float) -> Reading:
         """Read one member's metrics, and its flags if a URL serves them. Errors are returned in the reading."""
         config = self._config
+        # The flags are at `httpUrl` if that applies to every host, and otherwise at the client URL. The metrics are at
+        # `metricsUrl` if that is set, and otherwise beside the flags.
         http_url = debugvars.on_host(config.http_url, client_url) if "{host}" in config.http_url else client_url
         url = debugvars.on_host(config.metrics_url, client_url) or http_url
         try:
@@ -105,6 +115,7 @@ class LinkWatcher:
         learners = {
             member.id for member in observed.members if member.is_learner and not probe_problem(member, observed)
         }
+        # The heartbeats of a connected learner add to the same counter, so it must be counted as a peer too.
         peer_ids = (readings.keys() | (learners & metrics.active)) - {member_id}
         peers = {}
         for peer_id in peer_ids:

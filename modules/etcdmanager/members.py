@@ -50,9 +50,13 @@ class Memory(Struct, frozen=True):
     """The state that carries over from one cycle to the next."""
 
     silent: Mapping[int, Unresponsive] = {}
+    """The members that did not respond in the last cycle, by ID."""
     last_seen: Mapping[int, float] = {}
+    """The wall-clock time of each member's last response, by ID."""
     clocks: Mapping[int, LearnerClock] = {}
+    """The progress of each learner, by ID."""
     states: Mapping[str, MemberState] = {}
+    """The last state of each etcd Node, by Node name."""
     leaving: frozenset[int] = frozenset()
     """Members whose removal was requested but is not yet confirmed. They are not probed, because a `Status` call could
     make them panic, and no other change is made.
@@ -92,20 +96,25 @@ def evaluate(observed: ClusterSnapshot, memory: Memory, now: float, limits: Lear
     known = facts(observed)
     voter_findings, standing = findings(observed, known, now, memory.findings)
     known = replace(known, doubtful=frozenset(voter_findings))
+
     # A term never decreases, so a lower one belongs to a new cluster, to which the memory does not apply.
     rebuilt = 0 < known.term < memory.term and bool(known.leader)
     before = Memory() if rebuilt else memory
-    times = clocks(observed, before.clocks, now)
+    learner_clocks = clocks(observed, before.clocks, now)
+
+    # A removal is pending until a confirmed member list shows whether it has taken effect. With an unconfirmed list,
+    # the members that it still contains therefore remain `leaving`.
     leaving: frozenset[int] = frozenset()
-    if not observed.fenced:  # Only a confirmed member list shows whether a removal has taken effect.
+    if not observed.fenced:
         leaving = before.leaving & {member.id for member in observed.members}
-    chosen, plan = choose_action(observed, known, times, leaving, now, limits)
+    chosen, plan = choose_action(observed, known, learner_clocks, leaving, now, limits)
+
     after = Memory(
         silent={
             member.id: _silence(member, before) for member in observed.members if state_of(member, observed) != ANSWERED
         },
         last_seen=_last_seen(observed, before, now),
-        clocks=times,
+        clocks=learner_clocks,
         leaving=leaving,
         states=_member_states(observed, known, before),
         term=known.term if known.leader else before.term,
@@ -156,6 +165,7 @@ def _member_state(member: Member, observed: ClusterSnapshot, before: Memory, las
     state = state_of(member, observed)
     problem = probe_problem(member, observed)
     role = LEARNER if member.is_learner else VOTER
+    # A member that is defragmenting, or a learner that is still starting, has no fault and keeps its role.
     if state == BUSY or (state == STARTING and member.is_learner):
         return MemberState(role.status, role.reason, f"{role.message}; {problem}")
     if problem:

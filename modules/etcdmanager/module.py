@@ -70,7 +70,17 @@ class _Cycle(msgspec.Struct, frozen=True):
 
 
 class EtcdManager:
-    """The module that probes and evaluates etcd members, changes the membership and writes Node conditions."""
+    """The module that probes and evaluates etcd members, changes the membership and writes Node conditions.
+
+    Three separate things decide what a process writes:
+
+    * It is the *leader* if it holds the Lease (`_is_leader`). With one process on each server, which `localEndpoint`
+      indicates, leader election is off, so all of them are leaders.
+    * It *acts* if it is the one leader that is responsible for the cluster (`_may_act`). With one process on each
+      server, that is the one beside etcd's leader. The others only stand in when it fails to write.
+    * It *only observes* if the members are not Beehive's to manage (`_Cycle.observing`). A process that acts then still
+      writes the report, but writes no condition and changes no membership.
+    """
 
     accepts = ACCEPTS
     sends = SENDS
@@ -92,22 +102,28 @@ class EtcdManager:
         self._etcd = EtcdClient(config)
         self._executor = Executor(config, environment, self._etcd)
         self._writer = NodeWriter(config, environment, self.counters)
-        self._next = environment.now()
+        self._next_cycle_at = environment.now()
+        """The wall-clock time at which the next cycle begins."""
         self._leadership = Leadership()
-        self._arrived: Iterable[Envelope] = ()
-        """The unread messages, while a cycle runs that began with the Lease."""
+        self._live_inbox: Iterable[Envelope] = ()
+        """The inbox's own queue, not a copy, while a cycle runs that began with the Lease. Otherwise it is empty.
+
+        No message is handled during a cycle, so `_is_leader` looks here for renewals or a loss of the Lease.
+        """
         self._last_success = 0.0
         """The event loop time of the last successful probe, or of the start."""
         self._outage_at = 0.0
-        """The wall-clock time of the last cycle that found no quorum."""
+        """The wall-clock time of the last cycle that found no quorum, or could not reach etcd or list the Nodes."""
         self._etcd_nodes: tuple[str, ...] = ()
         """The Nodes of the last verdict, which stay protected while etcd cannot be probed."""
         self._findings_error = ""
         """Why the findings of earlier observers could not be read. No verdict is given until they have been."""
-        self._leaderless = 0
+        self._leaderless_cycles = 0
         """The number of consecutive cycles in which etcd had no leader."""
-        self._observing = ""
+        self._last_observing_reason = ""
+        """The previous cycle's `_Cycle.observing`, which is kept so that only a new reason is logged."""
         self._logged: frozenset[str] = frozenset()
+        """The problems of the previous cycle, which have been logged already."""
 
     def _gauge(self, name: str) -> Values:
         value = self.gauges.get(name)
@@ -119,18 +135,20 @@ class EtcdManager:
         self._last_success = anyio.current_time()
         endpoint.publish(no_verdict("the members have not been probed yet", self.config.node_selector, None))
         try:
-            async for envelope in endpoint.messages(until=lambda: self._next):
+            async for envelope in endpoint.messages(until=lambda: self._next_cycle_at):
+                # None means that the next cycle is due.
                 if envelope is None:
-                    self._next = self._environment.now() + float(self.config.period)
-                    self._arrived = endpoint.inbox.queue if self._is_leader() else ()
+                    self._next_cycle_at = self._environment.now() + float(self.config.period)
+                    # Messages wait unread until the cycle has ended. Let `_is_leader` see them in the meantime.
+                    self._live_inbox = endpoint.inbox.queue if self._is_leader() else ()
                     await self._run_cycle(endpoint)
-                    self._arrived = ()
-                    self._next = max(self._next, self._environment.now() + _MIN_PAUSE)
+                    self._live_inbox = ()
+                    self._next_cycle_at = max(self._next_cycle_at, self._environment.now() + _MIN_PAUSE)
                 elif isinstance(envelope.body, LeadershipChanged):
                     transition = self._leadership.update(envelope.body.until)
                     if transition is Transition.ACQUIRED:
                         self._writer.forget()  # another Beehive process may have written in the meantime
-                        self._next = self._environment.now()  # upgrades of etcd nodes wait for this evaluation
+                        self._next_cycle_at = self._environment.now()  # upgrades of etcd nodes wait for this evaluation
         finally:
             await self._etcd.close()
 
@@ -139,7 +157,9 @@ class EtcdManager:
 
         A scan can outlast a renewal of the Lease, so the renewals that have arrived during the cycle count too.
         """
-        renewals = (envelope.body.until for envelope in self._arrived if isinstance(envelope.body, LeadershipChanged))
+        renewals = (
+            envelope.body.until for envelope in self._live_inbox if isinstance(envelope.body, LeadershipChanged)
+        )
         ends = (self._leadership.until, *renewals)
         # An end of 0.0 means that the Lease was lost.
         return all(ends) and anyio.current_time() < ends[-1]
@@ -147,14 +167,18 @@ class EtcdManager:
     # ---- one cycle --------------------------------------------------------------------------------------------------
 
     async def _run_cycle(self, endpoint: Endpoint) -> None:
+        """List the Nodes, probe etcd and perhaps change its membership, publish the verdict, and write the results."""
         self.counters["passes"] += 1
+        # Another process writes while this one does not lead, so what it remembers of the stored data is void.
         if not self._is_leader():
             self._writer.forget()
             self._executor.shared = None
             self._findings_error = ""
+
         cycle = await self._begin(endpoint)
         if cycle.listed and self._is_leader():
             await self._recall(endpoint)
+
         try:
             try:
                 result, acts = await self._probe_and_act(cycle)
@@ -192,14 +216,18 @@ class EtcdManager:
         except (RequestTimeoutError, PeerFailedError):
             self._outage_at = self._environment.now()
             return _Cycle(self._environment.now(), False, {}, (), "the Nodes have not been listed yet")
+
         wanted = self.config.node_selector.items()
         nodes = {node.metadata.name: node for node in listed if wanted <= (node.metadata.labels or {}).items()}
         marked = (node for node in listed if OBSERVER_ANNOTATION in (node.metadata.annotations or {}))
         former = tuple(node for node in marked if node.metadata.name not in nodes)
+
         observing = self._why_only_observe(nodes)
-        if observing and observing != self._observing:
+        if observing and observing != self._last_observing_reason:
             _log.info("only observing: %s", observing)
-        self._observing = observing
+        self._last_observing_reason = observing
+
+        # A Node that has lost its labels may still run a member. Its annotation lets the report protect it.
         unselected = {}
         for node in listed:
             member = (node.metadata.annotations or {}).get(self.config.member_annotation)
@@ -220,9 +248,11 @@ class EtcdManager:
     async def _probe_and_act(self, cycle: _Cycle) -> tuple[Result, bool]:
         """Probe, and apply a membership change if one is due. Also return whether this is the process that acts."""
         executor = self._executor
+        # After a restart, the Nodes' conditions supply the last known states, which one failed probe must not change.
         executor.memory = recall(executor.memory, states(cycle.conditions()))
-        managed = bool(self.config.promote_learners) and not cycle.observing
-        executor.limits = msgspec.structs.replace(executor.limits, managed=managed)
+        manages_learners = bool(self.config.promote_learners) and not cycle.observing
+        executor.limits = msgspec.structs.replace(executor.limits, managed=manages_learners)
+
         names = {name: self._member_of(node) for name, node in cycle.nodes.items()}
         removals = frozenset(name for name, node in cycle.nodes.items() if self._requests_removal(node))
         probed, evaluation, problems = await executor.probe_cluster(names, removals)
@@ -248,9 +278,11 @@ class EtcdManager:
         endpoint.ready()
         if not result.evaluation.facts.has_quorum:
             self._outage_at = now
+
         gauges = gauge_values(result.observed, result.evaluation, now)
         self.gauges = gauges if cycle.listed else without_nodes(gauges)
         self._count(result)
+
         cluster_report = report(result.observed, result.evaluation, self._context(cycle, result.problems))
         if cycle.listed:
             evaluated = verdict(cluster_report, config.node_selector)
@@ -260,16 +292,19 @@ class EtcdManager:
                 if self._findings_error
                 else evaluated
             )
-        lost = () if result.evaluation.facts.has_quorum else (f"etcd has no quorum: {result.evaluation.quorum.reason}",)
-        unwritten = filter(None, (self._writer.problem, self._findings_error))
+
+        quorum_problems = (
+            () if result.evaluation.facts.has_quorum else (f"etcd has no quorum: {result.evaluation.quorum.reason}",)
+        )
+        config_map_problems = filter(None, (self._writer.problem, self._findings_error))
         self._log_new_problems(
             (
-                *lost,
+                *quorum_problems,
                 *cluster_report.problems,
                 *cluster_report.alarms,
                 *cluster_report.warnings,
                 *cluster_report.unobserved,
-                *unwritten,
+                *config_map_problems,
             )
         )
         return cluster_report
@@ -287,6 +322,7 @@ class EtcdManager:
         )
 
     def _report_failed_cycle(self, endpoint: Endpoint, why: str) -> None:
+        """Count and log a failed cycle. The leader becomes unready, while a standby stays ready and shows a warning."""
         self.counters["passes_failed"] += 1
         if self._is_leader():
             endpoint.waiting_for(f"etcd: {why}")
@@ -298,7 +334,9 @@ class EtcdManager:
     async def _on_unreachable(self, endpoint: Endpoint, cycle: _Cycle, error: UnavailableError) -> None:
         """Handle a cycle in which no endpoint listed the members.
 
-        The problem may be local, so the conditions are marked stale only after three periods.
+        Every process tells its own modules that there is no verdict, which makes all etcd Nodes wait. The leader may
+        also replace the stored report and mark the Nodes' conditions as stale. With one process on each server, it does
+        either only if no other process keeps them current, because another one may still reach etcd.
         """
         self._report_failed_cycle(endpoint, str(error))
         self._outage_at = self._environment.now()
@@ -306,15 +344,19 @@ class EtcdManager:
         nodes = tuple(sorted({*cycle.nodes, *cycle.unselected, *self._etcd_nodes}))
         why = error.reason if isinstance(error, RefusedError) else f"no etcd endpoint responds: {error.reason}"
         endpoint.publish(no_verdict(why, self.config.node_selector, nodes if cycle.listed else None))
-        # With one process on each server, another one may still reach etcd and write the report and the conditions.
-        is_only_observer = not self.config.local_endpoint
+
+        # First, the report. It is replaced at once, so that the quorum gate does not trust an older one. The new report
+        # must carry the earlier findings on, so it is not written while they could not be read.
+        has_no_peer_processes = not self.config.local_endpoint
         may_report = cycle.listed and self._is_leader() and not self._findings_error
-        if may_report and (is_only_observer or await self._must_replace_report(endpoint)):
+        if may_report and (has_no_peer_processes or await self._must_replace_report(endpoint)):
             standing = self._executor.memory.findings
             await self._writer.report(endpoint, blind_report(why, nodes, self._context(cycle), standing))
-        overdue = anyio.current_time() - self._last_success >= PERIODS_UNTIL_STALE * float(self.config.period)
-        may_write = self._is_leader() and not cycle.observing
-        if overdue and may_write and (is_only_observer or self._are_conditions_stale(cycle)):
+
+        # Second, the conditions. The problem may be local and brief, so they are marked stale only after three periods.
+        is_outage_long = anyio.current_time() - self._last_success >= PERIODS_UNTIL_STALE * float(self.config.period)
+        may_write_conditions = self._is_leader() and not cycle.observing
+        if is_outage_long and may_write_conditions and (has_no_peer_processes or self._are_conditions_stale(cycle)):
             await self._writer.conditions(endpoint, cycle.nodes.values(), dict.fromkeys(cycle.nodes, OBSERVER_STALE))
 
     # ---- writes -----------------------------------------------------------------------------------------------------
@@ -322,12 +364,26 @@ class EtcdManager:
     async def _write(
         self, endpoint: Endpoint, cycle: _Cycle, evaluation: Evaluation, cluster_report: Report, acts: bool
     ) -> None:
-        """Write the report, and the Nodes' conditions and annotations. `acts` is the result of `_may_act`."""
+        """Write the report, and the Nodes' conditions and annotations. Only a leader calls this.
+
+        `acts` says that this process is the responsible one (see `_may_act`). It can be true while Beehive only
+        observes. The responsible process writes everything that the mode allows:
+
+        * In every mode, it writes the report and the Events about mismatches. With `observeOnly`, that is all.
+        * While another manager is in charge, it also removes Beehive's annotation from the etcd Nodes.
+        * While Beehive manages the members, it instead writes the results of removal requests and the conditions.
+        * In both of these modes, it cleans up the Nodes that no longer run a member.
+
+        A process that does not act only stands in, as `_must_replace_report` and `_states_to_write` decide. It too
+        removes the annotation while another manager is in charge.
+        """
+        # A report without the earlier findings would erase them.
         if not self._findings_error and (acts or await self._must_replace_report(endpoint, has_members=True)):
             await self._writer.report(endpoint, cluster_report)
         await self._writer.mismatches(endpoint, cycle.nodes, mismatches(evaluation) if acts else {})
         if self.config.observe_only:
             return
+
         if cycle.observing:
             self._writer.forget()
             for node in cycle.nodes.values():  # the conditions are the other manager's now
@@ -361,13 +417,18 @@ class EtcdManager:
         return age > _PERIODS_UNTIL_OVERDUE * stored.period + 1  # Its time is rounded down to a second.
 
     def _states_to_write(self, cycle: _Cycle, evaluation: Evaluation, acts: bool) -> Mapping[str, MemberState] | None:
-        """Return the state to write for each Node, or None if this process must write no conditions."""
-        self._leaderless = 0 if evaluation.facts.leader else self._leaderless + 1
+        """Return the state to write for each Node, or None if this process must write no conditions.
+
+        The process that acts writes the evaluated states. Any other one writes only `Unknown`, and only when nobody
+        else will: either etcd has had no leader for three cycles, so that no process acts, or it has a leader whose
+        process has stopped writing.
+        """
+        self._leaderless_cycles = 0 if evaluation.facts.leader else self._leaderless_cycles + 1
         if acts:
             return evaluation.states
         # Another server's process is responsible. Write only if etcd has no leader or the conditions are stale.
         self._writer.forget()
-        if self._leaderless >= PERIODS_UNTIL_STALE:
+        if self._leaderless_cycles >= PERIODS_UNTIL_STALE:
             return dict.fromkeys(cycle.nodes, LEADER_MISSING)
         if evaluation.facts.leader and self._are_conditions_stale(cycle):
             return dict.fromkeys(cycle.nodes, OBSERVER_STALE)

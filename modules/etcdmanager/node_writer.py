@@ -65,6 +65,7 @@ class NodeWriter:
         for node in nodes:
             name = node.metadata.name
             current = condition_of(node)
+            # If the cached Node does not show this process's last write yet, compare with that write instead.
             is_behind = name in self.written and self._written_to[name] == node.metadata.resource_version
             new = due(states[name], self.written[name] if is_behind else current.condition, now, heartbeat)
             if new is None:

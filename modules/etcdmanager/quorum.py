@@ -52,12 +52,16 @@ def quorum(
 
     A member may go down only if the other voters that are certainly healthy form a majority, and nothing stands in the
     way of writes or of its return.
+
+    A member that may not go down is *critical*. Two kinds of reason apply to the whole cluster. An `obstacle` is a
+    known problem, such as an alarm, and gives the answer "No". `unknown` says that Beehive cannot tell, and gives the
+    answer "Unknown", which makes every etcd Node wait.
     """
     healthy = {
         voter.id for voter in known.voters if voter.id not in findings and _is_certainly_healthy(voter, observed)
     }
     obstacle, unknown = _obstacle(observed, known, findings)
-    not_added = unknown or why_not_add(observed, known, silent_before) or _listed(known, findings)
+    why_none_may_be_added = unknown or why_not_add(observed, known, silent_before) or _listed(known, findings)
     critical = _critical(observed, known, findings, healthy, holds_all=bool(obstacle or unknown))
 
     # If a check has no result, no live member may go down, because the check might have found a problem.
@@ -66,7 +70,8 @@ def quorum(
     if why_unchecked:
         critical += [member for member in observed.members if member.id in known.alive and member not in critical]
         are_all_critical = len(critical) == len(observed.members)
-        # An unknown state would also hold the Node of a silent member, which a job may repair.
+        # The answer is "Unknown" only if every member is critical anyway. Otherwise it is "No", because "Unknown" would
+        # also hold the Node of a silent member, which a job may repair.
         obstacle = "" if are_all_critical else why_unchecked
         unknown = why_unchecked if are_all_critical else ""
 
@@ -81,7 +86,7 @@ def quorum(
         critical=_critical_nodes(observed, critical),
         critical_members=frozenset(member.id for member in critical),
         reason=obstacle or unknown or state,
-        why_not_add=not_added,
+        why_not_add=why_none_may_be_added,
         unknown=unknown,
     )
 
@@ -89,7 +94,11 @@ def quorum(
 def _critical(
     observed: ClusterSnapshot, known: Facts, findings: Mapping[int, Finding], healthy: set[int], *, holds_all: bool
 ) -> list[Member]:
-    """Return the members that must not go down now. `holds_all` says that an obstacle applies to every member."""
+    """Return the members that must not go down now. `holds_all` says that an obstacle applies to every member.
+
+    A member is critical for either of two reasons. The other `healthy` voters would be no majority without it, or it is
+    *held*, which means that it must stay up whatever that count says.
+    """
     if holds_all or not known.has_quorum:
         held = {member.id for member in observed.members}
     else:
@@ -97,7 +106,8 @@ def _critical(
         held = findings.keys() & known.alive
     takes_writes = known.has_quorum and observed.fenced and not alarms(observed)
     if takes_writes:
-        # The finding of a member that is down does not prevent its repair.
+        # While etcd takes writes, a member that is down and has a finding is not held, even by an obstacle, so that a
+        # job can repair it.
         held -= findings.keys() - known.alive
 
     def is_needed_for_quorum(member: Member) -> bool:
@@ -107,7 +117,12 @@ def _critical(
 
 
 def _obstacle(observed: ClusterSnapshot, known: Facts, findings: Mapping[int, Finding]) -> tuple[str, str]:
-    """Return why no member may go down, and why it is unknown whether one may. At least one of the two is empty."""
+    """Return why no member may go down, and why it is unknown whether one may. At least one of the two is empty.
+
+    An alarm, or a certain finding that prevents restarts, is a known obstacle. An unconfirmed member list, or such
+    findings whose cause may lie with the observer, leave the answer unknown. Both texts are empty if none of this
+    applies.
+    """
     serious = {member_id: finding for member_id, finding in findings.items() if finding.prevents_restarts}
     if raised := alarms(observed):
         return f"etcd takes no writes while the alarm {raised[0].kind} is raised", ""
@@ -134,13 +149,13 @@ def _critical_nodes(observed: ClusterSnapshot, critical: list[Member]) -> tuple[
     """
     claims = nodes_of(observed)
     members_by_name = Counter(member.name for member in observed.members if member.name)
-    needed = {member.name for member in critical if member.name}
+    critical_names = {member.name for member in critical if member.name}
     are_all_critical = len(critical) == len(observed.members)
-    has_member_without_node = any(members_by_name[name] > len(claims.get(name, ())) for name in needed)
+    has_member_without_node = any(members_by_name[name] > len(claims.get(name, ())) for name in critical_names)
     if are_all_critical or has_member_without_node:
         unmatched = {name for name in observed.nodes.values() if name not in members_by_name or len(claims[name]) > 1}
-        needed |= unmatched
-    return tuple(node for node, name in sorted(observed.nodes.items()) if name in needed)
+        critical_names |= unmatched
+    return tuple(node for node, name in sorted(observed.nodes.items()) if name in critical_names)
 
 
 def _is_certainly_healthy(member: Member, observed: ClusterSnapshot) -> bool:

@@ -78,6 +78,10 @@ class ReportReader:
                     self._next = self._environment.now()
 
     def _interval(self) -> float:
+        """Return the seconds until the next read.
+
+        The leader reads several times in each of the observer's periods, because its upgrades wait for a new report.
+        """
         period = float(self._config.period)
         if self._report is None or not self._leadership.is_held():
             return period
@@ -95,6 +99,7 @@ class ReportReader:
             return
         if report is None:
             self._verdict = no_verdict(NOBODY_PROBES, selector, nodes or ())
+        # An unchanged report keeps its verdict, which depends on when the report was first read.
         elif report != self._report:
             self._verdict = verdict(report, self._config.node_selector, self._environment.now())
         self._report = report

@@ -174,7 +174,11 @@ def report(observed: ClusterSnapshot, evaluation: Evaluation, context: ReportCon
 
 
 def may_go_down(evaluation: Evaluation) -> str:
-    """Return a sentence that says whether a node may go down now."""
+    """Return a sentence that says whether a node may go down now.
+
+    There are two kinds of "Yes". Either no member is critical, or some are, but none of the voters that respond and
+    have no finding.
+    """
     quorum = evaluation.quorum
     known = evaluation.facts
     if quorum.spare:
@@ -232,7 +236,11 @@ def _line(member: Member, observed: ClusterSnapshot, evaluation: Evaluation, con
 def _describe_problem(
     member: Member, node: str, observed: ClusterSnapshot, evaluation: Evaluation, context: ReportContext
 ) -> str:
-    """Return the text that explains the member's row, or an empty string for a healthy voter."""
+    """Return the text that explains the member's row, or an empty string for a healthy voter.
+
+    The first of these that applies is shown: a refused removal, a finding, a failed probe, what a learner is waiting
+    for, the lack of a Node, and the message of the Node's condition.
+    """
     if refused := evaluation.removals.refused.get(node):
         return f"not removed: {refused}"
     if finding := evaluation.findings.get(member.id):
@@ -244,10 +252,11 @@ def _describe_problem(
     if member.is_learner and not context.limits.managed:
         return "its promotion is not up to Beehive"
     if member.is_learner:
-        waits = why_not_promoted(member, observed, evaluation.facts, context.limits) or "about to be promoted"
+        promotion_text = why_not_promoted(member, observed, evaluation.facts, context.limits) or "about to be promoted"
         clock = evaluation.memory.clocks[member.id]
-        stuck = why_not_evicted(member, observed, evaluation.facts, clock, context.now, context.limits)
-        return f"{waits}; {stuck or 'removed next'}" if clock.since < context.now else waits
+        why_it_stays = why_not_evicted(member, observed, evaluation.facts, clock, context.now, context.limits)
+        # The stall time is mentioned only if the learner has made no progress in this cycle.
+        return f"{promotion_text}; {why_it_stays or 'removed next'}" if clock.since < context.now else promotion_text
     if node == "-":
         return "orphan: no Node claims this member"
     state = evaluation.states[node]

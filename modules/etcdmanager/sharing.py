@@ -23,7 +23,10 @@ _ABSENT = "the observer on its server has not reported"
 
 
 class _Record(Struct, frozen=True):
+    """The state of one member's links, as the observer on its server has stored it."""
+
     at: float
+    """When the observer's cycle began, in seconds since the epoch."""
     period: float
     links: Links
     connected: frozenset[int] | None
@@ -44,8 +47,10 @@ def own_links(observed: ClusterSnapshot, data: Mapping[str, str], now: float, pe
         for member_id, inspection in observed.inspections.items()
         if inspection.is_local and inspection.links
     }
-    gone = {key for key in data if key.startswith(_PREFIX)} - {_key(member.id) for member in observed.members}
-    return {**dict.fromkeys(gone), **own} if own else {}
+    keys_of_removed_members = {key for key in data if key.startswith(_PREFIX)} - {
+        _key(member.id) for member in observed.members
+    }
+    return {**dict.fromkeys(keys_of_removed_members), **own} if own else {}
 
 
 def with_shared_links(observed: ClusterSnapshot, data: Mapping[str, str], now: float) -> ClusterSnapshot:
@@ -54,9 +59,13 @@ def with_shared_links(observed: ClusterSnapshot, data: Mapping[str, str], now: f
     One observer may be absent, because each of its member's links is also seen from the other end.
     """
     inspections = dict(observed.inspections)
+    # Sharing is in use if this observer reads a member's metrics on loopback, or if any member has a record.
     is_shared = any(inspection.is_local or _key(member_id) in data for member_id, inspection in inspections.items())
     if not is_shared:
         return observed
+
+    # Only the voters that keep up with the leader have `links`. `unseen` are those whose metrics this observer cannot
+    # read.
     voters = {member_id for member_id, inspection in inspections.items() if inspection.links}
     unseen = [
         member_id

@@ -45,7 +45,10 @@ def no_verdict(why: str, node_selector: Mapping[str, str], nodes: tuple[str, ...
 
 
 def verdict(report: Report, node_selector: Mapping[str, str], read_at: float = math.inf) -> QuorumEvaluated:
-    """Return the report's verdict. `read_at` is when it was first read, which its probe must have preceded.
+    """Return the report's verdict, which tells the planner which etcd Nodes must not go down.
+
+    `read_at` is when the report was first read. Its probe must have begun before that, so a later date shows that the
+    clocks differ. A small difference is corrected, and a large one gives no verdict.
 
     A member that no Node claims is attributed to the Node of the same name, or of that name without the suffix that K3s
     and RKE2 add. That keeps the gate closed for a Node that was registered again without its labels and annotations.
@@ -59,7 +62,7 @@ def verdict(report: Report, node_selector: Mapping[str, str], read_at: float = m
         )
     if report.unknown and not report.members:
         return no_verdict(report.unknown, selector, nodes)
-    at = min(probed_at(report), read_at)
+    observed_at = min(probed_at(report), read_at)
     critical = {*report.critical_nodes, *(name for name, row in rows if row.may_go_down == "no")}
     return QuorumEvaluated(
         critical_nodes=tuple(sorted(critical)),
@@ -68,8 +71,8 @@ def verdict(report: Report, node_selector: Mapping[str, str], read_at: float = m
         nodes=nodes,
         node_selector=selector,
         voters=report.voters,
-        observed_at=at,
-        valid_until=at + lifetime(report),
+        observed_at=observed_at,
+        valid_until=observed_at + lifetime(report),
         versions=tuple(row.version for row in report.members if row.id),
     )
 

@@ -53,7 +53,9 @@ class EventAggregator:
         self._source = {"component": component, "host": host}
         self._numbers = count()
         self._entries: dict[Key, AggregatedEvent] = {}
+        """The recent Events by kind, UID, reason, type and note. The note is empty in the key of a combined Event."""
         self._groups: dict[_Group, tuple[float, set[str]]] = {}
+        """By kind, UID, reason and type, when the current window began and the distinct notes that it has had."""
 
     def record(self, event: RecordEvent, now: float) -> tuple[Key, AggregatedEvent]:
         """Count an occurrence. Return the key and the updated state of the Event that it belongs to."""

@@ -55,6 +55,7 @@ def _find_last_results(jobs: list[NodeUpgradeJob], nodes: Mapping[str, Node]) ->
         node = nodes.get(entry.node_name)
         if node is None:
             continue
+        # `history_key` is the same whether a job names the Node's default target or leaves the target out.
         key = entry.node_name, history_key(node, job.spec.target)
         earlier = last.get(key)
         # A later attempt that fails too has not repaired a host which a rollback left broken.
@@ -79,6 +80,7 @@ def _is_repaired(job: NodeUpgradeJob, entry: NodeEntry, node: Node) -> bool:
     health = health_of(node, job.spec.target)
     version = running_version(node, job.spec.target)
     wanted = job.spec.version_for(entry.node_name)
+    # A newer version counts only if the node did not already run it before this job.
     has_moved_on = not job.spec.is_rollback and is_newer(version, wanted) and version != entry.historic_version
     if entry.reason_code == ReasonCode.ROLLBACK_FAILED:
         return health.state == HEALTHY if health else has_moved_on

@@ -62,6 +62,7 @@ class OwnerStore(Generic[T]):
     async def objects(self, *, fresh: bool) -> tuple[T, ...]:
         """Return the cached objects. Raise UnavailableError if a fresh list fails."""
         self._wanted.set()
+        # An empty cache is not refreshed. The kind may not be served at all, and the list would then fail.
         if fresh and len(self._reflector.cache):
             await self._reflector.fresh()
         return self._reflector.cache.objects()

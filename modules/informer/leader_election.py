@@ -148,6 +148,7 @@ class LeaderElector:
             self.last_error = ""
             self._lead(_decoded(reply), sent)
             return
+
         await self._get_lease()  # the Lease may have been changed, taken over or deleted
         decision = election.decide(self._state, self._settings, _clock(), self._environment.now())
         if isinstance(decision, election.Lost):

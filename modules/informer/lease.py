@@ -94,7 +94,12 @@ def lost(state: ElectionState) -> ElectionState:
 
 
 def decide(state: ElectionState, settings: ElectionSettings, now: float, wall: float) -> Decision:
-    """Decide the next step. `now` is monotonic time, and `wall` is used only for the Lease's timestamps."""
+    """Decide the next step. `now` is monotonic time, and `wall` is used only for the Lease's timestamps.
+
+    A leader renews its Lease, unless its time has run out or the Lease names another holder. If the Lease was deleted,
+    the leader creates it again at once. Any other process waits until its own last term has ended, and then tries to
+    acquire the Lease.
+    """
     lease = state.lease
     holder = (lease.spec.holder_identity or "") if lease else ""
     if state.leader_until:
@@ -117,6 +122,7 @@ def _claim(state: ElectionState, holder: str, settings: ElectionSettings, now: f
         return Wait("", state.since + settings.duration)
     if lease is None:
         return Acquire(_written(ObjectMeta(name=settings.name, namespace=settings.namespace), settings, wall, 0))
+    # The holder may be configured with a longer duration than this process, so the longer one counts.
     ends = state.since + max(settings.duration, float(lease.spec.lease_duration_seconds or 0))
     if holder and holder != settings.identity and now < ends:
         return Wait(holder, ends)

@@ -288,6 +288,9 @@ class _Run:
             background.start_soon(self._report_until_synced)
             if self._leader_label:
                 background.start_soon(self._leader_label.run)
+
+            # Serve until the inbox closes. Then give the running requests and the queued Events a limited time. The
+            # election is among the background tasks, so the Lease is still renewed for those writes.
             async with anyio.create_task_group() as requests:
                 async for envelope in self._endpoint.messages():
                     self._dispatch(envelope, requests)
@@ -300,9 +303,11 @@ class _Run:
     async def _lead(self, background: TaskGroup) -> None:
         """Join the election after the first lists. A process that cannot read the objects must not hold the Lease."""
         await self._wait_until_synced()
+        # The jobs are not required in a process with `nodesOnly`.
         if self._jobs in self._required:
             self._all_jobs.watch_optional(background)
             background.start_soon(self._cloudcore.run)
+            # The controller treats jobs differently beside CloudCore, so it must know about that before it leads.
             await self._cloudcore.checked.wait()
         await self._elector.run(self._report_status)
 
@@ -323,6 +328,7 @@ class _Run:
         """Report readiness, or what the module is waiting for."""
         errors = (self._nodes.last_error, self._jobs.last_error, self._elector.last_error)
         error = next((text for text in errors if text), "")
+        # The watch of jobs is left out, because it also fails on a reachable server that lacks the CRD.
         reachable = not (self._nodes.last_error or self._elector.last_error)
         if reachable != self._reachable:
             self._reachable = reachable

@@ -112,7 +112,11 @@ class Patcher(Generic[T]):
                 return Unreachable(error.reason)
 
     async def delete(self, request: DeleteJob, wanted: Callable[[], bool]) -> WriteResult:
-        """Delete the object if it is unchanged."""
+        """Delete the object if it is unchanged.
+
+        The object is read afterwards, both if the deletion was accepted and if it conflicted. The result is NotFound if
+        it is gone, Patched if it is being deleted, and Conflict if it had changed.
+        """
         preconditions = {"uid": request.uid, "resourceVersion": request.resource_version}
         body = msgspec.json.encode({"preconditions": preconditions})
         async with self._slots:
@@ -140,7 +144,7 @@ class Patcher(Generic[T]):
         name = request.name
         uid = request.uid
         decided_version = request.resource_version
-        version = self._cache.guard(name, uid, decided_version)
+        sent_version = self._cache.guard(name, uid, decided_version)
         cached = self._cache.get(name)
         crd_check: tuple[PatchOperation, ...] = check_operations(
             request, deleting=bool(cached and cached.metadata.deletion_timestamp)
@@ -152,9 +156,10 @@ class Patcher(Generic[T]):
             takewhile(lambda operation: operation.op == "test", request.operations)
         )
         operations = (*tests, *crd_check, *request.operations[len(tests) :])
+
         result: WriteResult = Conflict()
         for _ in range(_MAX_ATTEMPTS):
-            body = guarded(operations, uid, version)
+            body = guarded(operations, uid, sent_version)
             timeout_factor = self._timeout_factors.get(name, 1.0)
             reply = await self._client.patch(address, body, JSON_PATCH, self._leader_until, timeout_factor, query)
             if reply.status == 404 and not isinstance(request, PatchNode):
@@ -164,19 +169,24 @@ class Patcher(Generic[T]):
                 return foreign_crd(KINDS[request.kind])
             if not isinstance(rejection, Conflict):
                 return rejection or self._patched(reply)
+
+            # Either the version was outdated (409) or one of the patch's tests failed (422). Only the first can be
+            # retried.
             result = await self._read_current(name, uid)
             newer_version = self._cache.guard(name, uid, decided_version)
             is_version_conflict = isinstance(result, Conflict) and reply.status == 409
             # `guard` moves to a newer version only over changes that leave the decision valid, such as a heartbeat.
-            if not is_version_conflict or newer_version == version:
+            if not is_version_conflict or newer_version == sent_version:
                 return result
-            version = newer_version
+            sent_version = newer_version
         return result
 
     async def _is_job_gone(self, request: PatchJobStatus | PatchJob) -> bool:
         """Return whether the job has been deleted, which the 404 response to a patch does not prove.
 
-        A 404 also names the job when only the status subresource is missing, and names no object after CRD deletion.
+        A patch also gets a 404 if only the status subresource is missing, so the job itself is read. If the CRD has
+        been deleted, that read gets a 404 that names no object, which counts as Unreachable. The CRD is then read as
+        well.
         """
         current = await self._read_current(request.name, request.uid)
         if isinstance(current, Unreachable):

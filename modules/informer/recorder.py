@@ -57,10 +57,13 @@ class Recorder:
         self._environment = environment
         self._aggregator = EventAggregator("beehive", socket.gethostname())
         self._urgent: _Queue = {}
+        """The warnings, and all Events of objects other than Nodes."""
         self._routine: _Queue = {}
+        """The Normal Events of Nodes, which are written only while no urgent one is queued."""
         self._sums: dict[str, tuple[int, RecordEvent]] = {}
         """By reason, how many Events did not fit in `_routine`, and the last of them."""
         self._series = environment.new_id()[:14]
+        """A random part of the Events' names, which keeps their numbers apart from those of other runs."""
         self._wakeup = asyncio.Event()
 
     def record(self, event: RecordEvent) -> None:
@@ -68,6 +71,7 @@ class Recorder:
         _, entry = self._aggregator.record(event, self._environment.now())
         is_urgent = event.warning or event.kind != "Node"
         queue, limit = (self._urgent, _MAX_URGENT) if is_urgent else (self._routine, _MAX_QUEUED)
+        # A repeat of an Event that is still queued replaces it, and so needs no room.
         if entry.number in queue or len(queue) < limit:
             queue[entry.number] = entry
         elif is_urgent:
@@ -160,6 +164,7 @@ class Recorder:
             why = error_message(reply)
             is_transient = reply.status in (401, 429) or reply.status >= 500
         if is_transient and self._environment.now() - entry.last < _MAX_AGE:
+            # If the Event has occurred again meanwhile, the queue already has it with a higher count.
             queue.setdefault(entry.number, entry)
             return False
         self._drop(entry, why)

@@ -23,9 +23,11 @@ def inventory_patch(node: Node, session: Session | None) -> PatchNode | None:
     operations: tuple[PatchOperation, ...] = ()
     if session is None or session.duplicate:
         return None
+    # Leave out the timestamps that change with every health request, or each of those would cause a write.
     reported = without_answers(session.inventory)
     if TARGETS_FEATURE not in session.features:
         operations = () if stored is None else (PatchOperation("remove", _PATH),)
+    # A JSON Patch cannot add a key to a map that does not exist.
     elif reported and meta.annotations is None:
         operations = (PatchOperation("add", "/metadata/annotations", {INVENTORY: reported}),)
     elif reported and reported != stored:

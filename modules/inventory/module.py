@@ -119,39 +119,51 @@ class _Term:
         self._sessions: dict[str, Session] = {}
         self._ended: dict[str, Session] = {}
         """The sessions whose last inventory may not be on the Node yet. It says whether the host was shut down."""
-        self._lost: dict[str, tuple[float, float]] = {}
+        self._absent_since: dict[str, tuple[float, float]] = {}
         """When this leader first saw each node without a session, on the event loop's clock and on the wall clock."""
         self._open_since = 0.0
-        """The last `Online.open_since`."""
-        self._known_at = 0.0
+        """The last `Online.open_since`, which is the time from which a node without a session is known to be absent. It
+        is 0.0 while a hub is closed or unreachable, and it advances while the fleet reconnects.
+        """
+        self._open_since_changed_at = 0.0
         """When `_open_since` last changed, on the event loop's clock."""
         self._stale = True
         """Whether events may have been missed, so that everything must be listed."""
-        self._missed: list[Message] | None = None
-        """The events that arrive during a list. They may be newer than it, so they are applied again afterwards."""
+        self._events_during_list: list[Message] | None = None
+        """The events that have arrived during the current list, or None while no list is running. They may be newer
+        than the list, so they are applied afterwards.
+        """
         # The nodes to check next, as an ordered set.
         self._due: dict[str, None] = {}
         # A heap of (time, node). An entry counts only if `_timer_at` has the same time for its node.
         self._timers: list[tuple[float, str]] = []
         self._timer_at: dict[str, float] = {}
-        self._held: dict[str, float] = {}
-        """By node that is being written or just was, when it may be written again."""
+        self._next_write_at: dict[str, float] = {}
+        """The earliest time at which each node may be written again. It is infinite while a write is in progress."""
         self._failures: Counter[str] = Counter()
+        """The number of consecutive failed writes of each node, which determines its backoff."""
         self.errors: dict[str, str] = {}
+        """Why the last write failed, by node."""
         self._wake = asyncio.Event()
 
     def handle(self, body: Message) -> None:
-        """Apply an event."""
+        """Apply an event.
+
+        An event about one node is put aside while a list is running, and is dropped if a list is due, which will cover
+        it.
+        """
         if isinstance(body, Lagged | StoreRestored):
             self._stale = True
         elif isinstance(body, PresenceChanged):
-            is_listing = self._missed is not None
+            is_listing = self._events_during_list is not None
             is_hub_closed = not body.open_since
+            # List again if sessions have changed without events, if they are unknown now, or if the running list may
+            # have been answered before this change.
             if body.relist or is_hub_closed or is_listing:
                 self._stale = True
             self._set_open_since(body.open_since)
-        elif self._missed is not None:
-            self._missed.append(body)
+        elif self._events_during_list is not None:
+            self._events_during_list.append(body)
         elif not self._stale:
             name = self._apply(body)
             self._due[name] = None
@@ -160,10 +172,15 @@ class _Term:
     def _set_open_since(self, open_since: float) -> None:
         if open_since != self._open_since:
             self._open_since = open_since
-            self._known_at = self._clock()
+            self._open_since_changed_at = self._clock()
 
     def _apply(self, body: Message) -> str:
-        """Update the cache, and return the name of the node that the event is about."""
+        """Update the cache, and return the name of the node that the event is about.
+
+        Each session of a node has a higher epoch than the one before. An event with the known epoch updates or ends
+        that session, and a NodeOnline with a higher one replaces it. Any other event is about an old session, and is
+        ignored.
+        """
         if isinstance(body, NodeChanged):
             self._adopt(body.node)
             return body.node.metadata.name
@@ -184,7 +201,7 @@ class _Term:
             session = Session(body.node, body.epoch, self._now(), body.legacy, body.features, body.duplicate)
             self._sessions[body.node] = session
             if not body.legacy:
-                self._lost.pop(body.node, None)
+                self._absent_since.pop(body.node, None)
         return body.node
 
     def _adopt(self, node: Node) -> None:
@@ -213,7 +230,8 @@ class _Term:
                 self._due = {}
                 for nth, name in enumerate(names, 1):
                     if self._needs_write(name):
-                        self._held[name] = float("inf")
+                        # This prevents a second write to the node until `_update` has finished and set the real time.
+                        self._next_write_at[name] = float("inf")
                         await slots.acquire()
                         group.create_task(update(name))
                     if nth % _YIELD_EVERY == 0:
@@ -224,14 +242,14 @@ class _Term:
     async def _list(self) -> None:
         """List the Nodes and the sessions. Nothing is known about absent agents unless every hub is open."""
         self._stale = False
-        self._missed = []
+        self._events_during_list = []
         listed: tuple[Nodes, Online] | None = None
         with contextlib.suppress(*_NO_ANSWER):
             connected = await self._endpoint.ask(ListOnline(), _REQUEST_TIMEOUT)
             if connected.open_since:
                 listed = await self._endpoint.ask(ListNodes(), _REQUEST_TIMEOUT), connected
-        missed = self._missed
-        self._missed = None
+        missed = self._events_during_list
+        self._events_during_list = None
         if listed is None:
             self._stale = True
             await asyncio.sleep(_LIST_RETRY_DELAY)
@@ -271,11 +289,11 @@ class _Term:
         if self._stale:  # The next list checks every Node.
             return False
         request = self._request(name)
-        held_until = self._held.get(name, 0.0)
+        held_until = self._next_write_at.get(name, 0.0)
         if held_until > self._clock():
             self._check_at(held_until, name)
             return False
-        self._held.pop(name, None)
+        self._next_write_at.pop(name, None)
         if request is None:
             self.errors.pop(name, None)
             del self._failures[name]
@@ -285,16 +303,19 @@ class _Term:
         """Return the next write that the Node needs, if any.
 
         The inventory is written before the condition, so that a Node that shows as connected has a current inventory.
+
+        The cases are, in order: the last inventory of a session that has ended, the loss of the agent's connection, the
+        inventory and the condition of a current session, and the offline label.
         """
         node = self._nodes.get(name)
         session = self._sessions.get(name)
         if session and session.legacy:  # KubeEdge's EdgeCore is not Beehive's agent.
             session = None
-        if last_inventory := self._store_last_inventory(name):
+        if last_inventory := self._last_inventory_patch(name):
             return last_inventory
         if node is not None and session is None and is_connected(node):
             return self._disconnection_request(name, node)
-        self._lost.pop(name, None)
+        self._absent_since.pop(name, None)
         if node is None:
             return None
         request = None
@@ -308,14 +329,14 @@ class _Term:
         The loss is written only after `offlineAfter`, counted from the loss or from the last change of `_open_since`,
         whichever is later.
         """
-        counts_from, lost_since = self._lost.setdefault(name, (self._clock(), self._now()))
-        counts_from = max(counts_from, self._known_at)
+        counts_from, lost_since = self._absent_since.setdefault(name, (self._clock(), self._now()))
+        counts_from = max(counts_from, self._open_since_changed_at)
         if self._clock() < counts_from + self._config.offline_after:
             self._check_at(counts_from + self._config.offline_after, name)
             return None
         return disconnected_patch(node, lost_since)
 
-    def _store_last_inventory(self, name: str) -> PatchNode | None:
+    def _last_inventory_patch(self, name: str) -> PatchNode | None:
         """Return the patch that stores what an agent reported just before its session ended, if the Node lacks it."""
         node = self._nodes.get(name)
         ended = self._ended.get(name)
@@ -336,9 +357,10 @@ class _Term:
             may_continue = self._handle_result(name, result)
             if not may_continue:
                 break
+        # The pause doubles with each failure, up to a minute. A longer `minInterval` is not shortened.
         delay = self._config.min_interval * 2 ** min(self._failures[name], 16)
-        self._held[name] = self._clock() + min(delay, max(_MAX_DELAY, self._config.min_interval))
-        self._check_at(self._held[name], name)
+        self._next_write_at[name] = self._clock() + min(delay, max(_MAX_DELAY, self._config.min_interval))
+        self._check_at(self._next_write_at[name], name)
 
     async def _write(self, request: PatchNode | PatchNodeCondition) -> WriteResult:
         try:

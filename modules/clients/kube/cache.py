@@ -61,7 +61,8 @@ class Cache(Generic[T]):
         """Returns whether two states of an object are equal in all fields that the controllers use."""
         self._entries: dict[str, _Entry[T]] = {}
         self._deleted: dict[str, int] = {}
-        """The versions of deletions since the last list, so that a list read earlier does not restore those objects."""
+        """The version of each deletion since the last list, by name, so that an older list does not restore the object.
+        """
         self.floor = 0
         """The version of the newest complete list. Watch events up to this version are ignored."""
         self.newest = 0
@@ -85,6 +86,8 @@ class Cache(Generic[T]):
         There are two signs. The first is that the list's version is below `floor`. A restore that also raises etcd's
         revision hides that sign. The second is that the cache saw an object change or be deleted at or before the
         list's version, and yet the list has that object in a state from before that change.
+
+        For example, the cache saw a Node change at version 90, and a list made at version 100 has it at version 80.
         """
         list_version = int(version)
         if list_version < self.floor:
@@ -143,7 +146,11 @@ class Cache(Generic[T]):
             self.newest = max(self.newest, int(version))
 
     def remove(self, name: str, version: str) -> list[Change[T]]:
-        """Apply a DELETED watch event with this version and return the changes."""
+        """Apply a DELETED watch event with this version and return the changes.
+
+        The event is ignored if a list has already covered it, or if the cached object is newer and so was created
+        again.
+        """
         entry = self._entries.get(name)
         deleted_at = int(version)
         if entry is None or deleted_at <= self.floor or deleted_at < entry.version:
@@ -169,6 +176,7 @@ class Cache(Generic[T]):
         entry = self._entries.get(name)
         if entry is None or entry.object.metadata.uid != uid or not version.isdecimal():
             return version
+        # Nothing relevant has changed between `entry.since` and `entry.version`.
         return str(entry.version) if entry.since <= int(version) <= entry.version else version
 
     def _take(self, resource: T, force: bool = False) -> list[Change[T]]:

@@ -46,6 +46,7 @@ class Stream:
 
     async def lines(self) -> AsyncIterator[list[bytes]]:
         """Yield the complete lines of each read as one batch. Raise UnavailableError if the connection breaks."""
+        # `parts` holds the pieces of a line whose end has not arrived yet, and `unfinished_size` is their total size.
         parts: list[bytes] = []
         unfinished_size = 0
         try:
@@ -180,6 +181,7 @@ class Client:
         while True:
             limit.deadline += await self._log_in(loop.time)
             limit.check_leadership()
+            # If a concurrent call reloads the credentials after this point, a 401 must not cause a second reload.
             generation = self._connection.generation
             started = loop.time()
             try:
@@ -188,10 +190,13 @@ class Client:
                 limit.check_leadership()
                 raise self._no_response(_verb(method, query or {}), error) from None
             self.on_response(_verb(method, query or {}), loop.time() - started)
+
             if reply.status == 401 and not renewed:
                 renewed = True
                 self._connection.renew(generation)
                 continue
+
+            # Every response is final, except a rate limit whose delay ends before the call must.
             delay = max(0.05, reply.retry_after or 1.0)
             if reply.status != 429 or loop.time() + delay >= limit.end() or budget_cause(reply):
                 return msgspec.structs.replace(reply, took=loop.time() - started)

@@ -65,7 +65,9 @@ class Connection:
         self._retired: list[aiohttp.ClientSession] = []
         """Replaced clients. They stay open because closing a session makes its in-flight calls fail obscurely."""
         self._fingerprint: tuple[object, ...] = ()
+        """The settings with which the current client was created; see `_settings_fingerprint`."""
         self._outdated = True
+        """Whether the next call must load the credentials again."""
         self.generation = 0
         """The number of times that the credentials have been loaded."""
 
@@ -174,21 +176,23 @@ class _TokenFile:
 
     def __init__(self, path: str) -> None:
         self._path = Path(path)
-        self._read_at: tuple[int, int] | None = None
+        self._file_identity: tuple[int, int] | None = None
+        """The file's modification time and inode when it was last read, or None if it must be read."""
         self._token = ""
         self._fresh_until = 0.0
+        """The monotonic time until which the token is used without looking at the file."""
 
     def read(self) -> str:
         """Return the token. The file is read again only if its modification time or its inode has changed."""
         now = time.monotonic()
-        if self._read_at and now < self._fresh_until:
+        if self._file_identity and now < self._fresh_until:
             return self._token
         try:
             state = self._path.stat()
-            if self._read_at != (state.st_mtime_ns, state.st_ino):
+            if self._file_identity != (state.st_mtime_ns, state.st_ino):
                 with self._path.open("rb") as file:
                     self._token = "".join(read_text(file).split())
-                self._read_at = (state.st_mtime_ns, state.st_ino)
+                self._file_identity = (state.st_mtime_ns, state.st_ino)
         except (OSError, DocumentError) as error:
             raise UnavailableError(f"the token file {self._path}: {_error_text(error)}") from None
         self._fresh_until = now + _TOKEN_CHECK_INTERVAL
@@ -196,7 +200,7 @@ class _TokenFile:
 
     def forget(self) -> None:
         """Make the next `read` open the file, even if it seems unchanged."""
-        self._read_at = None
+        self._file_identity = None
 
 
 def _in_cluster_server(environment: Mapping[str, str]) -> str:

@@ -18,8 +18,10 @@ def import_loader() -> ModuleType:
 
     Its parent package is replaced by an empty one for the duration, so a later import still gets the whole library.
     """
+    # `spec` is None if the library is already imported or not installed. No stand-ins are needed then.
     spec = None if _PACKAGE in sys.modules else importlib.util.find_spec(_PACKAGE)
     if spec:
+        # The loader imports these two names from the library's `client` package, which would load all API models.
         client = ModuleType(f"{_PACKAGE}.client")
         vars(client).update(ApiClient=object, Configuration=object)
         sys.modules.update({_PACKAGE: importlib.util.module_from_spec(spec), client.__name__: client})

@@ -53,12 +53,16 @@ class Reflector(Generic[T]):
         self._delays = watch.Delays(healthy_after=min(5.0, config.watch_timeout / 2))
         self._state: watch.State = watch.Empty()
         self._scope = anyio.CancelScope()
+        """The scope of the state machine's current step, which `relist` cancels."""
         self._collected: list[T] = []
-        # The number of complete lists that have been applied. A list during which it grows was overtaken by another.
-        self._swaps = 0
-        # The value of `_swaps` when the state machine's current list began.
-        self._began = 0
+        """The objects from the pages that the state machine's current list has received so far."""
+        # The number of complete lists that have been applied. `fresh` lists independently of the state machine, so two
+        # lists can run at once. A list during which this number grows was overtaken by another.
+        self._lists_applied = 0
+        # The value of `_lists_applied` when the state machine's current list began.
+        self._lists_applied_at_start = 0
         self._unreadable: dict[str, str] = {}
+        """The last logged decoding error of each object, by name."""
 
     async def run(self, on_status: Callable[[], None]) -> None:
         """List and watch until cancelled. Call `on_status` when `last_error` or `synced` changes."""
@@ -76,7 +80,10 @@ class Reflector(Generic[T]):
             self._scope.cancel()
 
     async def _next(self, given: watch.Input, on_status: Callable[[], None]) -> watch.Input | None:
-        """Pass one input to the state machine, perform the resulting effects, and return the next input."""
+        """Pass one input to the state machine, perform the resulting effects, and return the next input.
+
+        `Swap` is followed by another effect. Each of the others waits for something, and its outcome is the next input.
+        """
         effects = self._step(given)
         self._update_error(given, on_status)
         for effect in effects:
@@ -84,7 +91,7 @@ class Reflector(Generic[T]):
                 case watch.List():
                     return await self._list(effect)
                 case watch.Swap():
-                    self._swap(self._collected, effect.version, self._began)
+                    self._swap(self._collected, effect.version, self._lists_applied_at_start)
                     self._collected = []
                     on_status()
                 case watch.Watch():
@@ -117,7 +124,7 @@ class Reflector(Generic[T]):
 
     async def fresh(self) -> None:
         """List all objects again now. Raise UnavailableError if the API server does not return a valid list."""
-        swaps_at_start = self._swaps
+        swaps_at_start = self._lists_applied
         token = ""
         version = ""
         collected = list[T]()
@@ -137,7 +144,7 @@ class Reflector(Generic[T]):
         """Request one page for the state machine, collect its objects, and return the outcome as its next input."""
         if not effect.token:
             self._collected = []
-            self._began = self._swaps
+            self._lists_applied_at_start = self._lists_applied
         try:
             reply = await self._page(effect.token, self.kind.page if effect.paged else 0)
             if succeeded(reply):
@@ -153,10 +160,10 @@ class Reflector(Generic[T]):
         cache's floor is then raised above the list's version, so that `Cache.is_restored` recognizes the list.
         """
         newest_seen = self.cache.newest
-        swaps_at_start = self._swaps
+        swaps_at_start = self._lists_applied
         reply = await self._client.list(self.kind.path, limit, token, timeout=self._config.list_timeout)
         is_first_page = not token
-        was_overtaken = swaps_at_start != self._swaps
+        was_overtaken = swaps_at_start != self._lists_applied
         if newest_seen and is_first_page and not was_overtaken:
             version = header(reply.body).resource_version
             if version.isdecimal() and int(version) < newest_seen:
@@ -183,15 +190,20 @@ class Reflector(Generic[T]):
         return watch.Page(version, body.metadata.token)
 
     def _swap(self, collected: list[T], version: str, swaps_at_start: int) -> None:
-        """Apply a complete list to the cache and report the changes, unless a newer list has overtaken it."""
-        if int(version) < self.cache.floor and swaps_at_start != self._swaps:
+        """Apply a complete list to the cache and report the changes, unless a newer list has overtaken it.
+
+        `swaps_at_start` is the value of `_lists_applied` when this list began. A version below the cache's floor has
+        two possible causes. If another list was applied meanwhile, this one is merely late. Otherwise etcd was
+        restored.
+        """
+        if int(version) < self.cache.floor and swaps_at_start != self._lists_applied:
             return  # a list that started later has already been applied
         if self.cache.is_restored(collected, version):
             _log.warning(
                 "the listed %s are older than the cache, so etcd was restored; using the list", self.kind.title
             )
             self._on_restored()
-        self._swaps += 1
+        self._lists_applied += 1
         self._on_changes(self.cache.replace(collected, version))
         self.synced.set()
 
@@ -200,6 +212,8 @@ class Reflector(Generic[T]):
         resources = list[T]()
         size = 0
         for raw in items:
+            # Use the cached object if it is unchanged, else the decoded item, else the outdated cached object. Leaving
+            # an undecodable item out would make it look deleted.
             resource = self._known(raw, version) or self._read(raw) or self.cache.get(header(raw).name)
             if resource is not None:
                 resources.append(resource)
@@ -263,6 +277,7 @@ class Reflector(Generic[T]):
                     return self._on_rejection(Reply(status.code or 500, bytes(event.object)), "watch")
                 version = self._event(event, changes) or version
         finally:
+            # The events before an error are in the cache already, so they must be recorded and reported too.
             if version:
                 self._step(watch.Progress(version))
                 self.cache.passed(version)
@@ -276,6 +291,7 @@ class Reflector(Generic[T]):
         if resource is not None:
             changes += self.cache.put(resource)
             return resource.metadata.resource_version
+        # What remains is a deletion, a bookmark or an undecodable object. The last two only advance the version.
         metadata = header(event.object)
         if event.type == "DELETED" and metadata.resource_version.isdecimal():
             changes += self.cache.remove(metadata.name, metadata.resource_version)

@@ -57,6 +57,7 @@ def write_failure(reply: Reply) -> Conflict | NotFound | Rejected | Unreachable 
         return crd_check.FOREIGN_CRD
     if reply.status == 422:
         return _invalid(reply)
+    # These say nothing about the write itself. That includes a redirect, and a 404 that names no object.
     if reply.status in {401, 404, 429} or reply.status >= 500 or reply.status < 400:
         return Unreachable(error_message(reply))
     # A permission or a webhook's decision may change, but a request that is too large (413) stays so.

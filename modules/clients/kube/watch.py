@@ -167,6 +167,7 @@ def step(state: State, given: Input, now: float, delays: Delays = Delays()) -> S
             return Watching(state.version, now, state.failures), ()
         case Watching(), Progress():
             return Watching(given.version, state.opened, state.failures), ()
+        # A watch that ends after a normal time is opened again at once. One that ends early counts as a failure.
         case Watching(), Ended() if now - state.opened >= delays.healthy_after:
             return Listed(state.version), (Watch(state.version),)
         case ((Listing() | Listed() | Watching()), (Ended() | Expired() | Failed())):

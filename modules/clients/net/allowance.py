@@ -11,6 +11,7 @@ class Allowance:
         self.rate = rate
         self._credit = credit
         self._free_at = float("-inf")
+        """The time by which all bytes that were reserved so far have been transferred at `rate`."""
 
     def reserve(self, size: int, now: float) -> float:
         """Count `size` more bytes, and return the earliest time at which transferring them keeps to the limit."""

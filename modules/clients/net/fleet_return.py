@@ -21,6 +21,7 @@ class FleetReturn:
     def __init__(self, now: float, connected: int = 0) -> None:
         self.since = now
         self._most = connected
+        """The highest number of sessions since the tracking last started."""
 
     def observe(self, connected: int, now: float) -> bool:
         """Record the number of sessions. If many were lost or nodes are returning, set `since` and return True."""

@@ -48,6 +48,7 @@ def parse(text: str) -> Proxy:
     invalid = ValueError(f"{shown!r} is not a proxy; write http://host:port, and percent-encode any password")
     try:
         parts = urlsplit(text if "://" in text else f"http://{text}")
+        # An `@` after the host means that a password contains an unencoded `/`, `?` or `#`.
         valid = parts.hostname and parts.port != 0 and "@" not in parts.path + parts.query + parts.fragment
     except ValueError:
         raise invalid from None

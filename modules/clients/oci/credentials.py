@@ -114,7 +114,10 @@ def _is_host(host: str, pattern: str) -> bool:
 
 
 def parse(data: bytes, *, is_legacy: bool = False) -> dict[str, Credentials]:
-    """Return the complete credentials by `host[:port][/path]`. Raise ValueError, which never quotes the content."""
+    """Return the complete credentials by `host[:port][/path]`. Raise ValueError, which never quotes the content.
+
+    A key that is a URL also covers its whole host, unless another key names exactly that host.
+    """
     by_prefix = {}
     by_host = {}
     for key, credentials in entries(data, is_legacy=is_legacy).items():

@@ -37,6 +37,7 @@ def explanation(body: bytes, content_type: str, secrets: Iterable[str]) -> str:
         decoded = msgspec.json.decode(body, type=_Body)
         texts = (*map(_text, decoded.errors), decoded.message, decoded.details, decoded.error_description)
         text = "; ".join(dict.fromkeys(filter(None, texts)))
+    # The longest secret goes first, so that no part of it remains if it contains a shorter one.
     for secret in sorted(filter(None, secrets), key=len, reverse=True):
         text = text.replace(secret, "***")
     printable = "".join(character if character.isprintable() else " " for character in text)

@@ -89,6 +89,7 @@ def read_document(body: bytes, declared: str = "") -> Index | Manifest:
         raise RejectedError(_unsupported(kind))
     document = decode(_MANIFEST, body, subject) if has_layers else decode(_INDEX, body, subject)
     fitting = INDEX_TYPES if isinstance(document, Index) else MANIFEST_TYPES
+    # A media type that is missing or unknown is accepted. Only one of the other kind contradicts the content.
     for media_type in filter(None, (kind.media_type, declared)):
         if media_type in INDEX_TYPES + MANIFEST_TYPES and media_type not in fitting:
             raise RejectedError(f"The image's manifest is not what its media type says ({media_type}).")

@@ -104,6 +104,7 @@ def parse_repository(image: str) -> Repository:
     """Parse `spec.image`, ignoring its tag and digest. Raises RejectedError if it is not a valid image name."""
     text = without_tag(image or DEFAULT_REPOSITORY)
     first, slash, rest = text.partition("/")
+    # As in Docker, the first component is a registry if it has a dot, a port or a capital letter, or is `localhost`.
     has_registry = bool(slash) and ("." in first or ":" in first or first == "localhost" or first != first.lower())
     host, path = (first, rest) if has_registry else (DEFAULT_HOST, text)
     if host in _HUB_ALIASES:

@@ -113,6 +113,7 @@ class RegistryHttp:
         self._proxy: proxy.Proxy | None = None
         """The proxy of the latest request."""
         self._secrets = {endpoint.token, *endpoint.headers.values()}
+        """The values that must be removed from a server's error text before it is shown."""
         self._explanation = ""
         """What the body of the latest response says, if it is an error."""
 
@@ -195,6 +196,7 @@ class RegistryHttp:
 
         response = await self._follow(url, headers, private())
         asks_for_login = response.status_code == 401 and not self._endpoint.is_hub
+        # The challenge of a redirect's target is not answered, because that server could then obtain the login.
         if asks_for_login and _origin(response.url) == _origin(self._checked(url)):
             self._authorization = await self._authorize(response)
             response = await self._follow(url, headers, private())
@@ -284,6 +286,7 @@ class RegistryHttp:
         login = await anyio.to_thread.run_sync(self._endpoint.login) if self._endpoint.login else None
         if login:
             self._secrets |= {login.password, login.identity_token}
+        # A request for a token overwrites `_explanation`, so keep the registry's own for the error below.
         explanation = self._explanation
         for offered in challenges:
             if offered.scheme == "bearer":
@@ -294,6 +297,7 @@ class RegistryHttp:
                     raise self._status_error(response, self._name) from None
         if login and login.password and any(offered.scheme == "basic" for offered in challenges):
             return challenge.basic(login.username, login.password)
+        # No challenge can be answered. If a token was sent, it was rejected. Otherwise a login is missing.
         if self._endpoint.token:
             raise self._status_error(response, self._name)
         raise RejectedError(f"{self._name} requires authentication; {self._endpoint.missing_login}.")

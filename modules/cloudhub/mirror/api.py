@@ -121,16 +121,16 @@ class MirrorApi:
             return _error(416, "SIZE_INVALID", why, {"Content-Range": f"bytes */{blob.size}"})
         certificate = _certificate(request) or {}
         connection = _connection(request)
-        checked = self._cert_store.revocations
+        checked_revocations = self._cert_store.revocations
 
         def may_continue() -> bool:
             """Return whether the transfer may go on.
 
             The certificate is checked again if the revocations have changed.
             """
-            nonlocal checked
-            if checked is not self._cert_store.revocations:
-                checked = self._cert_store.revocations
+            nonlocal checked_revocations
+            if checked_revocations is not self._cert_store.revocations:
+                checked_revocations = self._cert_store.revocations
                 try:
                     self._cert_store.holder(certificate)
                 except RejectedError:

@@ -40,7 +40,9 @@ class BlobCache:
         self._capacity = capacity
         self._usage = usage
         self._blobs: dict[str, Blob] = {}
+        """The complete blobs and those being downloaded, by digest, with the least recently requested one first."""
         self._failed: dict[str, Blob] = {}
+        """The blobs whose download has just failed, by digest. Each carries its error."""
         self._downloads: dict[Blob, asyncio.Task[None]] = {}
         self._calls = SharedCalls()
         self._disk = ThreadPoolExecutor(1, "mirror-cache")
@@ -52,6 +54,7 @@ class BlobCache:
         It can be evicted until the caller has added itself to `Blob.readers`.
         """
         try:
+            # Only the first request scans the directory, because the result is kept for the whole term.
             await self._calls.run("load", self._load, None)
         except OSError as error:
             raise self._disk_error(error) from None

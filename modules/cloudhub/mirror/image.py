@@ -105,12 +105,16 @@ class Image:
         yield partial(self.manifest, self._grant.tag)
         yield from self._each(self._own)
         for digest in list(self._own):
+            # Attachments are found under tags such as `sha256-HEX.sig`, and through the referrers API.
             yield from (partial(self.manifest, digest.replace(":", "-") + suffix) for suffix in _USUAL_SUFFIXES)
             yield partial(self.referrers, digest)
         yield from self._each(self._attached)
 
     def _each(self, digests: dict[str, None]) -> Iterator[_Step]:
-        """Yield a function that fetches the manifest of each digest, including digests that those fetches add."""
+        """Yield a function that fetches the manifest of each digest, including digests that those fetches add.
+
+        An index that is fetched appends its manifests to `digests`, so each pass takes those beyond the first `done`.
+        """
         done = 0
         while more := list(digests)[done:]:
             yield from (partial(self.manifest, digest) for digest in more)

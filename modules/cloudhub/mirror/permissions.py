@@ -28,6 +28,7 @@ class Grant(Struct, frozen=True):
     tag: str
     """The tag, or the digest of an image that is named by one."""
     pins: tuple[str, ...] = ()
+    """The digests to which the job pins the image, if any."""
     builds: tuple[str, ...] = ()
     """The digests to which earlier jobs have bound the job's rollout. The tag may have moved since."""
     is_pull: bool = False
@@ -95,6 +96,7 @@ def _of_pull(job: NodeUpgradeJob, work: Pull) -> Iterator[Grant]:
 def _of_upgrade(job: NodeUpgradeJob, further: Sequence[str]) -> Iterable[Grant]:
     """Return the grants for an upgrade's image and its `further` images, or none if the job's image is invalid."""
     spec = job.spec
+    # The digests are either listed in the spec, or were looked up and stored in the status.
     pinned_in_spec = spec.image_digest_gatter.by_architecture() if spec.image_digest_gatter else {}
     pinned = pinned_in_spec or job.status.digests or {}
     try:

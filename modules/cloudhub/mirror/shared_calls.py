@@ -59,6 +59,9 @@ class SharedCalls:
         self._timers.clear()
 
     def _schedule_expiry(self, key: Hashable, task: asyncio.Future[Any], lifetime: float | None) -> None:
+        """Arrange to forget a finished call: at once if `lifetime` is 0, and never if it is None and the call
+        succeeded.
+        """
         if task.cancelled() or task.exception():
             lifetime = ERROR_LIFETIME if lifetime is None else min(lifetime, ERROR_LIFETIME)
         if lifetime == 0:

@@ -63,6 +63,7 @@ class Sources:
         config = self._config
         repository = grant.repository
         allowed = any(matches(pattern, repository.name) for pattern in config.allow)
+        # Whether this job may use the layout and the hub's login.
         is_shared = not grant.is_pull or any(matches(pattern, repository.name) for pattern in config.shared_with_pulls)
         if config.layout and is_shared:
             layout = Layout(Path(config.layout))
@@ -72,6 +73,8 @@ class Sources:
                 return LayoutSource(layout, repository, self._calls)
         if allowed:
             return RegistrySource(config, repository, self._cache, self._calls, uses_login=is_shared)
+
+        # Neither source may serve the image. Say why the layout did not, if there is one.
         if not config.layout:
             missing = ""
         elif is_shared:
@@ -190,6 +193,7 @@ class RegistrySource:
         async with client.get(f"blobs/{digest}", headers) as response:
             position = offset if response.status_code == 206 else 0  # A server may ignore the range.
             async for data in response.aiter_raw():
+                # `position` is where this piece begins in the blob. The bytes before `offset` were delivered earlier.
                 skipped = max(0, offset - position)
                 position += len(data)
                 if position > size:
