@@ -42,7 +42,11 @@ T = TypeVar("T")
 
 
 class AdminRequest(NamedTuple):
-    """The parts of an HTTP request that the admin port uses."""
+    """The parts of an HTTP request that the admin port uses.
+
+    The three conditions of `is_local` belong together. A browser on this machine also connects from a loopback address.
+    Its `Origin` header reveals a request from a web page, and its `Host` header reveals DNS rebinding.
+    """
 
     method: str
     path: str
@@ -75,6 +79,7 @@ class _Server(ThreadingMixIn, WSGIServer):
     daemon_threads = True
 
     def server_bind(self) -> None:
+        """Replace the server's own socket with one from `ports.bind`, which can serve IPv4 and IPv6 at once."""
         self.socket.close()
         self.socket = ports.bind(str(self.server_address[0]), self.server_address[1])
         self.server_name, self.server_port = self.socket.getsockname()[:2]

@@ -168,6 +168,11 @@ class _Finder:
     """Resolves old module paths, and wraps the loading of modules that have old names."""
 
     def find_spec(self, name: str, path: Sequence[str] | None, target: ModuleType | None = None) -> ModuleSpec | None:
+        """Return how to load a module that has an old path or old names, or None for every other module.
+
+        An old path is redirected to the current module. A module with old names is found by Python's other finders, and
+        its loader is then wrapped to add the aliases.
+        """
         if name in MODULES:
             return ModuleSpec(name, _Redirect())  # type: ignore[arg-type]
         if name not in NAMES:
@@ -199,6 +204,11 @@ class _WithAliases:
         return getattr(self._loader, name)
 
     def exec_module(self, module: ModuleType) -> None:
+        """Run the module, and add its old names.
+
+        The old name of a class member is set on the class at once. Any other old name is resolved on first use, by the
+        module's `__getattr__`.
+        """
         self._loader.exec_module(module)
         names = NAMES[module.__name__]
         for old, new in names.items():

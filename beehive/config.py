@@ -93,6 +93,7 @@ def load(sections: Mapping[str, type[Struct]], source: Source, *, others: bool =
     Raises ConfigError with all problems.
     """
     usable = without_invalid(sections, source, others=others)
+    # Warn only of the drop-ins that were left out just now. The caller already knows of those in `source.invalid`.
     for drop_in in usable.invalid[len(source.invalid) :]:
         logging.getLogger(__name__).warning("%s", drop_in.describe())
     loaded, problems = _validated(sections, usable, others)
@@ -102,7 +103,14 @@ def load(sections: Mapping[str, type[Struct]], source: Source, *, others: bool =
 
 
 def without_invalid(sections: Mapping[str, type[Struct]], source: Source, *, others: bool = False) -> Source:
-    """Return the source with each `.yml` drop-in that causes a problem moved to `invalid`."""
+    """Return the source with each `.yml` drop-in that causes a problem moved to `invalid`.
+
+    Earlier releases ignored `.yml` files, so a host may have one that was never valid. It must not stop the process
+    now. A `.yaml` drop-in is never left out.
+
+    The drop-ins are examined from the highest precedence down. One causes a problem if the problem disappears without
+    it, or if it has that problem on its own. After one has been removed, the search begins again with the rest.
+    """
     optional = [(name, text) for name, text in source.drop_ins if name.endswith(_OPTIONAL_SUFFIX)]
     if not optional:
         return source
@@ -227,7 +235,11 @@ def checked(section: S, name: str) -> S:
 
 
 def _inconsistencies(section: Any, path: str, reader: Reader) -> Iterator[Problem]:
-    """Yield the `problems()` of a section and its groups, except for settings that already have an error."""
+    """Yield the `problems()` of a section and its groups, except for settings that already have an error.
+
+    A setting gets at most one error. An error from reading its value comes first, then the section's own check, and
+    then the general check of its range.
+    """
     own = list(section.problems()) if isinstance(section, SelfValidating) else []
     named = {name for name, _ in own}
     out_of_range = [(name, text) for name, text in _out_of_range(section) if name not in named]
@@ -333,7 +345,11 @@ def _leaves(kind: type[Struct], path: str) -> Iterator[tuple[str, Any]]:
 
 
 def _override(values: dict[str, Any], kind: type[Struct], section: str, source: Source, reader: Reader) -> None:
-    """Apply the environment and then the flags to the values from the file."""
+    """Apply the environment and then the flags to the values from the file.
+
+    A renamed setting can be given under either name. It is an error if the environment has both, or if the flags do. A
+    flag under one name may still override a variable under the other.
+    """
     leaves = dict(_leaves(kind, section))
     former = former_paths(kind, section)
     variables = {

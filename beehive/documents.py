@@ -32,6 +32,8 @@ _TYPES = (
     ("merge", re.compile("<<")),
 )
 _SURROGATE_PAIR = re.compile(r"\\\\|\\u[dD][89abAB][0-9a-fA-F]{2}\\u[dD][c-fC-F][0-9a-fA-F]{2}")
+"""A JSON escape of a surrogate pair. An escaped backslash matches too, so that the text after it is not taken for one.
+"""
 _SPACE = re.compile(r"\s*")
 _LINE_BREAK = re.compile("\r\n|[\n\r\x85\u2028\u2029]")
 _ODD_SPACE = "[\xa0\u2000-\u200d\u202f\u205f\u2060\u3000]"
@@ -111,7 +113,11 @@ def paste_advice(text: str) -> str:
 
 
 def _check_not_pasted(lines: list[str], continued: set[int]) -> None:
-    """Raise DocumentError for the first line whose syntax was damaged by pasting. Values may hold any character."""
+    """Raise DocumentError for the first line whose syntax was damaged by pasting. Values may hold any character.
+
+    `continued` has the numbers of the lines that continue a value from an earlier line. They have no syntax of their
+    own, and are skipped.
+    """
     for number, line in enumerate(lines, 1):
         if number in continued:
             continue
@@ -146,7 +152,11 @@ def value_of(node: yaml.Node) -> Any:
 
 
 def _json_as_yaml(text: str) -> list[str]:
-    """Return each object of a JSON stream as YAML on the same lines. Return nothing if the text is not JSON."""
+    """Return each object of a JSON stream as YAML on the same lines. Return nothing if the text is not JSON.
+
+    One JSON object is almost valid YAML. The differences are tabs and surrogate pairs, which are replaced here. Several
+    objects in a row are not valid YAML, so each is returned as a separate text.
+    """
     parts = []
     at = _skip_space(text, 0)
     lines_before = text.count("\n", 0, at)
@@ -188,6 +198,7 @@ class _Composer:
 
     def __init__(self) -> None:
         self._values = 0
+        """The number of values so far, as `MAX_VALUES` counts them."""
         self._anchors: dict[str, tuple[yaml.Node, int, int]] = {}
         """By anchor, its node, the number of values in it, and its height."""
         self._deepest = 0
@@ -202,7 +213,11 @@ class _Composer:
                 yield self._node(next(events), events, 0)
 
     def _node(self, event: Any, events: Iterator[Any], depth: int) -> yaml.Node:
-        """Build the node that begins with `event`, and consume the events of everything inside it."""
+        """Build the node that begins with `event`, and consume the events of everything inside it.
+
+        `depth` is the node's distance from the root of the document. Its *height* is the distance from it to its
+        deepest descendant. An alias at some depth therefore reaches that depth plus the height of its anchor.
+        """
         mark = event.start_mark
         end = event.end_mark
         line = mark.line + 1
@@ -251,7 +266,10 @@ def _scalar_type(event: yaml.ScalarEvent) -> str:
 
 
 def _merged(items: list[yaml.Node], line: int) -> list[tuple[yaml.Node, yaml.Node]]:
-    """Pair a mapping's keys and values, and add those of its `<<` entries that it does not set itself."""
+    """Pair a mapping's keys and values, and add those of its `<<` entries that it does not set itself.
+
+    `items` alternates between keys and values. If several merged mappings have the same key, the first one wins.
+    """
     pairs = list(zip(items[::2], items[1::2], strict=True))
     if any(not isinstance(key, yaml.ScalarNode) for key, _ in pairs):
         raise DocumentError("a list or a mapping cannot be a name; quote text that starts with { or [", line)
@@ -259,12 +277,12 @@ def _merged(items: list[yaml.Node], line: int) -> list[tuple[yaml.Node, yaml.Nod
         if isinstance(key, yaml.ScalarNode) and not key.style and _PASTED_KEY.search(key.value):
             raise DocumentError(paste_advice(key.value), key.start_mark.line + 1)
     result = [(key, value) for key, value in pairs if type_of(key) != "merge"]
-    taken = {key.value for key, _ in result}
+    known_keys = {key.value for key, _ in result}
     for merged in (value for key, value in pairs if type_of(key) == "merge"):
         sources = merged.value if isinstance(merged, yaml.SequenceNode) else [merged]
         for source in sources:
             if not isinstance(source, yaml.MappingNode):
                 raise DocumentError("<< must be followed by a mapping, or a list of mappings", line)
-            result += [(key, value) for key, value in source.value if key.value not in taken]
-            taken |= {key.value for key, _ in source.value}
+            result += [(key, value) for key, value in source.value if key.value not in known_keys]
+            known_keys |= {key.value for key, _ in source.value}
     return result

@@ -23,7 +23,12 @@ class Sender(Protocol[C_contra]):
 
 
 class Endpoint:
-    """One module's connection to the bus. Modules interact only through their endpoints."""
+    """One module's connection to the bus. Modules interact only through their endpoints.
+
+    `send`, `publish` and `ask` each have a fast path, which appends directly to the receiver's queue while that is
+    shorter than `fast_path_limit`. The slow path handles everything else, such as a full inbox, a sleeping receiver or
+    a tracer. `beehive.inbox` explains the two.
+    """
 
     __slots__ = (
         "_bus",
@@ -49,17 +54,22 @@ class Endpoint:
         self._watch = bus.watch
         self._environment = world or Environment()
         declared = bus.declarations[name]
+        # The routes are resolved once. Each declared command or request maps to its owner's inbox, unless the owner is
+        # not in this process.
         self._owners = {
             kind: owner
             for kind in (*declared.sends, *declared.asks)
             if not issubclass(kind, Event) and (owner := bus.owner_of(kind))
         }
+        # Each declared event maps to its subscribers' inboxes. Their queues are listed too, to save a lookup on the
+        # fast path.
         self._topics = {
             event: tuple((inbox, inbox.queue) for inbox in bus.subscribers_of(event))
             for event in declared.sends
             if issubclass(event, Event)
         }
         self._sent: asyncio.Future[None] | None = None
+        """The finished future that `_done` creates on first use."""
         self._is_ready: asyncio.Event | None = None
         self.ready_event = 0
         """How many times the module has reported that it is ready."""
@@ -219,6 +229,8 @@ class Endpoint:
             for _ in inbox.begin_batch():  # the same loop as in `Inbox.take`
                 envelope = queue.popleft()
                 answer_to = envelope.answer_to
+                # A finished future marks either a request that nobody waits for any more, which is skipped, or the
+                # place where events were dropped, which becomes `Lagged`.
                 if answer_to is not None and answer_to.done():
                     if inbox.is_stale(envelope):
                         continue
@@ -227,12 +239,15 @@ class Endpoint:
                 if not inbox.fast_path_limit:
                     inbox.after_receive(envelope)
                 yield envelope
+                # The timer is also checked between messages, so that a busy inbox cannot delay it.
                 if until is not None and self._is_due(until):
                     inbox.clear_current()
                     yield None
             inbox.clear_current()
+
             if inbox.closed and not queue:
                 return
+            # The sleep also ends for a message, for a closed inbox, and after a minute. Only a due timer yields None.
             await inbox.sleep(self._sleep_time(until) if until else None)
             if until and not queue and not inbox.closed and self._is_due(until):
                 yield None

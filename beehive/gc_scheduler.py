@@ -27,6 +27,7 @@ _LATEST = 1200.0
 _MAX_YOUNGER = 70
 """The number of younger collections after which a full one runs even under load, to bound memory growth."""
 _NEVER = 1_000_000
+"""A threshold for the oldest generation that is so high that Python starts no full collection by itself."""
 _TICK = 1.0
 _QUIET_MESSAGES = 20
 """The maximum number of messages in a quiet tick."""
@@ -39,6 +40,10 @@ def is_due(age: float, younger: int, *, rests: bool) -> bool:
 
     `age` is the time in seconds since the last one, `younger` the number of younger collections since then, and `rests`
     whether the process is idle.
+
+    Nothing is due unless there has been a younger collection, because little can then have become garbage. An idle
+    process collects after a minute if it has allocated much, and otherwise after ten. A busy one collects only once it
+    has allocated very much, or after twenty minutes.
     """
     if rests:
         return younger > 0 and (age >= _SELDOM or (age >= _EVERY and younger >= _ENOUGH))
@@ -58,6 +63,7 @@ class GcScheduler:
         # frozen.
         self._last = clock() - _SELDOM
         self._dequeued = 0
+        """How many messages had left all inboxes by the last tick."""
         self._quiet_ticks = _IDLE_TICKS
         self._timer = loop.call_later(_TICK, self._tick)
 
@@ -70,6 +76,7 @@ class GcScheduler:
     def _tick(self) -> None:
         now = self._clock()
         self._quiet_ticks = self._quiet_ticks + 1 if self._is_quiet() else 0
+        # The third count is the number of younger collections since the last full one.
         if is_due(now - self._last, gc.get_count()[2], rests=self._quiet_ticks >= _IDLE_TICKS):
             gc.unfreeze()
             gc.collect()

@@ -66,8 +66,13 @@ class Inbox:
         self.fast_path_limit = 0
         self.queue: deque[Envelope] = deque()
         self.current: Envelope | None = None
+        """The message that the owner is handling."""
         self._counted = 0
+        """The number of received messages, including the unread ones of the current batch."""
         self._batch = repeat(None, 0)
+        """An iterator with one step for each unread message of the batch, which is what was queued when the owner began
+        to read. Its remaining length keeps `taken` exact without a counter that each message would have to update.
+        """
         self.missed = 0
         self.stale = 0
         self.closed = False
@@ -75,6 +80,7 @@ class Inbox:
         self._waiters: OrderedDict[asyncio.Future[Any], Envelope] = OrderedDict()
         """The messages of waiting senders, keyed by the future that each awaits, so that any one is removed in O(1)."""
         self._sleeper: asyncio.Future[None] | None = None
+        """The future that the owner awaits while it sleeps."""
         self._loop: asyncio.AbstractEventLoop | None = None
         """The owner's event loop, cached because looking it up costs a system call."""
         self._lagging = False
@@ -106,6 +112,7 @@ class Inbox:
                 envelope = Envelope(envelope.source, envelope.body, envelope.answer_to, self._watch.next_id())
             tracer.posted(self.owner, envelope)
         queue.append(envelope)
+        # Waking also reopens the fast path. With a tracer that stays closed, so only a sleeping owner needs the call.
         if self._sleeper or not tracer:
             self.wake()
         return True
@@ -150,12 +157,18 @@ class Inbox:
             waits_for, envelope = self._waiters.popitem(last=False)
             if not waits_for.done():
                 self.accept(envelope)
+                # The sender of a command is done now. That of a request goes on waiting, for the response.
                 if envelope.answer_to is None:
                     waits_for.set_result(None)
         self.enable_fast_path()
 
     def post(self, envelope: Envelope) -> None:
-        """Enqueue an event, or count it as missed if the inbox is full. A publisher never waits."""
+        """Enqueue an event, or count it as missed if the inbox is full. A publisher never waits.
+
+        The first missed event puts the marker `MISSING` into the queue, beyond its capacity. `_lagging` is true until
+        the owner reaches the marker, and `_missing` counts the events that it stands for. `missed` is the total for
+        metrics.
+        """
         if self.closed or self.accept(envelope):
             return
         self.missed += 1
@@ -176,6 +189,7 @@ class Inbox:
         for _ in self.begin_batch():
             envelope = queue.popleft()
             answer_to = envelope.answer_to
+            # A finished future marks either a request that nobody waits for any more, or the `MISSING` marker.
             if answer_to is not None and answer_to.done():
                 if self.is_stale(envelope):
                     continue
@@ -208,6 +222,7 @@ class Inbox:
         if envelope is MISSING:
             return False
         self.stale += 1
+        # `begin_batch` has counted this message as received, which it is not.
         self._counted -= 1
         self._admit_waiters()
         return True

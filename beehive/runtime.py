@@ -103,6 +103,7 @@ class Process:
             )
             for spec in specs
         }
+        # These instances only declare their messages, and never run. The supervisor creates its own.
         declared = declarations(specs, {name: make() for name, make in makers.items()})
         problems = routing_errors(declared, absent)
         if problems:
@@ -166,7 +167,7 @@ def run(
     specs = chosen(registry, mode, only)
 
     async def live() -> None:
-        process = Process(specs, mode, settings, Environment(), _kinds_of(registry, specs, mode, settings))
+        process = Process(specs, mode, settings, Environment(), _absent_message_types(registry, specs, mode, settings))
         if trace:
             process.tracing.on()
         try:
@@ -195,7 +196,7 @@ def _make_usable(data: Path, registry: Sequence[ModuleSpec], source: configurati
         raise ConfigError(source.name, [Problem(where, path, text)]) from None
 
 
-def _kinds_of(
+def _absent_message_types(
     registry: Sequence[ModuleSpec], specs: Sequence[ModuleSpec], mode: str, settings: dict[str, Any]
 ) -> Kinds:
     """Return the message types of the optional modules that are left out. Other modules may still declare them."""

@@ -152,7 +152,11 @@ class Reader:
         return entries
 
     def struct(self, node: yaml.Node, kind: type[Struct], path: str) -> dict[str, Any]:
-        """Return the validated values that the file gives for a section, by key."""
+        """Return the validated values that the file gives for a section, by key.
+
+        A setting under its former name is returned under its current one. A value that is invalid is returned as UNSET,
+        and its problem is recorded. Messages use the name that the file has.
+        """
         fields = {field.encode_name: field for field in msgspec.structs.fields(kind)}
         values: dict[str, Any] = {}
         entries = self.mapping(node, path)
@@ -214,6 +218,7 @@ class Reader:
         except ValueError:
             self.add_problem(where, path, "cannot be read: a number has too many digits")
             return msgspec.UNSET
+        # `documents.read_text` has replaced each invalid byte with this character.
         if "\ufffd" in str(value):
             self.add_problem(where, path, "is not UTF-8 text; save the file as UTF-8")
             return msgspec.UNSET

@@ -37,10 +37,12 @@ class ModuleRunner:
         self.failures: list[float] = []
         """The times of the failures within the restart policy's period."""
         self.failed = 0
+        """The number of all failures, for metrics."""
         self.restarts = 0
         self.task: asyncio.Task[None] | None = None
         self._supervisor = supervisor
         self._stopping = asyncio.Event()
+        """Set once the module has been told to stop. It is not restarted after that."""
         self._first: Module | None = None
         """The instance that has claimed its resources but not yet run."""
 
@@ -88,7 +90,11 @@ class ModuleRunner:
             self.restarts += 1
 
     async def _run_once(self) -> BaseException | None:
-        """Run one instance. Return the exception that ended it, or None after an orderly stop."""
+        """Run one instance. Return the exception that ended it, or None after an orderly stop.
+
+        The deadline has no time at first. `_end_if_hung` expires it if a restarted instance does not become ready. The
+        first instance needs none, because the supervisor waits for it in `started`.
+        """
         deadline = asyncio.timeout(None)
         try:
             self.module = self._first or self.make()
@@ -131,12 +137,18 @@ class ModuleRunner:
         )
 
     def _record_failure(self, failure: BaseException) -> float | None:
-        """Record a failure and return the backoff, or None during shutdown. Raises RuntimeFailedError to give up."""
+        """Record a failure and return the backoff, or None during shutdown. Raises RuntimeFailedError to give up.
+
+        The process gives up in three cases: the error is one that a restart cannot cure, the process has never been
+        ready, or the module has failed too often. None of these applies during shutdown, when a failure is only
+        reported.
+        """
         now = asyncio.get_running_loop().time()
         self.failures = [when for when in self.failures if now - when < self._supervisor.policy.period] + [now]
         self.failed += 1
         text = describe(failure)
         dropped = self.endpoint.inbox.drop_current(text)
+
         fatal = _fatal_error(failure)
         if fatal is not None and not self._stopping.is_set():
             raise fatal
@@ -257,7 +269,12 @@ class Supervisor:
         self._raise_what_failed()
 
     async def _start(self, stopping: "asyncio.Task[bool]") -> None:
-        """Start the modules one by one. Return early on shutdown, or if a started module fails permanently."""
+        """Start the modules one by one. Return early on shutdown, or if a started module fails permanently.
+
+        The first module and the `early` ones start at once. The supervisor then waits for each module in order to
+        become ready, and starts it first if it is not running yet.
+        """
+        # The start is cut short when one of these tasks ends: the wait for a stop, or a started module.
         ends: list[asyncio.Task[Any]] = [stopping]
         for runner in self.runners:
             if runner is self.runners[0] or runner.early:

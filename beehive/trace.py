@@ -45,6 +45,7 @@ class Watch:
         """Sets the ID of the message that this task is handling, or 0 for none. That message becomes the cause of
         whatever this task, or a task that it starts, sends next.
         """
+        # `int()` returns 0, so `int` serves as a built-in function that always returns 0.
         self.cause: Callable[[], int] = current.get if tracer else int
         """Returns the ID of the message that this task is handling, or 0."""
         self.next_id: Callable[[], int] = self._ids.__next__ if tracer else int

@@ -136,7 +136,11 @@ class _Index:
 
 
 def format_trace(entries: Sequence[Entry], message_id: int) -> list[str]:
-    """Render a message with its causes and all its effects as an indented tree, with times relative to the root."""
+    """Render a message with its causes and all its effects as an indented tree, with times relative to the root.
+
+    The causes form a single chain, which is printed first. The effects form a tree below the message, which is printed
+    depth first.
+    """
     index = _Index(entries)
     chain = index.ancestors(message_id)
     first = next((index.posted[chain_id] for chain_id in (*chain, message_id) if chain_id in index.posted), None)
@@ -144,6 +148,7 @@ def format_trace(entries: Sequence[Entry], message_id: int) -> list[str]:
     lines: list[str] = []
     for depth, current_id in enumerate(chain):
         lines += index.lines(current_id, depth, begun)
+
     stack = [(message_id, len(chain))]
     while stack:
         if len(lines) >= _MAX_LINES:

@@ -35,7 +35,11 @@ class Ages:
         self._samples: dict[str, list[tuple[float, int]]] = {name: [] for name in inboxes}
 
     def sample(self, now: float) -> None:
-        """Take a sample of each inbox. At most one sample is kept per queued message."""
+        """Take a sample of each inbox. At most one sample is kept per queued message.
+
+        A sample is a time and the number of messages that had ever been enqueued by then. It is dropped once all of
+        those have left the queue. A new one is added only if messages have arrived since the last.
+        """
         for name, inbox in self._inboxes.items():
             samples = [(when, enqueued) for when, enqueued in self._samples[name] if enqueued > inbox.dequeued]
             enqueued = inbox.dequeued + len(inbox.queue)
@@ -79,6 +83,9 @@ class Watchdog:
     """Watches one event loop until it is closed. Create it on that loop's thread.
 
     While the loop runs, it sends keep-alives to the service manager, which kills a process that stops sending them.
+
+    `limit` is the delay in seconds from which a late timer counts as a stall. `every` is the timer's interval, which is
+    shortened if systemd needs keep-alives more often. The due time of a timer also identifies the stall that delays it.
     """
 
     def __init__(
@@ -137,6 +144,7 @@ class Watchdog:
             stalled += self.delay
         self._set_timer(now, stalled)
         if is_stall:
+            # This has no effect if the thread has reported the stall. Otherwise the thread could not run either.
             self._report(due, "?", f"?: {_PROCESS_PAUSED}")
         self.ages.sample(now)
         self._send_keepalive()
@@ -159,8 +167,11 @@ class Watchdog:
                 return
             now = time.monotonic()
             due = self._timer_due()
+            # Either the timer has fired and was set again, or this stall has been reported already.
             if now < due or due == self._last_reported:
                 continue
+            # The timer is overdue. Wait until the delay reaches the limit, and report a stall if it still has not
+            # fired.
             self._starved.begin()
             until_limit = due + self._limit - now
             is_closed = self._end.wait(max(0.0, until_limit))

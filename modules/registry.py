@@ -64,6 +64,8 @@ def arranged(settings: dict[str, Any], invalid: tuple[InvalidDropIn, ...] = ()) 
     The informer watches only the hub's Secrets. With `bridge.servers`, the bridge takes the hub's place in the cloud.
     Offline hosts are labelled only where the installer's DaemonSet is in use. The upgrader is told of the
     `invalid` files that were left out.
+
+    A module never reads another module's settings. What it needs of them is bound to its factory here.
     """
     hub: cloudhub.Config = settings["cloudhub"]
     secrets = hub.secrets
@@ -71,6 +73,8 @@ def arranged(settings: dict[str, Any], invalid: tuple[InvalidDropIn, ...] = ()) 
     makers["inventory"] = functools.partial(inventory.make, labels_offline=bool(hub.agent_account))
     if "informer" in settings:
         makers["notifier"] = functools.partial(notifier.make, namespace=settings["informer"].namespace)
+    # The hubs run as separate processes. `cloudhub` then only answers their lookups, and the bridge lets them use these
+    # Secrets.
     if settings["bridge"].servers:
         makers["cloudhub"] = cloudhub.make_lookups
         makers["bridge"] = functools.partial(

@@ -3,6 +3,9 @@
 Spec fields that the target version cannot express are carried in an annotation, and status fields in a preserved field
 (see `convert_status`). Both belong to the conversion, so anything that a client writes there is validated, and rejected
 or dropped if it is invalid.
+
+A digest pin is the spec field `imageDigestGatter`. v1alpha1 has one digest in it, `value`, and v1alpha2 has one for
+each architecture. To *project* means to convert to v1alpha1, and to *restore* means to convert back to v1alpha2.
 """
 
 from typing import Any
@@ -46,6 +49,7 @@ MAX_ANNOTATIONS_SIZE = 256 * 1024
 _PINS = "imageDigestGatter"
 _ARCHITECTURES = ("amd64", "arm64")
 _MISSING: Any = object()
+"""Stands for an absent key. An explicit null is different, and must survive a conversion as null."""
 
 
 class _OnlyV1alpha2(Struct, rename="camel", forbid_unknown_fields=True):
@@ -177,6 +181,7 @@ def _restore_spec(spec: Json, carried: Json) -> tuple[Json, Json | None]:
     shared = {key: value for key, value in spec.items() if key not in _CARRIED}
     restored = {key: value for key, value in carried.items() if key != _PINS}
     v1alpha2_spec = {**_with(shared, _PINS, v2_pins), **restored}
+
     if _project_pins(v2_pins) == v1_pin:
         return v1alpha2_spec, None
     return v1alpha2_spec, {_PINS: v1_pin}
@@ -265,7 +270,11 @@ def _read(text: Any) -> Json:
 
 
 def _only_v1alpha2(text: Any, spare: Any) -> Json:
-    """Parse the carried v1alpha2 fields. Validate them, so that a client cannot use them to bypass the schema."""
+    """Parse the carried v1alpha2 fields. Validate them, so that a client cannot use them to bypass the schema.
+
+    `text` is the value of the annotation `ONLY_V1ALPHA2`, and `spare` is that of the status field `SPARE`. The
+    annotation takes precedence. With neither, the fields have their defaults.
+    """
     if text is None and spare is None:
         return dict(_DEFAULTS)
     where = SPARE if text is None else ONLY_V1ALPHA2

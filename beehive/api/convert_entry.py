@@ -51,6 +51,10 @@ def project_entry(entry: Any, job: Job) -> Any:
 
 
 def _history(entry: Json, phase: str, job: Job) -> Json:
+    """Return the `history` of a v1alpha1 entry, with only the fields that have a value.
+
+    The job's version is added only if there is another field, so that a node without any result has no history.
+    """
     attempt = entry.get("attempt")
     code = entry.get("reasonCode")
     history: Json = {}
@@ -70,7 +74,11 @@ def _history(entry: Json, phase: str, job: Job) -> Json:
 
 
 def _result(entry: Json, phase: str, code: Any) -> str:
-    """Derive the v1alpha1 result. KubeEdge writes no reason code and marks a rolled-back node as Successful."""
+    """Derive the v1alpha1 result. KubeEdge writes no reason code and marks a rolled-back node as Successful.
+
+    An entry with a reason code is Beehive's, and the code says whether the node was rolled back. Without a code, only
+    the last action shows that. The result is empty for a node that has not ended, or failed without a rollback.
+    """
     if phase not in ("Successful", "Failure"):
         return ""
     if code:
@@ -104,6 +112,8 @@ def apply_entry(told: Any, below: Any, job: Job) -> Any:
         new["nodeName"] = told["nodeName"]
     history = _history_of(told)
     old_history = _history_of(old_view)
+    # Several phases have the same state, so the phase is replaced only if the client has changed the state or the
+    # result.
     if below is None or _state_and_result(told, history) != _state_and_result(old_view, old_history):
         _set_phase(new, _state_and_result(told, history))
     _copy_changed_fields(new, history, old_history)
@@ -139,6 +149,7 @@ def _set_phase(new: Json, state_and_result: tuple[Any, Any]) -> None:
 
 
 _FIELDS = (("fromVersion", "historicVersion"), ("reason", "reason"), ("upgradeTime", "since"))
+"""Each field of a v1alpha1 history that a client can change, with its name in a v1alpha2 entry."""
 
 
 def _copy_changed_fields(new: Json, history: Json, before: Json) -> None:

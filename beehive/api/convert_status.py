@@ -83,14 +83,18 @@ def _first_entries_match(own: Json, scout: Json, job: Job) -> bool:
 
 
 def _view(status: Json, job: Job) -> Json:
-    """Return the status that a v1alpha1 client sees, without the preserved field."""
+    """Return the status that a v1alpha1 client sees, without the preserved field.
+
+    `status` is a v1alpha2 status. Usually the result is its plain projection. If it preserves what a v1alpha1 client
+    wrote, that is returned instead, as long as it still leads to the same v1alpha2 status.
+    """
     own, kept = _split(status, IN_V1ALPHA2)
-    plain = project_status(own, job)
+    projected = project_status(own, job)
     if kept is None:
-        return plain
-    written = _with_derived(kept, plain)
+        return projected
+    written = _with_derived(kept, projected)
     # What a v1alpha1 client wrote is shown only until the controller has changed the status.
-    return written if apply_status(written, own, job) == own else plain
+    return written if apply_status(written, own, job) == own else projected
 
 
 def _split(status: Json, name: str) -> SplitStatus:
@@ -118,7 +122,11 @@ def project_status(status: Json, job: Job) -> Json:
 
 
 def apply_status(status: Json, below: Json, job: Job) -> Json:
-    """Apply the v1alpha1 `status` on top of the v1alpha2 status `below`."""
+    """Apply the v1alpha1 `status` on top of the v1alpha2 status `below`.
+
+    A client that leaves out the list of nodes removes it. An explicit null is stored as null, so that converting back
+    returns exactly what the client wrote.
+    """
     new = dict(below)
     state = _text(status.get("state"))
     # Several phases have the same state, so the phase is replaced only if the client has changed the state.

@@ -108,6 +108,7 @@ def object_schema(kind: type[Struct], spec: Schema, status: Schema) -> Schema:
 
 
 Column = tuple[str, str, str, int]
+"""A column of `kubectl get`: its title, JSONPath, type and priority. Priority 1 is shown only with `-o wide`."""
 COLUMNS: tuple[Column, ...] = (
     ("Version", ".spec.version", "string", 0),
     ("Phase", ".status.phase", "string", 0),

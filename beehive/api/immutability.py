@@ -25,6 +25,11 @@ def change_problems(old: NodeUpgradeJobSpec, new: NodeUpgradeJobSpec) -> list[st
 
 
 def _change_problems(old: NodeUpgradeJobSpec, new: NodeUpgradeJobSpec) -> Iterator[str]:
+    """Yield an error for each forbidden change.
+
+    A job may be stored with a `retry` above the limit. Only raising it further is an error, so that such a job can
+    still be updated and deleted.
+    """
     if changed := changed_fields(old, new):
         yield f"spec fields are not allowed to update once it's created: {', '.join(changed)}"
     if old.abort and not new.abort:
@@ -44,6 +49,11 @@ def changed_fields(old: NodeUpgradeJobSpec, new: NodeUpgradeJobSpec) -> list[str
 
 
 def _changed(old: Struct | None, new: Struct | None) -> list[str]:
+    """Return the names of the immutable fields that differ between two specs, or between their `work` Structs.
+
+    `old` is None for the `work` of an upgrade. The field `work` itself is left out, because `changed_fields` compares
+    its fields one by one.
+    """
     if old is None:
         return []
     return [

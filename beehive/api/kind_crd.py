@@ -73,7 +73,11 @@ def kind_crd(kind: JobKind) -> dict[str, Any]:
 
 
 def kind_schema(kind: JobKind) -> Schema:
-    """Return the structural schema of a whole job of this kind."""
+    """Return the structural schema of a whole job of this kind.
+
+    It is built from the schema of NodeUpgradeJob. The status loses the fields that only other kinds use, and gets this
+    kind's actions. The spec is put together from the shared fields and the kind's own.
+    """
     # A property whose schema is None is removed when the schemas are merged.
     removed: dict[type[Struct], Schema] = {}
     for struct, names in _OF_UPGRADES.items():
@@ -83,9 +87,11 @@ def kind_schema(kind: JobKind) -> Schema:
     converter = Converter(
         {**schema_rules.OF_FIELDS, **_OWN, ActionResult: actions}, {**schema_rules.OF_OBJECTS, **removed}
     )
+
     status = converter.struct(JobStatus)
     if kind is PULLS:
         status = merged(status, {"properties": _v1alpha1_status(), "required": None})
+
     whole = crd.object_schema(NodeUpgradeJob, _spec(kind, converter), status) | schema_rules.OF_THE_OBJECT
     texts = {"kind": f"Always {kind.name}.", "spec": f"What to do, and on which nodes. {_ONLY_MUTABLE}"}
     return merged(

@@ -182,7 +182,11 @@ def kind_of_work(work: Work | None) -> JobKind:
 
 
 def disrupts(spec: NodeUpgradeJobSpec, node: Node | None) -> bool:
-    """Return whether the job may affect this node's Pods or its etcd member."""
+    """Return whether the job may affect this node's Pods or its etcd member.
+
+    Only a job for the agent's own target can be harmless, and the Node's inventory must show that. So the answer is
+    True if the Node is unknown, and for a reboot, which has no target.
+    """
     kind = kind_of(spec)
     if not kind.disrupts:
         return False
@@ -245,7 +249,11 @@ def decode_job(kind: JobKind, raw: bytes | Raw) -> NodeUpgradeJob:
 
 
 def decode_spec(kind: JobKind, spec: Json) -> NodeUpgradeJobSpec:
-    """Convert a spec of this kind to the internal form. Raise msgspec.ValidationError if it is invalid."""
+    """Convert a spec of this kind to the internal form. Raise msgspec.ValidationError if it is invalid.
+
+    The fields of a kind other than NodeUpgradeJob are divided in two. Those that it shares with NodeUpgradeJob keep
+    their place, and its own go into `work`. A null counts as absent, and unknown fields are dropped.
+    """
     if kind.work is None:
         return msgspec.convert(spec, NodeUpgradeJobSpec)
     if kind.template:
@@ -267,7 +275,10 @@ def nest_spec(kind: JobKind, fields: Json) -> Json:
 
 
 def own_fields(kind: JobKind) -> tuple[str, ...]:
-    """Return the names of the spec fields that only this kind has."""
+    """Return the names of the spec fields that only this kind has.
+
+    `restores` is left out, because it exists only in the task that a host receives, and is not a field of the API.
+    """
     fields = msgspec.structs.fields(kind.work) if kind.work else ()
     return tuple(field.encode_name for field in fields if field.name != "restores")
 

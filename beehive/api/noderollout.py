@@ -1,6 +1,10 @@
 """The NodeRollout v1alpha1 types, and the labels and annotations that belong to them.
 
 `noderollout_crd` generates the CRD from these Structs, and `kubectl explain` prints their field docstrings.
+
+A *revision* is one release on its way through the stages. A new target, version, image or digest begins a new one. An
+*attempt* is one try of a revision, and a retry begins the next. A *soak* is the time for which a stage's upgraded nodes
+must stay healthy before the next stage begins.
 """
 
 import hashlib
@@ -453,7 +457,11 @@ def retry_command(job: ObjectMeta, reference: str = "") -> str:
 
 
 def wanted_version(rollout: NodeRollout) -> str:
-    """Return the version that the rollout installs now: the template's, unless `follow` or `via` chose another."""
+    """Return the version that the rollout installs now: the template's, unless `follow` or `via` chose another.
+
+    The choice is stored in `status.releases`, together with the template's target and version at that time. Those two
+    show whether the template has been edited since.
+    """
     template = rollout.spec.template
     releases = rollout.status.releases
     if releases is None or not releases.version:
@@ -486,7 +494,11 @@ def revision_hash(rollout: NodeRollout, revision: int) -> str:
 
 
 def release_id(template: NodeUpgradeJobSpec) -> str:
-    """Return the hash of what a template installs. A registry's token is no part of that, because it is renewed."""
+    """Return the hash of what a template installs. A registry's token is no part of that, because it is renewed.
+
+    The digests identify the content if the template pins any. Otherwise the registry in which they are looked up takes
+    their place.
+    """
     pins = template.image_digest_gatter or ImageDigests()
     registry = pins.registry_api.host if pins.registry_api else ""
     parts = (template.target or "", canonical(template.version), template.image, pins.by_architecture() or registry)
@@ -504,7 +516,12 @@ def request_value(status: RolloutStatus) -> str:
 
 
 def is_requested(rollout: NodeRollout, status: RolloutStatus, annotation: str, suffix: str = "") -> bool:
-    """Return whether the `RETRY` or `UNDO` annotation applies to the attempt that the status describes."""
+    """Return whether the `RETRY` or `UNDO` annotation applies to the attempt that the status describes.
+
+    The annotation's value is `HASH/ATTEMPT`, followed by `suffix`. The suffix is `AGAIN` for a repeated undo, and
+    `/STAGE` for a promotion. A value from an earlier attempt or revision no longer matches, so a request expires
+    without being removed.
+    """
     named, _, attempt = (rollout.metadata.annotations or {}).get(annotation, "").partition("/")
     return _names_revision(named, status) and attempt == f"{status.attempt}{suffix}"
 

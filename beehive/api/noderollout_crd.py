@@ -59,6 +59,9 @@ _SIZE = (
 )
 """The webhook checks the percentage. Kubernetes 1.29 estimates any pattern on an int-or-string as too expensive."""
 _RESERVED = (f"!(self in {list(rules.RESERVED_STAGES)})", "reserved for jobs outside the stages; write one like rest")
+# A CEL condition on the spec `{0}`: no stage before the last has an empty selector without a size. Such a stage would
+# take every node. The two rules below require this of a rollout that the controller has not seen yet, and of an edit to
+# a rollout that has met the condition so far.
 _LIMITED = (
     "!has({0}.stages) || {0}.stages.all(one, has(one.size) || !has(one.selector)"
     " || (has(one.selector.matchLabels) && size(one.selector.matchLabels) > 0)"
@@ -147,7 +150,10 @@ def rollout_schema() -> Schema:
 
 
 def as_template(job_spec: Schema, managed: tuple[str, ...]) -> Schema:
-    """Return the schema of a job's spec without the `managed` fields, and without the rules that make it immutable."""
+    """Return the schema of a job's spec without the `managed` fields, and without the rules that make it immutable.
+
+    A rule about a managed field is removed too, because it would refer to a field that the template does not have.
+    """
     fields = {name: schema for name, schema in job_spec["properties"].items() if name not in managed}
     template = {key: value for key, value in job_spec.items() if key != _RULES}
     template["properties"] = fields

@@ -154,10 +154,14 @@ def _selector(field: str, selector: LabelSelector) -> Iterator[str]:
 
 
 def _stages(stages: Sequence[Stage]) -> Iterator[str]:
+    """Yield the errors of each stage.
+
+    A percentage includes the earlier stages, so each must be higher than the highest one before it.
+    """
     if len(stages) > MAX_STAGES:
         yield f"spec.stages: {len(stages)} stages; a rollout has at most {MAX_STAGES}"
         return
-    reached = Decimal(0)
+    highest_percentage = Decimal(0)
     for index, stage in enumerate(stages):
         field = f"stages[{index}]"
         yield from _name(f"spec.{field}.name", stage.name, "canary")
@@ -168,9 +172,9 @@ def _stages(stages: Sequence[Stage]) -> Iterator[str]:
         if index == len(stages) - 1:
             yield from _last(f"spec.{field}", stage)
         else:
-            yield from _scope(f"spec.{field}", stage, reached)
+            yield from _scope(f"spec.{field}", stage, highest_percentage)
         yield from _gates(field, stage)
-        reached = max(reached, percentage(stage.size) or reached)
+        highest_percentage = max(highest_percentage, percentage(stage.size) or highest_percentage)
 
 
 def _name(field: str, name: str, example: str) -> Iterator[str]:

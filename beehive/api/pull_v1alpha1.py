@@ -20,7 +20,11 @@ _ACTIONS = {SUCCESSFUL: "Success", _FAILED: "Failure"}
 
 
 def with_phase(status: Json) -> Json:
-    """Return the status with v1alpha2's fields alone. An unfinished job without a phase begins again."""
+    """Return the status with v1alpha2's fields alone. An unfinished job without a phase begins again.
+
+    A status that has a phase only loses v1alpha1's fields. One without a phase was written through v1alpha1. If its job
+    has finished, its results are converted. Otherwise they are dropped, and the phase is that of a new job.
+    """
     kept = {key: value for key, value in status.items() if key not in FIELDS}
     if status.get("phase"):
         return kept
@@ -62,10 +66,12 @@ def with_state(status: Json) -> Json:
 def _item(entry: Json) -> Json:
     """Convert a node's v1alpha2 entry to a v1alpha1 status item."""
     phase = entry.get("phase")
+    # `Check` is the first action, so a node with a finished action has passed it and is pulling.
     running = _PULLING if entry.get("actionFlow") else _CHECKING
     state = {PENDING: INIT, IN_PROGRESS: running, SUCCESSFUL: SUCCESSFUL}.get(phase or "", _FAILED)
     node = {"nodeName": entry.get("nodeName", ""), "reason": entry.get("reason", "")}
     progress = _progress(state, entry.get("since", ""))
+    # `_progress` attributes every failure to the pull. These two failures have events of their own.
     if entry.get("reasonCode") in (ReasonCode.CHECK_FAILED, ReasonCode.TIMED_OUT):
         progress["event"] = CHECK if entry["reasonCode"] == ReasonCode.CHECK_FAILED else "TimeOut"
     images = [

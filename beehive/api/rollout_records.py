@@ -68,6 +68,10 @@ def origin_of(job: NodeUpgradeJob, node: str) -> Installation | None:
     """Return the fields of the node's installation record that the job's labels, annotation and spec determine.
 
     Return None if no rollout created the job.
+
+    Three versions are involved. `version` is always that of the rollout's release, also in a rollback job, whose own
+    spec names the version to return to. That one becomes `to_version`. `previous` is where an undo takes the node: the
+    version that the rollout has named for it in the annotation, or else `to_version`.
     """
     labels = job.metadata.labels or {}
     numbers = [labels.get(key, "") for key in (api.REVISION_LABEL, api.ATTEMPT_LABEL, api.SEQUENCE_LABEL)]
@@ -110,6 +114,7 @@ def installation_of(job: NodeUpgradeJob, entry: NodeEntry) -> Installation | Non
         return replace(record, result=result, runs=canonical(job.spec.version_for(entry.node_name)), ended=entry.since)
     if not result:  # The attempt is still running, or was cancelled.
         return record
+    # A node that has timed out may have changed since its last report, so its version is not known.
     runs = "" if entry.phase == job_api.UNKNOWN else entry.current_version
     return replace(record, result=result, reason=reason_of(entry), runs=runs, ended=entry.since)
 
@@ -143,6 +148,7 @@ def is_plausible(record: Installation) -> bool:
     return (
         all(0 <= number <= _MAX_NUMBER for number in (record.revision, record.attempt, record.sequence, record.retries))
         and max(map(len, names)) <= MAX_LABEL_LENGTH
+        # The extra character is for the leading `v` that `canonical` may have added.
         and max(map(len, versions)) <= MAX_VERSION_LENGTH + 1
         and len(record.reason) <= _MAX_REASON_LENGTH
         and "".join((*names, *versions)).isprintable()

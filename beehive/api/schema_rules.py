@@ -60,6 +60,7 @@ DIGEST = _matches(limits.DIGEST, "not a digest; write sha256: and 64 digits of 0
 _INT32 = {"format": "int32", "minimum": 0, "maximum": 2**31 - 1}
 _INT64 = {"format": "int64", "minimum": 0}
 
+# CEL conditions that the field `{0}` is unchanged. An absent list equals an empty one, and an absent flag equals false.
 _SAME_LIST = "(has(self.{0}) ? self.{0} : []) == (has(oldSelf.{0}) ? oldSelf.{0} : [])"
 _SAME_FLAG = "(has(self.{0}) && self.{0}) == (has(oldSelf.{0}) && oldSelf.{0})"
 _SAME_WHEN = {
@@ -109,6 +110,7 @@ ABORT_IS_FINAL = _rule(
 )
 _NOT_A_VERSION = "not a version; write one like v1.23.0"
 KUBEEDGE_VERSION = _matches(limits.VERSION, _NOT_A_VERSION, limits.MAX_VERSION_LENGTH)
+# The pattern of `version` also allows two or four numbers. This rule limits those to targets that are not presets.
 _THREE_NUMBERS = _rule(
     f"(has(self.target) && !(self.target in {list(limits.PRESET_NAMES)}))"
     r" || !self.version.matches(r'^v?[0-9]+\.[0-9]+(\.[0-9]+\.[0-9]+)?([-+].*)?$')",

@@ -31,7 +31,11 @@ def server_versions(nodes: Mapping[str, Node]) -> dict[str, str]:
 
 
 def changes_kubernetes(spec: NodeUpgradeJobSpec, node: Node) -> bool:
-    """Return whether the job's target carries the node's Kubernetes version."""
+    """Return whether the job's target carries the node's Kubernetes version.
+
+    The Node's inventory says so. If it lacks the target, the job's version decides, because only K3s and RKE2 have a
+    suffix such as `+k3s1`.
+    """
     target = target_of(node, spec.target)
     return target.kubernetes if target else is_distribution(spec.version_for(node.metadata.name))
 

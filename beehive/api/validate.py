@@ -324,7 +324,10 @@ def _digests(pins: ImageDigests) -> Iterator[str]:
 
 
 def size_problems(spec: NodeUpgradeJobSpec, meta: ObjectMeta) -> list[str]:
-    """Return an error if the status of the named nodes would not fit into a job with this spec and metadata."""
+    """Return an error if the status of the named nodes would not fit into a job with this spec and metadata.
+
+    Too many names are not reported here, because `problems` has a separate error for that.
+    """
     names = spec.node_names or ()
     if len(names) > limits.MAX_NODES or fits(base_size(spec, meta), names, spec.require_confirmation):
         return []

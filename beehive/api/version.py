@@ -83,6 +83,9 @@ def pre_release_rank(version: str) -> tuple[bool, list[tuple[bool, int, str]]] |
 
     The key's first item is True for the final release. Return None for a vendor's suffix such as `-acme.5`, which
     has no order.
+
+    The second item has a key for each dot-separated part of a pre-release. So `-alpha.1` sorts before `-rc.2`, that
+    before `-rc.10`, and that before the final release.
     """
     suffix = _ALL_NUMBERS.sub("", canonical(version), count=1)
     match = _STANDARD_SUFFIX.fullmatch(suffix)

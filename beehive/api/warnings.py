@@ -59,7 +59,11 @@ def retry_warnings(before: int, after: int) -> Iterator[str]:
 
 
 def selector_warnings(spec: NodeUpgradeJobSpec, nodes: Mapping[str, Node] | None) -> Iterator[str]:
-    """Yield the warnings about the nodes that the selector matches. `nodes` is None if the cluster is not known."""
+    """Yield the warnings about the nodes that the selector matches. `nodes` is None if the cluster is not known.
+
+    A *candidate* is a node that a selector may select at all, such as an edge node. There is a warning if the selector
+    takes all candidates, and another if it matches nodes that are not candidates.
+    """
     selector = spec.label_selector
     if selector is None:
         return
@@ -69,6 +73,7 @@ def selector_warnings(spec: NodeUpgradeJobSpec, nodes: Mapping[str, Node] | None
     selected_count = len(names) - len(left_out)
     every = _describe_candidates(spec)
     lacking = f"target {spec.target} or the label" if spec.target else "the label"
+
     if not selector.match_labels and not selector.match_expressions:
         count = "" if nodes is None else f" ({candidate_count:,} now)"
         yield f"spec.labelSelector: it is empty, so it selects {every}{count}"

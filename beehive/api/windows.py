@@ -66,6 +66,9 @@ def _next_change(windows: list[tuple[Window, ZoneInfo]], now: int) -> WindowStat
     """Return whether a window is open and when that changes, or None if they stay open for `_MAX_OPEN_SECONDS`.
 
     Periods that overlap or touch count as one, which ends at the first moment at which no window is open.
+
+    The search begins at `now`, and jumps to the end of the open periods until it reaches a moment at which none is
+    open. If it has not moved by then, the windows are closed now. Otherwise they are open until that moment.
     """
     never = (math.inf, math.inf)
     moment: float = now
@@ -90,6 +93,7 @@ def _zone(window: Window, label_value: str | None) -> str:
 
 def _periods(window: Window, zone: ZoneInfo, now: float) -> Iterator[tuple[float, float]]:
     """Yield the start and end of each period of the window that ends after `now`, in order."""
+    # Begin a day early, because a window that opened yesterday may last beyond midnight.
     first = datetime.fromtimestamp(now, zone).date() - _DAY
     excepted = frozenset(window.except_ or ())
     for day in (first + offset * _DAY for offset in range(_LOOKAHEAD_DAYS)):

@@ -19,6 +19,7 @@ def _is_redundant(request: WatchHealth, last: WatchHealth) -> bool:
     if request.needs_answer and not last.needs_answer:
         return False
     interval = ANSWER_INTERVAL if request.needs_answer else RENEWAL_INTERVAL
+    # A negative difference means that the clock was set back. The request is then sent again.
     return 0 <= request.sent_at - last.sent_at < interval
 
 

@@ -45,6 +45,7 @@ class LeaderLoop:
                 event = envelope.body
                 if isinstance(event, LeadershipChanged):
                     transition = self.leadership.update(event.until)
+                    # Another process may lead between two terms, and change the objects meanwhile.
                     if transition is not Transition.RENEWED:
                         self._resync()
                 elif isinstance(event, StoreRestored | Lagged):
@@ -68,6 +69,7 @@ class LeaderLoop:
             self._is_due.clear()
             if not self.leadership.is_held():
                 continue
+            # The flag is cleared before the call, so that an event which arrives during the call sets it again.
             is_stale = self._is_stale
             self._is_stale = False
             if await self._reconcile(is_stale):

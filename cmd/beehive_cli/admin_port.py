@@ -22,6 +22,7 @@ def avoiding_edgecore(source: Source) -> Source:
     """
     if where({"runtime": runtime.Config}, source, _SETTING) != "default":
         return source
+    # Only the section `upgrader` is loaded, so the flags and variables of other sections would be reported as unknown.
     flags = {path: value for path, value in source.flags.items() if path.startswith("upgrader.")}
     environment = {name: value for name, value in source.environment.items() if name.startswith("BEEHIVE_UPGRADER_")}
     try:
@@ -29,6 +30,7 @@ def avoiding_edgecore(source: Source) -> Source:
         config: Config = load({"upgrader": Config}, own, others=True)["upgrader"]
     except ConfigError:  # the caller loads all sections and reports every problem
         return source
+    # EdgeCore's configuration may be at its standard path, or at the path that the settings give for the target.
     standard = Target().config
     claimed = {
         _claimed_port(Path(config.root, path.lstrip("/")), is_edgecore=path == standard)

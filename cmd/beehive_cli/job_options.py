@@ -33,7 +33,11 @@ _CLIENT_DRY_RUN = "--dry-run-client"
 
 
 class JobCommand(click.Command):
-    """A command that accepts kubectl's `--dry-run=MODE`. The option stays a flag, so it never consumes a job's name."""
+    """A command that accepts kubectl's `--dry-run=MODE`. The option stays a flag, so it never consumes a job's name.
+
+    `--dry-run=server` becomes `--dry-run`, `--dry-run=client` becomes a hidden flag, and `--dry-run=none` is dropped. A
+    command accepts only the modes whose flags it has.
+    """
 
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
         known = {flag for parameter in self.params for flag in parameter.opts}

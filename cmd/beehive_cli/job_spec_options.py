@@ -210,6 +210,7 @@ def given_flags(flags: dict[str, Any], cluster: Cluster | None) -> dict[str, Any
     """Return the options that the user gave, with the names in `--nodes-file` added to `--nodes`."""
     listed = [name for file in flags.pop("nodes_file") for name in _names_in(file, cluster)]
     flags["nodes"] = ",".join(filter(None, (flags["nodes"], *listed)))
+    # The comparison with False is by identity, so that a given 0 is kept.
     return {key: value for key, value in flags.items() if value is not None and value is not False and value != ""}
 
 

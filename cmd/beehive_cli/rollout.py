@@ -186,6 +186,7 @@ def create(name: str, yes: bool, dry: bool, offline: bool, output: str | None, w
         show(manifest, "json" if output == "json" else "yaml")
         return EXIT_OK
     if not yes and not dry:
+        # The dry run reports what the API server would reject, before the operator is asked.
         do(where, lambda rollouts: rollouts.create(manifest, dry=True))
         lines(rollout_plan.lines(rollout_plan.preview(wanted, do(where, _read), now()), screen=columns()), err=True)
         if not confirmed("Create it?"):
@@ -362,6 +363,7 @@ def undo(name: str, keep_data: bool, yes: bool, dry: bool, output: str | None, w
 def _follow(stored: StoredRollout) -> str:
     """Return the sentence that suggests the next command: `resume` if the rollout is paused, and otherwise `watch`."""
     name = stored.rollout.metadata.name
+    # A restored copy is held. With the annotation, it has just been released, and the status has yet to show that.
     is_held = stored.rollout.status.held and RESUMED not in (stored.rollout.metadata.annotations or {})
     if stored.rollout.spec.suspend or is_held:
         return f"It is suspended; to continue, run: beehive rollout resume {name}"

@@ -22,7 +22,12 @@ from modules.upgrader.config import with_agent_proxy
 
 
 def read(file: str | None, flags: Mapping[str, str]) -> Source:
-    """Return the configuration sources. Raise ConfigError if the file cannot be read."""
+    """Return the configuration sources. Raise ConfigError if the file cannot be read.
+
+    Some defaults depend on other settings, and are added here as flags: the upgrader uses the agent's proxy, digests
+    are looked up in the mirror's layout, and the inventory uses the task manager's `offlineAfter`. The admin port moves
+    if EdgeCore claims it.
+    """
     if context := click.get_current_context(silent=True):
         flags = {**context.meta.get("--set", {}), **flags}  # given before the subcommand
     source = Source() if file is None else read_source(Path(file))

@@ -31,7 +31,11 @@ def unread_files(path: Path, source: Source) -> Iterator[str]:
 
 
 def unused_settings(settings: Mapping[str, Struct], source: Source) -> Iterator[tuple[str, str]]:
-    """Yield the path of each setting that is outranked, misspelt or in a group that is off, and the reason."""
+    """Yield the path of each setting that is outranked, misspelt or in a group that is off, and the reason.
+
+    A setting is outranked if a file of higher rank gives it another value. A group is reported as off only if no file
+    sets its `enabled`, because an explicit false is intended.
+    """
     # By setting, the file whose value is in effect, and that value. The files are visited from the highest rank down.
     winners: dict[str, tuple[str, object]] = {}
     for name, text in reversed((*source.drop_ins, (Path(source.name).name, source.text))):
@@ -50,6 +54,7 @@ def unused_settings(settings: Mapping[str, Struct], source: Source) -> Iterator[
                 yield f"{path} in {name}", f"{winner} outranks it; remove one of the two"
         for section in settings.keys() & tree.keys():
             yield from _unknown_keys(tree[section], type(settings[section]), section)
+
     for section, group in settings.items():
         for path in _switched_off(group, section):
             if f"{path}.enabled" not in winners:

@@ -105,6 +105,8 @@ def in_parts(data: bytes) -> FromEdge:
     if task is None or not (route.operation == REPORT or route.operation in _UP):
         return _other(frame, header, route)
     body: Upstream
+    # There are three cases: a message that only Beehive has, a report from an upstream EdgeCore, which lacks the
+    # `beehive` part, and a report from a Beehive agent.
     if route.operation in _UP:
         body = _own(frame.beehive, _UP[route.operation])
     elif frame.beehive is UNSET:
@@ -189,7 +191,11 @@ def _own(part: Raw | UnsetType, decoder: "msgspec.json.Decoder[Any]") -> Any:
 
 
 def _check(body: Upstream | Downstream, task: Task, route: Route) -> None:
-    """Validate every untrusted value that may later reach a path, a key or a log line."""
+    """Validate every untrusted value that may later reach a path, a key or a log line.
+
+    The report of an upstream EdgeCore has no UID, so only such a report is exempt from the check of the UID. The
+    duration is a report's waiting time, or the lease in a `StartTask` or a `ReportAck`.
+    """
     operation = route.operation
     if not task.possible:
         raise RejectedError(f"{operation} has an invalid job or node name")
@@ -216,6 +222,7 @@ _TEXT = msgspec.json.Decoder(str)
 _ATTEMPT = msgspec.json.Decoder(_Attempt)
 _OWN = msgspec.json.Decoder(Own)
 _REPORT = msgspec.json.Decoder(TaskReport)
+# The decoders by operation: `_UP` for a node's messages other than reports, and `_DOWN` for the cloud's.
 _UP: dict[str, msgspec.json.Decoder[Any]] = {
     HELLO: msgspec.json.Decoder(LeaseRequest),
     PREFETCH_REPORT: msgspec.json.Decoder(PrefetchReport),

@@ -92,6 +92,7 @@ def task_status(task_type: str, job: str, node: str, body: bytes, now: float) ->
         )
     action = _EVENTS[posted.event]
     succeeded = posted.action == "Success"
+    # A code of None means that further actions follow, so the report is not final. An empty code means success.
     code_after_failure, code_after_success = CODES[action]
     code = code_after_success if succeeded else code_after_failure
     report = TaskReport(

@@ -152,6 +152,9 @@ def legacy_results(report: TaskReport) -> tuple[ActionResult, ...]:
     If the attempt ended before changing anything, a result that ends KubeEdge's flow is appended. A node that already
     has the version reports a successful Upgrade. A node that runs a newer version reports a failed Check, and so does a
     busy one, because CloudCore never sends the task again.
+
+    KubeEdge's flow ends after any failed action except Upgrade, after a successful Upgrade, and after a RollBack.
+    `CODES` lists this.
     """
     last = report.results[-1] if report.results else None
     ends_flow = last is not None and _final_code(last.action, succeeded=last.status == "True") is not None

@@ -34,7 +34,11 @@ class CheckPreview(Struct, frozen=True, rename="camel"):
 
 
 async def preview(spec: NodeRolloutSpec, config: Prometheus) -> list[CheckPreview]:
-    """Run the checks of all stages. A query that several of them share is sent once."""
+    """Run the checks of all stages. A query that several of them share is sent once.
+
+    A check passes if its query returns no series. A query with a misspelt metric would always pass, so each metric of a
+    passing check is also looked up by itself.
+    """
     slots = asyncio.Semaphore(_MAX_CONCURRENT_QUERIES)
     queries: dict[str, asyncio.Task[str]] = {}
 

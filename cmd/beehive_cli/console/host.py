@@ -102,11 +102,16 @@ def _service(node: HostState) -> str:
 
 
 def _upgrade(status: HostStatus, now: float) -> Iterator[str]:
-    in_hand = status.attempts and status.attempts.in_hand
+    """Yield the rows about the work in progress on the host.
+
+    A task that waits for a confirmation comes first, and then the agent's current attempt. Without either, another
+    operation may hold the host, such as a keadm that was started by hand.
+    """
+    attempt = status.attempts and status.attempts.in_hand
     waiting = status.node and status.node.waiting
-    label = "task" if in_hand and in_hand.work else "upgrade"
+    label = "task" if attempt and attempt.work else "upgrade"
     if waiting:
-        expires = f", expires in {format_duration(in_hand.owner_left)}" if in_hand and in_hand.owner_left else ""
+        expires = f", expires in {format_duration(attempt.owner_left)}" if attempt and attempt.owner_left else ""
         asked = f"asked {format_duration(now - waiting.since)} ago{expires}"
         yield _row(
             label, f"waiting for you: job {waiting.job} wants {_named(waiting.target)}{waiting.version} ({asked})"
@@ -114,8 +119,8 @@ def _upgrade(status: HostStatus, now: float) -> Iterator[str]:
         yield _row(
             "", f'beehive edge confirm {waiting.job}      or      beehive edge reject {waiting.job} --reason "…"'
         )
-    elif in_hand:
-        yield _row(label, _current_attempt(in_hand))
+    elif attempt:
+        yield _row(label, _current_attempt(attempt))
     elif status.node and status.node.holder:
         yield _row("upgrade", f"in progress: {status.node.holder}")
     else:

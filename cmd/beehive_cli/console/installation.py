@@ -79,9 +79,11 @@ async def locate(client: Client, settings: dict[str, Any], *, search: bool) -> d
             f"Beehive was not found in {where}, so nothing was changed. "
             "Give its namespace with --namespace NAME, or the cloud side's settings with --config FILE."
         )
+
     namespace = markers[0].metadata.namespace
     names = _names_in(markers[0])
     reply = await _get(client, f"/apis/apps/v1/namespaces/{namespace}/deployments/beehive")
+    # The Deployment's environment outranks the ConfigMap, so it may rename the objects again.
     variables = variables_of(msgspec.json.decode(reply.body) if succeeded(reply) else None)
     # The installation's names replace only those that the user has left at their defaults.
     if hub.secrets == Secrets():

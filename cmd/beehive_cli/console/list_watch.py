@@ -58,8 +58,10 @@ class _Collection:
         self._kind = kind
         self._selector = selector
         self._bodies: dict[str, bytes] = {}
+        """Each object's last JSON, by name. It is passed on as the last state if a new list lacks the object."""
         self._object_versions: dict[str, str] = {}
         self._list_version = ""
+        """The resource version from which the next watch begins."""
 
     async def list_changes(self) -> list[Update]:
         """List the objects, and return those that differ from what was last seen."""
@@ -92,6 +94,7 @@ class _Collection:
     async def _watch(self, on_updates: Callable[[list[Update]], None]) -> None:
         kind = self._kind
         async with self._client.watch(kind.path, self._list_version, _WATCH_SECONDS, self._selector) as stream:
+            # With 410, the version is too old. The caller lists the objects again.
             if stream.rejection and stream.rejection.status == 410:
                 return
             if stream.rejection:

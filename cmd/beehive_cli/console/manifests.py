@@ -1,4 +1,9 @@
-"""Validate manifests offline with the rules of the schema and the webhook. Each problem has a line and a path."""
+"""Validate manifests offline with the rules of the schema and the webhook. Each problem has a line and a path.
+
+A manifest is checked in two steps. Its *shape* is its fields and their types, which are compared with a Struct. Its
+*rules* are the checks of the values in `beehive.api`. An *owner* is a rollout or a reboot policy, which creates jobs.
+`Node` here is a node of the YAML tree, not a Kubernetes Node.
+"""
 
 import difflib
 import re
@@ -86,7 +91,11 @@ class Validation(NamedTuple):
 
 
 def validate_text(text: str) -> Validation:
-    """Validate a YAML or JSON text, which may contain jobs, rollouts and policies in several documents and Lists."""
+    """Validate a YAML or JSON text, which may contain jobs, rollouts and policies in several documents and Lists.
+
+    `read` validates the jobs and skips everything else. The owners are validated here, and the two results are
+    combined.
+    """
     of_jobs, _ = read(text)
     try:
         items = [item for document in documents.parse(text) for item in _items(document)]
@@ -97,6 +106,7 @@ def validate_text(text: str) -> Validation:
         return of_jobs._replace(problems=(Problem(0, "", "it contains no job or rollout"),))
     if not owners:
         return of_jobs
+
     problems: list[Problem] = []
     warnings = list(of_jobs.warnings)
     for owner in owners:
@@ -211,7 +221,11 @@ def _without_nulls(value: Any) -> Any:
 
 
 def _other_kind(node: Node) -> str:
-    """Return the kind of an object that is not a job. A misspelt kind of Beehive's does not count."""
+    """Return the kind of an object that is not a job. A misspelt kind of Beehive's does not count.
+
+    The result is empty for a job, and for whatever should be reported as a faulty job: an object without `apiVersion`,
+    or one whose kind closely resembles one of Beehive's.
+    """
     children = dict(_children(node))
     kind = _text(children.get("kind"))
     is_foreign = "apiVersion" in children and not _nearest_kind(kind, 0.8)
@@ -233,18 +247,19 @@ def _items(node: Node) -> list[Node]:
 
 
 def _validate_item(node: Node) -> Iterator[Problem]:
+    """Yield the problems of one job: its kind, its API version, its shape and then its rules."""
     children = dict(_children(node))
-    name = _text(children.get("kind"))
-    if name not in KINDS:
-        wanted = _nearest_kind(name, 0.7) or f"{', '.join(_KIND_NAMES[:-1])} or {_KIND_NAMES[-1]}"
+    kind_name = _text(children.get("kind"))
+    if kind_name not in KINDS:
+        wanted = _nearest_kind(kind_name, 0.7) or f"{', '.join(_KIND_NAMES[:-1])} or {_KIND_NAMES[-1]}"
         yield Problem(
-            _line(children.get("kind", node)), "kind", f"expected {wanted}, found {printable(name) or 'none'}"
+            _line(children.get("kind", node)), "kind", f"expected {wanted}, found {printable(kind_name) or 'none'}"
         )
         return
     version = _text(children.get("apiVersion"))
-    kind = _SPECS[name].get(version)
-    if kind is None:
-        yield Problem(_line(children.get("apiVersion", node)), "apiVersion", f"write {' or '.join(_SPECS[name])}")
+    spec_type = _SPECS[kind_name].get(version)
+    if spec_type is None:
+        yield Problem(_line(children.get("apiVersion", node)), "apiVersion", f"write {' or '.join(_SPECS[kind_name])}")
         return
     yield from _unknown(node, _TOP_FIELDS, "")
     yield from _duplicates(node, "")
@@ -252,14 +267,16 @@ def _validate_item(node: Node) -> Iterator[Problem]:
         yield from _shape(children["metadata"], shapes.type_info(_Metadata), "metadata")
     yield from _metadata(children.get("metadata", node))
     if "spec" not in children:
-        yield Problem(_line(node), "spec", f"it is missing; it must say what to {KINDS[name].verb}")
+        yield Problem(_line(node), "spec", f"it is missing; it must say what to {KINDS[kind_name].verb}")
         return
-    shape = list(_shape(children["spec"], shapes.type_info(kind), "spec"))
+    shape = list(_shape(children["spec"], shapes.type_info(spec_type), "spec"))
     yield from shape
     # An upgrade's rules can be applied without its malformed fields. Those of the other kinds cannot.
-    is_upgrade = not KINDS[name].work
+    is_upgrade = not KINDS[kind_name].work
     if is_upgrade or not shape:
-        yield from _rule_problems(node, KINDS[name], version, frozenset(_field_of(problem.path) for problem in shape))
+        yield from _rule_problems(
+            node, KINDS[kind_name], version, frozenset(_field_of(problem.path) for problem in shape)
+        )
 
 
 def _field_of(path: str) -> str:
@@ -396,7 +413,11 @@ def _duplicates(node: Node, path: str) -> Iterator[Problem]:
 
 
 def _rule_problems(node: Node, kind: JobKind, version: str, without: frozenset[str]) -> Iterator[Problem]:
-    """Apply the creation rules, ignoring the spec fields in `without`, whose structure is invalid."""
+    """Apply the creation rules, ignoring the spec fields in `without`, whose structure is invalid.
+
+    An empty string in `without` stands for the spec itself. No rule is applied then, and none without the required
+    field `version`, because the spec could not be decoded.
+    """
     if "" in without or "version" in without:
         return
     children = dict(_children(node))

@@ -56,6 +56,7 @@ class GrowingTable:
             self._widths[heading] = max(self._widths.get(heading, 0), widest)
         # A terminal decides the width of the first column, because a long name gets a line of its own there.
         fixed = header[1:-1] if self._screen else header[:-1]
+        # `aligned` sizes each column by its widest cell, so padding the headings carries the earlier widths over.
         padded = [heading.ljust(self._widths[heading]) if heading in fixed else heading for heading in header]
         header_lines, *body_lines = aligned([padded, *body], self._screen, gap)
         shown = [header_lines, *body_lines] if self._is_header_due else body_lines
@@ -73,6 +74,9 @@ def aligned(rows: Sequence[Sequence[str]], screen: int | None, gap: int, margin:
 
     A name in the first column that would push the rest off the screen has a line of its own. Columns that still do not
     fit continue on an indented line.
+
+    `gap` is the space between two columns, and `margin` begins each row. `widths` covers all columns but the last,
+    which takes the rest of the line and is wrapped. Without a terminal, `screen` is None and each row is one line.
     """
     rows = [list(map(escaped_line, row)) for row in rows]
     widths = [column_width(rows, column) + gap for column in range(len(rows[0]) - 1)]
@@ -82,14 +86,22 @@ def aligned(rows: Sequence[Sequence[str]], screen: int | None, gap: int, margin:
     for row in rows:
         own_line = [margin + row[0]] if widths and len(row[0]) + gap > widths[0] else []
         cells = ("", *row[1:]) if own_line else row
-        *full_lines, start = _leading_columns(cells, widths, screen, gap, margin)
-        last_lines = hanging_indent(start, row[-1], screen) if screen else [f"{start}{row[-1]}".rstrip()]
+        *full_lines, before_last_column = _leading_columns(cells, widths, screen, gap, margin)
+        last_lines = (
+            hanging_indent(before_last_column, row[-1], screen)
+            if screen
+            else [f"{before_last_column}{row[-1]}".rstrip()]
+        )
         drawn.append([*own_line, *(line.rstrip() for line in full_lines if line.strip()), *last_lines])
     return drawn
 
 
 def _width_of_names(rows: Sequence[Sequence[str]], available: int, gap: int) -> int:
-    """Return the width of the first column, which shares `available` with the last. Longer names get their own line."""
+    """Return the width of the first column, including its gap.
+
+    The first and the last column share the width `available`. The first gets as much as its longest name that still
+    leaves the last column enough room. Longer names get a line of their own. The heading and short names always fit.
+    """
     needed_by_last_column = min(_MIN_WIDTH, column_width(rows, -1))
     name_widths = [len(row[0]) + gap for row in rows]
     heading_width = name_widths[0]

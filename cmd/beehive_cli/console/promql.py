@@ -10,7 +10,11 @@ _KEYWORDS = _BEFORE_LABELS | {"and", "or", "unless", "atan2", "bool", "offset", 
 
 
 def metric_names(query: str) -> list[str]:
-    """Return each metric that the query selects by name, once. Those that a regular expression selects are left out."""
+    """Return each metric that the query selects by name, once. Those that a regular expression selects are left out.
+
+    A metric is either a bare name or the value of a `__name__="…"` matcher. Other names inside `{…}`, and those in a
+    list such as `by (…)`, are labels.
+    """
     words = [token for token in _WORD.findall(query) if not token.startswith("#")]
     names = []
     closing_bracket = ""

@@ -123,6 +123,7 @@ class Resource(Generic[Object]):
             if not wanted:
                 return stored
             await refuse_for_older_cloud(self._client, wanted)
+            # With these two fields, the API server responds with 409 if the object has changed since it was read.
             guard = {"resourceVersion": meta.resource_version, "uid": meta.uid}
             body = msgspec.json.encode(wanted | {"metadata": wanted.get("metadata", {}) | guard})
             reply = await self._client.patch(self._path(name) + _options(dry), body, MERGE_PATCH)
@@ -135,6 +136,7 @@ class Resource(Generic[Object]):
 
         If the API server becomes unavailable after the first read, pass the error to `on_error` and retry with backoff.
         """
+        # This stays None until the first read has succeeded. An error before that is raised instead of retried.
         delays = None
         while True:
             try:

@@ -44,6 +44,7 @@ class PkiAdmin:
         ca = (await self.authority()).ca
         now = self._environment.now()
         token = Token(id=self._environment.new_id(), expires=now + lifetime, node=node, uses=uses, made=now)
+        # `change` runs again after a conflict. Only the token from its last run is the one that was stored.
         created: list[str] = []
 
         def change(data: Mapping[str, bytes]) -> dict[str, bytes]:
@@ -129,6 +130,7 @@ class PkiAdmin:
                 return {**data, **write_authority(saved)}
             if saved.ca.certificate in (current.ca.certificate, *current.trusted):  # It is trusted already.
                 return None
+            # The two CAs are unrelated. The current one goes on signing, as if it had been rotated from the saved one.
             return {**data, **write_authority(pki.with_predecessor(current, saved, self._environment.now()))}
 
         await self._store.update(names.ca, change)

@@ -176,6 +176,7 @@ def outcome_of(job: api.NodeUpgradeJob) -> str:
 
 
 def _message(entry: NodeEntry, job: api.NodeUpgradeJob | None) -> str:
+    """Return an entry's own message, or else a description of its reason code or its current action."""
     if entry.phase == api.SUCCESSFUL:
         return _success_message(entry, job)
     default = _MESSAGES.get(entry.reason_code, entry.reason_code)

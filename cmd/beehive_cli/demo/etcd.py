@@ -37,7 +37,9 @@ class EtcdRunner(ScenarioRunner):
         self.waited: dict[str, str] = {}
         """Why each node waited for the quorum while the voter was down."""
         self._phases: dict[str, str] = {}
+        """The phase that was last printed for each node."""
         self._waits_since = 0.0
+        """The job's age in seconds when the last node began to wait for the quorum."""
         self._is_down = False
         self._print_line: Callable[[str], None] = print
         self._pause = 0.0

@@ -215,6 +215,7 @@ def _directory() -> Iterator[Path]:
     except Exception:
         print(f"The logs are in {directory}.", file=sys.stderr)
         raise
+    # Ctrl-C and signals are not errors, so the logs are not kept.
     except BaseException:
         shutil.rmtree(directory, ignore_errors=True)
         raise

@@ -109,6 +109,8 @@ class ScenarioRunner:
 
     def _boot(self, plan: HostPlan) -> None:
         host = self.hosts[plan.name]
+        # The old program accepts one more schema than the new one. A host with that schema therefore runs now, and
+        # fails after the upgrade.
         host.install(program(OLD, NEWEST_SCHEMA + 1), plan.schema)
         host.start_program()
         self.cluster.add_node(plan.name, OLD)

@@ -38,15 +38,20 @@ def install(
     """Install the package, or keep the installed program if there is none. `uplink` reads the installed settings.
 
     Raises UpgradingError, another BeehiveError, or OSError.
+
+    The agent is restarted only if its program, units, targets or hub address have changed. With `--root`, the files are
+    for another machine, so nothing is joined or started.
     """
     files = Files()
     manages_services = start and host.has_running_systemd(layout)
     if manages_services:
         host.require_idle()
+
     changed = False
     if package is not None:
         changed = place_files(files, layout, package)
     changed |= enable_targets(layout, allow)
+
     joined = False
     if layout.is_this_host:
         settings = uplink()
@@ -54,6 +59,7 @@ def install(
         if cloud:
             _join(cloud, settings, joined=joined)
             changed |= _name_hub(files, layout, cloud.hub, settings)
+
     if not manages_services:
         print_progress(
             "nothing was started. Start it with: systemctl enable beehive-recover beehive-edge && "

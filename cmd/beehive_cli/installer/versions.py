@@ -15,7 +15,12 @@ from modules.upgrader.host.program.tree import digest_of_tree, walk
 
 
 def switch(files: Files, lib: Path, tree: Path, version: str) -> bool:
-    """Make `tree` the current program, and keep only the previous one. Return whether the program has changed."""
+    """Make `tree` the current program, and keep only the previous one. Return whether the program has changed.
+
+    `lib` has a directory for each build, and two links. The agent runs from `current`, and keadm from `tool`. The build
+    is copied first, then the links are moved, and only then are older builds removed. One that a process still runs
+    from stays.
+    """
     previous_name = link_text(lib / "current")
     digest = digest_of_tree(tree)
     name = _name_for(lib, version, digest)

@@ -1,4 +1,8 @@
-"""The page's actions. Each says what it would do, and makes its change with the same code as its command."""
+"""The page's actions. Each says what it would do, and makes its change with the same code as its command.
+
+An action takes two requests. The first returns its description and a `state`, which identifies what the operator is
+shown. The second sends that state back as `confirmed`, and is refused if the state is no longer the same.
+"""
 
 from collections.abc import Awaitable, Callable, Iterator
 from functools import partial
@@ -187,11 +191,13 @@ def _rollback(job: NodeUpgradeJob, selection: rollback.Selection) -> Action:
         return _path_of(created.job)
 
     may_create = Permission("create", kind_of(job).group, kind_of(job).plural)
+    # The confirmation is valid only for the nodes and versions that the operator was shown.
     state = f"{job.metadata.uid}/{hash(tuple(selection.versions.items()))}"
     return Action("rollback", "Roll back", may_create, state, describe, perform, is_dangerous=True)
 
 
 def _of_rollout(rollout: NodeRollout, snapshot: Snapshot, now: float) -> Iterator[Action]:
+    """Yield a rollout's actions. Each is offered only if its patch is possible now and would change something."""
     name = rollout.metadata.name
     status = rollout.status
     version = noderollout.wanted_version(rollout)

@@ -110,12 +110,14 @@ class Page:
         """Yield the whole view, and from then on what has changed in it."""
         sent: Parts = {}
         while not self._is_closed:
+            # The event is taken before the snapshot, so that a change during this update is not missed.
             changed = self._cluster.next_change()
             snapshot = self._cluster.snapshot()
             name = parameters.get("name", "")
             buttons = await self._buttons(view, name, snapshot)
             has_events = view in _WITH_EVENTS and not snapshot.outage
             events = await self._events.of(_WITH_EVENTS[view], name) if has_events else sent.get("events")
+
             began = anyio.current_time()
             parts = self._views[view](snapshot, parameters, self._environment.now())
             parts |= {"cluster": self._state(view, snapshot), "actions": buttons, "events": events}
@@ -123,6 +125,7 @@ class Page:
             sent = parts
             took = anyio.current_time() - began
             yield update
+            # Pause first, so that a busy cluster cannot keep this process computing. Then wait for the next change.
             await anyio.sleep(max(_MIN_PAUSE, _PAUSE_FACTOR * took))
             with anyio.move_on_after(_REFRESH_SECONDS):
                 await changed.wait()

@@ -78,6 +78,7 @@ class ClusterView:
         self._report_location = report
         self._environment = environment
         self._reflectors: dict[str, Reflector[Any]] = {}
+        """By kind, the current reflector, which lists and watches the objects. Each outage replaces it."""
         self._listed: dict[str, Reflector[Any]] = {}
         """By kind, the last reflector that completed a list. Its objects are shown until its successor has too."""
         self._etcd = Snapshot().etcd
@@ -85,6 +86,7 @@ class ClusterView:
         self._outage = ""
         self._responded_at = ""
         self._snapshot: Snapshot | None = None
+        """The cached snapshot, or None if something has changed since it was built."""
         self._changed = asyncio.Event()
 
     async def run(self) -> None:

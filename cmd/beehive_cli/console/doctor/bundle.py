@@ -64,7 +64,10 @@ def _member(key: str, value: Any, arguments: Collection[str]) -> Any:
 
 
 def _arguments(settings: Any, key: str = "") -> Iterator[str]:
-    """Yield the arguments of the commands in the settings. Earlier releases wrote some of them to logs and statuses."""
+    """Yield the arguments of the commands in the settings. Earlier releases wrote some of them to logs and statuses.
+
+    `key` is the name under which `settings` stands. Placeholders such as `{version}` are removed from the arguments.
+    """
     if isinstance(settings, dict):
         for name, inner in settings.items():
             yield from _arguments(inner, name)

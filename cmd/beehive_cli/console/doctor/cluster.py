@@ -53,7 +53,9 @@ class Cluster:
         self.has_settings = False
         """Whether those are the cloud side's own. Otherwise they are only the defaults."""
         self._objects: dict[str, Object | None] = {}
+        """Each object that has been read, by path. None means that it does not exist."""
         self._lists: dict[tuple[str, str], list[msgspec.Raw]] = {}
+        """Each collection that has been listed, by path and label selector."""
 
     def path(self, plural: str, name: str = "", group: str = "/api/v1") -> str:
         """Return the path of an object or a collection in Beehive's namespace."""
@@ -69,6 +71,8 @@ class Cluster:
         It is a `helm upgrade` command if a user runs Helm directly. For a subchart, a release that Flux manages or
         plain manifests, it is a sentence that says what to change and apply.
         """
+        # The Deployment shows how Beehive was installed. If it is missing or has not been read, assume a Helm release
+        # with the usual name. If it lacks Helm's annotation, it comes from plain manifests.
         metadata = at(self._objects.get(self.path("deployments", "beehive", _APPS)), "metadata")
         release = at(metadata, "annotations", "meta.helm.sh/release-name") if metadata else "beehive"
         subchart = at(metadata, "annotations", "beehive/subchart")

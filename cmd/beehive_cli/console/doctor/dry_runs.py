@@ -37,6 +37,7 @@ async def pods(cluster: Cluster, check: Check) -> list[Finding]:
         why = "" if succeeded(reply) else error_message(reply)
         if not why:
             admitted.append(name)
+        # The user may not create Pods, so the dry run says nothing about the workload.
         elif "cannot create resource" in why:
             raise RejectedError(why)
         elif "exceeded quota" in why:
@@ -87,5 +88,6 @@ async def _forbidden_changes(cluster: Cluster, user: str) -> AsyncIterator[tuple
         if not path:
             continue
         reply = await client.patch(path, _LABEL, MERGE_PATCH, query={"dryRun": "All"})
+        # A 404 means that there is no object on which to try this policy.
         if reply.status != 404:
             yield policy, reply

@@ -72,29 +72,33 @@ async def agents(cluster: Cluster, check: Check) -> list[Finding]:
 
 async def _outdated_agents(cluster: Cluster, check: Check, connected: list[Node], install: str) -> list[Finding]:
     """Warn of agents that are older than the cloud side. `install` is the fix for those that no job can upgrade."""
-    too_old = []
-    old = []
+    without_inventory = []
+    upgradable = []
     for node in connected:
         inventory = inventory_of(node)
         if inventory is None:
-            too_old.append(node.metadata.name)
+            without_inventory.append(node.metadata.name)
         elif inventory.agent_version and is_newer(cluster.version, clean_version(inventory.agent_version)):
-            old.append(node.metadata.name)
+            upgradable.append(node.metadata.name)
     findings = []
-    if too_old:
-        message = f"no job can upgrade the old agent on {some(too_old)}; the installer's Pod replaces it"
+    if without_inventory:
+        message = f"no job can upgrade the old agent on {some(without_inventory)}; the installer's Pod replaces it"
         findings.append(check.warning(message, install))
-    if old:
+    if upgradable:
         allowed = at(await cluster.agent_request(), "config", "upgrader", "targets", "beehive", "allow")
         image = allowed[0] if allowed else "REPOSITORY"
         job = f"--target beehive --version v{cluster.version} --image {image} --selector {EDGE_LABEL}"
         fix = f"beehive job create agents {job}"
-        findings.append(check.warning(f"the agent is older than {cluster.version} on {some(old)}", fix))
+        findings.append(check.warning(f"the agent is older than {cluster.version} on {some(upgradable)}", fix))
     return findings
 
 
 async def installer(cluster: Cluster, check: Check) -> list[Finding]:
-    """Check that the namespace admits the installer's Pods, and say why any is not Ready."""
+    """Check that the namespace admits the installer's Pods, and say why any is not Ready.
+
+    The installer is the DaemonSet `beehive-agent`, which is optional. Without it, an existing installation has nothing
+    to check. Before an installation, a Pod Security Standard that would reject its Pods is only a warning.
+    """
     daemon_set = await cluster.workload("daemonsets", "beehive-agent")
     if daemon_set is None and await cluster.is_installed():
         return []
@@ -177,23 +181,30 @@ async def work(cluster: Cluster, check: Check) -> list[Finding]:
 
 
 def _of_job(check: Check, job: NodeUpgradeJob, now: float) -> Finding | None:
-    """Return a finding if an unfinished job is held, suspended, never reconciled or stalled, and otherwise None."""
+    """Return a finding if an unfinished job is held, suspended, never reconciled or stalled, and otherwise None.
+
+    A job is *held* if the controller has suspended it because it is old or was restored from a backup. A rollout's
+    suspended job is not reported, because the rollout controls it. A job with maintenance windows may be idle for long,
+    so it never counts as stalled.
+    """
     name = job.metadata.name
     status = job.status
     times = (job.metadata.creation_timestamp, *(entry.since for entry in status.node_status or ()))
     last_change = parse_time(max(filter(None, times), default=None))
-    idle = now - last_change if last_change else 0.0
+    idle_seconds = now - last_change if last_change else 0.0
     if status.phase in (COMPLETED, FAILURE):
         return None
     if is_auto_suspended(job):
         return check.warning(f"job {name} is held, as it is old or was restored", f"beehive job resume {name}")
-    if status.phase == NEW and idle > _UNSEEN:
-        return check.error(f"job {name} has had no status for {format_duration(idle)}", f"beehive job describe {name}")
+    if status.phase == NEW and idle_seconds > _UNSEEN:
+        return check.error(
+            f"job {name} has had no status for {format_duration(idle_seconds)}", f"beehive job describe {name}"
+        )
     if job.spec.suspend:
-        is_own = noderollout.ROLLOUT_LABEL not in (job.metadata.labels or {})
-        return check.warning(f"job {name} is suspended", f"beehive job resume {name}") if is_own else None
-    if idle > _STALLED and not job.spec.windows:
-        text = f"no node of job {name} has changed for {format_duration(idle)}: {status.waiting}"
+        is_standalone = noderollout.ROLLOUT_LABEL not in (job.metadata.labels or {})
+        return check.warning(f"job {name} is suspended", f"beehive job resume {name}") if is_standalone else None
+    if idle_seconds > _STALLED and not job.spec.windows:
+        text = f"no node of job {name} has changed for {format_duration(idle_seconds)}: {status.waiting}"
         return check.warning(text, f"beehive job describe {name}")
     return None
 
@@ -202,6 +213,10 @@ async def etcd(cluster: Cluster, check: Check) -> list[Finding]:
     """Check that the etcd Nodes have observers, and that their report is current and healthy.
 
     Observers may run as processes on the servers, of which the cluster shows nothing but their report.
+
+    An *observer* is a process that probes etcd and stores a report in a ConfigMap. It is a Pod of the chart's
+    DaemonSet, the cloud side itself if its settings have endpoints, or a process on a server. The advice depends on
+    which it is. A missing report is an error only if one of the first two is configured.
     """
     config = cluster.settings["etcdmanager"]
     has_pods = await cluster.workload("daemonsets", "beehive-etcd") is not None
@@ -216,6 +231,7 @@ async def etcd(cluster: Cluster, check: Check) -> list[Finding]:
         for pod in await cluster.pods("etcd")
         if (why := why_not_ready(pod))
     ]
+
     namespace, _, name = config.report.partition("/")
     stored = await cluster.get(f"/api/v1/namespaces/{namespace}/configmaps/{name}") if name else None
     try:

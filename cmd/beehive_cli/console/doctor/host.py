@@ -105,6 +105,7 @@ class HostDoctor:
             yield check.error(
                 f"the certificate expired {until(about.ends, now)}", "beehive edge join --cloud URL --token-file FILE"
             )
+        # Each host renews at a random point of a period. 1.0 gives the end of that period.
         elif about.ends and now > renewal.due(about, 1.0):
             yield check.warning(f"the certificate expires {until(about.ends, now)}, and has not been renewed", _LOG)
         else:
@@ -132,6 +133,9 @@ class HostDoctor:
         """Check that the hub's HTTPS port responds with a trusted certificate.
 
         The websocket port is not tried, because a second session would displace the agent's.
+
+        One address that works is enough, so the failures are reported only if all addresses fail. The response also
+        gives the hub's time, which the checks of the clock and the identity use.
         """
         if not self._about.node:
             yield check.unknown("the hub cannot be verified before this host has joined")
@@ -157,6 +161,7 @@ class HostDoctor:
         yield from problems
 
     def _clock(self, check: Check) -> Iterator[Finding]:
+        """Compare the clock with the hub's. Without a response from the hub, only an impossible time can be noticed."""
         if self._skew is not None and abs(self._skew) > _MAX_SKEW:
             way = "ahead of" if self._skew > 0 else "behind"
             yield check.error(f"the clock is {format_duration(abs(self._skew))} {way} the hub's", SET_CLOCK)

@@ -35,22 +35,26 @@ def registries(hosts: Hosts, check: Check) -> Iterator[Finding]:
 
 
 def _of_image(check: Check, config: Config, image: str) -> Finding:
-    """Return whether any of the host's sources can provide this repository, as a finding."""
+    """Return whether any of the host's sources can provide this repository, as a finding.
+
+    The finding is ok as soon as one registry responds. If none does, it is unknown if the hub or a local copy may have
+    the image, and otherwise a warning.
+    """
     repository = parse_repository(image)
     problems = []
-    is_offered = False  # Whether there is a source that cannot be asked now, but may have the image.
+    has_unchecked_source = False  # Whether there is a source that cannot be asked now, but may have the image.
     for source in sources_of(config, ImageRequest(image=image, version="v0.0.0", architecture="")):
         if not isinstance(source, RegistrySource):
             if config.images.layout or config.images.archive:
-                is_offered = True
+                has_unchecked_source = True
         elif source.is_hub:  # It serves an image only while a job names it.
-            is_offered = True
+            has_unchecked_source = True
         elif source.mirrors in ("", repository.host):  # It serves every registry, or this one.
             try:
                 return check.ok(f"{asyncio.run(_ask(config, source, image))} responds for {image}")
             except BeehiveError as error:
                 problems.append(str(error))
-    if is_offered:
+    if has_unchecked_source:
         return check.unknown(f"{image} can come only from the hub or a local copy. {' '.join(problems)}")
     text = f"no registry responds for {image}. {' '.join(problems)}"
     return check.warning(text, "set upgrader.images.mirrors, or the chart value mirror.enabled=true")

@@ -33,7 +33,11 @@ async def _stored(cluster: Cluster, secret: str, key: str) -> bytes:
 
 
 async def hub(cluster: Cluster, check: Check) -> list[Finding]:
-    """Check that the addresses which hosts use are in the hub's certificate, and respond to this machine."""
+    """Check that the addresses which hosts use are in the hub's certificate, and respond to this machine.
+
+    The addresses are contacted only if the certificate covers all of them. Otherwise each connection would fail for the
+    cause that has been reported already.
+    """
     config = cluster.known_settings("cloudhub")
     if not config.advertise:
         return [check.error("the hub advertises no address, so no host trusts it", _advertise(cluster, "ADDRESS"))]
@@ -43,6 +47,7 @@ async def hub(cluster: Cluster, check: Check) -> list[Finding]:
         return [check.error("the hub has not created its certificates", cluster.kubectl("logs deploy/beehive"))]
     extension = x509.load_der_x509_certificate(server).extensions.get_extension_for_class(x509.SubjectAlternativeName)
     certified = [str(name.value) for name in extension.value]
+
     service = await cluster.get(cluster.path("services", "beehive-hub"))
     urls, servers = await _host_addresses(cluster, service)
     server_urls = [f"//{address}" for address in servers]
@@ -59,6 +64,7 @@ async def hub(cluster: Cluster, check: Check) -> list[Finding]:
         findings.append(
             check.warning("the Service beehive-hub has no load balancer", cluster.helm("hub.service.type=NodePort"))
         )
+
     if any(finding.level == "error" for finding in findings):
         return findings
     tried = await asyncio.gather(
@@ -73,14 +79,25 @@ def _wildcard_for(name: str) -> str:
 
 
 async def _host_addresses(cluster: Cluster, service: object) -> tuple[list[str], list[str]]:
-    """Return the HTTPS URLs and the websocket addresses at which hosts reach the hub's Service."""
+    """Return the HTTPS URLs and the websocket addresses at which hosts reach the hub's Service.
+
+    If the installer's DaemonSet gives the hosts their addresses, those are returned. Otherwise each advertised name is
+    combined with the Service's ports, or with the hub's own ports if there is no Service. A wildcard is not an address,
+    and is left out.
+    """
     config = cluster.settings["cloudhub"]
     is_node_port = at(service, "spec", "type") == "NodePort"
     ports = {port["name"]: port["nodePort" if is_node_port else "port"] for port in at(service, "spec", "ports") or ()}
     hosts = [f"[{name}]" if ":" in name else name for name in config.advertise if not name.startswith("*")]
-    given = at(await cluster.agent_request(), "config", "edgehub") or {}
-    urls = [given["cloud"]] if given else [f"https://{host}:{ports.get('https', config.https.port)}" for host in hosts]
-    servers = given.get("servers") or [f"{host}:{ports.get('websocket', config.websocket.port)}" for host in hosts]
+    agent_settings = at(await cluster.agent_request(), "config", "edgehub") or {}
+    urls = (
+        [agent_settings["cloud"]]
+        if agent_settings
+        else [f"https://{host}:{ports.get('https', config.https.port)}" for host in hosts]
+    )
+    servers = agent_settings.get("servers") or [
+        f"{host}:{ports.get('websocket', config.websocket.port)}" for host in hosts
+    ]
     return urls, servers
 
 
@@ -171,6 +188,7 @@ async def certificates(cluster: Cluster, check: Check) -> list[Finding]:
 def _of_nodes(cluster: Cluster, check: Check, nodes: Iterator[Node]) -> Iterator[Finding]:
     """Report the hosts that are in the last tenth of their certificate's life, in which it should have been renewed."""
     soon = cluster.now + cluster.settings["cloudhub"].certificate_lifetime / 10
+    # A host that reports no expiry gets the time `soon`, which puts it into neither group below.
     ends = {
         node.metadata.name: parse_time(inventory.certificate_ends) or soon
         for node in nodes

@@ -118,7 +118,7 @@ async def cloud(cluster: Cluster, check: Check) -> list[Finding]:
         return (
             [check.ok("the cloud side runs outside the chart")]
             if await cluster.is_installed()
-            else await _room(cluster, check)
+            else await _before_installation(cluster, check)
         )
     wanted = deployment["spec"]["replicas"]
     ready = at(deployment, "status", "readyReplicas") or 0
@@ -153,7 +153,7 @@ async def _separate_hubs(cluster: Cluster, check: Check) -> list[Finding]:
     return findings
 
 
-async def _room(cluster: Cluster, check: Check) -> list[Finding]:
+async def _before_installation(cluster: Cluster, check: Check) -> list[Finding]:
     """Say how to install Beehive, and warn if no Node could run the cloud side's Pods."""
     install = f"helm upgrade --install beehive {CHART} -n {cluster.namespace} --create-namespace"
     findings = [
@@ -208,7 +208,12 @@ async def leader(cluster: Cluster, check: Check) -> list[Finding]:
 
 
 async def webhooks(cluster: Cluster, check: Check) -> list[Finding]:
-    """Check the registrations, and have the API server call the webhook for a job that it does not store."""
+    """Check the registrations, and have the API server call the webhook for a job that it does not store.
+
+    The job is sent as v1alpha1, so that the API server must convert it. A status of 500 or more then means that it
+    cannot reach the webhook. Any other refusal, such as a missing permission, shows nothing about the webhook, and
+    raises RejectedError unless there is another finding to report.
+    """
     register = cluster.known_settings("admission").register
     if not (register.service or register.url):
         resources = at(await cluster.get(f"/apis/{GROUP}/v1alpha1"), "resources") or ()
@@ -228,6 +233,7 @@ async def webhooks(cluster: Cluster, check: Check) -> list[Finding]:
             wanted = _resources(registration.webhooks(registered["kind"], {}))
             if missing := sorted(wanted - _resources(registered["webhooks"])):
                 findings.append(check.warning(f"{name} is outdated, and omits {', '.join(missing)}", cluster.helm()))
+
     reply = await _create_through_webhook(cluster)
     if reply.status >= 500:
         findings.append(_unreachable_webhook(cluster, check, reply, register.service))
@@ -261,6 +267,7 @@ async def _create_through_webhook(cluster: Cluster) -> Reply:
     try:
         return await cluster.client.create(path, msgspec.json.encode(job))
     except UnavailableError:
+        # A failure well before the timeout has another cause than the webhook.
         if anyio.current_time() - began < 0.9 * _WEBHOOK_TIMEOUT:
             raise
         await cluster.client.get("/version")  # This raises if the API server itself is gone.

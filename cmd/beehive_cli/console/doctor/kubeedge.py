@@ -15,7 +15,11 @@ _NAMESPACE = "kubeedge"
 
 
 async def kubeedge(cluster: Cluster, check: Check) -> list[Finding]:
-    """Check that no other controller is enabled, and that none has written a job lately."""
+    """Check that no other controller is enabled, and that none has written a job lately.
+
+    The three parts are CloudCore's task manager, KubeEdge's controller manager and EdgeCore's task manager. The last
+    cannot be seen from the cluster, so it is always reported as unknown.
+    """
     findings = await _writers(cluster, check)
     if await cluster.get(cloudcore.GROUP) is None:
         return check.or_ok(findings, "KubeEdge is not installed")

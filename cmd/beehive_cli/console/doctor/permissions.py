@@ -97,7 +97,11 @@ async def permissions(cluster: Cluster, check: Check) -> list[Finding]:
 
 
 async def limits(cluster: Cluster, check: Check) -> list[Finding]:
-    """Check that admission policies and roles give the cloud side and the operators no more rights than they need."""
+    """Check that admission policies and roles give the cloud side and the operators no more rights than they need.
+
+    There are two steps. The first reads the policies and roles. Only if it finds nothing, the second tries each
+    forbidden change as a dry run, because a policy can exist and still not apply to the cloud side's account.
+    """
     served = at(await cluster.get(_ADMISSION), "resources") or ()
     fix = f"{cluster.helm()}  # without Helm: kubectl apply --server-side -f configs/policies.yaml"
     if not any(resource["name"] == "validatingadmissionpolicies" for resource in served):
@@ -107,9 +111,11 @@ async def limits(cluster: Cluster, check: Check) -> list[Finding]:
         for name, text in _UNGUARDED.items()
         if not await _is_enforced(cluster, name)
     ]
+    # A role that may hold Nodes needs the right to patch them, and only this policy limits that right.
     rules = at(await cluster.get("/apis/rbac.authorization.k8s.io/v1/clusterroles/beehive-operator"), "rules") or ()
     if any("hold" in rule["verbs"] for rule in rules) and not await _is_enforced(cluster, "beehive-holds"):
         findings.append(check.error("without the admission policy beehive-holds, beehive-operator can edit Nodes", fix))
+
     account = at(await cluster.workload("deployments", "beehive"), "spec", "template", "spec", "serviceAccountName")
     user = f"system:serviceaccount:{cluster.namespace}:{account or 'beehive'}"
     read_secrets = Need("get list", "secrets", namespaced=True)
@@ -120,6 +126,7 @@ async def limits(cluster: Cluster, check: Check) -> list[Finding]:
         findings.append(check.warning(f"the cloud side can read every Secret in {cluster.namespace}", fix))
     if findings:
         return findings
+
     refused = await try_limits(cluster, user)
     fix = "install from the chart or the Kustomize base, whose policies follow the namespace"
     findings = [

@@ -26,7 +26,10 @@ def is_archive(file: Path) -> bool:
 
 
 def unpack(archive: Path, directory: Path) -> Path:
-    """Unpack into a new directory. Return that, or the one directory that wraps everything. Raises RejectedError."""
+    """Unpack into a new directory. Return that, or the one directory that wraps everything. Raises RejectedError.
+
+    A member's content shows its type: None for a directory, a string for a symlink, and an open file otherwise.
+    """
     links = {}
     total = 0
     directory.mkdir()
@@ -128,6 +131,7 @@ def modes_in(top: Path) -> dict[Path, int]:
     for file in files_in(top):
         mode = file.stat().st_mode
         access = mode
+        # Others can read the file only if every directory between `top` and the file lets them.
         for directory in file.relative_to(top).parents[:-1]:
             access &= (top / directory).stat().st_mode
         modes[file] = _mode_for(access, is_program=bool(mode & 0o111))

@@ -61,7 +61,11 @@ _REPLACE = "Publish a new version, or pass --replace if no host has installed th
 
 
 async def _read_entries(images: Images, tag: str, *, replace: bool) -> dict[str, Json]:
-    """Return the entries of the tag's index by architecture."""
+    """Return the entries of the tag's index by architecture.
+
+    A tag with a single manifest instead of an index was not built by this command, so nothing can be added to it. With
+    `replace`, it counts as empty.
+    """
     try:
         document = read_document(*await images.document(tag))
     except ImageNotFoundError:
@@ -84,6 +88,9 @@ def _accepted_layers(placed: Mapping[str, Path]) -> list[tuple[bytes, str]]:
     """Return a compressed layer for each path, with the digest of its uncompressed form. Raises RejectedError.
 
     A layer for each file lets a host download only what its target needs, and gives each program its own delta.
+
+    `placed` maps each path in the image to a local file or directory. The layers are then read as a host would read
+    them, and rejected if a host would refuse them.
     """
     directories = {path: source.resolve() for path, source in placed.items() if source.is_dir()}
     layers = []
@@ -96,8 +103,8 @@ def _accepted_layers(placed: Mapping[str, Path]) -> list[tuple[bytes, str]]:
             modes = {source: _mode_of(source, beside_tree=bool(directories))}
             links = []
         members = {Path(path, file.relative_to(source)): (file.resolve(), mode) for file, mode in modes.items()}
-        texts = {Path(path, link.relative_to(source)): str(link.readlink()) for link in links}
-        layers.append(_layer(members, texts, directories))
+        link_targets = {Path(path, link.relative_to(source)): str(link.readlink()) for link in links}
+        layers.append(_layer(members, link_targets, directories))
         image_paths += map(str, members)
     check_accepted([data for data, _ in layers], directories, image_paths)
     return layers

@@ -1,4 +1,8 @@
-"""Computes the patches between two versions of an image, and stores them beside the newer one."""
+"""Computes the patches between two versions of an image, and stores them beside the newer one.
+
+A *patch* rebuilds one layer of the newer image from files that a host has already installed, which are its *bases*. A
+*delta* is the set of all patches for one architecture of the newer image. An *origin* is an older version.
+"""
 
 from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
@@ -60,6 +64,7 @@ class DeltaMaker:
         self._work = work
         self._say = say
         self._stored: dict[str, Delta] = {}
+        """The deltas that this run has written, by tag."""
 
     async def make(
         self, origins: Sequence[str], version: str, paths: Sequence[str], architectures: Sequence[str]
@@ -104,21 +109,29 @@ class DeltaMaker:
         return _Image(resolved, tuple(layers), read_tree(layers, _LIMITS, _never_cancelled))
 
     async def _between(self, old: _Image, new: _Image, origin: str, paths: Sequence[str]) -> list[StoredPatch]:
-        """Compute and store the patches from the `old` image, whose version is `origin`, to the `new` one."""
+        """Compute and store the patches from the `old` image, whose version is `origin`, to the `new` one.
+
+        The programs of the old image are extracted first, as the bases. Each layer that hosts need is then compared
+        with them, and a patch is stored only if it is clearly smaller than that layer.
+        """
         architecture = new.resolved.image.architecture
         digest = new.resolved.image.manifest_digest
         assert digest
-        places = _programs(old.tree, new.tree, paths)
-        files = [WantedFile(path=path, to=self._work / f"base-{n}", policy="any") for n, path in enumerate(places)]
+        layer_by_program = _programs(old.tree, new.tree, paths)
+        files = [
+            WantedFile(path=path, to=self._work / f"base-{n}", policy="any") for n, path in enumerate(layer_by_program)
+        ]
         bases = {file.path: file for file in extract(old.layers, files, architecture, _LIMITS, _never_cancelled).files}
-        needed_layers = list(places.values())
+
+        needed_layers = list(layer_by_program.values())
         if _is_file(new.tree, KEADM_IN_IMAGE):
             needed_layers.append(_layer_of(new.tree, KEADM_IN_IMAGE))
         lowest = min(needed_layers)  # A host with the delta downloads no layer below this one.
+
         tag = artifact.tag_for(digest)
         patches = []
         stored = []
-        for number, names in _pairs(new, places, lowest):
+        for number, names in _pairs(new, layer_by_program, lowest):
             layer = new.layers[number]
             blob = new.resolved.manifest.layers[number]
             self._say(f"Comparing layer {number + 1} with {' and '.join(names)} of {origin}.")
@@ -136,7 +149,10 @@ class DeltaMaker:
         return stored
 
     async def _store(self, tag: str, added: Delta) -> None:
-        """Add patches to the delta at `tag`, keeping those from other versions."""
+        """Add patches to the delta at `tag`, keeping those from other versions.
+
+        A new patch replaces one for the same layer and the same bases. Beyond `MAX_PATCHES`, the oldest are dropped.
+        """
         before = self._stored.get(tag) or await self._existing(tag) or Delta(added.lowest, ())
         patches = {(patch.diff_id, patch.bases): patch for patch in (*before.patches, *added.patches)}
         merged = Delta(min(before.lowest, added.lowest), tuple(patches.values())[-artifact.MAX_PATCHES :])

@@ -84,7 +84,11 @@ def _configured_helpers() -> list[str]:
 
 
 def _from_file(file: Path, address: str, repository: str) -> Credentials | None:
-    """Return the login from a file like Docker's config.json, or from the credential helper that the file names."""
+    """Return the login from a file like Docker's config.json, or from the credential helper that the file names.
+
+    A helper for this registry comes first, and an empty name there means the file's own logins. The default helper,
+    `credsStore`, comes next, and the file's own logins last.
+    """
     try:
         data = file.read_bytes().removeprefix(b"\xef\xbb\xbf").strip() or b"{}"
         logins = parse(data, is_legacy=file.name == _LEGACY)
@@ -121,6 +125,7 @@ def _from_helper(helper: str, address: str, origin: Path | str) -> Credentials |
             stored = msgspec.json.decode(done.stdout, type=_Stored)
         except (msgspec.MsgspecError, UnicodeDecodeError):
             raise failed from None
+        # By Docker's convention, this user name marks the secret as an identity token.
         if stored.secret and stored.username == "<token>":
             return Credentials(identity_token=stored.secret)
         if stored.secret:

@@ -1,4 +1,7 @@
-"""Checks the release of a user's own service, and says what a host's target needs in order to install it."""
+"""Checks the release of a user's own service, and says what a host's target needs in order to install it.
+
+The *main* program is the one that the target runs. Its *companions* are further files that a target installs beside it.
+"""
 
 import contextlib
 import mmap
@@ -113,7 +116,12 @@ def place_files(files: Sequence[Path], release: Release) -> dict[str, Path]:
 
 
 def place_directory(top: Path, release: Release) -> dict[str, Path]:
-    """Place a whole directory. Hosts take from it what their targets name."""
+    """Place a whole directory. Hosts take from it what their targets name.
+
+    Return the directory, and the main program if there is one, by their paths in the image. A *project* is a release
+    with a virtual environment or one of the `PROJECT_FILES`. Its dependencies are not searched for the version, and its
+    other programs are not suggested as companions.
+    """
     files = list(files_in(top))
     programs = _programs_among(_at_top_or_in_bin(top, files))
     if not programs and not any(file.suffix in _INTERPRETED for file in files):

@@ -71,7 +71,11 @@ def _place_programs(files: Sequence[Path], top: Path | None, target: str) -> dic
 
 
 def _check_program(file: Path, release: Release) -> None:
-    """Raise RejectedError unless the file is a program of the release's architecture and version."""
+    """Raise RejectedError unless the file is a program of the release's architecture and version.
+
+    The program is asked for its version if this machine can run it. If that gives no answer, it is enough that the file
+    contains the version as text, and a note says why no more was checked.
+    """
     name = release.shown(file)
     version = release.version
     if not is_executable(file):

@@ -131,7 +131,11 @@ class _LayoutWriter:
         self._replace(file, msgspec.json.encode(index))
 
     def _name_for(self, tag: str, names: list[str]) -> str:
-        """Return the name of a tag in a layout that already has these names."""
+        """Return the name of a tag in a layout that already has these names.
+
+        If the layout already names an image of this repository in full, the same spelling is used. Otherwise
+        `names_in_full` decides, except that a bare tag which exists already keeps its name.
+        """
         own_name = next(filter(self._is_own, names), "")
         spelling_of_repository, _, _ = own_name.rpartition(":")
         if spelling_of_repository:

@@ -60,6 +60,7 @@ def resume(job: NodeUpgradeJob) -> Change:
         raise RejectedError(
             f"Job {job.metadata.name} was stopped by its rollout. To see why, run: beehive rollout describe {rollout}"
         )
+    # A job that has ended can still be resumed while a retry is about to reopen it.
     if ended(job) and job.status.observed_retry >= job.spec.retry:
         left = (
             f" To retry the nodes that failed, run: {retry_command(job.metadata, reference(job))}"
@@ -166,14 +167,20 @@ async def preview(
     job = job_of(manifest)
     if problem := next(expression_problems(job.spec), None):
         raise RejectedError(problem)
-    others, known, api_server = await asyncio.gather(jobs.of_all_kinds(), jobs.nodes(), jobs.server_version())
+    others, nodes_by_name, api_server = await asyncio.gather(jobs.of_all_kinds(), jobs.nodes(), jobs.server_version())
     expected = with_verdict(
-        plan.preview(job, [existing.job for existing in others], known, now, api_server), known, quorum, now
+        plan.preview(job, [existing.job for existing in others], nodes_by_name, now, api_server),
+        nodes_by_name,
+        quorum,
+        now,
     )
+    # Drains and `waitFor` matter only for the nodes that would start, now or after a wait.
     names = [name for group in expected.groups if group.phase in (IN_PROGRESS, PENDING) for name in group.nodes]
-    existing = [name for name in names if name in known]
-    drained = {name for name in existing if disrupts(job.spec, known[name]) and drain_of(job.spec, known[name])}
-    waits = await jobs.try_wait_for(prometheus, job.spec, existing, known)
+    existing = [name for name in names if name in nodes_by_name]
+    drained = {
+        name for name in existing if disrupts(job.spec, nodes_by_name[name]) and drain_of(job.spec, nodes_by_name[name])
+    }
+    waits = await jobs.try_wait_for(prometheus, job.spec, existing, nodes_by_name)
     remarks = (*expected.remarks, *await jobs.budget_warnings(drained), *waits)
     return replace(expected, remarks=remarks, image=await check_image(job.spec))
 
@@ -192,6 +199,8 @@ async def watch(jobs: Jobs, name: str, timeout: float | None, *, require_all: bo
         with screen(console) as display:
             with anyio.fail_after(timeout):
                 last = await _follow_until(jobs, name, _has_ended_its_attempt, display.show)
+            # keadm's own result can end a job before the agent's fuller report arrives. Wait briefly for that, so that
+            # the summary has the hosts' remarks.
             if _awaits_agent_reports(last) and _has_just_ended(last):
                 with anyio.move_on_after(_AGENT_REPORT_SECONDS):
                     await _follow_until(jobs, name, lambda job: not _awaits_agent_reports(job), display.show)
@@ -233,7 +242,10 @@ def _has_just_ended(job: NodeUpgradeJob) -> bool:
 
 
 def _awaits_agent_reports(job: NodeUpgradeJob) -> bool:
-    """Return whether a node's result comes only from keadm so far. The agent's report follows with the remarks."""
+    """Return whether a node's result comes only from keadm so far. The agent's report follows with the remarks.
+
+    keadm's result is stored with revision 0, and the agent's reports have higher revisions.
+    """
     return any(
         entry.revision == 0 and bool(entry.action_flow) and codes.is_reported_by_node(entry.phase, entry.reason_code)
         for entry in job.status.node_status or ()

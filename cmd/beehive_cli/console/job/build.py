@@ -105,6 +105,7 @@ def selector(text: str) -> dict[str, Any]:
 
 def _terms(text: str) -> Iterator[str]:
     """Split a selector at the commas outside parentheses."""
+    # With the added comma, every term ends in one. The last match is the empty text after it, and is dropped.
     for term in re.findall(r"((?>(?:\([^()]*\)|[^,])*))(?:,|\Z)", f"{text},")[:-1]:
         if not term.strip():
             raise ValueError("an empty requirement; write key=value")

@@ -202,6 +202,8 @@ def _waiting(job: NodeUpgradeJob, now: float) -> Iterator[str]:
     drains = spec.drain is not None or spec.target == KUBERNETES_TARGET
     may_be_draining = drains and any(not entry.action_flow for entry in running)
     is_verifying = any(step_of(entry) == VERIFY for entry in running)
+    # While all slots are busy, the lines above explain the wait. The status adds something only if a slot stays free,
+    # or if a running node may be waiting for its drain or its verification.
     if status.waiting and (has_free_slot or may_be_draining or is_verifying):
         yield f"Waiting: {relative(status.waiting, now)}."
 

@@ -107,11 +107,13 @@ def _of_events(job: NodeUpgradeJob, events: Iterable[Event]) -> Iterator[Line]:
         level = "WARN" if event.type == "Warning" else "INFO"
         repetitions = f" (x{event.count})" if event.count > 1 else ""
         if subject.uid == meta.uid:
+            # The Event about successful nodes has the same reason in a rollback, where `NodesUpgraded` would mislead.
             is_restored = job.spec.is_rollback and event.reason == f"Nodes{kind_of(job).done.title()}"
             reason = "NodesRolledBack" if is_restored else event.reason
             yield Line(event.last_timestamp or "", level, meta.name, f"{reason}: {event.message}{repetitions}")
         elif subject.kind == "Node" and event.reason == started and event.message.startswith(prefix):
             text = f"started{repetitions}: {event.message[len(prefix) :]}"
+            # A Node's Event names the job but not its UID, so an older one is from a deleted job of that name.
             if not is_older(event.last_timestamp, meta.creation_timestamp):
                 yield Line(event.last_timestamp or "", level, subject.name, text)
 

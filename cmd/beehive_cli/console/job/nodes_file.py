@@ -41,7 +41,11 @@ class _Line(NamedTuple):
 
 
 def read(text: str) -> NodeNames:
-    """Return the names in a file's text. Raise DocumentError if they are unclear or invalid."""
+    """Return the names in a file's text. Raise DocumentError if they are unclear or invalid.
+
+    The file is a table if a line with a heading such as `name` comes before the first line of names. Otherwise it is a
+    list, in which each word is a name.
+    """
     texts = re.split(r"\r\n|\r|\n", text.rstrip(_DOS_END_OF_FILE))
     everything = [_Line(number, line_text) for number, line_text in enumerate(texts, 1)]
     lines = [line for line in everything if not _WITHOUT_CONTENT.fullmatch(line.text)]
@@ -108,6 +112,7 @@ def _table(lines: Sequence[_Line], delimiter: str, above: Sequence[_Line], comme
         rows = [(line.number, line.text.split()[:1]) for line in lines[1:]]
     numbered_names = []
     for number, cells in rows:
+        # Empty rows and repetitions of the heading are skipped.
         if any(cells) and cells != heading:
             numbered_names.append((number, _name_in_row(cells, number, heading, heading_line, columns)))
     if not numbered_names and len(_words(lines[0].text)) > 1:  # not a table, but one line of names

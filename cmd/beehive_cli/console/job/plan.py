@@ -83,6 +83,9 @@ def preview(
     """Run the planner on the job, with what the Nodes say about their agents.
 
     `api_server` is the API server's version, if known. Raise RejectedError if the planner would reject the job.
+
+    There are two steps. The planner first runs as if all nodes could start at once, which shows those that would be
+    skipped or fail. The rules that depend on the time or on the order of nodes are then applied to the rest.
     """
     other_jobs = [other for other in others if reference(other) != reference(job)]
     if errors := problems(job.spec):
@@ -115,7 +118,11 @@ def _unknown_nodes(job: NodeUpgradeJob, nodes: Mapping[str, Node]) -> list[str]:
 def _all_at_once(
     job: NodeUpgradeJob, others: Sequence[NodeUpgradeJob], nodes: Mapping[str, Node], now: float
 ) -> JobStatus:
-    """Return the status that the job would reach without a concurrency limit."""
+    """Return the status that the job would reach without a concurrency limit.
+
+    The etcd label is hidden from the planner, which would otherwise hold those nodes back for the quorum. `plan_etcd`
+    applies that rule afterwards.
+    """
     meta = msgspec.structs.replace(job.metadata, uid=_UID, creation_timestamp=rfc3339(now))
     spec = msgspec.structs.replace(job.spec, concurrency=MAX_CONCURRENCY, suspend=False, prefetch=None)
     jobs = {
@@ -123,7 +130,7 @@ def _all_at_once(
     }
     fleet = fleet_of(nodes)
     updates = PendingUpdates(facts=[DigestFacts({_UID: Ok({})})])  # lookups succeed
-    nodes = {name: _without_order(node) for name, node in nodes.items()}
+    nodes = {name: _without_control_plane_flag(node) for name, node in nodes.items()}
     # Each pass plans one step, and the planner returns no status once nothing changes.
     while status := plan(jobs, nodes, fleet, updates, now).statuses.get(_UID):
         # The selector may use the etcd label, so both are removed once Init has selected the nodes.
@@ -133,7 +140,7 @@ def _all_at_once(
     return jobs[_UID].status
 
 
-def _without_order(node: Node) -> Node:
+def _without_control_plane_flag(node: Node) -> Node:
     """Return the Node without its control-plane flag.
 
     A control-plane node is upgraded alone, so the preview would otherwise show all other nodes as waiting.
@@ -187,6 +194,7 @@ def _owners(others: Sequence[NodeUpgradeJob], nodes: Mapping[str, Node]) -> dict
 
 
 def _open_nodes(job: NodeUpgradeJob, nodes: Mapping[str, Node]) -> Sequence[str]:
+    """Return the nodes that a job has yet to finish. For a job that has not begun, these are all that it selects."""
     if begins(job):
         return selected(job.spec, nodes)
     entries = () if job.status.phase in (COMPLETED, FAILURE) else job.status.node_status or ()
@@ -194,7 +202,11 @@ def _open_nodes(job: NodeUpgradeJob, nodes: Mapping[str, Node]) -> Sequence[str]
 
 
 def _why(entry: NodeEntry, job: NodeUpgradeJob, before: Mapping[str, str], nodes: Mapping[str, Node]) -> str:
-    """Return why a node would not start, or an empty string if it would. `before` maps nodes to earlier jobs."""
+    """Return why a node would not start, or an empty string if it would. `before` maps nodes to earlier jobs.
+
+    A Pending entry may have no reason of its own, so the cause is looked for here: an earlier job, an absent agent, a
+    missing inventory, or a Node that is not Ready.
+    """
     if entry.phase == IN_PROGRESS:
         return ""
     if entry.phase != PENDING:

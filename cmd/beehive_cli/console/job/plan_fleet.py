@@ -14,6 +14,7 @@ def fleet_of(nodes: Mapping[str, Node]) -> Fleet:
     """Return the fleet that the Nodes describe. A node about which nothing is recorded counts as connected."""
     lost = {name: _last_seen(node) for name, node in nodes.items() if absence(node)}
     features = {name: _features(node) for name, node in nodes.items() if name not in lost}
+    # The hub counts as open for a long time, and there is no grace period, so an absent node is offline at once.
     return Fleet(online=features.keys(), lost=lost, open_since=1.0, offline_after=0.0, features=features)
 
 

@@ -53,6 +53,7 @@ def with_rules(
     context = PlanContext(nodes, Fleet(), PendingUpdates(), now)
     servers = server_versions(nodes)
     started = {entry.node_name: entry for entry in entries_of(status) if entry.phase == IN_PROGRESS}
+    # Control-plane nodes come first, as in a real upgrade, because their new version decides what the others may run.
     for name in sorted(started, key=lambda name: not is_control_plane(nodes[name])):
         entry = started[name]
         skew = check_skew(job.spec, nodes[name], servers, api_server)
@@ -71,7 +72,11 @@ def with_rules(
 
 
 def window_preview(job: NodeUpgradeJob, nodes: Sequence[Node | None], now: float) -> WindowPreview:
-    """Return the state of the job's windows for these nodes."""
+    """Return the state of the job's windows for these nodes.
+
+    Nodes whose windows are in the same state are examined once. Without any node, the windows are taken in their
+    default time zone.
+    """
     states = {window_of(job, node, now): node for node in nodes or (None,)}
     closings = [state.changes_at for state in states if state.is_open]
     openings = []

@@ -104,12 +104,15 @@ def _previous_version(job: NodeUpgradeJob, entry: NodeEntry | None, node: Node |
         return "the previous configuration", ""
     installed = job.spec.version_for(entry.node_name)
     history = history_of(node, job.spec.target)
-    replaced = [old for old, new in history if same(new, installed)]
-    if replaced and entry.phase == SUCCESSFUL:
+    replaced_versions = [old for old, new in history if same(new, installed)]
+    # If the Node's history shows this job's upgrade and then another change, a rollback would undo that one too.
+    if replaced_versions and entry.phase == SUCCESSFUL:
         _, latest = history[-1]
         if not same(latest, installed):
             return "", f"it has changed to {codes.clean_version(latest)} since"
-    version = entry.historic_version or (replaced[-1] if replaced else "")  # a very large job may lack the field
+    version = entry.historic_version or (
+        replaced_versions[-1] if replaced_versions else ""
+    )  # a very large job may lack the field
     return (version, "") if is_version_for(version, job.spec.target) else ("", "its previous version is not known")
 
 
@@ -152,6 +155,7 @@ def manifests_keeping_data(
         job_name = f"{name}-{number}" if name and len(groups) > 1 else name
         ordinary = manifest(job, Selection(dict.fromkeys(nodes, version), {}), job_name, overrides)
         spec = ordinary["spec"]
+        # An older cloud ignores `rollbackKeepingData`, so the two flags that a rollback implies are set explicitly.
         spec.update(rollbackKeepingData=spec.pop("rollback"), allowDowngrade=True, allowNotReady=True)
         manifests.append(ordinary)
     return manifests

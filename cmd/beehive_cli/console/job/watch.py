@@ -144,6 +144,7 @@ class Lines:
             line = "  ".join(
                 part for part in (row.node, row.phase, step, message_of(entry, job)) if part and part != "-"
             )
+            # Every node begins as Pending. Printing that would add a line for each node without any news.
             is_new_and_pending = entry.node_name not in self._printed and entry.phase == PENDING
             if line != self._printed.get(entry.node_name, "") and not is_new_and_pending:
                 self._print(line)

@@ -140,6 +140,7 @@ def backups(target: TargetInfo) -> list[str]:
     withdrawn = [target.withdrawn]
     if record and (record.rollback or is_newer(record.from_version, record.runs)):  # Its last change went back.
         withdrawn.append(record.from_version)
+    # A version that runs again is no longer withdrawn.
     withdrawn = [version for version in withdrawn if not same(version, target.version)]
     versions = []
     for version in target.backups or ():

@@ -1,6 +1,9 @@
 """The patches that `beehive rollout` commands make, and the summaries shown before confirmation.
 
 Only set, suspend and resume edit the spec. The other requests are annotations, so that a GitOps tool can own the spec.
+
+A *revision* is one release on its way through the stages, and an *attempt* is one try of it. A rollout is *held* if it
+was restored from a backup, and then starts no node until an operator resumes, retries or undoes it.
 """
 
 from collections import defaultdict
@@ -146,23 +149,35 @@ def retry(rollout: NodeRollout, revision: int | None = None) -> Patch:
 
 
 def undo(rollout: NodeRollout, revision: int | None = None, *, keeps_data: bool = False) -> Patch:
-    """Return the patch that stops the revision and rolls its nodes back, or repeats a rollback that left some."""
+    """Return the patch that stops the revision and rolls its nodes back, or repeats a rollback that left some.
+
+    The first undo of a revision is always possible. If a rollback has already begun, whether automatically or by an
+    undo, the request is a repetition, and its value ends in `AGAIN`. A repetition is refused in two cases:
+
+    * The rollback is still running.
+    * The rollback has returned all nodes, and an undo would not return any others.
+    """
     # A stage without a limit makes a rollout invalid, but the controller can still roll its nodes back.
-    is_plannable = bool(unlimited_stages(rollout.spec)) and not stored_problems(rollout.metadata.name, rollout.spec)
-    _must_be_current(rollout, revision, may_be_invalid=is_plannable)
+    has_only_stage_errors = bool(unlimited_stages(rollout.spec)) and not stored_problems(
+        rollout.metadata.name, rollout.spec
+    )
+    _must_be_current(rollout, revision, may_be_invalid=has_only_stage_errors)
     name = rollout.metadata.name
     status = rollout.status
     failure = status.failure
-    is_repeated = failure is not None and failure.returns_nodes
+    has_begun_rollback = failure is not None and failure.returns_nodes
     # After an automatic rollback, an undo still returns the nodes of an earlier revision that was abandoned.
-    reaches_further = failure is not None and not failure.undone and status.abandoned is not None
-    has_nothing_left = status.phase == api.ROLLED_BACK and not reaches_further
-    if is_repeated and (status.phase == api.ROLLING_BACK or has_nothing_left):
+    has_abandoned_nodes = failure is not None and not failure.undone and status.abandoned is not None
+    has_nothing_left = status.phase == api.ROLLED_BACK and not has_abandoned_nodes
+    if has_begun_rollback and (status.phase == api.ROLLING_BACK or has_nothing_left):
         raise RejectedError(
             f"Rollout {name} is {status.phase} already. To inspect it, run: beehive rollout describe {name}"
         )
+
     key, other_key = (api.UNDO_KEEPING_DATA, api.UNDO) if keeps_data else (api.UNDO, api.UNDO_KEEPING_DATA)
-    patch = _annotated(rollout, {key: api.request_value(status) + (api.AGAIN if is_repeated else "")}, release=True)
+    patch = _annotated(
+        rollout, {key: api.request_value(status) + (api.AGAIN if has_begun_rollback else "")}, release=True
+    )
     if other_key in (rollout.metadata.annotations or {}):  # The controller may not have acted on it yet.
         patch["metadata"]["annotations"][other_key] = None
     return patch
@@ -182,6 +197,7 @@ def would_retry(rollout: NodeRollout) -> list[str]:
             f"{start} will retry {nodes(status.failed)} that failed, and any whose administrator refused.",
             *hand_changes,
         ]
+    # After a rollback, the earlier stages have lost the version too, so the retry begins with the first stage.
     resumed = rollout.spec.all_stages()[0].name if status.failure.returns_nodes else status.failure.stage
     return [
         f"{start} stopped: {status.failure.message}.",
@@ -202,6 +218,7 @@ def would_undo(snapshot: Snapshot, *, keeps_data: bool = False) -> list[str]:
             left_out[one_line(obstacle)].append(node)
         else:
             returning[clean_version(version)].append(node)
+    # The nodes in progress count too, because they finish their upgrade and are then rolled back.
     count = len({*snapshot.find(IN_PROGRESS), *(node for names in returning.values() for node in names)})
     return [
         f"Revision {rollout.status.revision} of rollout {rollout.metadata.name} will stop. Once the nodes in progress "

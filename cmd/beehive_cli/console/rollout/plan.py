@@ -1,4 +1,9 @@
-"""`beehive rollout plan`: apply the controller's own rules to the current Nodes. No I/O is performed."""
+"""`beehive rollout plan`: apply the controller's own rules to the current Nodes. No I/O is performed.
+
+A `Snapshot` has the rollout with the state of each of its nodes. A node is *due* if it still needs the version. A
+`Share` is the nodes of one stage: its `members` have been started or skipped, and its `queued` nodes wait in its jobs.
+A *claim* is the nodes that the rollout has, without those that an older rollout selects too.
+"""
 
 from collections.abc import Mapping, Sequence
 from typing import Any
@@ -178,9 +183,15 @@ def warnings(expected: Preview) -> list[str]:
 
 
 def _stage_warnings(expected: Preview) -> list[str]:
-    """Return a warning for each stage that would wait for a node."""
+    """Return a warning for each stage that would wait for a node.
+
+    A stage that already has nodes in jobs does not wait. Any other waits if none of its nodes is Ready. It also waits
+    if it gets no node although some are due, either because its selector matches none of them, or because later stages
+    take them all.
+    """
     snapshot = expected.snapshot
     texts = []
+    # The reverting nodes are due too, but they return before the stages and belong to none.
     has_due = len(snapshot.find(DUE)) > len(_find_reverting(snapshot))
     for index, (share, names) in enumerate(expected.stages):
         name = share.stage.name

@@ -67,14 +67,22 @@ def headline(rollout: NodeRollout) -> str:
 
 
 def count_returned(rollout: NodeRollout) -> int:
-    """Count the nodes that the rollout has rolled back. The status has them as pending, because a retry takes them."""
+    """Count the nodes that the rollout has rolled back. The status has them as pending, because a retry takes them.
+
+    A stage's `rolledBack` also counts the nodes that were changed by hand, so those are subtracted.
+    """
     status = rollout.status
     rolled_back = sum(row.rolled_back for row in status.stages or ())
     return max(0, min(status.pending, rolled_back - status.changed_by_hand))
 
 
 def stage_phase(rollout: NodeRollout, row: StageStatus) -> str:
-    """Return the stage's present state. The stored phase says only how far it once came."""
+    """Return the stage's present state. The stored phase says only how far it once came.
+
+    The two differ only after the rollout has stopped. A stage is then RolledBack if none of its nodes has the version
+    any more. If a rollback should return nodes that still have it, the stage is RollingBack, or NotRolledBack once that
+    rollback has ended. Otherwise it is Passed or Stopped.
+    """
     failure = rollout.status.failure
     if failure is None or row.phase == api.FAILED:
         return row.phase
@@ -159,6 +167,7 @@ def soak_end(stage: Stage, row: StageStatus) -> float | None:
     began = parse_time(row.soak_start_time)
     if row.phase != api.SOAKING or began is None:
         return None
+    # Either field shows that the cloud computes the end. It leaves the end out while too many hosts are away.
     if row.soak_end_time or row.soaks:
         return parse_time(row.soak_end_time)
     return began + stage.soak_seconds  # An older cloud stores no end.

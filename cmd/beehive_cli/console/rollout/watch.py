@@ -32,7 +32,11 @@ def has_settled(rollout: NodeRollout) -> bool:
 
 
 def _has_open_request(rollout: NodeRollout) -> bool:
-    """Return whether a retry or an undo has been requested, and the controller has yet to act on it."""
+    """Return whether a retry or an undo has been requested, and the controller has yet to act on it.
+
+    The controller does not remove the annotations. A retry or a repeated undo begins a new attempt, so its annotation
+    then no longer matches. A first undo keeps the attempt, and has been acted on once the status shows a rollback.
+    """
     status = rollout.status
     if api.is_requested(rollout, status, api.RETRY) or api.requested_undo(rollout, status, api.AGAIN) is not None:
         return True

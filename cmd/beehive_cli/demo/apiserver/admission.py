@@ -67,16 +67,23 @@ def created(write: Write, body: Any, identity: NewIdentity, rules: Rules) -> Obj
 
 
 def updated(write: Write, body: Any, old: Object, rules: Rules) -> Object:
-    """Return the updated object, still with the old resourceVersion. Return ``old`` itself if nothing changes."""
+    """Return the updated object, still with the old resourceVersion. Return ``old`` itself if nothing changes.
+
+    Every part of the body that equals the stored object's is replaced by that same Python object (`shaping.graft`). The
+    later steps skip such parts by identity. It is done again after the defaults are filled in, so that an update
+    without any effect becomes `old` itself.
+    """
     kind = write.kind
     stored = old["metadata"]
     value = _shaped(kind, shaping.graft(_typed(kind, body), old), old, write.options)
     given = metadata.check_namespace(kind, value.get("metadata") or {}, write.namespace)
     _check_identity(write, given, stored)
+
     may_change_metadata = write.subresource == "" or kind.metadata_by_status
     if may_change_metadata:
         _reject(kind, old, metadata.change_causes(given, stored))
     value = {**value, "metadata": metadata.kept(given, stored) if may_change_metadata else stored}
+
     value = _only(write.subresource, kind, value, old)
     filled: Object = shaping.graft(shaping.default(builtin.prepared(kind, value), kind.whole, old), old)
     if filled is old:
@@ -136,13 +143,13 @@ def _shaped(kind: Kind, value: Object, old: Any, options: Options) -> Object:
         raise _unreadable(kind, f"strict decoding error: {', '.join(rendered)}")
     if options.validation == WARN:
         options.warnings.extend(rendered)
-    for cause in schema.causes(shaped, _typed_at_once(kind), old):
+    for cause in schema.causes(shaped, _schema_for_decoding(kind), old):
         if cause.reason == "FieldValueTypeInvalid":
             raise _unreadable(kind, cause.message)
     return shaped  # type: ignore[no-any-return]
 
 
-def _typed_at_once(kind: Kind) -> Mapping[str, Any]:
+def _schema_for_decoding(kind: Kind) -> Mapping[str, Any]:
     """Return the schema whose type errors are decoding errors: the metadata's, or a built-in kind's whole schema."""
     return {"properties": {"metadata": METADATA}} if kind.custom else kind.whole
 

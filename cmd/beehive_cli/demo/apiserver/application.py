@@ -180,6 +180,7 @@ class Application:
     def _watch(self, target: Target, query: Query, form: render.Form) -> Response:
         version = parse_version(query.text("resourceVersion"))
         initial = query.flag("sendInitialEvents")
+        # An explicit `sendInitialEvents=false` without a version asks for the changes from now on.
         declines_initial = not initial and bool(query.text("sendInitialEvents"))
         if declines_initial and not version:
             version = self.store.version

@@ -53,6 +53,11 @@ def _retain(merged: dict[str, Any], patch: dict[str, Any]) -> None:
 
 
 def _merge_field(merged: dict[str, Any], key: str, value: Any, keys: MergeKeys, path: str) -> None:
+    """Apply one key of a strategic merge patch to `merged`, in place.
+
+    The key is a field's name, or a directive for a list such as `$setElementOrder/conditions`. `path` is the dotted
+    path that ends in this key. The caller has already applied `$patch` and `$retainKeys`.
+    """
     if key in {"$patch", "$retainKeys"}:
         return
     directive, _, target = key.partition("/")
@@ -70,6 +75,7 @@ def _merge_field(merged: dict[str, Any], key: str, value: Any, keys: MergeKeys, 
 
 
 def _merge_list(current: list[Any], patch: list[Any], keys: MergeKeys, path: str) -> list[Any]:
+    """Merge a list by its merge key, or as a set if it has none. An item `{"$patch": "replace"}` replaces it."""
     key = keys[path]
     if not key:
         return [*current, *(item for item in patch if item not in current)]

@@ -46,12 +46,16 @@ def prune(value: Any, schema: Schema, old: Any = NOTHING, path: str = "", unknow
 
 
 def _kept(value: dict[str, Any], schema: Schema, old: Any, path: str, unknown: Unknown) -> Iterator[tuple[str, Any]]:
-    """Yield the fields of an object that survive pruning, and report each unknown one to `unknown`."""
-    loose = schema.get("x-kubernetes-preserve-unknown-fields") or schema.get("additionalProperties") is True
+    """Yield the fields of an object that survive pruning, and report each unknown one to `unknown`.
+
+    A field without a schema is kept only if the object allows unknown fields. A null is dropped, unless the field is
+    nullable or has a default that will replace it.
+    """
+    allows_unknown = schema.get("x-kubernetes-preserve-unknown-fields") or schema.get("additionalProperties") is True
     for key, child in value.items():
         child_schema = field_schema(schema, key)
         where = join(path, key)
-        if child_schema is None and not loose:
+        if child_schema is None and not allows_unknown:
             unknown(where)
         elif child_schema is None:
             yield key, child

@@ -33,6 +33,8 @@ class _Expression:
         if unknown := {name for name in self._program.functions() if name[0].isalpha()} - _FUNCTIONS:
             raise ValueError(f"{source!r} calls the unsupported function {min(unknown)}")
         self.reads_old = "oldSelf" in self._program.variables()
+        # Each use of `self` tests a field with `has()`, reads a field, or needs the whole value. `evaluate` says why
+        # that matters.
         uses = list(_FIELD_USE.finditer(source))
         self._needs_whole_self = any(not (use["tested"] or use["read"]) for use in uses)
         self._tested = {use["tested"] for use in uses if use["tested"]}
@@ -68,6 +70,7 @@ class Rules:
         self._rules: dict[int, tuple[_Rule, ...]] = {}
         """By the `id` of each schema that has rules at any depth, the rules of that schema itself."""
         self._schemas = schemas
+        """Keeps the schemas alive, so that no other object can get one of their IDs."""
         for schema in schemas:
             self._compile(schema)
 

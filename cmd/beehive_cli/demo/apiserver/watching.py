@@ -51,6 +51,7 @@ class Watcher:
         self._every = bookmark_every
         self._closing = closing
         self._seen = 0
+        """The resource version up to which the changes have been sent or filtered out."""
 
     async def lines(self) -> AsyncIterator[bytes]:
         """Yield the events as JSON lines until the timeout, the server's shutdown or an ERROR event."""
@@ -78,6 +79,7 @@ class Watcher:
             yield self._bookmark({INITIAL_EVENTS_END: "true"})
 
     async def _following(self, wakeup: asyncio.Event) -> AsyncIterator[bytes]:
+        """Yield the changes as they happen, and the bookmarks, until the watch times out or the server closes."""
         loop = asyncio.get_running_loop()
         end = loop.time() + self._watch.seconds
         bookmark_at = self._next_bookmark(loop.time(), end)

@@ -1,4 +1,8 @@
-"""Brings a host to the state that the Pod asks for, and undoes a change with which the agent does not connect."""
+"""Brings a host to the state that the Pod asks for, and undoes a change with which the agent does not connect.
+
+A *trial* is a change together with the saved files that can undo it. A change is *refused* if the agent connected
+without it but not with it, and it is then not tried again.
+"""
 
 import contextlib
 import hashlib
@@ -91,21 +95,26 @@ class Reconciler:
         self._files = Files()
         self._trial = Trial(self._files, layout)
         self._before = present_agent(layout)
+        """The agent as it is before this run."""
         self._program = program_of(layout)
         self._installs = self._program in (Program.MISSING, Program.TOO_OLD)
+        """Whether this run installs the program. Any other program is left to upgrade jobs."""
         settings = wanted.settings(layout, package, pod.request)
         units = wanted.units(layout, package)
         self.agent = Agent(wanted.validated(layout, settings))
         """The agent as it will be."""
         self._uplink = self.agent.settings["edgehub"]
         self._allow: list[str] = []
+        """The `--allow` values for an agent that reads no drop-ins. It is empty for any other."""
         if self._program is Program.WITHOUT_DROP_INS:
             # This agent would ignore the drop-in, so it keeps its settings and gets only the allow-lists.
             self._allow = _missing_allowances(self.agent.settings, self._before.settings)
             self.agent = self._before
             settings = {}
         self._wanted = {**settings, **units}
+        """The text that each settings file and unit should have, or None if the file should not exist."""
         self._changes = wanted.differing(self._wanted)
+        """Those of the wanted files that differ on the host."""
 
     def watched(self) -> list[Path]:
         """Return the files whose change calls for another run."""
@@ -113,7 +122,11 @@ class Reconciler:
         return [*self._wanted, layout.settings, layout.drop_in, layout.lib / "current"]
 
     def run(self) -> None:
-        """Bring the host to the state that the Pod asks for. An unreachable hub is an error only during a change."""
+        """Bring the host to the state that the Pod asks for. An unreachable hub is an error only during a change.
+
+        A change is checked before anything is touched. The host then joins if it needs a certificate, and the change is
+        applied. Without a change, the agent is restarted if it has a new certificate, and started if it does not run.
+        """
         joining.require_this_cloud(self._pod, self._uplink)
         is_change = bool(self._installs or self._changes or self._allow)
         if is_change:
@@ -122,6 +135,7 @@ class Reconciler:
             self._before.require_idle()
             if self._program is Program.CURRENT:
                 require_accepted(self._layout, wanted.source(self._layout, self._wanted))
+
         rejoined = self._join_if_needed()
         if is_change:
             self._change()
@@ -169,6 +183,7 @@ class Reconciler:
                 raise RejectedError(f"the agent is installed, but {problem}")
             return
         self._before.require_idle()
+        # The trial saves everything that `_write` may change: the files, the program's links and the enabled targets.
         links = (layout.lib / "current", layout.lib / "tool") if self._installs else ()
         self._trial.begin((*self._changes, *links, enabled_file(self.agent.settings["upgrader"])))
         self._stop_agent()

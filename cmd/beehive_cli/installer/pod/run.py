@@ -43,5 +43,6 @@ def _outcome(layout: Layout, pod: request.Pod) -> Result:
     reconcile.undo_interrupted(layout)
     reconciler = reconcile.Reconciler(layout, package, pod)
     reconciler.run()
+    # Only the directory is resolved, because a watched path such as `current` may itself be a link.
     watched = tuple(str(path.parent.resolve() / path.name) for path in reconciler.watched())
     return Result("installed", str(reconciler.agent.socket.resolve()), watched)

@@ -40,7 +40,9 @@ _RELEASED = (
 )
 """The digests of the edge.yaml that each release shipped."""
 _HUB = re.compile(r'(?<=^  servers: \[)"[^"]*"', re.MULTILINE)
+"""The hub's address in edge.yaml, which an installation writes in place of the placeholder."""
 _DEFAULTS = re.compile(r"^(  images:|    allow: .*|    requireDigest: false|  soak: 30s)\n", re.MULTILINE)
+"""The lines of the shipped edge.yaml that only spell out a default."""
 
 
 def units(layout: Layout, package: Package) -> Wanted:
@@ -121,6 +123,7 @@ def validated(layout: Layout, wanted: Wanted) -> dict[str, Any]:
     load(sections(MODULES), replace(full_source, text=""))
     loaded = load(sections(MODULES), full_source)
     images: Images = loaded["upgrader"].images
+    # Each file that the settings expect from the cluster must be among the delivered ones, or on the host already.
     keys = {Path(file) for files in images.signatures.values() for file in files}
     other_files = (images.ca_file, images.auth_file, loaded["edgehub"].ca_file, loaded["upgrader"].cloud.ca_file)
     for path in sorted((*keys, *map(Path, other_files))):

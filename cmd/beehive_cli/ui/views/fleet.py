@@ -41,6 +41,12 @@ class Fleet:
         self._failures = Failures()
 
     def __call__(self, snapshot: Snapshot, parameters: Mapping[str, str], now: float) -> Parts:
+        """Return the view's parts.
+
+        The nodes are narrowed in three steps: by the labels and the search text, by the chosen state, and to one page.
+        The counts of the states are taken after the first step, and the versions after the second. Only the nodes on
+        the page get a summary with their jobs.
+        """
         self._summaries = {name: self._summarize(name, node) for name, node in snapshot.nodes.items()}
         try:
             selected = self._selected(parameters)
@@ -55,9 +61,11 @@ class Fleet:
             "selected": len(selected),
             **{key: len(in_state) for key, in_state in states.items()},
         }
+
         in_chosen_state = states.get(parameters.get("state", ""))
         if in_chosen_state is not None:
             selected = [item for item in selected if item.summary.name in in_chosen_state]
+
         pages = max(1, math.ceil(len(selected) / PAGE_SIZE))
         page = min(pages, _requested_page(parameters))
         names = _sorted(selected, parameters.get("sort", ""), snapshot)[(page - 1) * PAGE_SIZE : page * PAGE_SIZE]
@@ -126,6 +134,7 @@ def _sorted(selected: list[_SummarizedNode], sort: str, snapshot: Snapshot) -> l
     """Return the names, sorted by the column that `sort` names, or by name. A leading `-` reverses the order."""
     column = sort.removeprefix("-")
     nodes = [node_summary for _, node_summary in selected]
+    # The cached summaries have no jobs, so sorting by one of these columns needs new ones.
     if column in ("Current job", "Last result"):
         entries = entries_by_node(snapshot.all_jobs().values())
         nodes = [summary(node, entries) for node, _ in selected]

@@ -100,6 +100,7 @@ def _progress(job: NodeUpgradeJob) -> list[tuple[float, int, int]]:
     )
     if start is None:
         return []
+    # Each point adds the nodes that ended at one time to the totals of the point before it.
     points = [(start, 0, 0)]
     for (since, phase), count in sorted(counts.items()):
         at, upgraded, failed = points[-1]
@@ -108,6 +109,7 @@ def _progress(job: NodeUpgradeJob) -> list[tuple[float, int, int]]:
         elif phase in (FAILURE, UNKNOWN):
             failed += count
         points.append((max(at, parse_time(since) or at), upgraded, failed))
+
     times = [at for at, _, _ in points]
     step = (times[-1] - start) / _MAX_POINTS
     # The chart keeps the first and the last point, and the latest one at each of evenly spaced times.
