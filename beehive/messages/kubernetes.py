@@ -217,7 +217,7 @@ class DeleteJob(Request[WriteResult], frozen=True, kw_only=True, gc=False, tag="
 class PatchNode(Request[WriteResult], frozen=True, kw_only=True, gc=False, tag="objects.patch-node"):
     """A request to cordon or uncordon a Node, or to update its annotations.
 
-    The informer prepends tests of UID and resourceVersion. The response Missing means that nothing is left to do.
+    The informer prepends tests of UID and resourceVersion. The response NotFound means that nothing is left to do.
     """
 
     name: str
