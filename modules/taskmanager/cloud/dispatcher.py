@@ -77,15 +77,19 @@ class Dispatcher:
         Each step of an attempt is recorded once, although the agent and keadm both report it.
         """
         attempt = Start(report.uid, node, report.attempt)
-        started, sent_at = self._started_at.get(node, (None, None))
-        measured_attempt, measured = self._measured.get(node, (None, set()))
-        if measured_attempt != attempt:
-            measured = set()
-            self._measured[node] = attempt, measured
-        for step, result, seconds in steps(report.results, sent_at if started == attempt else None):
-            if step not in measured:
-                measured.add(step)
+        # The time at which the last start was sent counts only if it was the start of this attempt.
+        last_sent_attempt, last_sent_at = self._started_at.get(node, (None, None))
+        sent_at = last_sent_at if last_sent_attempt == attempt else None
+
+        last_measured_attempt, measured_steps = self._measured.get(node, (None, set()))
+        if last_measured_attempt != attempt:
+            measured_steps = set()
+        new_steps: set[str] = set()
+        for step, result, seconds in steps(report.results, sent_at):
+            if step not in measured_steps | new_steps:
+                new_steps.add(step)
                 self._metrics.observe(STEP, seconds, step, result)
+        self._measured[node] = attempt, measured_steps | new_steps
 
     def inherit(self) -> None:
         """Assume that the previous leader sent a start for every InProgress entry.

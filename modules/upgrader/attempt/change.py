@@ -71,7 +71,11 @@ class Restorer:
         change.restore()
 
     def with_other_settings(self) -> Record | None:
-        """Return the record changed to restore with other settings, or None if that would change nothing."""
+        """Propose a record for a second try, after a rollback has failed to bring the service back.
+
+        A rollback may keep configuration fields that were changed after the backup, and the earlier version may fail
+        on them. The proposed record restores without those fields. None means that there are none to leave out.
+        """
         return None
 
 
@@ -94,7 +98,10 @@ class Fallbacks:
         return None
 
     def datastore_obstacle(self, version: str) -> str | None:
-        """Return why this version cannot start on data that no rollback restores, or None if nothing says so."""
+        """Return the reason why the datastore is too new for this version, or None if no such reason is known.
+
+        A rollback leaves that datastore as it is, so the version must be able to read its present data.
+        """
         return None
 
 

@@ -51,15 +51,22 @@ def _request_upgrade(keadm: KeadmRunner) -> AttemptResult | None:
         return None
     current = keadm.host.current_or_none()
     if keadm.host.is_at(keadm.step.version, current) and not open_records(keadm.host.layout):
-        return AttemptResult("Upgrade", True, "", "", "", current.version)
+        return AttemptResult(step="Upgrade", ok=True, to_version=current.version)
     try:
         from_version, digest = _origin_and_digest(keadm, current.version)
         _write(keadm, from_version, digest, undo=False)
     except (RejectedError, OSError) as error:
         reason = f"{describe_error(error)}; nothing was changed"
-        return AttemptResult("RollBack", True, ReasonCode.ROLLED_BACK, reason, current.version, current.version)
+        return _failed_without_change(reason, current.version)
     keadm.start()
     return None
+
+
+def _failed_without_change(reason: str, version: str) -> AttemptResult:
+    """Return the result of a failed attempt that has left the host at `version`. It counts as a successful rollback."""
+    return AttemptResult(
+        step="RollBack", ok=True, code=ReasonCode.ROLLED_BACK, reason=reason, from_version=version, to_version=version
+    )
 
 
 def _origin_and_digest(keadm: KeadmRunner, current: str) -> tuple[str, str]:
@@ -69,12 +76,14 @@ def _origin_and_digest(keadm: KeadmRunner, current: str) -> tuple[str, str]:
     take it from: for a backup, for packages, and for a provider that obtains the program itself.
     """
     if keadm.task.spec.from_backup:
+        # The backup is loaded only to raise an error now if it is unusable.
         load_backup(keadm.host.layout, keadm.step.version, whole=False)
         return current or keadm.step.version, ""
     extracted = stager.load_extracted(keadm.host.layout, keadm.step.version)
-    if extracted is None and needs_image(keadm.host, keadm.task.spec):
-        raise RejectedError("the staged program is missing or damaged (run the check again)")
-    if extracted and needs_image(keadm.host, keadm.task.spec):  # A key may have been withdrawn.
+    if needs_image(keadm.host, keadm.task.spec):
+        if extracted is None:
+            raise RejectedError("the staged program is missing or damaged (run the check again)")
+        # The signature is checked again, because the host may have stopped trusting its key since the image was staged.
         stager.check_signature(keadm.host.config.images, keadm.task.spec.image, extracted)
     if not current:
         raise RejectedError("the installed program reports no version (run the check again)")
@@ -90,15 +99,21 @@ def _request_rollback(keadm: KeadmRunner) -> AttemptResult | None:
         return None
     installed = keadm.host.installed_or_none()
     untouched = installed and _is_untouched(keadm, installed)
+    # `_resume` has found no sign that keadm has begun. A task that itself restores a backup has then changed nothing,
+    # whatever the state of the host. It may have been started precisely because the host was already unhealthy.
     if untouched or keadm.task.spec.from_backup:
-        return AttemptResult("RollBack", True, ReasonCode.ROLLED_BACK, "nothing was changed", installed, installed)
+        return _failed_without_change("nothing was changed", installed)
     _write(keadm, last_backup(keadm.host, keadm.step.version), "", undo=True)
     keadm.start()
     return None
 
 
 def _request_revert(keadm: KeadmRunner) -> AttemptResult | None:
-    """Persist the request to roll back a success. Return a result instead if nothing shows what to restore."""
+    """Persist the request to roll back a success. Return a result instead if nothing shows what to restore.
+
+    None lets the caller continue with the ordinary rollback, whether or not a request had to be written. That rollback
+    starts keadm, so this function only stops a finished keadm, which would not read the new request.
+    """
     record = keadm.record()
     request = keadm.request()
     if not needs_revert(request, record):
@@ -128,12 +143,19 @@ def _resume(keadm: KeadmRunner, undo: bool) -> bool:
     if record:
         with contextlib.suppress(OSError):  # On a full disk, the earlier request still lets keadm continue.
             _write(keadm, record.plan.from_version, record.plan.new_digest, undo=undo)
-    elif not (request and request.revert):
-        origin = lost_from(keadm.host, keadm.task.uid, keadm.task.attempt, keadm.step.version)
-        if not origin:
-            return False
-        if request is None:  # keadm draws the same conclusion from the request, and rolls back.
-            _write(keadm, origin, "", undo=False)
+        keadm.start()
+        return True
+
+    if request and request.revert:  # The stored request already says what to restore.
+        keadm.start()
+        return True
+
+    origin = lost_from(keadm.host, keadm.task.uid, keadm.task.attempt, keadm.step.version)
+    if not origin:
+        return False
+    if request is None:
+        # An ordinary request is enough. keadm notices by itself that its record is lost, and then rolls back.
+        _write(keadm, origin, "", undo=False)
     keadm.start()
     return True
 

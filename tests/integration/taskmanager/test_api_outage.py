@@ -74,29 +74,33 @@ def wait_for_middle(field: RolloutEnvironment) -> None:
     field.wait(some_fly, "the job is in the middle")
 
 
-def must_be_right(status: Any, saw: Records, began: float, ended: float) -> None:
+def must_be_right(status: Any, records: Records, outage_began: float, outage_ended: float) -> None:
     """Check that each host ran once, and that reports from the outage were stored and acknowledged only after it."""
     assert (status["phase"], status["successful"]) == ("Completed", len(NODES)), status
-    assert saw.ran() == dict.fromkeys(NODES, 1)
-    assert saw.unseen == 0
-    waited = {node for node, at in saw.ended.items() if began < at < ended}
-    assert waited, "somebody ended in the outage"
-    early = {node: saw.acknowledged[node] - began for node in waited if saw.acknowledged[node] < ended}
+    assert records.ran() == dict.fromkeys(NODES, 1)
+    unacknowledged_reports = records.unseen
+    assert unacknowledged_reports == 0
+    finished_in_outage = {node for node, at in records.ended.items() if outage_began < at < outage_ended}
+    assert finished_in_outage, "somebody ended in the outage"
+    acknowledged_at = {node: records.acknowledged[node] for node in finished_in_outage}
+    early = {node: at - outage_began for node, at in acknowledged_at.items() if at < outage_ended}
     assert early == {}, "acknowledged while nothing could be stored"
-    late = {node: saw.acknowledged[node] - ended for node in waited}
-    sys.stdout.write(f"  the words that waited stood in {max(late.values()):.1f} s\n")
+
+    # This is only a measurement, which `pytest -s` shows.
+    longest_delay = max(acknowledged_at.values()) - outage_ended
+    sys.stdout.write(f"  the last waiting report was acknowledged {longest_delay:.1f} s after the outage\n")
 
 
 def watched(cloud: Cloud, until: float, ready_ends_it: bool = False) -> dict[str, float]:
     """Poll readiness until `until`, and return the time at which each complaint was last seen."""
-    first_seen: dict[str, float] = {}
+    last_seen: dict[str, float] = {}
     while (now := time.monotonic()) < until:
         lines = cloud.readyz().splitlines()
         if ready_ends_it and lines[-1] == "ready":
             break
-        first_seen |= {line: now for line in lines if line.startswith(("[-]", "[!]"))}
+        last_seen |= {line: now for line in lines if line.startswith(("[-]", "[!]"))}
         time.sleep(0.2)
-    return first_seen
+    return last_seen
 
 
 @pytest.mark.timeout(300 + 2 * _OUTAGE)
@@ -112,8 +116,8 @@ def test_job_continues_after_api_server_outage(field: RolloutEnvironment, how: s
             server.kill()
         else:
             server.pause()
-        first_seen = watched(cloud, began + _OUTAGE)
-        assert any("API server" in one or "Lease" in one for one in first_seen), "readiness says why"
+        last_seen = watched(cloud, began + _OUTAGE)
+        assert any("API server" in one or "Lease" in one for one in last_seen), "readiness says why"
         assert cloud.process
         cloud.process.must_run()
         ended = time.monotonic()
@@ -126,16 +130,16 @@ def test_job_continues_after_api_server_outage(field: RolloutEnvironment, how: s
         status = field.wait_for_end("north", 60)
         over = time.monotonic() - ended
         saw = edges.saw()
-    tell(how, {line: at - began for line, at in (first_seen | late).items()}, ready, over)
+    tell(how, {line: at - began for line, at in (last_seen | late).items()}, ready, over)
     cloud.wait_until_ready()
     must_be_right(status, saw, began, ended)
 
 
-def tell(how: str, first_seen: dict[str, float], ready: float, over: float) -> None:
+def tell(how: str, last_seen: dict[str, float], ready: float, over: float) -> None:
     """Print the measurements, which `pytest -s` shows."""
     lines = [
         f"the API server {how} for {_OUTAGE:.0f} s:",
-        *(f"  until {at:5.1f} s {line}" for line, at in first_seen.items()),
+        *(f"  until {at:5.1f} s {line}" for line, at in last_seen.items()),
     ]
     lines.append(f"  after its return: ready in {ready:.1f} s, the job over in {over:.1f} s")
     sys.stdout.write("\n".join(["", *lines, ""]))
@@ -178,14 +182,14 @@ def _refused(field: RolloutEnvironment, proxy: Proxy, how: str) -> None:
         began = time.monotonic()
         timeout = 30 if how == "429" else _OUTAGE  # a 429 is retried within the call until its timeout
         field.wait(lambda: "job north cannot be written" in cloud.readyz(), "it is said on /readyz", timeout)
-        first_seen = watched(cloud, began + _OUTAGE)
+        last_seen = watched(cloud, began + _OUTAGE)
         proxy.heal()
         ended = time.monotonic()
         status = field.wait_for_end("north", 60)
         over = time.monotonic() - ended
         assert "job north cannot be written" not in cloud.readyz()
         field.wait(lambda: "cannot be written" not in cloud.readyz(), "the nodes are written too")
-        tell(f"answers {how}", {line: at - began for line, at in first_seen.items()}, 0.0, over)
+        tell(f"answers {how}", {line: at - began for line, at in last_seen.items()}, 0.0, over)
         must_be_right(status, edges.saw(), began, ended)
     field.delete_jobs()
 
@@ -208,5 +212,7 @@ def _slow(field: RolloutEnvironment, proxy: Proxy) -> None:
     assert (status["phase"], status["successful"]) == ("Completed", len(NODES))
     assert (saw.ran(), saw.unseen) == (dict.fromkeys(NODES, 1), 0)
     writes = proxy.count("PATCH /apis/operations.kubeedge.io/v1alpha2/nodeupgradejobs/north/status")
+    # Each write takes 1 s, so a tenth of the time is one write in 10 s. The bound is looser than that aim: it allows
+    # twice that rate, and three more writes, because a short job needs a few however they are paced.
     assert writes <= 3 + took / 5
     field.delete_jobs()

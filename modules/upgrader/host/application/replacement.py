@@ -71,7 +71,7 @@ class Replacement:
 
         Its private files are given to the account `service`, which must be able to read them.
         """
-        self.release()
+        self._clean_up()
         survey = Survey(self._layout, disk_of(self._layout), self._version)
         staged = self._layout.staged_directory(self._version)
         self._files.make_directory(self._work)
@@ -137,21 +137,23 @@ class Replacement:
         # The service was still running during `prepare`, and may have added or removed files since.
         if not survey.is_current():
             survey = Survey(self._layout, disk_of(self._layout), self._version)
-        # The service may have created a path for which the release has a default.
-        entries = [path for path in survey.replaced if not (survey.is_preserved(path) and self._is_installed(path))]
+        outgoing = [path for path in survey.replaced if not self._must_stay(path, survey)]
         with self._in_work() as work:
             for path in survey.carried:
                 self._make_parents(work / "new", path)
-            # An entry that the new release has is replaced. Any other is only removed.
-            replaced = [path for path in (release_list.NAME, *entries) if os.path.lexists(work / "new" / path)]
-            removed = sorted(set(entries) - set(replaced))
+            with_successor = [path for path in (release_list.NAME, *outgoing) if os.path.lexists(work / "new" / path)]
+            without_successor = sorted(set(outgoing) - set(with_successor))
             renames = Renames(
                 carried=tuple(map(escaped, survey.carried)),
-                replaced=tuple(map(escaped, replaced)),
-                removed=tuple(map(escaped, removed)),
+                replaced=tuple(map(escaped, with_successor)),
+                removed=tuple(map(escaped, without_successor)),
             )
             self._files.replace(work / _RENAMES, msgspec.json.encode(renames))
         self.finish_renames()
+
+    def _must_stay(self, path: str, survey: Survey) -> bool:
+        """Return whether a preserved path exists by now. The release's default must not replace the service's file."""
+        return survey.is_preserved(path) and self._is_installed(path)
 
     def _make_parents(self, new: Path, path: str) -> None:
         """Recreate the directories above a carried entry that the new release no longer has."""
@@ -180,19 +182,30 @@ class Replacement:
         # The carried files must be durable in the new entries before the old entries are moved out.
         self._sync_parents(self._new, carried)
         self._sync_parents(self._top, carried)
-        entries = [*replaced, *map(unescaped, renames.removed)]
-        for number, path in enumerate(entries):
-            is_only_removed = number >= len(replaced)
-            if (path in waiting or is_only_removed) and self._is_installed(path):
-                self._rename(self._top / path, self._work / "old" / str(number))
-            if path in waiting:
+        removed = [unescaped(path) for path in renames.removed]
+
+        # In `old`, each entry is named by a serial number.
+        for number, path in enumerate(replaced):
+            if path in waiting:  # Otherwise both of its renames were made before an interruption.
+                self._move_out(path, number)
                 self._rename(self._new / path, self._top / path)
-        self._sync_parents(self._top, entries)
+        for number, path in enumerate(removed, start=len(replaced)):
+            self._move_out(path, number)
+        self._sync_parents(self._top, [*replaced, *removed])
         with self._in_work() as work:
             self._files.discard(work / _RENAMES)
 
+    def _move_out(self, path: str, number: int) -> None:
+        """Move an entry to `old`. It may be absent, because it was never installed or has been moved already."""
+        if self._is_installed(path):
+            self._rename(self._top / path, self._work / "old" / str(number))
+
     def release(self) -> None:
         """Remove what `prepare` and `swap` have left."""
+        self._clean_up()
+
+    def _clean_up(self) -> None:
+        """Complete any interrupted swap, and remove the work directory."""
         self._survey = None
         self.finish_renames()
         if os.path.lexists(self._work):
@@ -207,10 +220,12 @@ class Replacement:
     @contextlib.contextmanager
     def _in_work(self) -> Iterator[Path]:
         """Yield a pinned path to the work directory, since the service's user may be able to swap it for another."""
-        with self._files.pinned(self._new) as new:
-            if new.parent.stat().st_uid != os.geteuid():
+        # `pinned` holds the parent of its argument open, so the work directory is pinned through a path inside it.
+        with self._files.pinned(self._new) as pinned_child:
+            work = pinned_child.parent
+            if work.stat().st_uid != os.geteuid():
                 raise RejectedError(f"{self._work} belongs to another user; remove it")
-            yield new.parent
+            yield work
 
     def _recorded_renames(self) -> Renames | None:
         if self._work.is_symlink() or not (self._work / _RENAMES).is_file():

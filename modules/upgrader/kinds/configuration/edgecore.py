@@ -48,13 +48,16 @@ class EdgeCore(Program):
                     effective.put(keys, value, path)
         return effective
 
-    def _requires_known(self, path: str, own: Tree) -> bool:
+    def _must_be_known_field(self, path: str, own: Tree) -> bool:
         """Return whether a job's field must be in our table of EdgeCore's fields.
 
-        An EdgeCore that is newer than the table may also be given any field that its file already has.
+        Every field must if the table covers this version. For a newer EdgeCore, only a field that its file lacks must.
         """
         keys, _ = schema.resolve(path, self.root, strict=False)
-        return self._version <= edgecore_fields.VERSION or tree.get(own, keys) is None
+        if self._version <= edgecore_fields.VERSION:
+            return True
+        value_in_file = tree.get(own, keys)
+        return value_in_file is None
 
     def assign(self, own: Tree, keys: Keys, value: Any) -> Tree:
         if self._version <= edgecore_fields.VERSION and dict(tree.leaves(value, keys)).get(_IGNORED):
@@ -86,12 +89,24 @@ class EdgeCore(Program):
         return f"{listener_url('http', str(address), port)}/configz" if is_served else ""
 
 
-def _is_cleared_by_null(keys: Keys) -> bool:
-    """Return whether `null` in the file clears this field, as it does for a list, a map or a pointer in Go.
+def _is_kubelet_pointer(keys: Keys) -> bool:
+    """Return whether this is a field of the embedded kubelet that is probably a pointer in Go.
 
-    A kubelet's field is taken for a pointer if it has a default that does not replace a zero value.
+    Our table does not record pointers. But Go can tell an explicit zero from an absent value only through a pointer,
+    so a field is taken for one if it has a default and nevertheless keeps an explicit zero.
     """
-    field = schema.kubelet_fields_of(edgecore_fields.KUBELET_MINOR).get(keys[-1:]) if keys[:-1] == _KUBELET else None
-    is_pointer = field is not None and field.default is not None and field.replaces != "zero"
+    section = keys[:-1]
+    if section != _KUBELET:
+        return False
+    keys_in_section = keys[len(section) :]
+    field = schema.kubelet_fields_of(edgecore_fields.KUBELET_MINOR).get(keys_in_section)
+    if field is None or field.default is None:
+        return False
+    return field.replaces != "zero"
+
+
+def _is_cleared_by_null(keys: Keys) -> bool:
+    """Return whether `null` in the file clears this field, as it does for a list, a map or a pointer in Go."""
+    is_pointer = _is_kubelet_pointer(keys)
     is_list_or_map = schema.type_at(schema.EDGECORE, keys).startswith(("[", "{"))
     return is_pointer or is_list_or_map

@@ -97,7 +97,7 @@ class Program:
 
     def resolve(self, path: str, own: Tree) -> tuple[Keys, str]:
         """Return the keys and the type of a job's field. Raises RejectedError."""
-        keys, kind = schema.resolve(path, self.root, strict=self._requires_known(path, own))
+        keys, kind = schema.resolve(path, self.root, strict=self._must_be_known_field(path, own))
         if kind == schema.ANY:
             kind = self._type_in_files(keys, own)
         return keys, kind
@@ -110,7 +110,7 @@ class Program:
                 return next((name for known, name in _FILE_TYPES if isinstance(value, known)), schema.ANY)
         return schema.ANY
 
-    def _requires_known(self, _path: str, _own: Tree) -> bool:
+    def _must_be_known_field(self, _path: str, _own: Tree) -> bool:
         return self.is_strict
 
     def field_of(self, keys: Keys) -> Keys:

@@ -120,14 +120,20 @@ class PackageChange(Part):
 
         If the package manager fails, the backup is still restored, so that the service can run.
         """
+        keeps_packaged_program = False
         try:
             with self._starts_skipped():
-                has_program = self._restore_packages()
+                # A requested rollback has a transaction of its own, which installs the earlier packages. An automatic
+                # rollback, or the revert of a requested one, undoes the attempt's transaction instead.
+                if self.plan.is_rollback and not is_reverted(self.plan):
+                    keeps_packaged_program = self._install_earlier_packages()
+                else:
+                    self._undo_transaction()
         except (BeehiveError, OSError):
             with contextlib.suppress(BeehiveError, OSError):
                 self._restore_backup(with_program=True)
             raise
-        self._restore_backup(with_program=not has_program)
+        self._restore_backup(with_program=not keeps_packaged_program)
 
     def _restore_backup(self, *, with_program: bool) -> None:
         """Restore the backup even if something that the packages' scripts have started cannot be stopped."""
@@ -137,22 +143,24 @@ class PackageChange(Part):
             Stopping(self.attempt).clear_for_restore()
             self._backups.restore(with_program=with_program)
 
-    def _restore_packages(self) -> bool:
-        """Install the earlier packages, and return whether their program is kept instead of the backup's.
+    def _install_earlier_packages(self) -> bool:
+        """Run the transaction of a requested rollback, and return whether it had any package to install.
 
-        A requested rollback keeps it, even if the backup has another build of the same version.
+        If so, the packages' program is kept, even if the backup has another build of the same version.
         """
         plan = self.plan
         transaction = self._transaction
+        differences = self._packages.install(transaction)
+        self._note_differences(differences)
+        packages_to_install = transaction.install
+        if not packages_to_install:
+            return False
+        self.record = replace(self.record, plan=replace(plan, old_digest=self.host.program.digest()))
+        return True
 
-        # A requested rollback has a transaction of its own, which installs the earlier packages. An automatic rollback,
-        # or the revert of a requested one, undoes the attempt's transaction instead.
-        if plan.is_rollback and not is_reverted(plan):
-            differences = self._packages.install(transaction)
-            self._note_differences(differences)
-            if transaction.install:
-                self.record = replace(self.record, plan=replace(plan, old_digest=self.host.program.digest()))
-            return bool(transaction.install)
+    def _undo_transaction(self) -> None:
+        """Put back the packages that this attempt has changed, and note those that cannot be put back."""
+        transaction = self._transaction
 
         def roll_back() -> None:
             differences = self._packages.roll_back(transaction)
@@ -161,7 +169,6 @@ class PackageChange(Part):
         self.attempt.write_making_space(roll_back)
         if transaction.missing:
             self._note(f"only the program was put back, not the package {join_names(transaction.missing)}")
-        return False
 
     def _note_differences(self, differences: list[str]) -> None:
         if differences:

@@ -24,6 +24,8 @@ _ROW = re.compile(r"^ (\S++)\s++(\S++)\s++(\S++)", re.MULTILINE)
 _REPLACED = re.compile(r"^ ++replacing\s++(\S++)", re.MULTILINE)
 _EXCLUDED_ARGUMENT = re.compile(r"exclude filtering for argument: (\S+)|Argument '(\S+)' matches only .{0,30}excluded")
 _EXCLUDED_PACKAGE = re.compile(r"package (\S++) (?:from \S++ )?is filtered out by (?:exclude|versionlock)")
+_GLOBAL_SECTION = "main"
+"""The section of dnf.conf whose excludes apply to all repositories. Options name it like a repository."""
 _RPM_OPTIONS = {
     "nodocs": "--excludedocs",
     "noscripts": "--noscripts",
@@ -40,7 +42,8 @@ class Dnf(Rpm):
     program = "dnf-3"
     _host_cache = Path("/var/cache/dnf")
     _without_holds: tuple[str, ...] = ("--disableexcludes=all", "--disableplugin=versionlock")
-    _without_excludes_of = "--disableexcludes="
+    _lift_excludes_prefix = "--disableexcludes="
+    """The start of the option that lifts excludes. The names of repositories follow it, separated by commas."""
     _marks = ("install", "remove")
     """The words with which `dnf mark` makes a package the user's, and a dependency."""
 
@@ -58,6 +61,8 @@ class Dnf(Rpm):
     def resolve(self, names: Sequence[str], version: str, offered: Mapping[Package, Path] | None) -> list[Package]:
         """Return what must be installed. If a hold hides a wanted package, the plan is made again with that hold
         lifted.
+
+        The planned packages are remembered, because `_download` must fetch them as one transaction.
         """
         if offered is not None:
             wanted = [builds[0] for builds in self._builds(names, version, offered, "the image's /packages")]
@@ -68,14 +73,20 @@ class Dnf(Rpm):
         wanted = [self._choose(candidates, repositories) for candidates in builds]
         plan = self._plan(wanted)
         if _excluded(plan, wanted):
-            plan = self._plan_despite_holds(wanted, self._lifting_repositories(builds, available))
-        if not _has_transaction(plan):
-            # dnf prints each excluded package as `name-version-release`.
-            excluded_names = {spec.rsplit("-", 2)[0] for spec in _EXCLUDED_PACKAGE.findall(plan.errors)}
-            refuse_held(excluded_names - set(names), self.suffix)
-        self._planned = _installs(plan)
+            plan = self._plan_despite_holds(wanted, self._options_to_lift_repository_excludes(builds, available))
+        self._require_usable(plan, names)
+        self._planned = _rows(plan, removing=False)
         refuse_removals(wanted, self._removed(plan))
         return list(dict.fromkeys((*self._planned, *wanted)))
+
+    def _require_usable(self, plan: Output, names: Sequence[str]) -> None:
+        """Raise an error if dnf could not plan to install the named packages. A held dependency is reported first."""
+        if _has_transaction(plan):
+            return
+        # dnf prints each excluded package as `name-version-release`.
+        excluded_names = {spec.rsplit("-", 2)[0] for spec in _EXCLUDED_PACKAGE.findall(plan.errors)}
+        refuse_held(excluded_names - set(names), self.suffix)
+        require_success(plan)
 
     def _available(self, names: Iterable[str], *options: str) -> set[tuple[Package, str]]:
         """Return each version of the packages with each repository that has it."""
@@ -99,17 +110,22 @@ class Dnf(Rpm):
         """Choose one of a version's builds. Allowed builds come first, and dnf decides by repository priority."""
         name = builds[0].name
         if len(builds) > 1:
-            lift_excludes = self._without_excludes_of + ",".join(repositories)
-            visible = {package for package, _ in self._available([name], lift_excludes)}
-
-            # Prefer the builds that no hold affects, and then those that only a repository's own excludes hide.
-            builds = self._allowed(builds) or [build for build in builds if build in visible] or builds
+            builds = self._least_held(builds, repositories)
         if len(builds) == 1:
             return builds[0]
 
         # Give dnf a pattern for the remaining builds, and see which one it would install.
         plan = self._plan([Package(name, _pattern([build.version for build in builds]))], *self._without_holds)
         return next((package for package in _rows(plan, removing=False) if package in builds), builds[0])
+
+    def _least_held(self, builds: Sequence[Package], repositories: Collection[str]) -> Sequence[Package]:
+        """Return the builds without a hold, or else those that only a repository's own excludes hide, or else all."""
+        lift_repository_excludes = self._lift_excludes_prefix + ",".join(repositories)
+        not_globally_excluded = {package for package, _ in self._available([builds[0].name], lift_repository_excludes)}
+        without_hold = self._allowed(builds)
+        if without_hold:
+            return without_hold
+        return [build for build in builds if build in not_globally_excluded] or builds
 
     def _allowed(self, packages: Sequence[Package], *options: str) -> list[Package]:
         """Return those of the packages that the host's excludes and version locks allow.
@@ -119,15 +135,17 @@ class Dnf(Rpm):
         excluded = _excluded(self._plan(packages, *options), packages) if packages else []
         return [package for package in packages if package not in excluded]
 
-    def _lifting_repositories(
+    def _options_to_lift_repository_excludes(
         self, builds: Sequence[Sequence[Package]], available: set[tuple[Package, str]]
     ) -> list[str]:
         """Return the option that lifts the excludes of those repositories that hide the target's packages, if any."""
         names = [candidates[0].name for candidates in builds]
-        hidden = available - self._available(names, f"{self._without_excludes_of}main")
+        # With the global excludes lifted, whatever is still missing is hidden by its own repository.
+        shown_by_repository = self._available(names, self._lift_excludes_prefix + _GLOBAL_SECTION)
+        hidden_by_repository = available - shown_by_repository
         all_builds = {build for candidates in builds for build in candidates}
-        repositories = {repository for package, repository in hidden if package in all_builds}
-        return [self._without_excludes_of + ",".join(repositories)] if repositories else []
+        repositories = {repository for package, repository in hidden_by_repository if package in all_builds}
+        return [self._lift_excludes_prefix + ",".join(repositories)] if repositories else []
 
     def _plan_despite_holds(self, wanted: Sequence[Package], options: Sequence[str]) -> Output:
         """Plan an installation that lifts the holds on the wanted packages, and respects all others.
@@ -145,20 +163,29 @@ class Dnf(Rpm):
         named = list(wanted)
         plan = self._plan(wanted, *self._without_holds)
         while True:
-            others = [package for package in _installs(plan) if package not in named]
-            allowed = self._allowed(others, *options)
-            held = {package.name for package in set(others) - set(allowed)}
+            dependencies = [package for package in _installs(plan) if package not in named]
+            allowed = self._allowed(dependencies, *options)
+            held = {package.name for package in dependencies if package not in allowed}
             if not held:
                 return plan
-            versions = self._newest_first({package for package, _ in self._available(held, *self._without_holds)})
-            newest = {package.name: package for package in reversed(self._allowed(versions, *options))}
-            # Refuse a held package that has no allowed version, or for which naming one has not helped.
-            untried = newest.keys() - {package.name for package in named}
-            refuse_held(held - untried, self.suffix)
-            named += newest.values()
+            named += self._allowed_substitutes(held, named, options)
             plan = self._plan(named, *self._without_holds)
             if not _has_transaction(plan):
+                # The allowed versions do not satisfy the wanted packages. This raises, because `held` is not empty.
                 refuse_held(held, self.suffix)
+
+    def _allowed_substitutes(self, held: set[str], named: Sequence[Package], options: Sequence[str]) -> list[Package]:
+        """Return the newest allowed version of each held package.
+
+        Raises RejectedError if a package has none, or if it is already in `named`, so that naming it has not helped.
+        """
+        versions = self._newest_first({package for package, _ in self._available(held, *self._without_holds)})
+        oldest_first = reversed(self._allowed(versions, *options))
+        newest = {package.name: package for package in oldest_first}  # A later version overwrites an earlier one.
+        without_allowed_version = held - newest.keys()
+        already_tried = held & {package.name for package in named}
+        refuse_held(without_allowed_version | already_tried, self.suffix)
+        return list(newest.values())
 
     def _plan(self, packages: Iterable[Package], *options: str) -> Output:
         return self._dnf("--assumeno", *options, "install", *map(spec_of, packages))
@@ -180,11 +207,9 @@ class Dnf(Rpm):
         return [*self._removed(self._dnf(*options, "install", "--allowerasing", *files)), *remove]
 
     def held(self, files: Mapping[Package, Path]) -> list[str]:
+        """Return the names of the packages whose files an exclude or a version lock keeps dnf from installing."""
         plan = self._dnf("--assumeno", "--disablerepo=*", "install", *files.values())
-        # dnf gives 1 for any error, but also for a declined plan, a hold or an unmet dependency. Those name a package.
-        identifiers = [*map(str, files.values()), *(_without_epoch(package.version) for package in files)]
-        names_package = any(identifier in line for identifier in identifiers for line in plan.lines)
-        if plan.code != 1 or not names_package:
+        if not _is_verdict_on(plan, files):
             require_success(plan)
         # This is all that dnf 4 says about an excluded file.
         unmatched = [package for package, file in files.items() if f"No match for argument: {file}" in plan.lines]
@@ -265,7 +290,7 @@ class Dnf5(Dnf):
     program = "dnf5"
     _host_cache = Path("/var/cache/libdnf5")
     _without_holds = ("--setopt=disable_excludes=*",)
-    _without_excludes_of = "--setopt=disable_excludes="
+    _lift_excludes_prefix = "--setopt=disable_excludes="
     _marks = ("user", "dependency")
 
     def _settings(self) -> dict[str, object]:
@@ -302,6 +327,17 @@ def host_dnf(commands: Commands, cache: Path, work: Path) -> Dnf:
 def _without_epoch(version: str) -> str:
     _, _, rest = version.rpartition(":")
     return rest
+
+
+def _is_verdict_on(plan: Output, files: Mapping[Package, Path]) -> bool:
+    """Return whether dnf has exited with 1 for a declined plan, a hold or an unmet dependency of these files.
+
+    dnf also exits with 1 for any other error, but its output then mentions neither a file's path nor its version.
+    """
+    paths = [str(file) for file in files.values()]
+    versions = [_without_epoch(package.version) for package in files]
+    mentions_a_file = any(text in line for text in (*paths, *versions) for line in plan.lines)
+    return plan.code == 1 and mentions_a_file
 
 
 def _has_transaction(plan: Output) -> bool:

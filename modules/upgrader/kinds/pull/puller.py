@@ -207,8 +207,8 @@ class Puller:
 
         self._report(f"downloading {label} from the hub")
         self._only_at_hub.discard(image.repository.host)
-        unpacked_in = next(iter(await self._cri.file_systems()), None)
-        await through_hub.load(self._config, self._endpoint, image, unpacked_in, progressed, self._downloaded)
+        snapshotter_directory = next(iter(await self._cri.file_systems()), None)
+        await through_hub.load(self._config, self._endpoint, image, snapshotter_directory, progressed, self._downloaded)
         while await self._cri.image(image.name) is None:  # noqa: ASYNC110 - the CRI learns of an import a little later
             await anyio.sleep(_POLL)
         self._only_at_hub.add(image.repository.host)

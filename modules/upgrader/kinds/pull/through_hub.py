@@ -42,13 +42,19 @@ async def load(
     config: Config,
     endpoint: Endpoint,
     image: PodImage,
-    unpacked_in: Path | None,
+    snapshotter_directory: Path | None,
     on_progress: Callable[[int, int], None],
     downloaded: Counter[str],
 ) -> None:
-    """Download and import the image. Raises RejectedError, UnavailableError or OSError."""
-    if unpacked_in is None or not unpacked_in.name.startswith(_SNAPSHOTTER):
+    """Download and import the image. Raises RejectedError, UnavailableError or OSError.
+
+    `snapshotter_directory` is where the runtime says that it unpacks images. containerd names it with a fixed prefix
+    and the name of its snapshotter, such as `overlayfs`. Any other name means that the runtime is not containerd.
+    """
+    if snapshotter_directory is None or not snapshotter_directory.name.startswith(_SNAPSHOTTER):
         raise RejectedError("only containerd can be given an image from the hub")
+
+    # Resolve the image, and check that there is room for it.
     sources = await anyio.to_thread.run_sync(hub_mirror.sources, config, image.repository)
     signers = await anyio.to_thread.run_sync(signing.signers_of, config.images, image.name)
     access = replace(stager.access_of(config, on_progress), on_read=lambda kind, size: downloaded.update({kind: size}))
@@ -57,12 +63,16 @@ async def load(
     )
     work = work_directory(config)
     resolved = await resolve(request, sources, access=access, limits=_LIMITS, signers=signers)
-    await anyio.to_thread.run_sync(_prepare, config, unpacked_in, resolved.size)
+    await anyio.to_thread.run_sync(_prepare, config, snapshotter_directory, resolved.size)
+
+    # Download it as an archive.
     archive = work / "image.tar"
     names = (image.name, f"{image.repository.name}@{resolved.index_digest or resolved.manifest_digest}")
     await save(request, archive, sources, work / "layers", access=access, limits=_LIMITS, signers=signers, names=names)
+
+    # Import the archive into the snapshotter that Pods use.
     ctr = await anyio.to_thread.run_sync(containerd.ctr_at, Path(config.root), endpoint.socket, endpoint.data_dir)
-    snapshotter = f"--snapshotter={unpacked_in.name.removeprefix(_SNAPSHOTTER)}"
+    snapshotter = f"--snapshotter={snapshotter_directory.name.removeprefix(_SNAPSHOTTER)}"
     command = [*ctr, "--namespace", "k8s.io", "images", "import", snapshotter, str(archive)]
     done = await anyio.run_process(command, env=COMMAND_ENVIRONMENT, check=False)
     await anyio.to_thread.run_sync(clean_up, config)
@@ -71,7 +81,7 @@ async def load(
         raise RejectedError(with_last_log_line("containerd did not import it", log))
 
 
-def _prepare(config: Config, unpacked_in: Path, size: int) -> None:
+def _prepare(config: Config, snapshotter_directory: Path, size: int) -> None:
     """Require space for the layers and the archive, and for containerd's packed and unpacked copies."""
     work = work_directory(config)
     reserve = config.limits.reserve_bytes
@@ -79,6 +89,10 @@ def _prepare(config: Config, unpacked_in: Path, size: int) -> None:
     own = {"download": 2 * size - stager.downloaded_bytes(work / "layers"), "reserve": reserve}
     spaces = [
         DiskSpace(str(work), resources.disk_free(work), own),
-        DiskSpace(str(unpacked_in), resources.disk_free(unpacked_in), {"image": 3 * size, "reserve": reserve}),
+        DiskSpace(
+            str(snapshotter_directory),
+            resources.disk_free(snapshotter_directory),
+            {"image": 3 * size, "reserve": reserve},
+        ),
     ]
     require_disk_space(spaces)

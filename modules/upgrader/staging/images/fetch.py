@@ -1,6 +1,7 @@
 """Finds the first source that has an image, downloads its layers and extracts the requested files."""
 
 import errno
+import functools
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from contextlib import asynccontextmanager
 from pathlib import Path
@@ -111,20 +112,22 @@ async def fetch(
     repository = parse_repository(request.image)
     stores = [StoreImages(source, repository, limits) for source in sources if isinstance(source, StoreSource)]
 
-    async def download(starts: Sequence[Path]) -> _Downloaded:
-        async def use(images: Images) -> _Downloaded:
-            accepted = await _accepted(images, request, limits, signers)
-            source = LayerSource(images, accepted, work, stores, access, limits)
-            layers = await source.layers(starts, whole=any(file.directory for file in wanted))
-            return _Downloaded(accepted, layers, images.received, source.delta)
+    async def download_from_source(images: Images, delta_bases: Sequence[Path]) -> _Downloaded:
+        accepted = await _accepted(images, request, limits, signers)
+        source = LayerSource(images, accepted, work, stores, access, limits)
+        layers = await source.layers(delta_bases, whole=any(file.directory for file in wanted))
+        return _Downloaded(accepted, layers, images.received, source.delta)
 
-        return await _try_sources(request, sources, access, limits, use)
+    async def download(delta_bases: Sequence[Path]) -> _Downloaded:
+        """Download the layers from the first source that works. Without `delta_bases`, no delta is used."""
+        download_from = functools.partial(download_from_source, delta_bases=delta_bases)
+        return await _try_sources(request, sources, access, limits, download_from)
 
     async def place(downloaded: _Downloaded) -> Extraction:
         return await anyio.to_thread.run_sync(_place, downloaded, wanted, request.architecture, limits)
 
     try:
-        downloaded, placed = await _download_and_place(download, place, bases)
+        downloaded, placed = await _download_and_place(download, place, delta_bases=bases)
     except RejectedError:
         await anyio.to_thread.run_sync(partial.clean, work)
         raise
@@ -181,10 +184,10 @@ async def save(
 async def _download_and_place(
     download: Callable[[Sequence[Path]], Awaitable[_Downloaded]],
     place: Callable[[_Downloaded], Awaitable[Extraction]],
-    bases: Sequence[Path],
+    delta_bases: Sequence[Path],
 ) -> tuple[_Downloaded, Extraction]:
     """Download and extract. If a delta has left out a layer that is needed, do both again without the delta."""
-    first = await download(bases)
+    first = await download(delta_bases)
     try:
         return first, await place(first)
     except RejectedError as error:
@@ -233,14 +236,15 @@ async def _try_sources(
         try:
             async with _opened(source, repository, access, limits) as images:
                 result = await use(images)
-        except (RejectedError, UnavailableError) as problem:
-            if _is_worth_reporting(problem, source, is_first=not problems):
-                problems.append(problem)
-            is_hub = isinstance(source, RegistrySource) and source.is_hub
-            if isinstance(problem, RejectedError):
-                if is_hub:
-                    hub_refusal = problem
-            elif not isinstance(problem, RegistryUnreachableError):
+        except RejectedError as rejection:
+            if _is_worth_reporting(rejection, source, is_first=not problems):
+                problems.append(rejection)
+            if isinstance(source, RegistrySource) and source.is_hub:
+                hub_refusal = rejection
+        except UnavailableError as outage:
+            if _is_worth_reporting(outage, source, is_first=not problems):
+                problems.append(outage)
+            if not isinstance(outage, RegistryUnreachableError):
                 _note_reached(source, repository, access)
         except OSError as error:
             problems.append(_of_disk(error))
@@ -249,10 +253,10 @@ async def _try_sources(
             return result
     ignored = [RejectedError(source.reason) for source in sources if isinstance(source, UnusableSource)]
     has_bad_image = _has_bad_image(problems, hub_refusal)
-    problems = [*ignored, *problems]
-    if final_error := _reason_to_give_up(hub_refusal, problems, access):
+    all_problems = [*ignored, *problems]
+    if final_error := _reason_to_give_up(hub_refusal, all_problems, access):
         raise final_error
-    raise _combine_errors(problems, repository, has_bad_image=has_bad_image)
+    raise _combine_errors(all_problems, repository, has_bad_image=has_bad_image)
 
 
 def _is_worth_reporting(problem: RejectedError | UnavailableError, source: Source, *, is_first: bool) -> bool:
@@ -270,6 +274,7 @@ def _has_bad_image(problems: Sequence[RejectedError | UnavailableError], refusal
 
 
 def _note_reached(source: Source, repository: Repository, access: Access) -> None:
+    """Remember that a registry has answered, so that `_reason_to_give_up` lets the download be tried again."""
     if isinstance(source, RegistrySource) and not source.is_hub:
         access.reached.add(source.host or repository.address)
 
@@ -279,21 +284,23 @@ def _reason_to_give_up(
 ) -> RejectedError | None:
     """Return the error with which to give up if the hub has refused the image and no registry is reachable.
 
-    Otherwise return None. Retrying in that situation would only hold one of the job's slots.
+    Retrying in that situation would only hold one of the job's slots. A refusal over a signature is always final: the
+    hub has already asked the registry, so this host would get the same answer there. In all other cases, return None.
     """
     if refusal is None:
         return None
-    if isinstance(refusal, SignatureError):  # For a signature, the hub has asked the registry.
+    if isinstance(refusal, SignatureError):
         return refusal
-    if access.reached:
-        return None
+    if not access.reached and _waits_only_for_unreachable_registries(problems):
+        reasons = dict.fromkeys(problem.reason for problem in (refusal, *problems))
+        return HubRefusedError(" ".join(reasons))
+    return None
+
+
+def _waits_only_for_unreachable_registries(problems: Sequence[RejectedError | UnavailableError]) -> bool:
+    """Return whether some errors are transient, and each of those is a failure to connect to a registry."""
     transient = [problem for problem in problems if not isinstance(problem, RejectedError)]
-    if not transient:  # The combined error is final anyway.
-        return None
-    if not all(isinstance(problem, RegistryUnreachableError) for problem in transient):
-        return None
-    reasons = dict.fromkeys(problem.reason for problem in (refusal, *problems))
-    return HubRefusedError(" ".join(reasons))
+    return bool(transient) and all(isinstance(problem, RegistryUnreachableError) for problem in transient)
 
 
 def _serves(source: RegistrySource, repository: Repository, request: ImageRequest, access: Access) -> bool:

@@ -83,14 +83,20 @@ def test_server_certificate_is_reissued_when_needed() -> None:
 
 
 async def test_host_with_a_slow_clock_trusts_a_new_certificate() -> None:
-    """A host's clock can be weeks behind after a long power cut. The CA may also have been rotated meanwhile."""
-    now = time.time()
-    old = pki.Authority(pki.make_ca(now))
-    for authority in (old, pki.rotate(old, now + 20 * 86400)):
-        server = pki.make_server(authority.ca, ("127.0.0.1",), now + 30 * 86400)
+    """A host's clock can be weeks behind after a long power cut. The CA may also have been rotated meanwhile.
+
+    The test's clock is the host's, so the cloud issues its certificates in the future.
+    """
+    host_time = time.time()
+    cloud_time_at_rotation = host_time + 20 * 86400
+    cloud_time_at_issue = host_time + 30 * 86400
+    old = pki.Authority(pki.make_ca(host_time))
+    for authority in (old, pki.rotate(old, cloud_time_at_rotation)):
+        server = pki.make_server(authority.ca, ("127.0.0.1",), cloud_time_at_issue)
         async with listening(_hang_up, context(authority, server, ssl.CERT_NONE)) as host:
-            knows = ssl.create_default_context(cadata=pki.to_pem(old.ca.certificate).decode())
-            reader, writer = await asyncio.open_connection(*host.split(":"), ssl=knows)
+            trusting_old_ca = ssl.create_default_context(cadata=pki.to_pem(old.ca.certificate).decode())
+            # The handshake is the real check. It raises if the host does not accept the certificate.
+            reader, writer = await asyncio.open_connection(*host.split(":"), ssl=trusting_old_ca)
             assert await reader.read() == b""
             writer.close()
             await writer.wait_closed()

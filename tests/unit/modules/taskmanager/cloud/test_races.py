@@ -24,17 +24,27 @@ async def cluster(environment: Environment) -> Cluster:
 @pytest.mark.parametrize("how", ["abort", "delete"])
 @pytest.mark.parametrize("gap", [0, 2])
 async def test_no_start_after_abort_or_deletion(cluster: Cluster, how: str, gap: float) -> None:
-    """The cordon of `b` is applied `gap` seconds after the stop, while a status write hangs throughout."""
+    """The cordon of `b` is applied `gap` seconds after the stop, while a status write hangs throughout.
 
-    async def slow(write: Write) -> None:
+    The job is stopped 2 s into the cordon of `b`. By then `a` has started, and its report at 1.5 s has called for a
+    status write, which hangs for 8 s. The checks come at 5.5 s: after the cordon, and before that write returns.
+    """
+
+    def stop_job() -> None:
+        if how == "abort":
+            cluster.edit("north", abort=True)
+        else:
+            cluster.delete()
+
+    async def stop_during_cordon_and_stall_status(write: Write) -> None:
         if isinstance(write, PatchNode) and write.name == "b" and not cluster.is_cordoned("b"):
             await asyncio.sleep(2)
-            cluster.edit("north", abort=True) if how == "abort" else cluster.delete()
+            stop_job()
             await asyncio.sleep(gap)
         if isinstance(write, PatchJobStatus) and cluster.started():
             await asyncio.sleep(8)
 
-    cluster.intercept = slow
+    cluster.intercept = stop_during_cordon_and_stall_status
     async with cluster.run_controller():
         cluster.apply("a", "b", concurrency=2)
         await cluster.advance(1.5)
@@ -45,6 +55,10 @@ async def test_no_start_after_abort_or_deletion(cluster: Cluster, how: str, gap:
 
 
 async def test_retry_ignores_a_node_that_fails_in_the_same_write(cluster: Cluster) -> None:
+    """The default `CloudConfig` collects changes for its `flush` interval of 1 s before it writes the status.
+
+    The retry and the failure arrive together, 0.2 s after the first report, so one write stores both.
+    """
     async with cluster.run_controller(CloudConfig()):
         cluster.apply("a", "b", failure_tolerate="0")
         await cluster.until(cluster.started, "it is told")
