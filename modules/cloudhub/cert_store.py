@@ -67,9 +67,11 @@ class CertStore:
     async def load_revocations(self) -> None:
         """Add the revocation list and its copy to the known revocations, and bring the copy up to date.
 
-        Raise UnavailableError or RejectedError if a Secret cannot be used. The list applies even if its copy fails.
+        The copy is in the Secret of the hub's own certificate, so that deleting the list lets no host back in. Raises
+        UnavailableError or RejectedError if a Secret cannot be used.
         """
         listed = await self._secret_store.revocations()
+        # The list takes effect first, so that it applies even if the copy cannot be read or written.
         self.revocations = listed.including(self.revocations)
         self.revocations = await self._secret_store.copy_revocations(listed, self.revocations)
 

@@ -102,12 +102,14 @@ def refresh(record: HostRecord, nodes: Mapping[str, Node], now: float) -> HostRe
     node = nodes.get(record.name)
     inventory = inventory_of(node) if node else None
     if record.state == api.FAILED:
-        # Deleting the Node does not end a failure, or each broken host that is cleaned up would cost another.
+        # Deleting the Node does not end a failure. Otherwise, removing a host that a bad kernel has broken would let
+        # the policy reboot the next host into that kernel.
         if node is None or inventory is None or not _is_healthy(node, inventory):
             return replace(record, was_down=True)
         is_recent = record.since > rfc3339(now - _SETTLING_SECONDS)
         if is_recent or not record.was_down:
             return record
+        # The host has recovered, so the rule for a rebooted host applies to it at once.
         record = replace(record, state=api.REBOOTED, message="", was_down=False)
     if record.state == api.REBOOTED:
         has_cleared = inventory is not None and not inventory.reboot_pending and not inventory.reboot_unknown

@@ -58,7 +58,7 @@ def _decide_revision(snapshot: Snapshot) -> Decision:
     status = snapshot.status
 
     # `_advance` may set a failure, which is then handled in the same pass.
-    step = Step(reason="")
+    step = Step(reason="")  # One of the two branches below always replaces it.
     if status.failure is None:
         status, step = _advance(snapshot, shares)
     if status.failure is not None:
@@ -108,7 +108,7 @@ def _advance(snapshot: Snapshot, shares: Sequence[Share]) -> tuple[RolloutStatus
     # stages, and the catch-up of the nodes that are left after them.
     step = _find_earlier_undo(snapshot) or catch_up.revert(snapshot)
     if step is None and not is_complete:
-        step = _advance_stages(snapshot, rows, shares)
+        step = _advance_stages(snapshot, rows, shares)  # This updates `rows` in place.
     step = step or catch_up.advance(snapshot)
     failure = _complete_failure(snapshot, step.failure, rows) if step.failure else None
     return replace(snapshot.status, stages=tuple(rows), failure=failure), step
@@ -187,7 +187,7 @@ def _complete_failure(snapshot: Snapshot, failure: Failure, rows: Sequence[Stage
     on_failure = snapshot.rollout.spec.on_failure
     is_wanted = on_failure in (api.ROLL_BACK, api.ROLL_BACK_KEEPING_DATA) and failure.reason in _ROLLED_BACK_FOR
     failure = replace(failure, message=one_line(failure.message))
-    if not is_wanted or row is None:
+    if not is_wanted or row is None:  # A catch-up belongs to no stage, so its failure has no row.
         return failure
     if failure.reason == api.CHECK_FAILED or _blames_release(snapshot, row):
         return failure.with_rollback(keeps_data=on_failure == api.ROLL_BACK_KEEPING_DATA)

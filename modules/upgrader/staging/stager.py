@@ -90,7 +90,10 @@ class Extracted(Struct, frozen=True):
 
 
 def uses_image(host: Host, image: str) -> bool:
-    """Return whether a job with this image needs it. Without one of its own, packages come from the repositories."""
+    """Return whether a job's image is needed.
+
+    A target that consists of packages takes them from the host's repositories, unless the job names its own image.
+    """
     return not host.layout.packages or image not in ("", DEFAULT_IMAGE)
 
 
@@ -158,6 +161,7 @@ async def find(host: Host, request: ImageRequest, access: Access | None = None) 
     if staged is None or not staged.manifest_digest or staged.manifest_digest != resolved.manifest_digest:
         return resolved
     # The staged files are from this very image. They are kept, with whatever the source has added to their description.
+    # That holds after a refusal too, because `resolve_image` has checked the source's signatures with the present keys.
     evidence = resolved.evidence if resolved.evidence.signatures else staged.evidence
     return replace(staged, index_digest=resolved.index_digest or staged.index_digest, evidence=evidence)
 

@@ -113,6 +113,7 @@ def test_file_that_is_not_read_is_named(settings, capsys, name):
     "text", ["a:\n\tb", "upgrader: {saok: 1s}", "- a", "upgrader: {targets: {b: {soak: 1s}}}", None]
 )
 def test_yml_file_is_read_and_only_an_invalid_one_is_left_out(settings, capsys, tmp_path, text):
+    """Each text is an invalid file. None stands for a symlink that leads nowhere."""
     file = settings(SIGNED, "signatures.yml")
     for name in ("a.yml", "z.yml"):
         settings(text, name) if text else (tmp_path / "edge.yaml.d" / name).symlink_to("absent")

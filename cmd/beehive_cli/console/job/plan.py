@@ -129,7 +129,7 @@ def _all_at_once(
         planned.metadata.uid: planned for planned in (*others, NodeUpgradeJob(metadata=meta, spec=spec, kind=job.kind))
     }
     fleet = fleet_of(nodes)
-    updates = PendingUpdates(facts=[DigestFacts({_UID: Ok({})})])  # lookups succeed
+    updates = PendingUpdates(facts=[DigestFacts({_UID: Ok({})})])  # The preview asks no registry for digests.
     nodes = {name: _without_control_plane_flag(node) for name, node in nodes.items()}
     # Each pass plans one step, and the planner returns no status once nothing changes.
     while status := plan(jobs, nodes, fleet, updates, now).statuses.get(_UID):

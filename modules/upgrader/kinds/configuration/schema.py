@@ -91,6 +91,9 @@ def resolve(path: str, root: str, *, strict: bool) -> tuple[Keys, str]:
     """Return the keys and the type of the field below the section `root`. Raises RejectedError.
 
     Unless `strict`, a field that the section lacks is accepted as it is written, with the type `any`.
+
+    Each segment of the path leads one level down: to an item of a list, to an entry of a map, or to a field of a
+    section. The name of a list's type begins with `[`, and that of a map's type with `{`.
     """
     segments = _segments(path)
     kind = root
@@ -150,8 +153,9 @@ def member(parent: Keys, section: str, name: str, *, strict: bool) -> tuple[str,
         key = by_case.get(name.lower(), GO_NAMES.get(name, name))
     if key in fields:
         return key, fields[key]
-    if not (strict and fields):
+    if not (strict and fields):  # Only a section of the type `any` gets here without fields, and it takes any name.
         return name, ANY
+    # The error names the schema that lacks the field: EdgeCore's, or that of one version of the kubelet.
     root = EDGECORE
     if section.startswith(_OF_KUBELET):
         version, colon, _ = section.partition(":")

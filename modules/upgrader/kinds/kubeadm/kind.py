@@ -31,7 +31,9 @@ def _check(step: Step, current: str) -> float:
         return 0.0
     check_host(host, spec.upgrade_tool)
     programs = unpack(host, current, spec.version) if host.layout.packages else host.layout.upgrade(spec.version)
-    if not spec.require_confirmation:  # Nothing from the image runs as root before that. keadm checks again.
+    # The image's kubeadm must not run as root before a person has confirmed the upgrade. Skipping its check here is
+    # safe, because the upgrade itself repeats it.
+    if not spec.require_confirmation:
         check_upgrade(Kubeadm(host, spec.version, programs), lambda text: anyio.from_thread.run_sync(step.report, text))
     return silence(host)
 
@@ -51,6 +53,8 @@ def _describe(host: Host) -> list[str]:
 def _with_kubeadm(
     inner: VersionKind, installer: Callable[[Attempt], Change], programs: type[StagedPrograms | PackagedPrograms]
 ) -> VersionKind:
+    """Return the kind `inner` with kubeadm's check and steps added. `installer` makes the change of the kubelet."""
+
     def workflow(attempt: Attempt, restorer: Restorer) -> ServiceWorkflow:
         """Return the workflow of an upgrade with kubeadm.
 

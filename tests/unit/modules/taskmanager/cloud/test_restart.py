@@ -50,7 +50,7 @@ class Hosts:
                     end = rolled_back if node in self._fails else success
                     self._results[key] = end(4, uid=body.uid, attempt=body.attempt)
                 self._unseen.add(key)
-            elif not isinstance(body, CancelTask):
+            elif not isinstance(body, CancelTask):  # Any other message acknowledges the result.
                 self._unseen.discard(key)
         self._read = len(self.cluster.sent_to_nodes)
 
@@ -478,6 +478,7 @@ async def test_new_leader_repeats_the_recent_warnings_under_their_ids(environmen
         await cluster.advance(5)
         first = warnings()
     assert sorted(one.kind for one in first) == ["Node", "NodeUpgradeJob"]
+    # Each leader runs for an hour. The second one therefore finds the warnings too old to repeat.
     for expected in (first, set()):
         async with cluster.run_controller():
             await cluster.advance(3600)
