@@ -16,7 +16,7 @@ from tests.support.decisions.table import LOCAL, lay, row, with_directory
 from tests.support.fakes.memory_host import FILE, NEW, OLD, MemoryHost
 
 INSTALLED, HOLDS, PLAN, REMOVALS = "${Status}\n", "${Conffiles}", "--simulate install", "--simulate --ignore-hold"
-DNF_REMOVALS, DNF_HOLDS = "--allowerasing", "--disablerepo=* install"
+DNF_REMOVALS, DNF_HOLDS, DNF_PLAN = "--allowerasing", "--disablerepo=* install", "--assumeno install"
 
 
 def listing(version):
@@ -92,6 +92,13 @@ def ask_dnf(root, answers=None):
         return join_names([*dnf.removals([file], ()), *dnf.held({Package("lib", "1.23.0-1"): file})])
 
 
+@with_directory
+def plan_with_dnf(root, answers=None):
+    offered = {"repoquery": "updates lib noarch 1.23.0-1\n", DNF_PLAN: DNF[DNF_HOLDS]}
+    with answered(offered | (answers or {})):
+        host_dnf(Commands(MemoryHost(root), 60), root, root).resolve(["lib"], "1.23.0", None)
+
+
 def answering(command, when="answers", **more):
     """A command that was killed gives the missing answer."""
     faults = {"missing": Output(-9, ""), "refused": Output(2, "", "E: denied"), "late": UnavailableError("timed out")}
@@ -144,5 +151,6 @@ ROWS = [
     row(
         "packages.removals", "dnf's plan", ask_dnf, {}, LOCAL, **answering(DNF_REMOVALS, empty=Output(1, "")),
     ),
+    row("packages.require_usable", "dnf's plan", plan_with_dnf, {}, LOCAL, **answering(DNF_PLAN, **UNEXPLAINED)),
     row("packages.held", "dnf's version locks", ask_dnf, {}, LOCAL, **answering(DNF_HOLDS, **UNEXPLAINED)),
 ]  # fmt: skip
