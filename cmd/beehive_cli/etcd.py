@@ -44,7 +44,7 @@ def status(where: Cluster, output: str | None, direct: bool, endpoints: str, **f
     report = asyncio.run(probe(config, Environment().now())) if asks_etcd else _stored_or_probed(where, config)
     now = Environment().now()
     if output:
-        show({**msgspec.to_builtins(report), "stale": stale(report, now)}, output)
+        show({**msgspec.to_builtins(report), "stale": stale(report, now) or ""}, output)
     else:
         click.echo("\n".join(lines(report, now, columns())))
     return EXIT_OK if healthy(report, now) else EXIT_FAILED
