@@ -112,7 +112,7 @@ class Webhook:
         """The number of responses by HTTP status."""
         self._error_boundary = ErrorBoundary("a review", environment, log)
         self._poller = poller
-        # uvicorn keeps one context for good. This one switches each handshake to the current `self.context`.
+        # uvicorn never replaces its context. This one switches each handshake to the current `self.context`.
         outer = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
         outer.minimum_version = ssl.TLSVersion.TLSv1_2
         outer.sni_callback = self._use_current_context  # also called when the client sends no server name

@@ -134,7 +134,7 @@ class RegistryHttp:
                     await response.aclose()
 
     async def _get(self, path: str, headers: Mapping[str, str]) -> "httpx.Response":
-        """Request a path. With `http_fallback`, switch to plain HTTP for good if the server does not speak TLS."""
+        """Request a path. With `http_fallback`, switch to plain HTTP permanently if the server has no TLS."""
         import httpx  # noqa: PLC0415
 
         endpoint = self._endpoint
