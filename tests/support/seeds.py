@@ -4,10 +4,13 @@ import contextlib
 import os
 import random
 
+_RANDOM_SEED = random.Random(os.environ.get("PYTEST_XDIST_TESTRUNUID")).randrange(10**9)
+"""It is new for each run, and the same in all workers of that run, which must collect the same tests."""
+
 
 def seeds(count):
     """Return one seed for each case. `BEEHIVE_SEED` sets the first, and `BEEHIVE_CASES` their number."""
-    usual = random.randrange(10**9) if os.environ.get("TESTS_RANDOM_EXAMPLES") == "1" else 1
+    usual = _RANDOM_SEED if os.environ.get("TESTS_RANDOM_EXAMPLES") == "1" else 1
     first = int(os.environ.get("BEEHIVE_SEED", usual))
     return range(first, first + int(os.environ.get("BEEHIVE_CASES", count)))
 
