@@ -121,7 +121,7 @@ class _SeparateRunning(Running):
         """Handle a new link to the leader: reload the Secrets, whose changes this hub has missed, and open the ports.
 
         A hand-over that began because the leader was unreachable is called off. If it had not finished, the hub is
-        still open and only its ports are shut, so they accept nodes again. Otherwise `_lead_until` opens the hub anew.
+        still open and only its ports are shut, so they accept nodes again. Otherwise `_lead_until` opens the hub again.
         """
         self._enrolment.tokens_changed()
         for watcher in self._watchers:

@@ -62,7 +62,7 @@ def findings(
 
     A finding in `earlier` still counts if its check could not be repeated in this cycle.
 
-    Only a finding that names its `check` is kept. The others are established anew in every probe.
+    Only a finding that names its `check` is kept. The others are established again in every probe.
     """
     differing = _different_data(observed.inspections)
     most_serious = {}

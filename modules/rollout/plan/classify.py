@@ -335,7 +335,7 @@ class Snapshot:
         is_selected = name in self.selected
         state, stage = self._classify(name, seen)
         is_reverting = is_selected and state in (IN_PROGRESS, QUEUED, DUE) and self.is_reverting(name)
-        # The stage that had upgraded the host before it was installed anew. The release may be why that was done, so
+        # The stage that had upgraded the host before it was reinstalled. The release may be why that was done, so
         # the host gets its place in that stage back, and no other node does.
         vacated = seen.erased.stage if seen.erased and self.is_of_attempt(seen.erased) else None
 

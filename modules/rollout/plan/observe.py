@@ -51,7 +51,7 @@ class ObservedNode(Struct, frozen=True, kw_only=True, gc=False):
     record: Installation | None = None
     """The last attempt of this rollout, unless another rollout has started the node since."""
     erased: Installation | None = None
-    """Instead of that, a successful attempt of which nothing is left, because the host was installed anew."""
+    """Instead of that, a successful attempt of which nothing is left, because the host was reinstalled."""
     last_success: Installation | None = None
     """The host's own record of this rollout's last attempt that succeeded."""
     backups: tuple[str, ...] | None = None
@@ -192,7 +192,7 @@ def _observe_node(
     freshness = _find_freshness(node, record, target, observed)
     version = shown if record is None else _find_version(node, record, target, shown, history, freshness)
 
-    # Nothing that was recorded applies to a host that has been installed anew.
+    # Nothing that was recorded applies to a host that has been reinstalled.
     erased = _find_erased(record, started, target, shown, freshness)
     if erased:
         record = None
@@ -383,7 +383,7 @@ def _latest_in_history(node: Node, history: Sequence[tuple[str, str]], recorded:
 def _find_erased(
     record: Installation | None, started: JobEntry | None, target: TargetInfo | None, shown: str, freshness: _Freshness
 ) -> Installation | None:
-    """Return the last attempt if it succeeded and the host was installed anew since, with or without a new Node."""
+    """Return the last attempt if it succeeded and the host was reinstalled since, with or without a new Node."""
     if record is None:
         # A Node that was created again has no record, but the job's entry still describes the attempt.
         record = installation_of(started.owned.job, started.entry) if started else None

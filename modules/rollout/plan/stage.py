@@ -323,7 +323,7 @@ def _explain_lost_nodes(snapshot: Snapshot, share: Share) -> str | None:
     """Say what has become of the nodes that the stage had upgraded, if they still use up its size."""
     erased = ((name, snapshot.nodes[name].erased) for name in snapshot.find(DUE))
     if reinstalled := [name for name, record in erased if record and record.stage == share.stage.name]:
-        return f"these were installed anew, and are upgraded again once they are Ready: {listed(reinstalled)}"
+        return f"these were reinstalled, and are upgraded again once they are Ready: {listed(reinstalled)}"
     if share.reached > count_vacated(snapshot, share) and share.stage.size is not None:
         retry = f"beehive rollout retry {snapshot.rollout.metadata.name}"
         return f"the Nodes that it upgraded are gone; to upgrade others in their place, run: {retry}"

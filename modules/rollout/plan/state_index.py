@@ -30,7 +30,7 @@ class Classified(NamedTuple):
     is_selected: bool
     is_reverting: bool
     vacated: str | None = None
-    """The stage that had upgraded its host before that was installed anew, if it can be started again now."""
+    """The stage that had upgraded its host before that was reinstalled, if it can be started again now."""
 
 
 class StateIndex:
@@ -49,7 +49,7 @@ class StateIndex:
         self.reverting: set[str] = set()
         """The selected nodes that have yet to return from an abandoned release."""
         self.vacated: Counter[str] = Counter()
-        """By stage, how many of the hosts that it upgraded have been installed anew since, and can be started."""
+        """By stage, how many of the hosts that it upgraded have been reinstalled since, and can be started."""
 
     def put(self, name: str, new: Classified | None) -> None:
         """Move a node to its new groups, or with None remove it."""

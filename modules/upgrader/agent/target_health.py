@@ -164,7 +164,7 @@ class TargetHealth:
         # The state has never worsened, so there is no reason to wait.
         elif self._worsened_at == -math.inf:
             self.health = observed
-        # The state is no better, or is unknown, which proves no recovery. The wait for an improvement begins anew.
+        # The state is no better, or is unknown, which proves no recovery. The wait for an improvement restarts.
         elif severity_increase == 0 or observed.state == UNKNOWN_HEALTH:
             self._better_since = math.inf
         else:

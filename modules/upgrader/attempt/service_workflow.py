@@ -319,7 +319,7 @@ class ServiceWorkflow(Part):
             self.hooks.run(AFTER_INSTALL)
 
     def _apply(self) -> None:
-        """Make the change. If it needs a stopped service and that has run again, first stop it and save it anew."""
+        """Make the change. If it needs a stopped service and that has run again, first stop it and save it again."""
         self._run_steps(Point.BEFORE_APPLY)
         status = self.host.services.status(self.host.service)
         if self.change.applies_while_running:
@@ -355,7 +355,7 @@ class ServiceWorkflow(Part):
             self._stopping.begin_release()
             services.restart(service)
             return
-        # A running service must start anew if it runs a replaced program, or if its sockets have to be opened first.
+        # A running service must restart if it runs a replaced program, or if its sockets have to be opened first.
         if status.active and (not self.host.runs_installed(status) or self._related.closed_sockets()):
             self._stop_service()
             self.attempt.save()

@@ -127,7 +127,7 @@ def _with_effect(record: Record, effect: Effect, problem: str) -> Record:
             return replace(record, rollback_error=problem)
         case Effect.WITHDRAW_RESULT:
             return replace(record, result=None, reason=problem)
-        case Effect.REPEAT_BEFORE_STOP:  # The service has been started again, so its downtime begins anew.
+        case Effect.REPEAT_BEFORE_STOP:  # The service has been started again, so a new downtime begins.
             return replace(record, stopped_at=0.0)
         case Effect.REVERT:
             return begin_revert(record, problem)
