@@ -22,7 +22,7 @@ from beehive.api.noderollout import READY, STALLED, NodeRollout
 from beehive.api.nodeupgradejob import NodeEntry, NodeUpgradeJob, NodeUpgradeJobSpec
 from beehive.api.tolerance import tolerance
 from beehive.api.warnings import listed
-from beehive.environment import rfc3339
+from beehive.environment import from_rfc3339, rfc3339
 from beehive.text import one_line
 from modules.rebootpolicy import hosts
 
@@ -73,6 +73,9 @@ def decide(policy: NodeRebootPolicy, observed: Observed) -> Decision:
     status = replace(status, pending=len(due) + left_alone, failed=len(failed), stuck=stuck)
 
     phase, message = _find_phase(policy, status, jobs.get(status.last_job), due, is_tolerated=spare_failures >= 0)
+    pause_end = _find_pause_end(status, template, observed.now)
+    if pause_end and phase == api.REBOOTING and not open_job:
+        message = f"pausing between nodes until {pause_end}"
     notes = [f"these {obstacle}: {listed(names)}" for obstacle, names in sorted(by_obstacle.items(), key=str)]
     status = _with_phase(policy, status, phase, "; ".join(filter(None, (message, *notes))), observed.now)
 
@@ -84,7 +87,7 @@ def decide(policy: NodeRebootPolicy, observed: Observed) -> Decision:
     if open_job:
         must_close = phase != api.REBOOTING or _is_outdated(policy, open_job, due, observed.now)
         return _close(decision, open_job) if must_close else decision
-    if phase != api.REBOOTING or _is_pausing(status, template, observed.now):
+    if phase != api.REBOOTING or pause_end:
         return decision
     return replace(decision, create=_build_job(policy, status.last_job + 1, template, due, spare_failures))
 
@@ -157,10 +160,14 @@ def _sort_pending_hosts(status: RebootPolicyStatus, observed: Observed) -> dict[
     return dict(by_obstacle)
 
 
-def _is_pausing(status: RebootPolicyStatus, template: NodeUpgradeJobSpec, now: float) -> bool:
-    """Return whether `pauseSeconds` have yet to pass since the last host of the last job."""
-    earliest_end = rfc3339(now - (template.pause_seconds or 0))
-    return any(record.since > earliest_end for record in status.hosts or ())
+def _find_pause_end(status: RebootPolicyStatus, template: NodeUpgradeJobSpec, now: float) -> str | None:
+    """Return when `pauseSeconds` will have passed since the last host of the last job, or None if they have."""
+    last_result = max((record.since for record in status.hosts or ()), default="")
+    try:
+        end = from_rfc3339(last_result) + (template.pause_seconds or 0)
+    except (ValueError, OverflowError):  # No host has a result yet.
+        return None
+    return rfc3339(end) if now < end else None
 
 
 # ---- the status -----------------------------------------------------------------------------------------------------

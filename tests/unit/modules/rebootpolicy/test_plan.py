@@ -268,5 +268,6 @@ def test_pause_also_holds_between_jobs():
     cluster.reboot("a")
     cluster.run(500)
     assert cluster.created == ["a"]
+    assert cluster.status.waiting == f"pausing between nodes until {rfc3339(START + 600)}"
     cluster.run(200)
     assert cluster.created == ["a", "b"]
