@@ -38,6 +38,7 @@ _CHECKS: tuple[tuple[str, Examination, bool], ...] = (
     ("installer", fleet.installer, False),
     ("agents", fleet.agents, False),
     ("work", fleet.work, True),
+    ("releases", unattended.releases, True),
     ("reboots", unattended.reboot_policies, True),
     ("notifier", unattended.notifier, True),
     ("etcd", fleet.etcd, True),

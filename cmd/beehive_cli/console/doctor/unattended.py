@@ -1,13 +1,55 @@
-"""Checks what keeps working without an operator: the reboot policies and the notifier's URLs."""
+"""Checks what keeps working without an operator: followed releases, reboot policies and the notifier's URLs."""
 
 import base64
+import shlex
 from pathlib import PurePosixPath
 
 from beehive.api import noderebootpolicy as api
+from beehive.api.meta import condition
 from beehive.api.noderebootpolicy import NodeRebootPolicy
+from beehive.api.noderollout import SOURCE_AVAILABLE, NodeRollout
 from beehive_cli.console.doctor.cluster import Cluster, Object, at
 from beehive_cli.console.doctor.findings import Check, Finding
+from beehive_cli.console.doctor.fleet import ROLLOUTS
+from modules.clients.oci.reference import parse_repository
 from modules.notifier import receivers
+
+
+async def releases(cluster: Cluster, check: Check) -> list[Finding]:
+    """Warn of each rollout that follows releases, and cannot take the next one."""
+    rollouts = [rollout for rollout in await cluster.items(ROLLOUTS, NodeRollout) if rollout.spec.follow]
+    if not rollouts:
+        return []
+    findings = (_check_registry(cluster, check, rollout) or _check_source(check, rollout) for rollout in rollouts)
+    return check.or_ok(filter(None, findings), "no rollout reports a problem with the source that it follows")
+
+
+def _check_registry(cluster: Cluster, check: Check, rollout: NodeRollout) -> Finding | None:
+    """Warn if the cloud has nowhere to look for the image of a release.
+
+    The status of a rollout that follows a channel shows that only once a release is offered, which may take months.
+    """
+    digests = cluster.known_settings("digests")
+    template = rollout.spec.template
+    pins = template.image_digest_gatter
+    host = pins.registry_api.host if pins and pins.registry_api else parse_repository(template.image).host
+    has_layout = digests.layout or cluster.known_settings("cloudhub").mirror.layout
+    if has_layout or digests.allows(host):
+        return None
+    helm_list = "{" + ",".join((*digests.hosts, host)) + "}"
+    text = f"rollout {rollout.metadata.name} cannot take a release, because the cloud may not ask {host} for its image"
+    return check.warning(text, cluster.helm(shlex.quote(f"config.digests.hosts={helm_list}")))
+
+
+def _check_source(check: Check, rollout: NodeRollout) -> Finding | None:
+    """Warn if the rollout's last lookup has failed."""
+    name = rollout.metadata.name
+    source = condition(rollout.status.conditions or (), SOURCE_AVAILABLE)
+    if source is None:
+        return check.unknown(f"the source of rollout {name} has not answered yet")
+    if source.status == "True":
+        return None
+    return check.warning(f"rollout {name} cannot take a release: {source.message}", f"beehive rollout describe {name}")
 
 
 async def reboot_policies(cluster: Cluster, check: Check) -> list[Finding]:

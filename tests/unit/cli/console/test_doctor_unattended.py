@@ -1,0 +1,113 @@
+"""`beehive doctor` on what must keep working without an operator: followed releases, reboot policies and messages."""
+
+import base64
+import json
+from types import SimpleNamespace
+
+import anyio
+import pytest
+
+from beehive.config import Source, load
+from beehive.runtime import sections
+from beehive_cli.console.doctor import unattended
+from beehive_cli.console.doctor.cluster import Cluster
+from beehive_cli.console.doctor.findings import Check
+from modules.clients.kube.responses import Reply
+from modules.registry import MODULES
+from tests.support.noderollouts import manifest
+
+ALLOWED = "digests: {hosts: [registry.example]}"
+NOTIFIER = "notifier: {urlsFile: /var/run/notifier/urls}"
+
+
+def examine(check, settings="{}", *, items=(), objects=None):
+    """Run a check in a cluster whose collections hold `items`, and which has `objects` under the ends of paths."""
+
+    async def list_items(*_):
+        return Reply(200, json.dumps({"metadata": {}, "items": items}).encode())
+
+    async def get(path):
+        matches = [value for end, value in (objects or {}).items() if path.endswith(end)]
+        return Reply(200, json.dumps(matches[0]).encode()) if matches else Reply(404, b"{}")
+
+    client = SimpleNamespace(list=list_items, get=get)
+    cluster = Cluster(client, "kubeedge", load(sections(MODULES), Source(text=settings)), "1.0.0", 0)
+    cluster.has_settings = True
+    return anyio.run(check, cluster, Check("check"))
+
+
+def following(is_available="True", **template):
+    rollout = manifest(template={"image": "registry.example/k3s", **template}, follow={"channel": "k3s/stable"})
+    source = {"type": "SourceAvailable", "status": is_available, "reason": "Any", "message": "the channel is away"}
+    return rollout | {"status": {"conditions": [source]}}
+
+
+def test_registry_that_the_cloud_may_not_ask_is_reported_before_the_first_release():
+    (finding,) = examine(unattended.releases, "digests: {hosts: [docker.io]}", items=[following()])
+    assert finding.level == "warning"
+    assert "rollout north" in finding.message
+    assert finding.fix.endswith("--set 'config.digests.hosts={docker.io,registry.example}'")
+
+
+def test_registry_of_the_template_counts_in_place_of_that_of_the_image():
+    rollout = following(imageDigestGatter={"registryAPI": {"host": "inside.example", "token": ""}})
+    (finding,) = examine(unattended.releases, ALLOWED, items=[rollout])
+    assert "may not ask inside.example" in finding.message
+
+
+@pytest.mark.parametrize("settings", [ALLOWED, "digests: {layout: /images}", "cloudhub: {mirror: {layout: /images}}"])
+def test_allowed_registry_or_a_layout_is_fine(settings):
+    assert [finding.level for finding in examine(unattended.releases, settings, items=[following()])] == ["ok"]
+
+
+def test_rollout_that_follows_nothing_needs_no_registry():
+    assert examine(unattended.releases, items=[manifest()]) == []
+
+
+def test_unavailable_source_is_reported_with_its_cause():
+    (finding,) = examine(unattended.releases, ALLOWED, items=[following(is_available="False")])
+    assert (finding.level, finding.message) == ("warning", "rollout north cannot take a release: the channel is away")
+
+
+def test_source_that_has_not_answered_is_unknown():
+    (finding,) = examine(unattended.releases, ALLOWED, items=[following() | {"status": {}}])
+    assert finding.level == "unknown"
+
+
+@pytest.mark.parametrize(
+    ("status", "count"),
+    [
+        ({"phase": "Idle"}, 0),
+        ({"phase": "Rebooting"}, 0),
+        ({"phase": "Stopped"}, 1),
+        ({"phase": "Idle", "stuck": 1}, 1),
+    ],
+)
+def test_policy_is_reported_only_if_it_needs_a_person(status, count):
+    policy = {"metadata": {"name": "monthly"}, "spec": {"selector": {}}, "status": status}
+    assert len(examine(unattended.reboot_policies, items=[policy])) == count
+
+
+@pytest.mark.filterwarnings("ignore:'imghdr' is deprecated")  # Apprise does without it on Python 3.13.
+@pytest.mark.parametrize(
+    ("directory", "urls", "level", "text"),
+    [
+        ("/var/run/notifier", "json://hooks.example/s3cret", "ok", "knows all URLs"),
+        ("/var/run/notifier", "json://hooks.example/s3cret\nnonsense://s3cret", "error", "does not know URL 2"),
+        ("/var/run/notifier", "", "error", "has no URL"),
+        ("/var/run/other", "json://hooks.example/s3cret", "warning", "no Secret is mounted"),
+    ],
+)
+def test_urls_in_the_mounted_secret_are_checked_and_not_printed(directory, urls, level, text):
+    pod = {
+        "containers": [{"volumeMounts": [{"name": "volume", "mountPath": directory}]}],
+        "volumes": [{"name": "volume", "secret": {"secretName": "chat"}}],
+    }
+    objects = {
+        "deployments/beehive": {"metadata": {}, "spec": {"template": {"spec": pod}}},
+        "secrets/chat": {"data": {"urls": base64.b64encode(urls.encode()).decode()}},
+    }
+    (finding,) = examine(unattended.notifier, NOTIFIER, objects=objects)
+    assert finding.level == level
+    assert text in finding.message
+    assert "s3cret" not in repr(finding)
