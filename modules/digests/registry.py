@@ -82,6 +82,7 @@ def _endpoint(host: str, repository: str, token: str, config: Config) -> registr
         login=login,
         missing_login=f"set {_FIELD} or {_SETTING}",
         denied_login=f"check {_SETTING if login else _FIELD}",
+        missing_ca="set digests.caFile",
         connect_timeout=timeout * _CONNECT_SHARE,
         read_timeout=timeout,
     )

@@ -6,12 +6,10 @@ import time
 from typing import Any
 
 from beehive.text import shortened
-from modules.clients.net import http
+from modules.clients.net import http, trust
 from modules.clients.net.proxy import for_hub
 
 PASSTHROUGH = "if an ingress, a load balancer or a proxy ends TLS there, set it to TLS passthrough"
-_UNKNOWN_ISSUER = (18, 19, 20, 21)
-"""OpenSSL's codes for a chain that does not end at a trusted CA."""
 _TIMEOUT = 5.0
 _KEPT_FOR = 300.0
 _known: dict[str, tuple[float, str]] = {}
@@ -22,16 +20,9 @@ class _PresentedError(Exception):
     """Carries the certificate, and ends the connection before anything is sent to its holder."""
 
 
-def has_unknown_issuer(error: BaseException | None) -> bool:
-    """Return whether this error, or one that caused it, is about a certificate from a CA that is not trusted."""
-    while error is not None and not isinstance(error, ssl.SSLCertVerificationError):
-        error = error.__cause__ or error.__context__
-    return error is not None and error.verify_code in _UNKNOWN_ISSUER
-
-
 async def explanation(error: BaseException, url: str, proxy_setting: str) -> str:
     """Return what to append to the error of a connection to `url`. It is empty unless the issuer was unknown."""
-    if not has_unknown_issuer(error):
+    if not trust.has_unknown_issuer(error):
         return ""
     if url in _known:
         expires, text = _known[url]

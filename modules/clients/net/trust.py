@@ -19,6 +19,8 @@ BUNDLES = (
     "/etc/ssl/cert.pem",  # Alpine
 )
 DIRECTORIES = ("/etc/ssl/certs", "/etc/pki/tls/certs")
+_UNKNOWN_ISSUER = (18, 19, 20, 21)
+"""OpenSSL's codes for a chain that does not end at a trusted CA."""
 _NO_CHECK_TIME = 0x200000
 """OpenSSL's X509_V_FLAG_NO_CHECK_TIME."""
 
@@ -77,3 +79,10 @@ def load_system_cas(context: ssl.SSLContext, environment: Mapping[str, str] = os
                     load(path)
         if Path(directory).is_dir():
             context.load_verify_locations(capath=directory)
+
+
+def has_unknown_issuer(error: BaseException | None) -> bool:
+    """Return whether this error, or one that caused it, is about a certificate from a CA that is not trusted."""
+    while error is not None and not isinstance(error, ssl.SSLCertVerificationError):
+        error = error.__cause__ or error.__context__
+    return error is not None and error.verify_code in _UNKNOWN_ISSUER

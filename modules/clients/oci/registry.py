@@ -86,6 +86,8 @@ class Endpoint(Struct, frozen=True, kw_only=True):
     denied_login: str = "check its login"
     missing_tls: str = ""
     """The advice in the errors for a missing login, a rejected login, and a redirect to plain HTTP."""
+    missing_ca: str = ""
+    """The advice in the error for a certificate from an unknown CA."""
     connect_timeout: float = 10.0
     read_timeout: float = 30.0
     is_hub: bool = False
@@ -363,7 +365,7 @@ class RegistryHttp:
                 raise _proxy_error(text, str(error)) from error
             is_unreachable = isinstance(error, httpx.ConnectError | httpx.ConnectTimeout)
             kind = RegistryUnreachableError if is_unreachable else RegistryUnavailableError
-            raise _untrusted(error, self._address + via) or kind(text) from error
+            raise _untrusted(error, self._address + via, self._endpoint.missing_ca) or kind(text) from error
 
 
 def _origin(url: "httpx.URL") -> tuple[str, str, int | None]:
@@ -375,11 +377,12 @@ def _proxy_error(text: str, status: str) -> RejectedError | UnavailableError:
     return RejectedError(text) if status.startswith(("403", "407")) else RegistryUnreachableError(text)
 
 
-def _untrusted(error: BaseException | None, address: str) -> RejectedError | UnavailableError | None:
+def _untrusted(error: BaseException | None, address: str, missing_ca: str) -> RejectedError | UnavailableError | None:
     """Return the exception to raise if a failed certificate check is among the error's causes, or else None."""
     while error is not None:
         if isinstance(error, ssl.SSLCertVerificationError):
-            text = f"The certificate of registry {address} is not trusted: {error.verify_message}."
+            advice = f"; if it has a private CA, {missing_ca}" if missing_ca and trust.has_unknown_issuer(error) else ""
+            text = f"The certificate of registry {address} is not trusted: {error.verify_message}{advice}."
             return UnavailableError(text) if error.verify_code in _CERTIFICATE_DATES else RejectedError(text)
         error = error.__cause__ or error.__context__
     return None

@@ -139,6 +139,7 @@ class RegistrySource:
             missing_login=f"add a login for it to {_AUTH_FILE}" if uses_login else f"it logs in only for {_SHARED}",
             denied_login=f"check its login in {_AUTH_FILE}",
             missing_tls="list it in cloudhub.mirror.insecureHosts if that is intended",
+            missing_ca="set cloudhub.mirror.caFile",
         )
         self.name = self._endpoint.name
 

@@ -21,7 +21,7 @@ from beehive_cli.console.output import format_duration, until
 from modules import control, upgrader
 from modules.clients.net import trust
 from modules.clients.net.proxy import choose, for_hub
-from modules.edgehub import identity, renewal, untrusted
+from modules.edgehub import identity, renewal
 from modules.edgehub.clock import SET_CLOCK, hub_time
 from modules.upgrader.attempt.hosts import Hosts
 from modules.upgrader.host.backups import restorable
@@ -149,7 +149,7 @@ class HostDoctor:
                 stated = asyncio.run(hub_time(url, context, self._uplink.proxy))
             except RejectedError as error:
                 fix = "add that address to the chart value hub.advertise"
-                if untrusted.has_unknown_issuer(error):
+                if trust.has_unknown_issuer(error):
                     fix = "in the cluster, run: beehive doctor"
                 problems.append(check.error(f"{url} is not trusted: {error}", fix))
             except UnavailableError as error:

@@ -79,6 +79,7 @@ async def opened(location: Location) -> AsyncIterator[tuple[Images, Writer]]:
         missing_login="log in with docker or skopeo, or name a file with a login in --auth-file",
         denied_login="use a login that may pull from and push to this repository",
         missing_tls="pass --plain-http if that is intended",
+        missing_ca="pass --ca-file",
         read_timeout=120,
     )
     async with registry.opened(endpoint, repository.path) as client:

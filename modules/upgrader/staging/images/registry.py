@@ -226,11 +226,12 @@ async def opened(
         missing_login=missing_login,
         denied_login="check its login in upgrader.images.authFile",
         missing_tls="list it in upgrader.images.insecureHosts if that is intended",
+        missing_ca="set upgrader.images.caFile",
         connect_timeout=access.connect_timeout,
         read_timeout=access.read_timeout,
     )
     if source.is_hub:
-        endpoint = replace(endpoint, is_hub=True, plain_http=(), tls=source.tls, login=None)
+        endpoint = replace(endpoint, is_hub=True, plain_http=(), tls=source.tls, login=None, missing_ca="")
     async with registry.opened(endpoint, path) as client:
         images = RegistryImages(endpoint.name, path, access, limits, client)
         images.kind = _kind_of(source)

@@ -229,6 +229,7 @@ async def test_untrusted_registry_gets_no_token(tmp_path: Path) -> None:
         found = await looked_up(host, tmp_path)
     assert isinstance(found, NoDigests)
     assert found.reason.startswith(f"The certificate of registry {host} is not trusted: ")
+    assert found.reason.endswith("; if it has a private CA, set digests.caFile.")
     assert not found.may_pass
     assert registry.requests == []
 

@@ -344,9 +344,12 @@ async def test_certificate_must_match_the_ca_file_and_host(layout: Layout, tmp_p
         reason = await refusal(tmp_path, registry, access())
         assert "certificate of registry" in reason
         assert "is not trusted" in reason
+        assert "set upgrader.images.caFile" in reason
         await pull(tmp_path, registry, access(ca_file=ca_file))
     async with FakeRegistry(layout.directory).running(tls(authority, "registry.example")) as registry:
-        assert "is not trusted" in await refusal(tmp_path, registry, access(ca_file=ca_file))
+        reason = await refusal(tmp_path, registry, access(ca_file=ca_file))
+        assert "is not trusted" in reason
+        assert "caFile" not in reason, "no CA helps a certificate for another name"
     assert registry.asked == []
 
 
