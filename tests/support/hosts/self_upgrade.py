@@ -40,8 +40,6 @@ class SelfUpgradingHost(Bare):
         unpack = f"mkdir {TREE} && tar xf beehive-*.tar.gz -C {TREE} --strip-components=1"
         code, output = self.try_script(f"{unpack} && {TREE}/install.sh && rm -rf {TREE} beehive-*.tar.gz")
         assert code == 0, output
-        current = self.machine.run("readlink", f"{LIB}/current").strip()
-        self.machine.run("ln", "-s", current, f"{LIB}/tool")
         drop_in = self.machine.path("/etc/systemd/system/beehive-tool@.service.d/proven.conf")
         drop_in.parent.mkdir()
         drop_in.write_text(_BY_THE_PROVEN_ONE.format(lib=LIB))

@@ -66,7 +66,8 @@ def size_of_tree(directory: Path) -> int:
     """Return the total size of the tree's files in bytes."""
     if not directory.is_dir():
         return 0
-    return sum(entry.stat(follow_symlinks=False).st_size for _, entry in entries_below(directory) if not entry.is_dir())
+    files = (entry for _, entry in entries_below(directory) if not entry.is_dir(follow_symlinks=False))
+    return sum(entry.stat(follow_symlinks=False).st_size for entry in files)
 
 
 def copy_tree(files: Files, source: Path, target: Path) -> None:

@@ -75,6 +75,16 @@ def test_manual_upgrade_and_rollback(edge: EdgeHost) -> None:
     assert edge.starts() == [OLD, NEW, OLD]
 
 
+def test_symlinks_that_cannot_be_followed_stop_neither_an_upgrade_nor_a_rollback(edge):
+    links = {"loop": "loop", "through-a-file": "bin/edgecore/below", "dangling": "nowhere"}
+    for name, text in links.items():
+        (edge.layout.link / name).symlink_to(text)
+    offer(edge, program(NEW))
+    assert keadm(edge, "upgrade", "edge", "--toVersion", NEW, "--force") == 0
+    assert keadm(edge, "rollback", "edge") == 0
+    assert {name: os.readlink(edge.layout.link / name) for name in links} == links
+
+
 def test_crashing_version_is_rolled_back(edge: EdgeHost, capsys: pytest.CaptureFixture[str]) -> None:
     offer(edge, program(NEW, suits="9"))
     assert keadm(edge, "upgrade", "edge", "--toVersion", NEW, "--force") == 1
