@@ -15,6 +15,8 @@ from modules.upgrader.redaction import with_last_log_line
 _EXEC_POLL = 0.05
 _POLL = 0.2
 _LINES = 20
+_EXIT_TIMEOUT = 3.0
+"""Seconds to wait for a stopping service, in order to report how it has ended."""
 _MAX_RESTARTS = 2
 """How often a requested restart may begin the verification again."""
 
@@ -265,6 +267,11 @@ def _check(host: Host, version: str, first: Status) -> None:
 
 
 def _exit_error(host: Host, version: str, status: Status) -> RejectedError:
+    """Return the error for a run that has ended. systemd shows its exit code only once the stop is complete."""
+    deadline = time.monotonic() + _EXIT_TIMEOUT
+    while status.stopping and time.monotonic() < deadline:
+        time.sleep(_EXEC_POLL)
+        status = host.services.status(host.service)
     log = host.log_tail(host.service, _LINES)
     ending = f"was restarted {status.restarts} times" if status.restarts else describe_exit(status)
     return RejectedError(with_last_log_line(f"{version} {ending}", log))

@@ -1,6 +1,7 @@
 """Verification waits for a service that has yet to execute its binary, and begins again after a requested restart."""
 
 import contextlib
+import signal
 import subprocess
 from collections.abc import Callable, Iterator
 from pathlib import Path
@@ -102,4 +103,37 @@ def test_only_a_requested_restart_begins_the_soak_again_and_at_most_twice(forked
     host = forked("exec {program}")
     host.services = Restarted(host.services.pid, causes)
     with pytest.raises(RejectedError, match=error) if error else contextlib.nullcontext():
+        verify(host, _VERSION, on_active=host.services.soak_begins)
+
+
+class Aborted(Forked):
+    """A manager whose watchdog aborts the service during the soak. The stop lasts for this many queries."""
+
+    def __init__(self, pid, queries):
+        super().__init__(pid)
+        self._queries = queries
+        self._is_aborted = False
+
+    def soak_begins(self):
+        self._is_aborted = True
+
+    def status(self, service):
+        if not self._is_aborted:
+            return Status(active=True, pid=self.pid)
+        self._queries -= 1
+        if self._queries >= 0:
+            return Status(active=True, pid=self.pid, stopping=True)
+        return Status(active=False, signal=signal.SIGABRT)
+
+    def log_tail(self, service, lines):
+        return []
+
+
+@pytest.mark.parametrize(("queries", "error"), [(3, "was killed by SIGABRT"), (10**9, "with an unknown exit code")])
+def test_failure_says_how_a_stopping_service_has_ended_unless_the_stop_hangs(forked, monkeypatch, queries, error):
+    if queries > 3:
+        monkeypatch.setattr("modules.upgrader.attempt.verify._EXIT_TIMEOUT", 0)
+    host = forked("exec {program}")
+    host.services = Aborted(host.services.pid, queries)
+    with pytest.raises(RejectedError, match=error):
         verify(host, _VERSION, on_active=host.services.soak_begins)
