@@ -34,7 +34,9 @@ def send(url: str, title: str, body: str) -> bool:
 
 def _client(url: str) -> Any:
     for name in ("apprise", "urllib3"):  # Their log lines may quote a URL.
-        logging.getLogger(name).propagate = False
+        logger = logging.getLogger(name)
+        logger.propagate = False
+        logger.setLevel(logging.CRITICAL + 1)  # This also silences a handler that is attached to the logger itself.
     import apprise  # noqa: PLC0415 - it takes 27 MB, which a cloud without URLs does not need
 
     client = apprise.Apprise()
