@@ -20,6 +20,7 @@ from beehive_cli.console.job.render import described, listing
 from beehive_cli.console.output import hanging_indent, relative, table, until, wrapped
 from beehive_cli.console.view import fitted, message_of
 from beehive_cli.demo.display import ended, rows
+from tests import TOP
 from tests.support.console.etcd import report_of
 from tests.support.console.jobs import NOW, done, in_progress, job_with
 from tests.support.fakes.jobs import START, a_job, an_entry
@@ -141,6 +142,7 @@ def test_command_detects_terminal_width(width: int, tmp_path: Path) -> None:
     (tmp_path / "edge.yaml").write_text(f'{{"runtime": {{"data": "{tmp_path}"}}}}')
     command = [sys.executable, "-m", "beehive_cli", "edge", "status", "--config", str(tmp_path / "edge.yaml")]
     surroundings = {"PATH": "/usr/bin:/bin", "HOME": str(tmp_path), "TERM": "xterm", "LANG": "C.UTF-8"}
+    surroundings["PYTHONPATH"] = f"{TOP}:{TOP / 'cmd'}"  # In a copy of the project, the installed source is another.
     done_ = subprocess.run(command, stdout=theirs, stderr=subprocess.PIPE, env=surroundings, timeout=60, check=False)
     os.close(theirs)
     assert done_.returncode == 0, done_.stderr
