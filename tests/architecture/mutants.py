@@ -101,6 +101,7 @@ def first_failure(directory: Path, tests: Sequence[str], log: Path, timeout: flo
     temporary = f"--basetemp={log.with_name('tmp')}"  # or pytest would delete the directories of earlier test runs
     command = [sys.executable, "-m", "pytest", *options, *limit, temporary, *tests]
     environment = os.environ | {"PYTHONDONTWRITEBYTECODE": ""}  # or each process would compile the project again
+    environment["PYTHONPATH"] = f"{directory}:{directory / 'cmd'}"  # or child processes would run the installed source
     known = len(progress.read(log))
     with tempfile.TemporaryFile("w+", errors="replace") as output:
         code = stopping.run(command, LIMIT, cwd=directory, env=environment, stdout=output, stderr=output)

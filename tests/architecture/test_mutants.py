@@ -76,6 +76,17 @@ def test_only_test_failure_counts_and_file_is_restored(project: Path, mutant: Mu
     assert (project / "one.py").read_text() == SOURCE
 
 
+IN_A_CHILD = """import subprocess, sys
+def test_child():
+    subprocess.run([sys.executable, "-P", "-c", "import one; assert one.f() == 1"], check=True)
+"""
+
+
+def test_child_processes_import_the_mutated_copy(project):
+    (project / "test_one.py").write_text(IN_A_CHILD)
+    assert mutants.run_mutant(fault("return 1", "return 3"), project) == "detected"
+
+
 ONCE = "import os, time\ndef test_busy():\n    if not os.path.exists('ran'):\n        os.mkdir('ran')\n        {}\n"
 
 
