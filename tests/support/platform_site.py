@@ -39,7 +39,8 @@ class Site(contextlib.ExitStack):
         super().__init__()
         self.directory, self.namespace, self.address = directory, namespace, address
         directory.mkdir()
-        self.server = ApiServer.started(directory, POLICY_APISERVER, flags)
+        # Webhooks are called at their Service's cluster IP, which `webhook_service` adds to the test's own network.
+        self.server = ApiServer.started(directory, POLICY_APISERVER, ("--enable-aggregator-routing=false", *flags))
         self.callback(self.server.remove)
 
     def kubectl(self, *arguments, **options):

@@ -3,6 +3,7 @@
 import asyncio
 import base64
 import json
+import re
 from collections.abc import Iterator
 from typing import Any
 
@@ -19,13 +20,15 @@ from tests.support.admission.webhook import (
     JOBS,
     JOBS1,
     MERGE,
+    VALIDATING_WEBHOOK,
+    answered_calls,
     call,
     emptied,
     installed,
     job,
     kubectl,
     removed,
-    validation_calls,
+    wait_until_called,
     webhook,
 )  # fmt: skip
 from tests.support.servers.apiserver import ApiServer
@@ -70,10 +73,11 @@ async def test_valid_jobs_and_allowed_updates_are_admitted(apiserver: ApiServer,
         ):
             answer = await call(apiserver, "PATCH", f"{JOBS}/good", patch, kind=MERGE)
             assert answer.status == 200, answer.body
-        before = await asyncio.to_thread(validation_calls, apiserver)
+        before = await asyncio.to_thread(answered_calls, apiserver, VALIDATING_WEBHOOK)
         status = {"status": {"phase": "Init"}}
         assert (await call(apiserver, "PATCH", f"{JOBS}/good/status", status, kind=MERGE)).status == 200
-        assert before == await asyncio.to_thread(validation_calls, apiserver), "status writes do not wait for a verdict"
+        after = await asyncio.to_thread(answered_calls, apiserver, VALIDATING_WEBHOOK)
+        assert before == after, "status writes do not wait for a verdict"
         off = {"metadata": {"finalizers": None}}
         assert (await call(apiserver, "PATCH", f"{JOBS}/good", off, kind=MERGE)).status == 200
 
@@ -124,6 +128,16 @@ async def test_schema_still_validates_while_webhook_is_down(apiserver: ApiServer
     assert (await call(apiserver, "GET", f"{HOOKS}/validatingwebhookconfigurations/beehive")).status == 200
     assert (await call(apiserver, "POST", JOBS, job("down"))).status == 201
     assert (await call(apiserver, "POST", JOBS, job("bad", version="latest"))).status == 422
+
+
+def test_unregistered_webhook_is_not_called_and_no_address_is_dialled(own_apiserver: ApiServer) -> None:
+    """Tests rely on both. The cluster IP of the webhook's Service may belong to another machine."""
+    installed(own_apiserver)
+    assert own_apiserver.request("GET", JOBS1).status == 200, "an empty list needs no conversion"
+    with pytest.raises(AssertionError, match="the API server to call the webhook"):
+        wait_until_called(own_apiserver, seconds=0)
+    refusal = own_apiserver.request("POST", JOBS1, job("early", "v1alpha1")).json()["message"]
+    assert re.search('"beehive-admission"( not found)?$', refusal), refusal
 
 
 async def test_new_ca_is_registered_without_failed_calls(apiserver: ApiServer, token: str) -> None:

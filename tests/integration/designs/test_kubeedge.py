@@ -18,6 +18,7 @@ from beehive_cli.demo.children import COMMAND, wait_until
 from beehive_cli.demo.hosts import CONFIG, EXECUTABLE, SETTINGS, STATE, program
 from modules.upgrader.attempt.inspection import lock_host
 from tests import TOP
+from tests.support.admission.webhook import wait_until_called
 from tests.support.contracts.v1alpha1 import DOCUMENTED_ANNOTATIONS, DOCUMENTED_STATUS, PAGE, RESOURCE, apply_sample
 from tests.support.fleet import HISTORY, NEW, OLD, assert_runs, beehive
 from tests.support.mixed_versions import MixedFleet
@@ -43,7 +44,7 @@ def fleet(_programs, tmp_path_factory):
         server.kubectl("apply", "-f", str(TOP / "configs/webhooks.yaml"))
         fleet.images.add(NEW, installation_package(program(NEW, 7).replace(b"read -r schema", LOG_FILES)))
         fleet.start_cloud(COMMAND)
-        wait_until(lambda: not server.kubectl_result("get", RESOURCE).returncode, 60, "v1alpha1 is served")
+        wait_until_called(server, 60)
         yield fleet
 
 

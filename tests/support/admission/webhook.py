@@ -26,6 +26,7 @@ JOBS1, JOBS = f"{GROUP}/v1alpha1/nodeupgradejobs", f"{GROUP}/v1alpha2/nodeupgrad
 DEFINITION = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions/nodeupgradejobs.operations.kubeedge.io"
 HOOKS = "/apis/admissionregistration.k8s.io/v1"
 MERGE = "application/merge-patch+json"
+MUTATING_WEBHOOK, VALIDATING_WEBHOOK = "nodeupgradejobs.defaults.beehive", "nodeupgradejobs.admission.beehive"
 
 
 async def call(server: ApiServer, method: str, path: str, body: object = None, **more: Any) -> HttpResponse:
@@ -89,27 +90,29 @@ async def webhook(
         peers.answer(CheckDrainAccess, lambda _: Rejected("set the chart value allowDrain"))
         await until(lambda: module.ca and listens(port) and len(done) >= 3)
         assert done[:3] == [Patched()] * 3, done
-        await until_called(server, module)
+        await asyncio.to_thread(wait_until_called, server)
         yield module
 
 
-async def until_called(server: ApiServer, module: Admission) -> None:
-    """Wait until the API server calls the webhook for both validation and conversion."""
-    async with asyncio.timeout(30):
-        while True:
-            before = module.counters.get(200, 0)
-            verdict = await call(server, "POST", f"{JOBS}?dryRun=All", job("probe"))
-            between = module.counters.get(200, 0)
-            converted = await call(server, "POST", f"{JOBS1}?dryRun=All", job("probe", "v1alpha1"))
-            if verdict.status == converted.status == 201 and before < between:
-                return
-            await asyncio.sleep(0.05)
+def wait_until_called(server: ApiServer, seconds: float = 30) -> None:
+    """Wait until the API server calls the webhook for conversion, defaults and validation.
+
+    A ready cloud may not have registered yet, and the API server applies each registration some time after its write.
+    A list of v1alpha1 jobs proves nothing, because an empty one needs no conversion.
+    """
+
+    def is_called() -> bool:
+        before = {name: answered_calls(server, name) for name in (MUTATING_WEBHOOK, VALIDATING_WEBHOOK)}
+        converted = server.request("POST", f"{JOBS1}?dryRun=All", job("probe", "v1alpha1"))
+        return converted.status == 201 and all(answered_calls(server, name) > count for name, count in before.items())
+
+    wait_until(is_called, seconds, "the API server to call the webhook")
 
 
-def validation_calls(server: ApiServer) -> int:
-    """Return the API server's count of its validation calls to the webhook."""
+def answered_calls(server: ApiServer, name: str) -> int:
+    """Return the API server's count of the calls that the named webhook has answered without a refusal."""
     lines = server.request("GET", "/metrics").body.decode().splitlines()
-    wanted = ("apiserver_admission_webhook_request_total{", 'name="nodeupgradejobs.admission.beehive"')
+    wanted = ("apiserver_admission_webhook_request_total{", f'name="{name}"', 'code="200"')
     return int(sum(float(line.rpartition(" ")[2]) for line in lines if all(part in line for part in wanted)))
 
 

@@ -23,6 +23,8 @@ _FLAGS = (
     "--bind-address=127.0.0.1",
     "--authorization-mode=RBAC",
     "--service-cluster-ip-range=10.0.0.0/24",
+    # A webhook's Service is resolved to its endpoints, of which it has none. Its cluster IP may be another machine's.
+    "--enable-aggregator-routing=true",
     "--service-account-issuer=https://kubernetes.default.svc",
     "--disable-admission-plugins=ServiceAccount",
     "--endpoint-reconciler-type=none",
