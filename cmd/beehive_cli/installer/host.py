@@ -6,7 +6,7 @@ from pathlib import Path
 
 from beehive.errors import BeehiveError, RejectedError
 from beehive_cli.installer.layout import RECOVER, RECOVER_AGAIN, TOOL, Layout
-from modules.upgrader.host.services import systemd
+from modules.upgrader.host.services.systemctl_show import read_status
 
 WAIT = "Wait for it, then run this again. Nothing was changed."
 
@@ -37,7 +37,7 @@ def require_idle() -> None:
     patterns = (TOOL.replace("@", "@*"), RECOVER, RECOVER_AGAIN)
     for line in systemctl("list-units", "--plain", "--full", "--no-legend", *patterns).splitlines():
         unit = next(word for word in line.split() if word.endswith(".service"))
-        status = systemd.read_status(systemctl("show", "--property=ActiveState,SubState,Job", "--", unit))
+        status = read_status(systemctl("show", "--property=ActiveState,SubState,Job", "--", unit))
         if status.active or status.starting:
             activity = "recovering an upgrade of" if unit in (RECOVER, RECOVER_AGAIN) else "upgrading"
             raise UpgradingError(f"{unit} is {activity} this host. {WAIT}")

@@ -2,7 +2,6 @@
 
 import contextlib
 import math
-import re
 import subprocess
 import time
 from collections.abc import Iterable, Sequence
@@ -16,6 +15,17 @@ from modules.upgrader.host.services import run_ends
 from modules.upgrader.host.services.logind import read_blockers
 from modules.upgrader.host.services.service import STOP_TIMEOUT, RunEnd, Service, Status, Unit, stop_limit
 from modules.upgrader.host.services.service_log import without_given_values
+from modules.upgrader.host.services.systemctl_show import (
+    ACTIVE_STATES,
+    STATUS_PROPERTIES,
+    UNIT_PROPERTIES,
+    read_number,
+    read_properties,
+    read_seconds,
+    read_status,
+    read_unit,
+    unquoted,
+)
 from modules.upgrader.redaction import with_last_log_line
 
 _COMMAND_TIMEOUT = 20.0
@@ -26,15 +36,6 @@ _UNRESPONSIVE_TIMEOUT = 15.0
 _POLL = 0.1
 _LOG_LINES = 20
 _HISTORY_LINES = 200
-_ACTIVE = ("active", "activating", "reloading", "refreshing", "deactivating")
-_STATUS_PROPERTIES = (
-    "ActiveState,SubState,MainPID,NRestarts,ExecMainCode,ExecMainStatus,ExecMainStartTimestampMonotonic,"
-    "ExecMainExitTimestampMonotonic,InvocationID,Job"
-)
-_UNIT_PROPERTIES = (
-    "FragmentPath,DropInPaths,UnitFileState,ExecStart,LoadState,RefuseManualStart,RefuseManualStop,Environment,"
-    "EnvironmentFiles,UnsetEnvironment,WorkingDirectory,NeedDaemonReload,User,Group,Type"
-)
 _STOP_TIMES = "ActiveExitTimestampMonotonic,InactiveEnterTimestampMonotonic,TimeoutStopUSec,SendSIGKILL"
 _STOPPED_WITH = ("RequiredBy", "RequisiteOf", "BoundBy", "ConsistsOf", "PropagatesStopTo")
 """The properties that list the units to which systemd propagates a stop."""
@@ -43,9 +44,6 @@ _GONE_AT_BOOT = ("enabled-runtime", "linked-runtime", "transient", "masked")
 _LOGIND = Service("systemd-logind")
 _LOGIND_MANAGER = ("org.freedesktop.login1", "/org/freedesktop/login1", "org.freedesktop.login1.Manager")
 _DEFAULT_STOP_TIMEOUT = 90.0
-_SECONDS = {"us": 1e-6, "ms": 1e-3, "s": 1, "min": 60, "h": 3600}
-_EXITED = "1"  # CLD_EXITED. For CLD_KILLED and CLD_DUMPED, ExecMainStatus is a signal number.
-_KILLED = ("2", "3")
 _BOOTED = Path("/run/systemd/system")
 """This directory exists if the host was booted with systemd (see sd_booted(3))."""
 _BY_SYSTEMD = range(200, 244)
@@ -97,10 +95,10 @@ class SystemdServices:
     def _report_kill_in_restart(self, service: Service, run: str) -> None:
         """Report it if systemd has killed this run. The new run has reset `Result`, so only the journal can tell."""
         with contextlib.suppress(UnavailableError):
-            shown = _properties(_show(_STOP_TIMES, service))
-            began = _number(shown, "ActiveExitTimestampMonotonic")
-            stop_microseconds = _number(shown, "InactiveEnterTimestampMonotonic") - began
-            allowed_seconds = _seconds(shown.get("TimeoutStopUSec") or "infinity")
+            shown = read_properties(_show(_STOP_TIMES, service))
+            began = read_number(shown, "ActiveExitTimestampMonotonic")
+            stop_microseconds = read_number(shown, "InactiveEnterTimestampMonotonic") - began
+            allowed_seconds = read_seconds(shown.get("TimeoutStopUSec") or "infinity")
             # The timestamp is taken just after systemd's timer has started, so a kill can seem slightly early.
             has_ended_in_time = stop_microseconds / 1_000_000 < allowed_seconds - _POLL
             if not run or has_ended_in_time or shown.get("SendSIGKILL") == "no":
@@ -158,7 +156,7 @@ class SystemdServices:
         # A unit that raises TimeoutStopSec above systemd's default gets that time, up to the job's limit.
         longest_seconds, _ = longest
         if longest_seconds > self._stop_timeout:
-            unit_timeout = _seconds(self._shown(service, "TimeoutStopUSec"))
+            unit_timeout = read_seconds(self._shown(service, "TimeoutStopUSec"))
             is_raised = _DEFAULT_STOP_TIMEOUT < unit_timeout < math.inf
             if is_raised and unit_timeout + _MARGIN > self._stop_timeout:
                 return min(longest, (unit_timeout + _MARGIN, "TimeoutStopSec"))
@@ -203,11 +201,11 @@ class SystemdServices:
             _run(("systemctl", "reset-failed", unit_name(service)), _COMMAND_TIMEOUT)
 
     def unit(self, service: Service) -> Unit:
-        unit = read_unit(_show(_UNIT_PROPERTIES, service))
+        unit = read_unit(_show(UNIT_PROPERTIES, service))
         if not any("$" in argument for argument in unit.argv):
             return unit
         # The command line uses variables, which may also come from systemd's own environment.
-        inherited = _properties(_query(("systemctl", "show", "--property=Environment"))).get("Environment", "")
+        inherited = read_properties(_query(("systemctl", "show", "--property=Environment"))).get("Environment", "")
         return replace(unit, environment=f"{inherited} {unit.environment}")
 
     def dependents(self, service: Service) -> tuple[str, ...]:
@@ -228,7 +226,7 @@ class SystemdServices:
 
     def starts_at_boot(self, service: Service) -> bool:
         """Search upwards through the units that start the service, for one that the boot is sure to start."""
-        default = _properties(_query(("systemctl", "show", "--property=Id", "default.target"))).get("Id")
+        default = read_properties(_query(("systemctl", "show", "--property=Id", "default.target"))).get("Id")
         seen = {unit_name(service)}
         names = [unit_name(service)]
         while names:
@@ -320,7 +318,7 @@ class SystemdServices:
     def _start_timed_out(self, service: Service) -> str | None:
         """Describe a start that exceeded the unit's own timeout, or return None."""
         with contextlib.suppress(UnavailableError):
-            shown = _properties(_show("Result,TimeoutStartUSec", service))
+            shown = read_properties(_show("Result,TimeoutStartUSec", service))
             if shown.get("Result") == "timeout":
                 text = (
                     f"{unit_name(service)} timed out: not ready after {shown.get('TimeoutStartUSec')} (TimeoutStartSec)"
@@ -339,7 +337,7 @@ class SystemdServices:
         return self._shown(service, "InvocationID")
 
     def _shown(self, service: Service, name: str) -> str:
-        return _properties(_show(name, service)).get(name, "")
+        return read_properties(_show(name, service)).get(name, "")
 
     def _why(self, service: Service, output: str) -> str:
         """Return the cause of a failed start from the journal, because `systemctl` only reports that it failed."""
@@ -367,17 +365,17 @@ def show_units(names: Iterable[str], *properties: str) -> list[dict[str, str]]:
     if not wanted:
         return []
     text = _query(("systemctl", "show", f"--property={','.join(('Id', 'ActiveState', *properties))}", "--", *wanted))
-    return [_properties(block) for block in text.split("\n\n")]
+    return [read_properties(block) for block in text.split("\n\n")]
 
 
 def names_in(unit: dict[str, str], *properties: str) -> set[str]:
     """Return the names that these properties of a unit list."""
-    return {_unquoted(name) for key in properties for name in unit.get(key, "").split()}
+    return {unquoted(name) for key in properties for name in unit.get(key, "").split()}
 
 
 def is_active(unit: dict[str, str]) -> bool:
     """Return whether a unit of `show_units` is running, starting or stopping."""
-    return unit.get("ActiveState") in _ACTIVE
+    return unit.get("ActiveState") in ACTIVE_STATES
 
 
 def watchdog_seconds(service: Service) -> float | None:
@@ -385,7 +383,7 @@ def watchdog_seconds(service: Service) -> float | None:
 
     systemd shows it only while the service runs.
     """
-    seconds = _seconds(_properties(_show("WatchdogUSec", service)).get("WatchdogUSec", ""))
+    seconds = read_seconds(read_properties(_show("WatchdogUSec", service)).get("WatchdogUSec", ""))
     return seconds if 0 < seconds < math.inf else None
 
 
@@ -460,7 +458,7 @@ def launch_transient(service: Service, properties: Sequence[str], argv: Sequence
 
 def status_of(service: Service) -> Status:
     """Return a unit's status. Raises UnavailableError."""
-    return read_status(_show(_STATUS_PROPERTIES, service))
+    return read_status(_show(STATUS_PROPERTIES, service))
 
 
 def activating_units(pattern: str) -> list[Service]:
@@ -483,87 +481,6 @@ def has_unit(name: str) -> bool:
     except UnavailableError:
         return False
     return True
-
-
-def read_status(text: str) -> Status:
-    """Parse a status from the `Name=value` lines of `systemctl show`."""
-    shown = _properties(text)
-    code = shown.get("ExecMainCode", "")
-    status = _number(shown, "ExecMainStatus")
-    began = _number(shown, "ExecMainStartTimestampMonotonic")
-    end = _number(shown, "ExecMainExitTimestampMonotonic")
-    active = shown.get("ActiveState") in _ACTIVE
-    # The last exit is also known during the delay before a restart, which has two substates since systemd 254.
-    restarting = shown.get("SubState", "").startswith("auto-restart")
-    ended = not active or restarting
-    job_id = shown.get("Job", "").partition(" ")[0]
-    has_job = job_id not in ("", "0")
-    return Status(
-        active=active,
-        pid=_number(shown, "MainPID") if active else 0,
-        restarts=_number(shown, "NRestarts"),
-        exit_code=status if ended and code == _EXITED else None,
-        signal=status if ended and code in _KILLED else 0,
-        lasted=(end - began) / 1_000_000 if 0 < began <= end else None,
-        run=shown.get("InvocationID", ""),
-        starting=has_job and not restarting,
-        stopping=shown.get("ActiveState") == "deactivating",
-    )
-
-
-def read_unit(text: str) -> Unit:
-    """Parse a unit from the output of `systemctl show`. Files under /run are omitted, as they need no backup."""
-    shown = _properties(text)
-    files = [shown.get("FragmentPath", ""), *shown.get("DropInPaths", "").split()]
-    # ExecStart={ path=/usr/bin/edgecore ; argv[]=/usr/bin/edgecore --config … ; … }
-    exec_start = shown.get("ExecStart", "")
-    started = _between(exec_start, "path=", " ;")
-    words = _between(exec_start, "argv[]=", " ; ignore_errors=").split()
-    return Unit(
-        files=tuple(file for file in files if file and not file.startswith("/run/")),
-        enablement=shown.get("UnitFileState", ""),
-        starts=started,
-        argv=tuple(argument.strip("\"';") for argument in words),
-        problem=_unit_problem(shown),
-        environment=shown.get("Environment", ""),
-        environment_files=tuple(re.findall(r"(?m)^EnvironmentFiles?=(.*) \(ignore_errors=\w+\)$", text)),
-        unset_environment=shown.get("UnsetEnvironment", ""),
-        directory=shown.get("WorkingDirectory", "").lstrip("!"),
-        needs_reload=shown.get("NeedDaemonReload") == "yes",
-        user=shown.get("User", ""),
-        group=shown.get("Group", ""),
-        kind=shown.get("Type", ""),
-    )
-
-
-def _between(text: str, opening: str, closing: str) -> str:
-    """Return the text after the first `opening`, up to the next `closing` or the end."""
-    _, _, rest = text.partition(opening)
-    inner, _, _ = rest.partition(closing)
-    return inner
-
-
-def _unit_problem(shown: dict[str, str]) -> str:
-    state = shown.get("LoadState", "loaded")
-    if state == "not-found":
-        return "does not exist; set `service` in the target's settings"
-    if state != "loaded":
-        return f"cannot be started, because its unit is {state}; see systemctl status"
-    refusals = [name for name in ("RefuseManualStart", "RefuseManualStop") if shown.get(name) == "yes"]
-    return f"cannot be restarted, because its unit sets {refusals[0]}" if refusals else ""
-
-
-def _seconds(span: str) -> float:
-    """Parse a time span such as `1min 30s`. `infinity`, and anything from a day upwards, is unlimited."""
-    return sum(
-        float(number or 1) * _SECONDS.get(unit, math.inf)
-        for number, unit in re.findall(r"(?<![\d.])([\d.]*)([a-z]+)", span)
-    )
-
-
-def _unquoted(name: str) -> str:
-    """Undo the quoting that newer versions of systemctl apply to unit names with a backslash."""
-    return name[1:-1].replace("\\\\", "\\") if name.startswith('"') else name
 
 
 def _show(names: str, service: Service) -> str:
@@ -597,16 +514,6 @@ def _journal(lines: int, which: Sequence[str]) -> list[str]:
         _run(("journalctl", "--sync"), _COMMAND_TIMEOUT)
     text = _run(("journalctl", "--no-pager", "--quiet", "--output=cat", f"--lines={lines}", *which), _COMMAND_TIMEOUT)
     return text.splitlines()[-lines:]
-
-
-def _properties(text: str) -> dict[str, str]:
-    pairs = (line.partition("=") for line in text.splitlines())
-    return {name: value for name, equals, value in pairs if equals}
-
-
-def _number(shown: dict[str, str], name: str) -> int:
-    text = shown.get(name, "")
-    return int(text) if text.isdigit() else 0
 
 
 def unit_name(service: Service) -> str:

@@ -22,7 +22,7 @@ from modules.upgrader.host.health.checks import (
 from modules.upgrader.host.lock import Holder
 from modules.upgrader.host.names import attempt_key, checked_name, unit_key
 from modules.upgrader.host.services.service import Status, describe_exit
-from modules.upgrader.host.services.systemd import read_status
+from modules.upgrader.host.services.systemctl_show import read_status
 from modules.upgrader.redaction import MAX_REASON, sanitised, with_last_log_line, without_secrets
 from modules.upgrader.versions.report_file import encode, report, report_of
 from tests.vectors import KUBEEDGE

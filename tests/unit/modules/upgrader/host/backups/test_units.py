@@ -12,7 +12,7 @@ from modules.upgrader.attempt.record import Record, load_record
 from modules.upgrader.host.backups.backup import load_backup
 from modules.upgrader.host.layout import MANIFEST
 from modules.upgrader.host.services.service import Unit
-from modules.upgrader.host.services.systemd import read_unit
+from modules.upgrader.host.services.systemctl_show import read_unit
 from modules.upgrader.keadm.attempts import executor_of, finish
 from modules.upgrader.keadm.recovery import at_boot
 from modules.upgrader.kinds.table import workflow_of

@@ -8,6 +8,7 @@ import pytest
 from beehive.errors import UnavailableError
 from modules.upgrader.host.services import systemd
 from modules.upgrader.host.services.service import Service
+from modules.upgrader.host.services.systemctl_show import read_status
 from modules.upgrader.host.services.systemd import SystemdServices
 
 EDGECORE = Service("edgecore")
@@ -74,5 +75,5 @@ def test_lost_stop_is_retried_without_sigkill(losing: Callable[..., SystemdServi
 
 @pytest.mark.parametrize("state", ["active", "reloading", "refreshing"])
 def test_service_that_reloads_or_refreshes_its_mounts_is_running(state):
-    status = systemd.read_status(f"ActiveState={state}\nMainPID=4021\n")
+    status = read_status(f"ActiveState={state}\nMainPID=4021\n")
     assert (status.active, status.pid) == (True, 4021)
