@@ -13,6 +13,7 @@ from beehive.messages.images import ListTags, LookUpDigests, NoDigests, NoTags
 from beehive.module import Endpoint
 from modules.clients.oci.reference import parse_repository
 from modules.rollout.plan.model import ChannelLookup, Lookup, LookupResult, TagsLookup
+from modules.rollout.plan.offers import registry_of
 
 ReadChannel = Callable[[str], Awaitable[str]]
 """Returns the version that the named channel offers, as `channels.read` does."""
@@ -69,7 +70,7 @@ class Lookups:
         """Return the versions that the source has. Raise a BeehiveError if that is not known."""
         if isinstance(lookup, ChannelLookup):
             return (await self._read_channel(lookup.name),)
-        host = lookup.host or parse_repository(lookup.image).host
+        host = registry_of(lookup)
         if isinstance(lookup, TagsLookup):
             tags = await self._endpoint.ask(ListTags(host=host, token=lookup.token, image=lookup.image), _TIMEOUT)
             if isinstance(tags, NoTags):

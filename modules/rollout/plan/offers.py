@@ -7,6 +7,7 @@ from msgspec.structs import replace
 from beehive.api.noderollout import Follow, NodeRollout, Offer, Releases
 from beehive.api.version_range import distribution_of, is_in_range, is_later, parse_range, release_order
 from beehive.environment import rfc3339
+from modules.clients.oci.reference import parse_repository
 from modules.rollout.plan.model import ChannelLookup, ImageLookup, Lookup, Observed, TagsLookup
 
 _MAX_OFFERS = 10
@@ -23,15 +24,20 @@ def source_of(rollout: NodeRollout) -> Lookup:
     assert rollout.spec.follow
     if rollout.spec.follow.channel:
         return ChannelLookup(rollout.spec.follow.channel)
-    return TagsLookup(rollout.spec.template.image, *_registry_of(rollout))
+    return TagsLookup(rollout.spec.template.image, *_registry_api(rollout))
 
 
 def image_of(rollout: NodeRollout, version: str) -> ImageLookup:
     """Return the lookup that answers whether the image of a version exists."""
-    return ImageLookup(rollout.spec.template.image, *_registry_of(rollout), version)
+    return ImageLookup(rollout.spec.template.image, *_registry_api(rollout), version)
 
 
-def _registry_of(rollout: NodeRollout) -> tuple[str | None, str]:
+def registry_of(lookup: TagsLookup | ImageLookup) -> str:
+    """Return the host that answers a lookup. Raise RejectedError if the image's name is invalid."""
+    return lookup.host or parse_repository(lookup.image).host
+
+
+def _registry_api(rollout: NodeRollout) -> tuple[str | None, str]:
     """Return the host and the token of the template's `registryAPI`. Without one, the image names the host."""
     pins = rollout.spec.template.image_digest_gatter
     return (pins.registry_api.host, pins.registry_api.token) if pins and pins.registry_api else (None, "")

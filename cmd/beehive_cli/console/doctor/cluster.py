@@ -1,7 +1,7 @@
 """Reads a cluster for the checks, and remembers what it has read for the bundle."""
 
 import shlex
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from typing import Any, TypeVar
 
 import msgspec
@@ -38,6 +38,11 @@ def has_condition(value: Object, kind: str) -> bool:
 
 def _error_for(reply: Reply, *_: str) -> BeehiveError:
     return _NotServedError() if reply.status == 404 else RejectedError(error_message(reply))
+
+
+def helm_list(key: str, items: Iterable[str]) -> str:
+    """Return the argument of Helm's `--set` that makes a chart value this list, quoted for a shell."""
+    return shlex.quote(key + "={" + ",".join(dict.fromkeys(items)) + "}")
 
 
 class Cluster:

@@ -14,7 +14,7 @@ from beehive.api.inventory import inventory_of
 from beehive.api.node import Node
 from beehive.errors import RejectedError, UnavailableError
 from beehive.text import some
-from beehive_cli.console.doctor.cluster import Cluster, at
+from beehive_cli.console.doctor.cluster import Cluster, at, helm_list
 from beehive_cli.console.doctor.findings import Check, Finding
 from beehive_cli.console.doctor.installation import NODES
 from beehive_cli.console.output import parse_time, until
@@ -103,9 +103,7 @@ async def _host_addresses(cluster: Cluster, service: object) -> tuple[list[str],
 
 def _advertise(cluster: Cluster, name: str) -> str:
     """Return the remedy that adds this name to the chart value `hub.advertise`."""
-    names = dict.fromkeys((*cluster.settings["cloudhub"].advertise, name))
-    helm_list = "{" + ",".join(names) + "}"
-    return cluster.helm(f"'hub.advertise={helm_list}'")
+    return cluster.helm(helm_list("hub.advertise", (*cluster.settings["cloudhub"].advertise, name)))
 
 
 def _trusting(ca: bytes) -> ssl.SSLContext:

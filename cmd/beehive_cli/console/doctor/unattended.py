@@ -1,18 +1,17 @@
 """Checks what keeps working without an operator: followed releases, reboot policies and the notifier's URLs."""
 
 import base64
-import shlex
 from pathlib import PurePosixPath
 
 from beehive.api import noderebootpolicy as api
 from beehive.api.meta import condition
 from beehive.api.noderebootpolicy import NodeRebootPolicy
 from beehive.api.noderollout import SOURCE_AVAILABLE, NodeRollout
-from beehive_cli.console.doctor.cluster import Cluster, Object, at
+from beehive_cli.console.doctor.cluster import Cluster, Object, at, helm_list
 from beehive_cli.console.doctor.findings import Check, Finding
 from beehive_cli.console.doctor.fleet import ROLLOUTS
-from modules.clients.oci.reference import parse_repository
 from modules.notifier import receivers
+from modules.rollout.plan.offers import image_of, registry_of
 
 
 async def releases(cluster: Cluster, check: Check) -> list[Finding]:
@@ -30,15 +29,12 @@ def _check_registry(cluster: Cluster, check: Check, rollout: NodeRollout) -> Fin
     The status of a rollout that follows a channel shows that only once a release is offered, which may take months.
     """
     digests = cluster.known_settings("digests")
-    template = rollout.spec.template
-    pins = template.image_digest_gatter
-    host = pins.registry_api.host if pins and pins.registry_api else parse_repository(template.image).host
+    host = registry_of(image_of(rollout, rollout.spec.template.version))
     has_layout = digests.layout or cluster.known_settings("cloudhub").mirror.layout
     if has_layout or digests.allows(host):
         return None
-    helm_list = "{" + ",".join((*digests.hosts, host)) + "}"
     text = f"rollout {rollout.metadata.name} cannot take a release, because the cloud may not ask {host} for its image"
-    return check.warning(text, cluster.helm(shlex.quote(f"config.digests.hosts={helm_list}")))
+    return check.warning(text, cluster.helm(helm_list("config.digests.hosts", (*digests.hosts, host))))
 
 
 def _check_source(check: Check, rollout: NodeRollout) -> Finding | None:
