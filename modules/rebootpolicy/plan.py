@@ -72,10 +72,9 @@ def decide(policy: NodeRebootPolicy, observed: Observed) -> Decision:
     stuck = len(by_obstacle.get(hosts.NOT_ALLOWED, ())) + len(by_obstacle.get(hosts.STILL_PENDING, ()))
     status = replace(status, pending=len(due) + left_alone, failed=len(failed), stuck=stuck)
 
-    phase, message = _find_phase(policy, status, jobs.get(status.last_job), due, is_tolerated=spare_failures >= 0)
     pause_end = _find_pause_end(status, template, observed.now)
-    if pause_end and phase == api.REBOOTING and not open_job:
-        message = f"pausing between nodes until {pause_end}"
+    newest_job = jobs.get(status.last_job)
+    phase, message = _find_phase(policy, status, newest_job, due, pause_end, is_tolerated=spare_failures >= 0)
     notes = [f"these {obstacle}: {listed(names)}" for obstacle, names in sorted(by_obstacle.items(), key=str)]
     status = _with_phase(policy, status, phase, "; ".join(filter(None, (message, *notes))), observed.now)
 
@@ -178,6 +177,7 @@ def _find_phase(
     status: RebootPolicyStatus,
     newest_job: NodeUpgradeJob | None,
     due: Sequence[str],
+    pause_end: str | None,
     *,
     is_tolerated: bool,
 ) -> tuple[str, str | None]:
@@ -199,7 +199,9 @@ def _find_phase(
         return api.SUSPENDED, f"suspended; to continue, {resume}"
     if newest_job and not _has_ended(newest_job):
         return api.REBOOTING, f"job nrj/{newest_job.metadata.name}: {newest_job.status.waiting or 'starting'}"
-    return (api.REBOOTING, "its next job has not started") if due else (api.IDLE, None)
+    if not due:
+        return api.IDLE, None
+    return api.REBOOTING, f"pausing between nodes until {pause_end}" if pause_end else "its next job has not started"
 
 
 def _with_phase(
