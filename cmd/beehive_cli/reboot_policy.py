@@ -1,22 +1,14 @@
 """`beehive reboot-policy …`: the operator commands for NodeRebootPolicies."""
 
-import uuid
-
 import click
-import msgspec
 
 from beehive.api import noderebootpolicy as api
 from beehive.api.noderebootpolicy import NodeRebootPolicy
-from beehive.errors import BeehiveError, RejectedError
-from beehive_cli.console.job import errors as job_errors
 from beehive_cli.console.output import columns, relative, since, table, wrapped
-from beehive_cli.console.resource import Kind, Patch, Resource
+from beehive_cli.console.reboot_policy import policies, resume_patch, suspend_patch
 from beehive_cli.job_options import Cluster, JobCommand, lines, now, output, show, where
-from modules.clients.kube.client import Client
-from modules.clients.kube.responses import Reply, status_of
 from modules.taskmanager.codes import one_line
 
-_CRD_COMMAND = f"beehive crd {api.PLURAL}"
 _MAX_LINE_LENGTH = 1200
 
 
@@ -33,7 +25,7 @@ reboot_policy.command_class = JobCommand
 @output
 def list_(output: str | None, where: Cluster) -> None:
     """List the policies, and say what each is waiting for."""
-    stored = where.connect(lambda client: _policies(client).all())
+    stored = where.connect(lambda client: policies(client).all())
     if output in ("json", "yaml"):
         show({"apiVersion": "v1", "kind": "List", "items": [policy.raw for policy in stored]}, output)
     elif output == "name":
@@ -49,7 +41,7 @@ def list_(output: str | None, where: Cluster) -> None:
 @where
 def suspend(name: str, where: Cluster) -> None:
     """Reboot no further host. Hosts in progress finish."""
-    where.connect(lambda client: _policies(client).change(name, lambda _: {"spec": {"suspend": True}}, dry=False))
+    where.connect(lambda client: policies(client).change(name, suspend_patch, dry=False))
     click.echo(f"Reboot policy {name} is suspended.")
 
 
@@ -58,20 +50,14 @@ def suspend(name: str, where: Cluster) -> None:
 @where
 def resume(name: str, where: Cluster) -> None:
     """Continue after a suspension or a failure, and try the hosts again on which a reboot did not help."""
-    where.connect(lambda client: _policies(client).change(name, resume_patch, dry=False))
+    where.connect(lambda client: policies(client).change(name, resume_patch, dry=False))
     click.echo(f"Reboot policy {name} is resumed.")
 
 
-def resume_patch(policy: NodeRebootPolicy) -> Patch:
-    """Return the patch that ends a suspension, and makes the controller forget the hosts' failures."""
-    patch: Patch = {"metadata": {"annotations": {api.RESUME: str(uuid.uuid4())}}}
-    return patch | {"spec": {"suspend": False}} if policy.spec.suspend else patch
-
-
-def _listing(policies: list[NodeRebootPolicy]) -> list[str]:
+def _listing(listed: list[NodeRebootPolicy]) -> list[str]:
     rows = [["NAME", "PHASE", "PENDING", "FAILED", "STUCK", "AGE"]]
     notes = []
-    for policy in policies:
+    for policy in listed:
         name = policy.metadata.name
         status = policy.status
         counts = [f"{count:,}" for count in (status.pending, status.failed, status.stuck)]
@@ -82,17 +68,3 @@ def _listing(policies: list[NodeRebootPolicy]) -> list[str]:
     if notes:
         listing += ["", *wrapped(notes, columns())]
     return listing
-
-
-def _policies(client: Client) -> Resource[NodeRebootPolicy]:
-    kind = Kind("reboot policy", api.PATH, _CRD_COMMAND, _error_for)
-    return Resource(client, kind, msgspec.json.Decoder(NodeRebootPolicy).decode)
-
-
-def _error_for(reply: Reply, verb: str, what: str, where: str) -> BeehiveError:
-    if reply.status != 404:
-        return job_errors.error_for(reply, verb, what, where)
-    details = status_of(reply.body).details
-    if details and details.name:
-        return RejectedError(f"There is no reboot policy {what}. To list them, run: beehive reboot-policy list")
-    return RejectedError(f"{where} has no {api.PLURAL}. To install the CRD, run: {_CRD_COMMAND} | kubectl apply -f -")

@@ -11,14 +11,16 @@ from urllib.parse import quote
 
 from msgspec import Struct
 
-from beehive.api import noderollout
+from beehive.api import noderebootpolicy, noderollout
 from beehive.api.kinds import kind_of, reference
 from beehive.api.node import Node, hold_of
+from beehive.api.noderebootpolicy import NodeRebootPolicy
 from beehive.api.noderollout import NodeRollout
 from beehive.api.nodeupgradejob import NodeUpgradeJob
 from beehive.api.work import summary_of
 from beehive.errors import RejectedError
 from beehive.text import some
+from beehive_cli.console import reboot_policy
 from beehive_cli.console.job import actions as job_actions
 from beehive_cli.console.job import rollback
 from beehive_cli.console.job.build import job_of
@@ -40,7 +42,7 @@ from modules.taskmanager.codes import nodes
 class ActionRequest(Struct, frozen=True, kw_only=True):
     """An action that the page asks about, or has confirmed."""
 
-    kind: Literal["job", "rollout", "node", "new-rollout"]
+    kind: Literal["job", "rollout", "policy", "node", "new-rollout"]
     name: str
     action: str
     confirmed: str = ""
@@ -51,7 +53,7 @@ class ActionRequest(Struct, frozen=True, kw_only=True):
 
 
 class Action(NamedTuple):
-    """Something that can be done to a job, a rollout or a node in its present state."""
+    """Something that can be done to a job, a rollout, a reboot policy or a node in its present state."""
 
     name: str
     label: str
@@ -80,6 +82,8 @@ def offered(kind: str, name: str, snapshot: Snapshot, now: float, request: Actio
         return list(_of_job(job, snapshot))
     if kind == "rollout" and name in snapshot.rollouts:
         return list(_of_rollout(snapshot.rollouts[name], snapshot, now))
+    if kind == "policy" and name in snapshot.policies:
+        return list(_of_policy(snapshot.policies[name]))
     if kind == "node" and name in snapshot.nodes:
         return [_of_node(snapshot.nodes[name], request.reason if request else "")]
     if kind == "new-rollout":
@@ -252,6 +256,49 @@ def _patch_rollout(seen: NodeRollout, change: Callable[[NodeRollout], Patch]) ->
     async def perform(client: Client) -> str:
         await Rollouts(client).change(seen.metadata.name, guarded)
         return f"/rollouts/{seen.metadata.name}"
+
+    return perform
+
+
+def _of_policy(policy: NodeRebootPolicy) -> Iterator[Action]:
+    """Yield a reboot policy's actions."""
+    name = policy.metadata.name
+    may_patch = Permission("patch", noderollout.GROUP, noderebootpolicy.PLURAL, name)
+    state = _policy_state(policy)
+    if not policy.spec.suspend:
+        suspended = [f"Policy {name} will reboot no further host until it is resumed. Hosts in progress will finish."]
+        suspend = _patch_policy(policy, reboot_policy.suspend_patch)
+        yield Action("suspend", "Suspend", may_patch, state, lambda: suspended, suspend)
+    if policy.spec.suspend or policy.status.phase == noderebootpolicy.STOPPED:
+        resumed = [f"Policy {name} will go on with the hosts whose reboot is pending."]
+        if failed := _failed_hosts(policy):
+            resumed.append(f"It will forget that the reboot of {some(failed)} has failed.")
+        resume = _patch_policy(policy, reboot_policy.resume_patch)
+        yield Action("resume", "Resume", may_patch, state, lambda: resumed, resume)
+
+
+def _failed_hosts(policy: NodeRebootPolicy) -> list[str]:
+    return [host.name for host in policy.status.hosts or () if host.state == noderebootpolicy.FAILED]
+
+
+def _policy_state(policy: NodeRebootPolicy) -> str:
+    """Return a text that changes when the policy is recreated, or with the failures that a resume would forget."""
+    return "/".join((policy.metadata.uid, *_failed_hosts(policy)))
+
+
+def _patch_policy(
+    seen: NodeRebootPolicy, change: Callable[[NodeRebootPolicy], Patch]
+) -> Callable[[Client], Awaitable[str]]:
+    """Return a function that applies `change` to the policy, unless its state has changed since the operator saw it."""
+
+    def guarded(policy: NodeRebootPolicy) -> Patch:
+        if _policy_state(policy) != _policy_state(seen):
+            raise _changed("policy")
+        return change(policy)
+
+    async def perform(client: Client) -> str:
+        await reboot_policy.policies(client).change(seen.metadata.name, guarded, dry=False)
+        return "/rollouts"
 
     return perform
 

@@ -115,12 +115,15 @@ class Page:
             snapshot = self._cluster.snapshot()
             name = parameters.get("name", "")
             buttons = await self._buttons(view, name, snapshot)
+            policies = snapshot.policies if view == "rollouts" else ()  # Each row of their table has its own buttons.
+            policy_buttons = {policy: await self._buttons("policy", policy, snapshot) for policy in policies}
             has_events = view in _WITH_EVENTS and not snapshot.outage
             events = await self._events.of(_WITH_EVENTS[view], name) if has_events else sent.get("events")
 
             began = anyio.current_time()
             parts = self._views[view](snapshot, parameters, self._environment.now())
             parts |= {"cluster": self._state(view, snapshot), "actions": buttons, "events": events}
+            parts |= {f"actions:{policy}": offered for policy, offered in policy_buttons.items()}
             update = changes(sent, parts)
             sent = parts
             took = anyio.current_time() - began

@@ -136,7 +136,7 @@ def test_rollout_is_approved_by_keyboard_and_shows_the_present_state_after_a_rol
     fleet.server.kubectl("delete", "noderollout", "north")
 
 
-def test_invalid_reboot_policy_needs_attention_once_its_crd_is_installed(browser, ui, fleet):
+def test_reboot_policy_is_shown_once_its_crd_is_installed_and_can_be_suspended(browser, ui, fleet):
     template = {"windows": [{"start": "22:00", "end": "04:00", "timeZone": "Mars/Olympus"}]}
     kind = {"apiVersion": noderebootpolicy.API_VERSION, "kind": noderebootpolicy.KIND}
     policy = {**kind, "metadata": {"name": "monthly"}, "spec": {"selector": {}, "template": template}}
@@ -151,6 +151,11 @@ def test_invalid_reboot_policy_needs_attention_once_its_crd_is_installed(browser
         row = page.locator("tr", has_text="monthly")
         expect(row).to_contain_text("Invalid")
         expect(row).to_contain_text("Mars/Olympus")
+        for action, is_suspended in (("Suspend", True), ("Resume", False)):
+            row.get_by_role("button", name=action).click()
+            page.get_by_role("dialog").get_by_role("button", name=action).click()
+            expect(row.get_by_role("button", name=action)).to_have_count(0)
+            assert fleet.server.get(f"{noderebootpolicy.PATH}/monthly")["spec"]["suspend"] is is_suspended
         fleet.server.kubectl("delete", "noderebootpolicy", "monthly")
         expect(page.get_by_role("heading", name="Reboot policies")).to_have_count(0)
 

@@ -1,4 +1,4 @@
-// The buttons of a job, a rollout or a node, and the dialog that says what an action will touch and asks first.
+// The buttons of a job, a rollout, a reboot policy or a node, and the dialog that says what an action will touch and asks first.
 
 import { post } from "./api.js";
 import { h, prose, region } from "./dom.js";
@@ -11,11 +11,11 @@ export function actionBar(kind, { name, navigate }) {
     const buttons = actions.map((one) => h("button", {
       class: one.isDangerous ? "danger" : one.action === "approve" && "primary",
       disabled: Boolean(one.denial),
-      "aria-describedby": one.denial && "denials",
+      "aria-describedby": one.denial && `denials-${name}`,
       click: () => confirm({ kind, name, action: one.action }, one, navigate),
     }, one.label));
     const denials = [...new Set(actions.map((one) => one.denial).filter(Boolean))];
-    return [buttons, denials.length > 0 && h("small", { id: "denials" }, denials.join(" "))];
+    return [buttons, denials.length > 0 && h("small", { id: `denials-${name}` }, denials.join(" "))];
   }, { class: "actions" });
 }
 

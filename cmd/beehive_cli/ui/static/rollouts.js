@@ -14,15 +14,15 @@ const COLUMNS = {
   Status: [(one) => prose(one.waiting || "–"), (one) => one.waiting],
 };
 
-export function rollouts({ setParameters }) {
+export function rollouts({ setParameters, navigate }) {
   let rows, sort;
   const list = region((all, by) => all.length ? card("", sortedTable(COLUMNS, all, { by, change: (next) => setParameters({ sort: next }) }))
     : empty("No rollouts yet", "Start one with New rollout, or with `beehive rollout create north --version v1.23.0 --selector region=north`."));
-  const policies = region(drawPolicies);
+  const policies = region((all) => drawPolicies(all, navigate));
   const update = (parts) => {
     rows = withPrefix(parts, "rollout:");
     list.show(rows, sort);
-    policies.show(parts.get("policies"));
+    policies.show(parts.get("policies").map((one) => ({ ...one, actions: parts.get(`actions:${one.name}`) })));
   };
   return {
     title: "Rollouts",
@@ -38,9 +38,13 @@ export function rollouts({ setParameters }) {
 // A policy stops only after a failure, so it does not get the neutral look of a stopped stage.
 export const policyBadge = (state) => (state === "Stopped" ? badge("Failed", state) : badge(state));
 
-function drawPolicies(policies) {
-  const row = ({ name, phase, pending, failed, stuck, waiting }) =>
-    [h("b", {}, name), policyBadge(phase), number(pending), number(failed), number(stuck), prose(waiting || "–")];
+function drawPolicies(policies, navigate) {
+  const row = ({ name, phase, pending, failed, stuck, waiting, actions }) => {
+    const buttons = actionBar("policy", { name, navigate });
+    buttons.show(actions);
+    const status = h("div", { class: "with-actions" }, h("span", {}, prose(waiting || "–")), buttons);
+    return [h("b", {}, name), policyBadge(phase), number(pending), number(failed), number(stuck), status];
+  };
   return policies.length > 0 && card("Reboot policies", table(["Policy", "Phase", "Pending", "Failed", "Stuck", "Status"], policies.map(row)));
 }
 

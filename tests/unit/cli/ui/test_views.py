@@ -10,7 +10,7 @@ from beehive.api.installation import Installation
 from beehive.api.inventory import INVENTORY, Inventory, TargetInfo, encoded
 from beehive.api.meta import ObjectMeta
 from beehive.api.node import NodeCondition
-from beehive.api.noderebootpolicy import UID_LABEL, NodeRebootPolicy, RebootPolicySpec, RebootPolicyStatus
+from beehive.api.noderebootpolicy import UID_LABEL, HostRecord, NodeRebootPolicy, RebootPolicySpec, RebootPolicyStatus
 from beehive.api.nodeupgradejob import JobStatus, LabelSelector
 from beehive.environment import Environment, rfc3339
 from beehive.errors import RejectedError
@@ -158,6 +158,33 @@ def test_without_observers_the_condition_of_k3s_decides(reason, count):
     conditions = (NodeCondition(type="EtcdIsVoter", status="False", reason=reason),)
     node = replace(node, status=replace(node.status, conditions=conditions))
     assert len(Fleet()(Snapshot(nodes={"server-9": node}), {}, NOW)["attention"]) == count
+
+
+def with_policy(phase, *failed, suspend=False):
+    hosts = tuple(HostRecord(name=name, job=1, state="Failed", since=rfc3339(START)) for name in failed)
+    spec = RebootPolicySpec(selector=LabelSelector(), suspend=suspend)
+    status = RebootPolicyStatus(phase=phase, hosts=hosts)
+    policy = NodeRebootPolicy(metadata=ObjectMeta(name="monthly", uid="uid"), spec=spec, status=status)
+    return Snapshot(policies={"monthly": policy})
+
+
+@pytest.mark.parametrize(
+    ("phase", "suspend", "names"),
+    [("Rebooting", False, ["suspend"]), ("Suspended", True, ["resume"]), ("Stopped", False, ["suspend", "resume"])],
+)
+def test_policy_offers_the_actions_that_would_change_it(phase, suspend, names):
+    offered = actions.offered("policy", "monthly", with_policy(phase, suspend=suspend), START)
+    assert [action.name for action in offered] == names
+
+
+def test_resume_of_a_policy_forgets_only_the_failures_that_were_shown():
+    request = actions.ActionRequest(kind="policy", name="monthly", action="resume")
+    resume = actions.find(request, with_policy("Stopped", "a"), START)
+    assert "It will forget that the reboot of a has failed." in resume.describe()
+    confirmed = replace(request, confirmed=resume.state)
+    assert actions.find(confirmed, with_policy("Stopped", "a"), START).name == "resume"
+    with pytest.raises(RejectedError, match="The policy has changed in the meantime"):
+        actions.find(confirmed, with_policy("Stopped", "a", "b"), START)
 
 
 @pytest.mark.parametrize(

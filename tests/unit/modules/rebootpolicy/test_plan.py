@@ -13,7 +13,7 @@ from beehive.api.noderollout import RolloutStatus, StageStatus
 from beehive.api.nodeupgradejob import JobStatus
 from beehive.api.rollout_records import INSTALLATION
 from beehive.environment import rfc3339
-from beehive_cli.reboot_policy import resume_patch
+from beehive_cli.console.reboot_policy import resume_patch
 from modules.rebootpolicy.plan import Observed, decide
 from tests.support.fakes.jobs import START, a_node, an_entry
 from tests.support.noderollouts import decoded, manifest
