@@ -72,7 +72,7 @@ def test_good_version_is_installed_once_despite_kills(edge: Make) -> None:
 
 @pytest.mark.exhaustive
 def test_crashing_version_is_rolled_back_despite_kills(edge: Make) -> None:
-    *killed, (_, not_killed) = killed_at_each(edge, CRASHING, 22)
+    *killed, (_, not_killed) = killed_at_each(edge, CRASHING, 24)
     assert not_killed == {"first": 1, "second": 1}, "there are no more boundaries than these"
     for host, ran in killed:
         assert ran == {"first": -9, "second": 1}
