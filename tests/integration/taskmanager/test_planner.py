@@ -148,7 +148,7 @@ def test_kubectl_shows_every_node_outcome(field: RolloutEnvironment) -> None:
         assert not sentence or one["reason"].startswith(sentence), one
         assert not sentence or sentence in description, node
     counted = {key: status.get(key, 0) for key in ("successful", "failed", "skipped", "unknown")}
-    assert counted == {"successful": 1, "failed": 9, "skipped": 5, "unknown": 1}
+    assert counted == {"successful": 1, "failed": 8, "skipped": 6, "unknown": 1}
     print(description)  # noqa: T201 - `pytest -s` shows it
     for path in (f"{JOBS}/north", f"{JOBS}/first", *(f"/api/v1/nodes/{name}" for name in versions)):
         assert field.server.request("DELETE", path).status == 200

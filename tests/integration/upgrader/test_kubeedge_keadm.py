@@ -83,9 +83,10 @@ def test_an_interrupted_replacement_is_completed(edge, monkeypatch, wanted, rena
     real = Files.rename
 
     def rename(files, source, target):
-        if renamed or target != edge.layout.keadm:
+        is_keadm = target.resolve() == edge.layout.keadm  # A restore names it through a descriptor in /proc.
+        if renamed or not is_keadm:
             real(files, source, target)
-        if target == edge.layout.keadm:
+        if is_keadm:
             raise Killed
 
     if wanted == OLD:
