@@ -70,11 +70,17 @@ class Fleet:
         self.add_node(name, {"node-role.kubernetes.io/edge": ""})
         token = host.directory / "join.token"
         token.write_text(self.cloud.join_token())
+        wait_until(self._accepts_nodes, 60, "The cloud's leadership", self.cloud.process)
         host.join(token)
         if online:
             host.start_agent()
             wait_until(host.is_connected, 30, f"{name} is connected")
         return host
+
+    def _accepts_nodes(self) -> bool:
+        """Return whether the hub has opened since its last start. A cloud is ready before it has become the leader."""
+        _, _, since_start = self.cloud.log.read_text().rpartition("websocket on port")
+        return "accepting nodes" in since_start
 
     def add_node(self, name: str, labels: dict[str, str], annotations: dict[str, str] | None = None) -> None:
         """Register a Ready Node as its kubelet would, keeping any condition that was written in the meantime."""
