@@ -104,6 +104,21 @@ def any_cluster(chance):
     }
 
 
+def depends_on_a_lost_proxy(server, variables):
+    """Return whether kubeadm writes other files without the variables whose values the patches have left nowhere.
+
+    An upgrade cannot pass those on, so a patch that counts a container's variables would then change another one.
+    """
+    written = [server.read(place) for place in FILES.values()]
+    kept = {name: value for name, value in variables.items() if any(value in text for text in written)}
+    if kept == variables:
+        return False
+    server.generate(*PHASES, **kept)
+    rewritten = [server.read(place) for place in FILES.values()]
+    server.generate(*PHASES, **variables)
+    return rewritten != written
+
+
 @pytest.mark.timeout(3000)
 @pytest.mark.parametrize("rounds", [1, pytest.param(ROUNDS, marks=pytest.mark.exhaustive)], ids=["one", "many"])
 def test_generated_edit_is_reported_exactly_if_kubeadm_would_overwrite_it(server, rounds):
@@ -120,7 +135,7 @@ def test_generated_edit_is_reported_exactly_if_kubeadm_would_overwrite_it(server
             edits[name] = chance.choice(added if chance.random() < 0.3 else list(edits_of(before[name])))
             patches.append(server.write(f"etc/kubernetes/patches/{name}9+json.json", json.dumps([edits[name]])))
         server.generate(*PHASES, **variables)
-        if found := reported(server):
+        if bool(found := reported(server)) != depends_on_a_lost_proxy(server, variables):
             wrong.append(f"seed {seed}: reported {found} for the patches {edits}")
         for patch in patches:
             patch.unlink()
