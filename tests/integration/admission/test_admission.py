@@ -21,7 +21,6 @@ from tests.support.admission.webhook import (
     JOBS1,
     MERGE,
     VALIDATING_WEBHOOK,
-    answered_calls,
     call,
     emptied,
     installed,
@@ -30,6 +29,7 @@ from tests.support.admission.webhook import (
     removed,
     wait_until_called,
     webhook,
+    webhook_calls,
 )  # fmt: skip
 from tests.support.servers.apiserver import ApiServer
 
@@ -73,10 +73,10 @@ async def test_valid_jobs_and_allowed_updates_are_admitted(apiserver: ApiServer,
         ):
             answer = await call(apiserver, "PATCH", f"{JOBS}/good", patch, kind=MERGE)
             assert answer.status == 200, answer.body
-        before = await asyncio.to_thread(answered_calls, apiserver, VALIDATING_WEBHOOK)
+        before = await asyncio.to_thread(webhook_calls, apiserver, VALIDATING_WEBHOOK)
         status = {"status": {"phase": "Init"}}
         assert (await call(apiserver, "PATCH", f"{JOBS}/good/status", status, kind=MERGE)).status == 200
-        after = await asyncio.to_thread(answered_calls, apiserver, VALIDATING_WEBHOOK)
+        after = await asyncio.to_thread(webhook_calls, apiserver, VALIDATING_WEBHOOK)
         assert before == after, "status writes do not wait for a verdict"
         off = {"metadata": {"finalizers": None}}
         assert (await call(apiserver, "PATCH", f"{JOBS}/good", off, kind=MERGE)).status == 200

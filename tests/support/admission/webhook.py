@@ -101,18 +101,21 @@ def wait_until_called(server: ApiServer, seconds: float = 30) -> None:
     A list of v1alpha1 jobs proves nothing, because an empty one needs no conversion.
     """
 
+    def successful_calls(name: str) -> int:
+        return webhook_calls(server, name, 'code="200"')
+
     def is_called() -> bool:
-        before = {name: answered_calls(server, name) for name in (MUTATING_WEBHOOK, VALIDATING_WEBHOOK)}
+        before = {name: successful_calls(name) for name in (MUTATING_WEBHOOK, VALIDATING_WEBHOOK)}
         converted = server.request("POST", f"{JOBS1}?dryRun=All", job("probe", "v1alpha1"))
-        return converted.status == 201 and all(answered_calls(server, name) > count for name, count in before.items())
+        return converted.status == 201 and all(successful_calls(name) > count for name, count in before.items())
 
     wait_until(is_called, seconds, "the API server to call the webhook")
 
 
-def answered_calls(server: ApiServer, name: str) -> int:
-    """Return the API server's count of the calls that the named webhook has answered without a refusal."""
+def webhook_calls(server: ApiServer, name: str, *labels: str) -> int:
+    """Return the API server's count of its calls to the named webhook, or only of those with these labels."""
     lines = server.request("GET", "/metrics").body.decode().splitlines()
-    wanted = ("apiserver_admission_webhook_request_total{", f'name="{name}"', 'code="200"')
+    wanted = ("apiserver_admission_webhook_request_total{", f'name="{name}"', *labels)
     return int(sum(float(line.rpartition(" ")[2]) for line in lines if all(part in line for part in wanted)))
 
 
