@@ -1,15 +1,51 @@
-"""The file operations for all data that must survive a power cut.
+"""Reading a file within a limit, and the file operations for all data that must survive a power cut.
 
 Each basic method is one step that a power cut can precede or follow, so tests can record or interrupt them. An atomic
 write combines them: write a temporary file, sync it, rename it, and sync the directory.
 """
 
 import contextlib
+import errno
+import io
 import os
 from collections.abc import Callable, Iterator
 from pathlib import Path
+from typing import IO
 
 from beehive.errors import BeehiveError
+
+MAX_BYTES = 8 * 1024 * 1024
+"""The limit for a file that is read whole."""
+MAX_LARGE_BYTES = 512 * 1024 * 1024
+"""The limit for one that grows with the host or a release, such as a list of files or a table of the kernel."""
+_CHUNK_BYTES = 64 * 1024
+
+
+class TooLargeError(OSError):
+    """A file exceeds its limit, or has no end."""
+
+
+def read_stream(file: IO[bytes], limit: int = MAX_BYTES) -> bytes:
+    """Return the rest of an open file. Raise TooLargeError as soon as that exceeds `limit`."""
+    content = io.BytesIO()
+    while chunk := file.read(min(_CHUNK_BYTES, limit + 1 - content.tell())):
+        content.write(chunk)
+        if content.tell() > limit:
+            raise TooLargeError(
+                errno.EFBIG, f"it is larger than {limit / 2**20:g} MiB; check that it is the right file"
+            )
+    return content.getvalue()
+
+
+def read_bytes(path: Path, limit: int = MAX_BYTES) -> bytes:
+    """Return a file's content. Raise OSError if it cannot be read or exceeds `limit`."""
+    with named(path), path.open("rb", buffering=0) as file:
+        return read_stream(file, limit)
+
+
+def read_text(path: Path, encoding: str = "utf-8", errors: str = "strict", limit: int = MAX_BYTES) -> str:
+    """Return a file's text as `Path.read_text` does. Raise OSError if it cannot be read or exceeds `limit`."""
+    return read_bytes(path, limit).decode(encoding, errors).replace("\r\n", "\n").replace("\r", "\n")
 
 
 class Files:

@@ -8,6 +8,7 @@ import pytest
 
 from beehive import runtime
 from beehive.config import Source
+from beehive.files import read_bytes, read_text
 from beehive.journal import Journal
 from modules.edgehub import identity, join
 
@@ -48,3 +49,12 @@ def test_created_parent_directories_are_synced(tmp_path: Path, synced: list[Path
     for name, parent in (("etc", tmp_path), ("pki", tmp_path / "etc")):
         assert parent in synced, f"the name {name} may be lost, and all below it"
     assert (tmp_path / "etc" / "pki").stat().st_mode & 0o777 == 0o700
+
+
+def test_file_is_read_up_to_its_limit(tmp_path):
+    (tmp_path / "a").write_bytes(b"a\r\nb")
+    assert read_text(tmp_path / "a", limit=4) == "a\nb"
+    with pytest.raises(OSError, match="is larger than"):
+        read_bytes(tmp_path / "a", limit=3)
+    with pytest.raises(OSError, match=r"larger than 8 MiB.*/dev/zero"):
+        read_bytes(Path("/dev/zero"))
