@@ -63,6 +63,13 @@ if source_is_at_least("0.3.0"):
     }
 if source_is_at_least("0.4.0"):
     FORMATS |= {"package-baseline": ("modules.upgrader.kinds.packages.baseline:_Saved", "baselines/*/baseline.json")}
+if source_is_at_least("0.6.0"):
+    FORMATS |= {
+        "reboot-policy": ("beehive.api.noderebootpolicy:NodeRebootPolicy", ""),
+        "boot": ("modules.upgrader.agent.boots:_Boot", ""),
+        "health-failure": ("modules.upgrader.agent.health:_Failure", ""),
+        "application-renames": ("modules.upgrader.host.application.replacement:Renames", ""),
+    }
 
 _VARIANTS = 64
 _SCALARS = {inspect.BytesType: b"\xff", inspect.BoolType: True, inspect.IntType: 7, inspect.FloatType: 2.5}

@@ -7,12 +7,16 @@ import inspect
 import pkgutil
 import re
 import textwrap
+from collections import defaultdict
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
 import msgspec
 
+from tests.compat.released import TOP, source_is_at_least
+
+_DOCUMENTED = re.compile(r"`((?:beehive|beehive_cli|modules)(?:\.\w+)*)\.(\w+)[`(]")
 _IDENTIFIER = re.compile(r"[\w./-]+")
 _PROTOCOLS = ("__call__", "__len__", "__iter__", "__enter__", "__exit__", "__aenter__", "__aexit__")
 _ATTRIBUTE = object()
@@ -20,16 +24,25 @@ _ATTRIBUTE = object()
 
 def record(top: Path) -> dict[str, Any]:
     """`module`, `module:name` and `module:Class.member` -> the parameters and the value that callers rely on."""
+    only_exported = source_is_at_least("0.7.0")  # Earlier releases promised every name in these files.
     files = [*top.glob("beehive/**/*.py"), *top.glob("modules/*/__init__.py"), *top.glob("modules/*/config.py")]
-    found: dict[str, Any] = {}
+    public: dict[str, set[str]] = defaultdict(set)
     for file in sorted([*files, top / "modules/registry.py"]):
         path = ".".join(file.relative_to(top).with_suffix("").parts).removesuffix(".__init__")
-        module = importlib.import_module(path)
+        if exported := getattr(importlib.import_module(path), "__all__", ()):
+            public[path].update(exported)
+        if not only_exported:
+            public[path].update(_defined(ast.parse(file.read_bytes()).body))
+    for path, name in _DOCUMENTED.findall((TOP / "docs/bus-api.md").read_text()) if only_exported else ():
+        public[path].add(name)
+
+    found: dict[str, Any] = {}
+    for path, names in public.items():
         found[path] = {}
-        for name in sorted({*_defined(ast.parse(file.read_bytes()).body), *getattr(module, "__all__", ())}):
-            value = getattr(module, name)
+        for name in sorted(names):
+            value = pkgutil.resolve_name(f"{path}:{name}")
             found[f"{path}:{name}"] = _describe(name, value)
-            if inspect.isclass(value) and value.__module__ == path:
+            if inspect.isclass(value) and (only_exported or value.__module__ == path):
                 for member in sorted(_members(value)):
                     found[f"{path}:{name}.{member}"] = _describe(member, getattr(value, member, _ATTRIBUTE))
     return found

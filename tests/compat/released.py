@@ -39,6 +39,7 @@ RELEASES = (
     Release("0.3.0", "2d206f1d"),
     Release("0.4.0", "932e3ece"),
     Release("0.5.0", "a1d10a39"),
+    Release("0.6.0", "2c1ac133"),
 )
 """Oldest first. After adding a line, run `python -m tests.compat.generate`."""
 FIRST, *LATER = RELEASES

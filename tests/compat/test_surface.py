@@ -51,8 +51,15 @@ def test_nothing_that_operators_use_was_removed(old, topic, facts):
 
 def test_every_public_python_name_can_be_used_as_before(release):
     api = release.recorded("python-api.json")
-    assert {"modules.registry:MODULES", "beehive.endpoint:Endpoint.ask", "modules.edgehub.config:Config"} <= set(api)
+    assert {"modules.registry:MODULES", "beehive:Endpoint", "modules.edgehub:Config"} <= set(api)
+    assert any(name.endswith(":Endpoint.ask") for name in api)
     assert [problem for name, recorded in api.items() for problem in python_api.broken(name, recorded)] == []
+
+
+def test_the_next_release_promises_only_exported_and_documented_names():
+    names = set(python_api.record(TOP))
+    assert {"beehive:Endpoint.ask", "beehive_cli:run_with_modules", "modules.registry:MODULES"} <= names
+    assert not {"beehive.documents", "beehive.documents:parse", "beehive.config:text_of"} & names
 
 
 @pytest.mark.parametrize("name", ["defaults.yaml", "cloud.yaml", "edge.yaml"])
