@@ -56,14 +56,18 @@ _MAX_DURATION = 36525 * 86400
 
 
 class InvalidDropIn(Struct, frozen=True):
-    """A drop-in that is left out because of its problems."""
+    """A settings file whose problems do not stop a process, because an earlier release started with it."""
 
     name: str
     text: str | None
     """None if it cannot be read."""
     problems: tuple[Problem, ...]
+    is_used: bool = False
+    """Whether it is only ambiguous, and is read as YAML understands it. Otherwise it is left out."""
 
     def describe(self) -> str:
+        if self.is_used:
+            return f"{self.name} is invalid: {'; '.join(map(describe_problem, self.problems[:10]))}"
         return f"{self.name} is invalid, and is left out: {describe_problem(self.problems[0])}"
 
 
@@ -84,7 +88,7 @@ class Source(Struct, frozen=True):
     drop_ins: tuple[tuple[str, str], ...] = ()
     """The name and text of each file that supplies what the file leaves out. A later one outranks an earlier one."""
     invalid: tuple[InvalidDropIn, ...] = ()
-    """The `.yml` drop-ins that are left out. Earlier releases ignored them all, so none may stop a process."""
+    """The `.yml` drop-ins that are left out, and after `with_ambiguous` also the files that are ambiguous."""
 
 
 def load(sections: Mapping[str, type[Struct]], source: Source, *, others: bool = False) -> dict[str, Any]:
@@ -129,6 +133,17 @@ def without_invalid(sections: Mapping[str, type[Struct]], source: Source, *, oth
             invalid = (*source.invalid, InvalidDropIn(name, text, caused))
             return without_invalid(sections, replace(rest, invalid=invalid), others=others)
     return source
+
+
+def with_ambiguous(source: Source) -> Source:
+    """Return the source with each file added to `invalid` that has a key twice or a value that needs quotes."""
+    found = []
+    for name, text in (*source.drop_ins, ("", source.text)):
+        node = Reader().parse(text)
+        places = documents.ambiguities(node) if node else ()
+        if problems := tuple(Problem(f"{name} line {line}".lstrip(), path, why) for line, path, why in places):
+            found.append(InvalidDropIn(name or source.name, text, problems, is_used=True))
+    return replace(source, invalid=(*source.invalid, *found))
 
 
 def _problem_keys(sections: Mapping[str, type[Struct]], source: Source, others: bool) -> set[tuple[str, str]]:

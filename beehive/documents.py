@@ -9,11 +9,13 @@ import codecs
 import json
 import re
 from collections.abc import Iterator
-from typing import Any, BinaryIO
+from typing import Any, BinaryIO, NamedTuple
 
 import yaml
 
-MAX_BYTES = 8 * 1024 * 1024
+from beehive import files
+
+MAX_BYTES = files.MAX_BYTES
 MAX_DEPTH = 100
 MAX_VALUES = 500_000
 """The maximum number of values in a file. An alias counts as often as it is expanded, and so does each 64 bytes of
@@ -42,6 +44,26 @@ _PASTED = re.compile(f"{_ODD_SPACE}|[\xad\u2010-\u2015\u2018-\u201f\u2022\u2212]
 _PASTED_SYNTAX = re.compile(rf'\A(?:[ -]*+(?:[\w./"-]++(?::|(?=.:)))?{_ODD_SPACE}| *+[\u2013\u2014\u2022] )')
 """The start of a line that has one of them in its indentation, as a list's dash, or beside its key's colon."""
 _PASTED_KEY = re.compile(rf"(?:\A|:){_ODD_SPACE}")
+_OPERATOR = re.compile(r"""(?:[:,-] |[\[{]) *+(?:[!&*]|[>|][-+]?+ *+[^\s#]|(?:"[^"]*+"|'[^']*+') *+[^\s#:,\]}])""")
+"""The start of a value that YAML takes for its own syntax, as in `>=2.1.0`, `!has(a)` or `"a" in b`."""
+_USE_QUOTES = "put the whole value in quotes"
+
+
+class Ambiguity(NamedTuple):
+    """A place where YAML silently drops a part of what was written."""
+
+    line: int
+    path: str
+    text: str
+
+
+class _Misread(yaml.ScalarNode):
+    """A value whose first character YAML has taken for its own syntax."""
+
+    @property
+    def advice(self) -> str:
+        sign, meaning = (">", "the start of a block") if self.style == ">" and not self.value else ("!", "a tag")
+        return f"YAML takes the {sign} for {meaning}, and drops it; {_USE_QUOTES}"
 
 
 class DocumentError(ValueError):
@@ -54,16 +76,20 @@ class DocumentError(ValueError):
 
 def read_text(file: BinaryIO) -> str:
     """Read and decode a file without ever holding more than `MAX_BYTES` of it. Raise DocumentError or OSError."""
-    data = file.read(MAX_BYTES + 1)
-    if len(data) > MAX_BYTES:
-        raise DocumentError(f"it is larger than {MAX_BYTES >> 20} MiB; check that it is the right file, or split it")
+    try:
+        data = files.read_stream(file, MAX_BYTES)
+    except files.TooLargeError as error:
+        raise DocumentError(f"{error.strerror}, or split it") from None
     is_utf16 = data.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE))
     return data.decode("utf-16" if is_utf16 else "utf-8-sig", errors="replace")
 
 
-def parse(text: str) -> list[yaml.Node]:
-    """Return the documents that are not empty, with aliases and merge keys resolved. Raise DocumentError."""
-    composer = _Composer()
+def parse(text: str, *, strict: bool = False) -> list[yaml.Node]:
+    """Return the documents that are not empty, with aliases and merge keys resolved. Raise DocumentError.
+
+    With `strict`, a value that loses its start for lack of quotes is an error. Otherwise `ambiguities` finds it.
+    """
+    composer = _Composer(strict=strict)
     try:
         parts = _json_as_yaml(text) or [text]
         nodes = [node for part in parts for node in composer.documents(part)]
@@ -71,12 +97,30 @@ def parse(text: str) -> list[yaml.Node]:
         line = _line_of(error, text)
         # A pasted character in or before that line is the likelier cause, and has the better message.
         _check_not_pasted(lines_of(text)[:line], composer.continued - {line})
-        raise DocumentError(_explain(error), line) from None
+        raise DocumentError(_explain(error, lines_of(text)[line - 1]), line) from None
     except (yaml.YAMLError, UnicodeError):
         raise DocumentError("it contains control characters; save it as UTF-8") from None
     if not text.isascii():
         _check_not_pasted(lines_of(text), composer.continued)
     return [node for node in nodes if type_of(node) != "null"]
+
+
+def ambiguities(node: yaml.Node, path: str = "") -> Iterator[Ambiguity]:
+    """Yield each key that is given twice and each value that needs quotes, at any depth."""
+    if isinstance(node, _Misread):
+        yield Ambiguity(node.start_mark.line + 1, path, node.advice)
+    elif isinstance(node, yaml.SequenceNode):
+        for index, item in enumerate(node.value):
+            yield from ambiguities(item, f"{path}[{index}]")
+    elif isinstance(node, yaml.MappingNode):
+        lines: dict[str, int] = {}
+        for key, value in node.value:
+            below = f"{path}.{key.value}" if path else key.value
+            line = key.start_mark.line + 1
+            if key.value in lines:
+                yield Ambiguity(line, below, f"is set twice, first in line {lines[key.value]}; remove one")
+            lines.setdefault(key.value, line)
+            yield from ambiguities(value, below)
 
 
 def _line_of(error: yaml.MarkedYAMLError, text: str) -> int:
@@ -86,11 +130,15 @@ def _line_of(error: yaml.MarkedYAMLError, text: str) -> int:
     return min(error.problem_mark.line, text.count("\n")) + 1
 
 
-def _explain(error: yaml.MarkedYAMLError) -> str:
+def _explain(error: yaml.MarkedYAMLError, line: str) -> str:
     """Return the parser's message, with advice for the common mistakes."""
     problem = error.problem or "it is not YAML"
     if "nesting depth" in problem:
         return _TOO_DEEP
+    if "tab" not in problem and "\t" not in line and _OPERATOR.search(line):
+        return f"{problem}; {_USE_QUOTES}"
+    if "mapping values" in problem and line.count(": ") > 1:
+        return f"{problem}; if the second colon belongs to the value, {_USE_QUOTES}"
     if "tab" in problem or "cannot start any token" in problem:
         return f"{problem}; indent with spaces, not tabs, and quote text that starts with @, ` or %"
     return problem
@@ -196,7 +244,8 @@ def _joined_pair(match: re.Match[str]) -> str:
 class _Composer:
     """Builds nodes from the parser's events, and stops as soon as a limit is exceeded."""
 
-    def __init__(self) -> None:
+    def __init__(self, *, strict: bool) -> None:
+        self._strict = strict
         self._values = 0
         """The number of values so far, as `MAX_VALUES` counts them."""
         self._anchors: dict[str, tuple[yaml.Node, int, int]] = {}
@@ -233,7 +282,7 @@ class _Composer:
         self._deepest = 0
         self._count(1 + len(getattr(event, "value", "")) // 64, depth, line)
         if isinstance(event, yaml.ScalarEvent):
-            node = yaml.ScalarNode(_TAG + _scalar_type(event), event.value, mark, style=event.style)
+            node = self._scalar(event)
             # A value that ends in column 0 has nothing on that line.
             last_line = end.line + 1 if end.column else end.line
             self.continued.update(range(line + 1, last_line + 1))
@@ -247,6 +296,15 @@ class _Composer:
         if event.anchor:
             self._anchors[event.anchor] = node, self._values - values_before, self._deepest - depth
         self._deepest = max(deepest_outside, self._deepest)
+        return node
+
+    def _scalar(self, event: Any) -> yaml.ScalarNode:
+        # `! has(a)` is a tag and a value, and `>2` is an empty block with an indentation of 2.
+        is_misread = (event.tag or "").startswith("!") or (event.style == ">" and not event.value)
+        kind = _Misread if is_misread else yaml.ScalarNode
+        node = kind(_TAG + _scalar_type(event), event.value, event.start_mark, style=event.style)
+        if self._strict and isinstance(node, _Misread):
+            raise DocumentError(node.advice, event.start_mark.line + 1)
         return node
 
     def _count(self, values: int, depth: int, line: int) -> None:

@@ -13,7 +13,7 @@ from typing import TypeVar
 
 import msgspec
 
-from beehive.files import Files
+from beehive.files import MAX_LARGE_BYTES, Files, read_stream
 
 T = TypeVar("T")
 
@@ -102,7 +102,7 @@ def _read(path: Path) -> bytes:
             raise OSError(0, "it is not a file")
         if status.st_uid not in (os.geteuid(), 0):
             raise OSError(0, f"it belongs to user {status.st_uid}")
-        return file.read()
+        return read_stream(file, MAX_LARGE_BYTES)
 
 
 def write_durably(path: Path, data: bytes, mode: int) -> None:

@@ -47,6 +47,7 @@ _CLOUD_CODE = (
     "modules.taskmanager.cloud",
     *(f"{name}.module" for name in _CLOUD_MODULES),
     *(f"beehive_cli.console.{name}" for name in ("etcd", "image", "job", "kube_client", "node", "rollout", "tokens")),
+    "modules.admission.validation",
     "modules.notifier.receivers",
     "modules.bridge.access",
     "modules.bridge.controller_side",

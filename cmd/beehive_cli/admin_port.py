@@ -8,6 +8,7 @@ from msgspec.structs import replace
 from beehive import runtime
 from beehive.config import Source, load, where
 from beehive.errors import ConfigError
+from beehive.files import read_bytes
 from modules.upgrader.config import Config, Target
 
 ALTERNATE_PORT = 10360
@@ -47,7 +48,7 @@ def _claimed_port(path: Path, *, is_edgecore: bool) -> int | None:
     `is_edgecore` is true for EdgeCore's standard path. A file elsewhere counts only if its `kind` is EdgeCore.
     """
     try:
-        document = yaml.safe_load(path.read_bytes())
+        document = yaml.safe_load(read_bytes(path))
     except (FileNotFoundError, NotADirectoryError):
         return None
     except (OSError, yaml.YAMLError, ValueError, RecursionError):

@@ -11,6 +11,7 @@ from beehive_cli import doctor_output, edge_local
 from beehive_cli.console.doctor.findings import Check
 from beehive_cli.serve import read, warnings
 from modules.registry import MODULES
+from modules.upgrader.targets import ambiguous_enabled
 
 
 @click.command()
@@ -32,7 +33,8 @@ def doctor(file: str | None, output: str | None, bundle: Path | None) -> int:
         finding = check.error(str(error), f"beehive config check {error.source}")
         return doctor_output.finish([finding], output, bundle, {})
     fix = "correct it, then: systemctl restart beehive-edge"
-    findings = [check.error(drop_in.describe(), fix) for drop_in in source.invalid]
+    invalid = (*source.invalid, *ambiguous_enabled(settings["upgrader"]))
+    findings = [check.error(drop_in.describe(), fix) for drop_in in invalid]
     findings += [check.warning(line, fix) for line in warnings(file, source, settings)]
     host = HostDoctor(settings)
     return doctor_output.finish([*findings, *host.examine()], output, bundle, host.collect() if bundle else {})

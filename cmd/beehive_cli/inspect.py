@@ -19,6 +19,7 @@ from beehive_cli.console.routes import mermaid, table
 from beehive_cli.serve import read, warnings
 from modules.clients.net.proxy import without_credentials
 from modules.registry import MODULES
+from modules.upgrader.targets import ambiguous_enabled
 
 
 @click.command()
@@ -88,10 +89,11 @@ def check(file: str | None, option: str | None) -> None:
     """Validate FILE and the environment, and list every problem and every setting that has no effect."""
     file = _one(file, option)
     source = read(file, {})
-    for line in warnings(file, source, load(sections(MODULES), source)):
+    settings = load(sections(MODULES), source)
+    for line in warnings(file, source, settings):
         click.echo(f"Warning: {line}", err=True)
-    if source.invalid:
-        raise ConfigError(source.name, [problem for drop_in in source.invalid for problem in drop_in.problems])
+    if invalid := (*source.invalid, *ambiguous_enabled(settings["upgrader"])):
+        raise ConfigError(source.name, [problem for drop_in in invalid for problem in drop_in.problems])
     click.echo(f"{file or 'The configuration'} is valid.")
 
 

@@ -7,6 +7,7 @@ import click
 
 from beehive.config import load
 from beehive.errors import RejectedError
+from beehive.files import read_text
 from beehive.runtime import sections
 from beehive_cli.serve import read
 from modules.registry import MODULES
@@ -36,6 +37,6 @@ def ready(file: str | None, live: bool) -> None:
 def _assigned_port(file: Path) -> int:
     """Return the port that the kernel chose for `port: 0`, which the process writes to this file."""
     try:
-        return int(file.read_text(encoding="utf-8").rpartition(":")[2])
+        return int(read_text(file).rpartition(":")[2])
     except (OSError, ValueError):
         raise RejectedError(f"The admin port is 0 and {file} names no port. Is the process running?") from None

@@ -10,7 +10,7 @@ import click
 from msgspec.structs import replace
 
 from beehive import runtime
-from beehive.config import Source, read_source, without_invalid
+from beehive.config import Source, read_source, with_ambiguous, without_invalid
 from beehive.errors import BeehiveError
 from beehive.module import ModuleSpec
 from beehive_cli.admin_port import avoiding_edgecore
@@ -32,7 +32,7 @@ def read(file: str | None, flags: Mapping[str, str]) -> Source:
         flags = {**context.meta.get("--set", {}), **flags}  # given before the subcommand
     source = Source() if file is None else read_source(Path(file))
     source = replace(source, name="the configuration" if file is None else file, environment=os.environ, flags=flags)
-    source = without_invalid(runtime.sections(MODULES), source)
+    source = with_ambiguous(without_invalid(runtime.sections(MODULES), source))
     return avoiding_edgecore(with_offline_after(with_mirror_layout(with_agent_proxy(source))))
 
 

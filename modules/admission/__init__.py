@@ -18,6 +18,8 @@ __all__ = ["Config", "make"]
 OFFERED_PARTS = (
     # The doctor compares the webhooks with the expected ones.
     "registration",
+    # The commands refuse what the webhook would.
+    "validation",
 )
 """The further files of this package that the console, the page and the installer may import."""
 

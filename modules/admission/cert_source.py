@@ -9,6 +9,7 @@ from typing import Any
 from msgspec import Struct
 
 from beehive.errors import PeerFailedError, RejectedError, RequestTimeoutError, UnavailableError
+from beehive.files import read_bytes
 from beehive.message import Request
 from beehive.messages.kubernetes import GetSecret, NotFound, Patched, PutSecret, Rejected, Unreachable
 from modules.admission.certificates import Pair, is_ca, is_valid, make_ca, make_server
@@ -39,8 +40,8 @@ async def keys(config: Config, ask: Ask, now: float) -> Keys:
 
 def _from_files(files: Files) -> Keys:
     try:
-        pair = Pair(Path(files.certificate).read_bytes(), Path(files.key).read_bytes())
-        return Keys(pair, Path(files.ca).read_bytes())
+        pair = Pair(read_bytes(Path(files.certificate)), read_bytes(Path(files.key)))
+        return Keys(pair, read_bytes(Path(files.ca)))
     except OSError as error:
         raise RejectedError(f"the webhook's certificate cannot be read: {error.filename}: {error.strerror}") from None
 

@@ -12,19 +12,19 @@ from msgspec import Raw, Struct
 
 from beehive.api import limits, v1alpha1
 from beehive.api.convert import ONLY_V1ALPHA2, V1ALPHA2, converted
-from beehive.api.immutability import change_problems, creation_problems
+from beehive.api.immutability import change_problems
 from beehive.api.kinds import KINDS, UPGRADES, JobKind, decode_spec, kind_of
 from beehive.api.meta import ObjectMeta
 from beehive.api.noderollout import refuse_retry
 from beehive.api.nodeupgradejob import KIND, NodeUpgradeJobSpec
-from beehive.api.validate import printable, size_problems
+from beehive.api.validate import printable
 from beehive.api.warnings import retry_warnings
 from beehive.errors import RejectedError
 from modules.admission import rollout_review
 from modules.admission.cluster_view import EMPTY_VIEW, ClusterView, Permission
 from modules.admission.review_types import AdmissionRequest, Response, Status
+from modules.admission.validation import job_problems
 from modules.admission.warnings import warnings_for
-from modules.clients.expressions.syntax import expression_problems
 
 _LAST_APPLIED = "kubectl.kubernetes.io/last-applied-configuration"
 
@@ -110,9 +110,8 @@ def _created(request: AdmissionRequest, view: ClusterView) -> Response:
     if new is None:
         return _denied(request, ["validation failed with error: the request has no object"])
     spec = _spec(request, new)
-    problems = [*creation_problems(spec), *_name_problems(request, new), *_dropped_labels(new, spec)]
-    # The size and the expressions are checked only for a spec that is otherwise valid.
-    problems = problems or [*size_problems(spec, new.metadata or ObjectMeta()), *expression_problems(spec)]
+    problems = job_problems(spec, new.metadata or ObjectMeta())
+    problems += [*_name_problems(request, new), *_dropped_labels(new, spec)]
     if problems:
         return _denied(request, problems)
     return Response(request.uid, True, warnings=warnings_for(spec, view, _client_version(request)))
@@ -173,7 +172,7 @@ def _updated(request: AdmissionRequest) -> Response:
         old_spec = _spec(request, old or _Object())
     except msgspec.MsgspecError:
         # The stored spec cannot be decoded, so the new one is validated as if the job were being created.
-        problems = creation_problems(new_spec)
+        problems = job_problems(new_spec, ObjectMeta())
         old_retry = 0
     else:
         problems = change_problems(old_spec, new_spec)

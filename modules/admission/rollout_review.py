@@ -11,11 +11,11 @@ import msgspec
 from beehive.api import noderebootpolicy
 from beehive.api.noderebootpolicy import NodeRebootPolicy, RebootPolicySpec
 from beehive.api.noderollout import APPROVAL_PREFIX, APPROVER_PREFIX, GROUP, PLURAL, PROMOTE, PROMOTED_BY, NodeRollout
-from beehive.api.noderollout_validate import rollout_warnings, stored_problems, unlimited_stages
+from beehive.api.noderollout_validate import rollout_warnings, unlimited_stages
 from beehive.api.nodeupgradejob import LabelSelector, NodeUpgradeJobSpec
 from beehive.api.validate import printable
 from modules.admission.review_types import AdmissionRequest, Response, Status
-from modules.clients.expressions.syntax import expression_problems
+from modules.admission.validation import policy_problems, rollout_problems
 
 _LAST_APPLIED = "kubectl.kubernetes.io/last-applied-configuration"
 
@@ -54,21 +54,19 @@ def evaluate(request: AdmissionRequest) -> Response:
 
 def _evaluate_policy(request: AdmissionRequest, policy: NodeRebootPolicy) -> Response:
     spec = policy.spec
-    problems = [*noderebootpolicy.policy_problems(spec), *_dropped_labels(policy)]
-    problems = problems or list(expression_problems(noderebootpolicy.job_spec(spec), "spec.template"))
+    problems = [*policy_problems(spec), *_dropped_labels(policy)]
     if problems:
         return _denied(request, problems)
     return Response(request.uid, True, warnings=tuple(noderebootpolicy.policy_warnings(spec)))
 
 
 def _evaluate_rollout(request: AdmissionRequest, rollout: NodeRollout, *, has_new_stages: bool) -> Response:
-    problems = [*stored_problems(rollout.metadata.name, rollout.spec), *_dropped_labels(rollout)]
+    problems = [*rollout_problems(rollout.metadata.name, rollout.spec, check_stages=False), *_dropped_labels(rollout)]
     stage_problems = _dropped_stage_labels(rollout) or unlimited_stages(rollout.spec)
     # Problems of the stages deny the request only if it changes the stages. Otherwise they become warnings,
     # because an earlier release may have accepted them.
     if has_new_stages:
         problems += stage_problems
-    problems = problems or list(expression_problems(rollout.spec.template, "spec.template"))
     if problems:
         return _denied(request, problems)
     return Response(request.uid, True, warnings=(*rollout_warnings(rollout.spec), *stage_problems))

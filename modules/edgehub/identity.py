@@ -11,7 +11,7 @@ import msgspec
 from msgspec import Struct
 
 from beehive.errors import UnavailableError
-from beehive.files import Files
+from beehive.files import Files, read_bytes
 from beehive.journal import write_durably
 from modules.clients.net import trust
 
@@ -43,7 +43,7 @@ class NotJoinedError(UnavailableError):
 def read(directory: Path) -> About:
     """Read `identity.json`. Raises UnavailableError if it is missing or invalid."""
     try:
-        return msgspec.json.decode((directory / ABOUT).read_bytes(), type=About)
+        return msgspec.json.decode(read_bytes(directory / ABOUT), type=About)
     except FileNotFoundError:
         raise NotJoinedError(f"there is no {directory / ABOUT}: run `beehive edge join` on this host") from None
     except (OSError, msgspec.MsgspecError, ValueError) as error:

@@ -10,6 +10,7 @@ from pathlib import Path
 from beehive.api.inventory import Inventory
 from beehive.api.version import normalised
 from beehive.environment import rfc3339
+from beehive.files import read_text
 from beehive.messages.host import HostDescribed
 from beehive.messages.tasks import FEATURES
 from modules.edgehub import identity
@@ -46,7 +47,7 @@ def inventory_of(host: HostDescribed, config: Config) -> Inventory:
 def _digests(path: Path) -> list[str]:
     """Return the hex SHA-256 digest of each certificate in a PEM file, or none if it cannot be read."""
     with contextlib.suppress(OSError, ValueError):
-        blocks = _CERTIFICATE.findall(path.read_text(encoding="ascii", errors="replace"))
+        blocks = _CERTIFICATE.findall(read_text(path, encoding="ascii", errors="replace"))
         return [hashlib.sha256(ssl.PEM_cert_to_DER_cert(block)).hexdigest() for block in blocks]
     return []
 

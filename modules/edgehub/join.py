@@ -24,7 +24,7 @@ from msgspec import Struct
 from beehive.api.node_certificate import COMMON_NAME_PREFIX, abbreviated
 from beehive.environment import Environment
 from beehive.errors import RejectedError, UnavailableError
-from beehive.files import Files
+from beehive.files import Files, read_bytes
 from beehive.journal import write_durably
 from beehive.messages import wire
 from beehive.text import shortened
@@ -169,7 +169,7 @@ def _key(directory: Path) -> Key:
     """Return the pending key of an unfinished request, or generate a new key and persist it before use."""
     pending = directory / _PENDING_KEY
     try:
-        key = load_pem_private_key(pending.read_bytes(), None)
+        key = load_pem_private_key(read_bytes(pending), None)
         if isinstance(key, Key):
             return key
     except (FileNotFoundError, NotADirectoryError, *_UNREADABLE):

@@ -17,6 +17,7 @@ import grpc
 import grpc.aio
 
 from beehive.errors import RejectedError
+from beehive.files import read_bytes
 from modules.etcdmanager.config import Config
 from modules.etcdmanager.errors import NEXT, UNKNOWN, describe_error, meaning
 from modules.etcdmanager.tls_diagnosis import address, context, stamp
@@ -129,4 +130,4 @@ def _missing(name: str) -> bool:
 
 
 def _read(name: str) -> bytes | None:
-    return Path(name).read_bytes() if name else None
+    return read_bytes(Path(name)) if name else None

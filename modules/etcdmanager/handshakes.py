@@ -14,6 +14,7 @@ from cryptography import x509
 from msgspec.structs import replace
 
 from beehive.errors import RejectedError
+from beehive.files import read_bytes
 from modules.etcdmanager.config import Config
 from modules.etcdmanager.distributions import PEER_FILES
 from modules.etcdmanager.snapshot import Handshake, Validity
@@ -114,7 +115,7 @@ def own_certificates(config: Config) -> dict[str, Validity]:
     with contextlib.suppress(OSError, ValueError):  # The channels report a file that is unusable.
         validities["the CA certificate"] = max(_authorities(config.ca_file))
     with contextlib.suppress(OSError, ValueError):
-        first = _validity(x509.load_pem_x509_certificate(Path(config.cert_file).read_bytes()))
+        first = _validity(x509.load_pem_x509_certificate(read_bytes(Path(config.cert_file))))
         validities["Beehive's client certificate"] = min([first, *_authorities(config.cert_file)])
     return validities
 

@@ -5,12 +5,13 @@ from pathlib import Path
 from typing import Any
 
 from beehive.errors import UnavailableError
+from beehive.files import read_bytes
 
 
 def read_urls(file: str) -> list[str]:
     """Return the URLs in the file. Raise UnavailableError if it cannot be read."""
     try:
-        return urls_in(Path(file).read_bytes())
+        return urls_in(read_bytes(Path(file)))
     except OSError as error:
         raise UnavailableError(f"{file} (notifier.urlsFile) cannot be read: {error.strerror}") from None
 

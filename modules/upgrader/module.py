@@ -53,7 +53,7 @@ from modules.upgrader.host.host import Host
 from modules.upgrader.kinds.table import row_for
 from modules.upgrader.staging import hub_mirror
 from modules.upgrader.staging.logins import LoginStore
-from modules.upgrader.targets import NoSuchTargetError
+from modules.upgrader.targets import NoSuchTargetError, name_of
 
 _UNTOUCHED = ObservedState(installed="", healthy=True, complete=True, unit_runs=False)
 _STOP_TIMEOUT = 5.0
@@ -99,6 +99,7 @@ class Upgrader:
     ) -> None:
         self._config = config
         self._environment = environment
+        self._own = name_of(config.target)
         self._invalid = invalid
         self._hosts = Hosts(config, host)
         self._describer = Describer(self._hosts)
@@ -298,7 +299,10 @@ class Upgrader:
         else:
             host = await anyio.to_thread.run_sync(hosts.of_attempt, spec.target, task.uid, task.attempt)
         return StepRunner(
-            Step(host, task, endpoint.publish, self._environment.now, self._downloaded), hosts.installed, self._invalid
+            Step(host, task, endpoint.publish, self._environment.now, self._downloaded),
+            hosts.installed,
+            self._invalid,
+            self._own,
         )
 
     def _stop(self, stop: StopStep) -> None:

@@ -4,7 +4,10 @@ A target is described by its preset, then by the installer's file, then by `upgr
 result is a `Config` whose `target` is that program, so that the rest of the package handles one target at a time.
 """
 
+import contextlib
 import logging
+import re
+from collections.abc import Iterable
 from pathlib import Path
 
 import msgspec
@@ -13,7 +16,7 @@ from msgspec.structs import asdict, replace
 
 from beehive import config as configuration
 from beehive.api.target_names import valid_name
-from beehive.config import Duration
+from beehive.config import Duration, InvalidDropIn
 from beehive.errors import ConfigError, RejectedError
 from modules.upgrader import presets
 from modules.upgrader.config import Config, NamedTarget, Target, target_problems
@@ -49,6 +52,37 @@ def load_enabled(config: Config) -> dict[str, NamedTarget]:
     source = configuration.Source(str(path), configuration.read_file(path))
     enabled: _Enabled = configuration.load({"upgrader": _Enabled}, source)["upgrader"]
     return _with_executable(enabled.targets, _USUAL_KUBELET, None)
+
+
+def ambiguous_enabled(config: Config) -> tuple[InvalidDropIn, ...]:
+    """Return the installer's file if somebody has edited it, and has made it ambiguous."""
+    path = enabled_file(config)
+    with contextlib.suppress(ConfigError):
+        drop_ins = ((str(path), configuration.read_file(path)),)
+        return configuration.with_ambiguous(configuration.Source(drop_ins=drop_ins)).invalid
+    return ()
+
+
+def check_unambiguous(config: Config, own: str, invalid: Iterable[InvalidDropIn]) -> None:
+    """Raise RejectedError if YAML has dropped a part of this target's settings, which may be a list of its data.
+
+    `own` is the name of `upgrader.target`. A setting that all targets share holds up the agent's own upgrade only if
+    it may concern signatures.
+    """
+    name = name_of(config.target)
+    for file in (*invalid, *ambiguous_enabled(config)):
+        for problem in file.problems if file.is_used else ():
+            match re.split(r"[.\[]", problem.path):
+                case ["upgrader", "targets", target, *_]:
+                    is_affected = target == name
+                case ["upgrader", "target", *_]:
+                    is_affected = own == name
+                case ["upgrader", *_]:
+                    is_affected = name != presets.BEEHIVE or "signatures" in (file.text or "")
+                case _:
+                    is_affected = False
+            if is_affected:
+                raise RejectedError(f"{problem.path} in {file.name}: {problem.text}, and restart beehive-edge")
 
 
 def as_stored(entries: dict[str, NamedTarget]) -> dict[str, NamedTarget]:

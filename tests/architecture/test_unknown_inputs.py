@@ -200,7 +200,7 @@ def trust(_root, signatures=(SIGNED,)):
 
 
 def measure(items=("mem",), text="MemTotal: 9 kB\nMemAvailable: 8 kB", error=None):
-    with mock.patch.object(Path, "read_text", return_value=text, side_effect=error):
+    with mock.patch("modules.upgrader.host.health.resources.read_text", return_value=text, side_effect=error):
         try:
             return getattr(checks.check_usage(items, {}, Limits()), "reason", "")
         except UnavailableError as failure:

@@ -19,15 +19,16 @@ from msgspec import inspect as shapes
 from beehive import documents
 from beehive.api import limits, noderebootpolicy, noderollout, v1alpha1, window_spelling
 from beehive.api.convert import V1ALPHA1, V1ALPHA2, converted
-from beehive.api.immutability import creation_problems
 from beehive.api.kinds import KINDS, PULLS, REBOOTS, JobKind, decode_spec, spec_struct
+from beehive.api.meta import ObjectMeta
 from beehive.api.noderebootpolicy import RebootPolicySpec
 from beehive.api.noderollout import NodeRolloutSpec
-from beehive.api.noderollout_validate import rollout_problems, rollout_warnings
+from beehive.api.noderollout_validate import rollout_warnings
 from beehive.api.nodeupgradejob import KIND, NodeUpgradeJobSpec
 from beehive.api.validate import is_text, kubeedge_problems, printable
 from beehive.api.warnings import selector_warnings, spec_warnings
 from beehive.errors import RejectedError
+from modules.admission import validation
 
 Node = yaml.Node
 _SPECS: Mapping[str, Mapping[str, type[Struct]]] = {
@@ -98,7 +99,7 @@ def validate_text(text: str) -> Validation:
     """
     of_jobs, _ = read(text)
     try:
-        items = [item for document in documents.parse(text) for item in _items(document)]
+        items = [item for document in documents.parse(text, strict=True) for item in _items(document)]
     except documents.DocumentError:
         return of_jobs
     owners = [item for item in items if _other_kind(item) in _OWNER_SPECS]
@@ -128,7 +129,7 @@ def validate_text(text: str) -> Validation:
 def read(text: str) -> tuple[Validation, list[dict[str, Any]]]:
     """Validate a text. If it has no problems, also return its jobs, converted to the current API version."""
     try:
-        items = [item for document in documents.parse(text) for item in _items(document)]
+        items = [item for document in documents.parse(text, strict=True) for item in _items(document)]
     except documents.DocumentError as error:
         return Validation(0, (Problem(error.line, "", str(error)),)), []
     jobs = [item for item in items if not _other_kind(item)]
@@ -182,11 +183,11 @@ def _validate_owner(node: Node) -> tuple[list[Problem], list[Problem]]:
     fields = _without_nulls(_plain(children["spec"]))
     if _other_kind(node) == noderollout.KIND:
         rollout = msgspec.convert(fields, NodeRolloutSpec)
-        errors = rollout_problems(name, rollout)
+        errors = validation.rollout_problems(name, rollout)
         warnings = [] if errors else rollout_warnings(rollout)
     else:
         policy = msgspec.convert(fields, RebootPolicySpec)
-        errors = noderebootpolicy.manifest_problems(name, policy)
+        errors = noderebootpolicy.manifest_problems(name, policy) or validation.policy_problems(policy)
         warnings = [] if errors else noderebootpolicy.policy_warnings(policy)
     parts = (message.partition(": ") for message in errors)
     problems = sorted(Problem(_line_of(node, path), path, detail) for path, _, detail in parts)
@@ -431,7 +432,11 @@ def _rule_problems(node: Node, kind: JobKind, version: str, without: frozenset[s
         return
     spec = {name: value for name, value in current["spec"].items() if value is not None}
     decoded = decode_spec(kind, spec)
-    for message in creation_problems(decoded):
+    try:
+        metadata = msgspec.convert(meta, ObjectMeta)
+    except msgspec.ValidationError:  # The check of the shape reports that.
+        metadata = ObjectMeta()
+    for message in validation.job_problems(decoded, metadata):
         path, detail = _with_path(message, decoded)
         if path == "spec" and without & _SELECTORS:
             continue  # a malformed selector was removed, so this check would mislead

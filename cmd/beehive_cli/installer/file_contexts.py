@@ -3,6 +3,7 @@
 import contextlib
 import subprocess
 
+from beehive.files import read_text
 from beehive_cli.installer.host import print_progress
 from beehive_cli.installer.layout import Layout
 from modules.upgrader.host.program import selinux
@@ -40,7 +41,7 @@ def remove_rule(layout: Layout) -> None:
 def _rules(layout: Layout) -> set[str]:
     """Return those of Beehive's path patterns that the host's local SELinux rules already have."""
     files = layout.root.glob("etc/selinux/*/contexts/files/file_contexts.local")
-    return {word for file in files for word in file.read_text(errors="replace").split()} & {_PROGRAMS, _ALIASED}
+    return {word for file in files for word in read_text(file, errors="replace").split()} & {_PROGRAMS, _ALIASED}
 
 
 def _semanage(*words: str) -> bool:

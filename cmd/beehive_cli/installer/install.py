@@ -6,6 +6,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from beehive.errors import BeehiveError, RejectedError
+from beehive.files import MAX_LARGE_BYTES, read_bytes, read_text
 from beehive_cli.installer import file_contexts, host, units, versions
 from beehive_cli.installer.host import print_progress, systemctl
 from beehive_cli.installer.layout import AGENT, COMMANDS, PROGRAM, RECOVER, Layout, link_text
@@ -87,7 +88,9 @@ def place_files(files: Files, layout: Layout, package: Package) -> bool:
         _make_directory(files, directory, 0o755)
     changed = versions.switch(files, layout.lib, package.tree, version)
     file_contexts.add_rule(layout)
-    _put(files, layout.lib / "uninstall.sh", (package.directory / "uninstall.sh").read_text(), 0o755)
+    _put(
+        files, layout.lib / "uninstall.sh", read_text(package.directory / "uninstall.sh", limit=MAX_LARGE_BYTES), 0o755
+    )
     for link in links:
         if not link.is_symlink():
             files.link(link, PROGRAM)
@@ -96,7 +99,7 @@ def place_files(files: Files, layout: Layout, package: Package) -> bool:
         _make_directory(files, directory, 0o700)
         directory.chmod(0o700)
     if not layout.settings.exists():
-        files.replace(layout.settings, (package.directory / "edge.yaml").read_bytes())
+        files.replace(layout.settings, read_bytes(package.directory / "edge.yaml", limit=MAX_LARGE_BYTES))
     for path, text in unit_files(layout, package).items():
         changed |= _put(files, path, text, 0o644)
     previously = f" (previously {previous_version})" if previous_version else ""
@@ -110,7 +113,9 @@ def unit_files(layout: Layout, package: Package) -> dict[Path, str]:
     """Return the place and the text of each of the package's units on this host."""
     systemd = units.systemd_version(layout.root)
     shipped = sorted((package.directory / "units").iterdir())
-    return {layout.units / unit.name: units.adapted(unit.read_text(), systemd) for unit in shipped}
+    return {
+        layout.units / unit.name: units.adapted(read_text(unit, limit=MAX_LARGE_BYTES), systemd) for unit in shipped
+    }
 
 
 def _make_directory(files: Files, path: Path, mode: int) -> None:
@@ -131,7 +136,7 @@ def _put(files: Files, path: Path, text: str, mode: int) -> bool:
 
 
 def _content(path: Path) -> bytes:
-    return path.read_bytes() if path.is_file() else b""
+    return read_bytes(path, limit=MAX_LARGE_BYTES) if path.is_file() else b""
 
 
 def enable_targets(layout: Layout, allow: Sequence[str]) -> bool:
@@ -177,7 +182,7 @@ def _name_hub(files: Files, layout: Layout, hub: str, settings: Uplink) -> bool:
     If the settings already name servers, they are left alone, and a note is printed if `hub` is not among them. Return
     whether the file was changed.
     """
-    text = layout.settings.read_text()
+    text = read_text(layout.settings, limit=MAX_LARGE_BYTES)
     if PLACEHOLDER in text:
         return _put(files, layout.settings, text.replace(PLACEHOLDER, f'"{hub}"'), 0o600)
     if hub not in settings.servers:

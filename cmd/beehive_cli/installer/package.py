@@ -5,6 +5,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from beehive.errors import RejectedError
+from beehive.files import read_text
 from beehive_cli.installer.layout import Layout
 from modules.upgrader.host.files import digest_of
 from modules.upgrader.host.names import checked_name
@@ -21,11 +22,11 @@ class Package(NamedTuple):
 
     def version(self) -> str:
         """Return the version, which names the installed tree. Raises RejectedError if it cannot."""
-        return checked_name((self.directory / "VERSION").read_text().strip())
+        return checked_name(read_text(self.directory / "VERSION").strip())
 
     def verify(self) -> None:
         """Raise RejectedError unless all files have their listed checksums."""
-        for line in (self.directory / "SHA256SUMS").read_text(errors="replace").splitlines():
+        for line in read_text(self.directory / "SHA256SUMS", errors="replace").splitlines():
             digest, _, name = line.partition("  ")
             if digest_of(self.directory / name) != f"sha256:{digest}":
                 raise RejectedError(f"{name}: this tarball is damaged; fetch it again. Nothing was changed.")

@@ -10,6 +10,8 @@ import ssl
 from collections.abc import Iterable, Mapping
 from pathlib import Path
 
+from beehive.files import read_bytes
+
 BUNDLES = (
     "/etc/ssl/certs/ca-certificates.crt",  # Debian, Ubuntu, Arch, Gentoo
     "/etc/pki/tls/certs/ca-bundle.crt",  # Fedora, RHEL
@@ -58,7 +60,7 @@ def load_system_cas(context: ssl.SSLContext, environment: Mapping[str, str] = os
 
         Parsing is slow, and a directory often holds the bundle's certificates three times.
         """
-        certificates = {pem.strip() for pem in path.read_bytes().split(b"-----END CERTIFICATE-----")}
+        certificates = {pem.strip() for pem in read_bytes(path).split(b"-----END CERTIFICATE-----")}
         if not certificates <= loaded:
             context.load_verify_locations(path)
             loaded.update(certificates)

@@ -11,6 +11,7 @@ from urllib.parse import unquote
 import msgspec
 
 from beehive.errors import RejectedError
+from beehive.files import read_bytes
 
 _DOCKER_HUB = ("docker.io", "index.docker.io", "registry-1.docker.io")
 
@@ -148,7 +149,7 @@ def credentials_for(
     if file is None:
         return None
     try:
-        return best_match(parse(file.read_bytes()), address, repository)
+        return best_match(parse(read_bytes(file)), address, repository)
     except OSError as error:
         raise RejectedError(f"{file} ({setting}) cannot be read: {error.strerror}.") from error
     except ValueError as error:

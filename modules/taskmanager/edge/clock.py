@@ -4,6 +4,7 @@ import time
 from functools import lru_cache
 from pathlib import Path
 
+from beehive.files import read_text
 from modules.taskmanager.edge.state import Moment
 
 _BOOT_ID = Path("/proc/sys/kernel/random/boot_id")
@@ -16,4 +17,4 @@ def host_moment(wall: float) -> Moment:
 
 @lru_cache
 def _boot() -> str:
-    return _BOOT_ID.read_text().strip()
+    return read_text(_BOOT_ID).strip()

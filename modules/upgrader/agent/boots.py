@@ -9,6 +9,7 @@ import msgspec
 from msgspec import Struct
 from msgspec.structs import replace
 
+from beehive.files import read_bytes
 from modules.upgrader.host.host import Host
 
 MAX_UNCLEAN_BOOTS = 3
@@ -68,7 +69,7 @@ class BootHistory:
 
     def _load(self) -> _Boot | None:
         with contextlib.suppress(OSError, msgspec.MsgspecError, ValueError):
-            return msgspec.json.decode(self._path.read_bytes(), type=_Boot)
+            return msgspec.json.decode(read_bytes(self._path), type=_Boot)
         return None
 
     def _save(self) -> None:

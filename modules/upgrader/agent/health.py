@@ -22,6 +22,7 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from beehive.api.inventory import HOST_RECOVERING, HOST_SHUTTING_DOWN, HOST_UNCLEAN_BOOT, HOST_UP, Health
+from beehive.files import read_bytes
 from beehive.messages.tasks import WatchHealth
 from modules.upgrader.agent.boots import MAX_UNCLEAN_BOOTS, BootHistory
 from modules.upgrader.agent.inventory import changed_at
@@ -290,7 +291,7 @@ class HealthMonitor:
 
     def _load(self, name: str) -> _Failure:
         with contextlib.suppress(OSError, msgspec.MsgspecError, ValueError):
-            return msgspec.json.decode(self._path(name).read_bytes(), type=_Failure)
+            return msgspec.json.decode(read_bytes(self._path(name)), type=_Failure)
         return _Failure()
 
     def _save(self, name: str, host: Host, failure: _Failure) -> None:

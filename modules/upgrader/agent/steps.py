@@ -20,6 +20,7 @@ from modules.upgrader.attempt.request import load_request
 from modules.upgrader.host.host import Host
 from modules.upgrader.host.system import reboots
 from modules.upgrader.kinds.table import row_for
+from modules.upgrader.targets import check_unambiguous
 
 STOPPABLE = (CHECK, WAITING_CONFIRMATION, BACK_UP, PULL)
 """The steps that do not affect the running service. The others are run by keadm and cannot be cancelled."""
@@ -30,10 +31,16 @@ class StepRunner:
     """The runner of one step. An unexpected exception fails the step, and only cancellation propagates."""
 
     def __init__(
-        self, step: Step, installed: Callable[[], Mapping[str, Host]] = dict, invalid: tuple[InvalidDropIn, ...] = ()
+        self,
+        step: Step,
+        installed: Callable[[], Mapping[str, Host]] = dict,
+        invalid: tuple[InvalidDropIn, ...] = (),
+        own: str = "",
     ) -> None:
+        self._own = own
+        """The name of `upgrader.target`."""
         self._invalid = invalid
-        """The settings files that the agent has left out."""
+        """The settings files that the agent has left out, or that are ambiguous."""
         self._installed = installed
         """Returns the hosts of all targets, which a reboot affects."""
         self._step = step
@@ -55,7 +62,7 @@ class StepRunner:
             return await self._wait(task, version or kind.subject)
         if task.step not in kind.steps:
             raise RejectedError(f"{task.step[:32]!r} is not a step")
-        if task.step == CHECK and self._invalid:
+        if task.step == CHECK:
             await anyio.to_thread.run_sync(self._check_settings)
         outcome = await kind.steps[task.step](self._step)
         if not outcome.ok or task.step != CHECK:
@@ -79,7 +86,7 @@ class StepRunner:
         return bool(task.spec.from_backup or load_request(self._host.layout, task.uid, task.attempt))
 
     def _check_settings(self) -> None:
-        """Raise RejectedError if a settings file was ignored as invalid, because it may hold a safeguard.
+        """Raise RejectedError if a settings file is invalid, because it may hold a safeguard.
 
         A rollback and an attempt that has begun are always allowed. Two upgrades are allowed as repairs: that of a
         service that is down, and that of the agent, which may be too old for the file. Even those are rejected if the
@@ -88,10 +95,15 @@ class StepRunner:
         if self._is_rollback_or_begun():
             return
         host = self._host
+        if row_for(host.layout, self._task.spec.work).scope != "machine":
+            check_unambiguous(host.config, self._own, self._invalid)
+        left_out = [drop_in for drop_in in self._invalid if not drop_in.is_used]
+        if not left_out:
+            return
         is_upgrade = self._task.spec.work is None
         is_agent = bool(host.layout.control)
         is_repair = is_upgrade and (is_agent or not host.current_or_none().running)
-        for drop_in in self._invalid:
+        for drop_in in left_out:
             # The file is invalid, so only its name and raw text can be searched. Without a text, it may hold anything.
             may_require_signatures = drop_in.text is None or "signature" in f"{drop_in.name} {drop_in.text}".lower()
             if may_require_signatures or not is_repair:

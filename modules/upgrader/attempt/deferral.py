@@ -4,6 +4,7 @@ import contextlib
 from pathlib import Path
 
 from beehive.errors import RejectedError
+from beehive.files import read_text
 from modules.upgrader.host.host import Host
 from modules.upgrader.host.names import unit_key
 
@@ -33,7 +34,7 @@ def forget_deferral(host: Host, uid: str, attempt: int) -> None:
 def raise_if_deferred(host: Host, uid: str, attempt: int) -> None:
     """Raise DeferredError if keadm has left a note, and delete the note and the request."""
     try:
-        line = _note(host, uid, attempt).read_text(encoding="utf-8", errors="replace")
+        line = read_text(_note(host, uid, attempt), errors="replace")
     except OSError:
         return
     forget_deferral(host, uid, attempt)

@@ -9,6 +9,7 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from beehive.api.installation import Installation
+from beehive.files import MAX_LARGE_BYTES, read_bytes
 from beehive.messages.host import AttemptResult
 from modules.upgrader.attempt.operation import Operation
 from modules.upgrader.attempt.phases import Phase
@@ -258,5 +259,5 @@ def _unit(record: Record) -> str:
 
 def _read(path: Path) -> Record | None:
     with contextlib.suppress(OSError, msgspec.MsgspecError):
-        return decode_stored(path.read_bytes(), Record)
+        return decode_stored(read_bytes(path, limit=MAX_LARGE_BYTES), Record)
     return None

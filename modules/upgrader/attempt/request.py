@@ -6,6 +6,7 @@ from pathlib import Path
 import msgspec
 
 from beehive.errors import ConfigError, Problem, RejectedError
+from beehive.files import read_bytes
 from modules.upgrader.attempt.record import Goal, Plan, Record
 from modules.upgrader.attempt.stored import decode_stored, encode_stored
 from modules.upgrader.config import Config, from_json, to_json
@@ -41,7 +42,7 @@ def write_request(files: Files, layout: Layout, request: AttemptRequest) -> None
 def read_request(path: Path) -> tuple[AttemptRequest, Config]:
     """Return the request and its settings. Raises ConfigError if the file is unreadable or invalid."""
     try:
-        request = decode_stored(path.read_bytes(), AttemptRequest)
+        request = decode_stored(read_bytes(path), AttemptRequest)
         attempt_key(request.uid, request.attempt)
         checked_version(request.to_version)
         checked_version(request.from_version)

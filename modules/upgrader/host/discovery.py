@@ -14,6 +14,7 @@ from typing import Any
 from msgspec.structs import replace
 
 from beehive.errors import UnavailableError
+from beehive.files import read_text
 from modules.upgrader import presets
 from modules.upgrader.config import Config, Target
 from modules.upgrader.host.files import read_yaml
@@ -136,7 +137,7 @@ def _data_dir(target: Target, layout: Layout, unit: Unit, options: Options) -> s
     candidates = [options.get("data-dir")]
     for pattern in target.files:
         with contextlib.suppress(OSError):
-            text = layout.below(pattern).read_text(encoding="utf-8", errors="replace")
+            text = read_text(layout.below(pattern), errors="replace")
             candidates += re.findall(r"""^(?:K3S|RKE2)_DATA_DIR=["']?([^"'\n]*)""", text, re.MULTILINE)
     candidates.append(flag(unit.argv, "-d", "--data-dir"))
     return next((path for path in reversed(candidates) if path.startswith("/")), "")

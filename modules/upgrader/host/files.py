@@ -18,6 +18,7 @@ import msgspec
 import yaml
 
 from beehive import files
+from beehive.files import MAX_LARGE_BYTES, read_bytes
 from modules.upgrader.host.execution import syscalls
 
 _T = TypeVar("_T")
@@ -270,14 +271,14 @@ def digest_of(path: Path | str) -> str:
 def read_json(path: Path, wanted: type[_T]) -> _T | None:
     """Return the content of a JSON file, or None if it is missing or damaged."""
     with contextlib.suppress(OSError, msgspec.MsgspecError):
-        return msgspec.json.decode(path.read_bytes(), type=wanted)
+        return msgspec.json.decode(read_bytes(path, limit=MAX_LARGE_BYTES), type=wanted)
     return None
 
 
 def read_yaml(path: Path | None) -> Any:
     """Return the content of another program's YAML file, or None if it is missing or invalid."""
     with contextlib.suppress(OSError, yaml.YAMLError, ValueError, RecursionError):
-        return yaml.safe_load(path.read_bytes()) if path else None
+        return yaml.safe_load(read_bytes(path, limit=MAX_LARGE_BYTES)) if path else None
     return None
 
 

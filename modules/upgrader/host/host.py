@@ -11,6 +11,7 @@ from msgspec import Struct
 import modules
 from beehive.api.version import same
 from beehive.errors import BeehiveError, RejectedError, UnavailableError
+from beehive.files import read_bytes, read_text
 from beehive.interpreter import module_command
 from modules.upgrader.config import Config
 from modules.upgrader.host import discovery, view
@@ -90,7 +91,7 @@ class Host:
         if isinstance(self.services, SimulatedServices):
             return self.services.boot_id()
         with contextlib.suppress(OSError):
-            return Path("/proc/1/root/proc/sys/kernel/random/boot_id").read_text(encoding="ascii").strip()
+            return read_text(Path("/proc/1/root/proc/sys/kernel/random/boot_id"), encoding="ascii").strip()
         return boot_id()
 
     @property
@@ -250,7 +251,7 @@ class Host:
     def command_line(self, status: Status) -> Sequence[str]:
         """Return the arguments of the service's process, or none if it has no process."""
         with contextlib.suppress(OSError):
-            return os.fsdecode(Path(f"/proc/{status.pid}/cmdline").read_bytes()).split("\0")
+            return os.fsdecode(read_bytes(Path(f"/proc/{status.pid}/cmdline"))).split("\0")
         return ()
 
     def prober(self, status: Status) -> Callable[[ProbeSpec], None]:

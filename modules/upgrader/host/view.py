@@ -5,6 +5,7 @@ import functools
 import os
 from pathlib import Path
 
+from beehive.files import read_bytes
 from modules.upgrader.host.pathset.disk import Disk
 
 _INIT = Path("/proc/1")
@@ -14,7 +15,7 @@ _INIT = Path("/proc/1")
 def is_confined() -> bool:
     """Return whether this process runs in the agent's unit, and can see the host's files through systemd's process."""
     with contextlib.suppress(OSError):
-        is_agent = b"/beehive-edge.service" in Path("/proc/self/cgroup").read_bytes()
+        is_agent = b"/beehive-edge.service" in read_bytes(Path("/proc/self/cgroup"))
         return is_agent and os.access(_INIT / "root", os.X_OK)
     return False
 

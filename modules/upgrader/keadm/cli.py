@@ -24,7 +24,7 @@ from modules.upgrader.config import Config, with_agent_proxy
 from modules.upgrader.host.lock import Busy
 from modules.upgrader.keadm import commands, enabling, recovery
 from modules.upgrader.redaction import describe_error
-from modules.upgrader.targets import Targets
+from modules.upgrader.targets import Targets, check_unambiguous
 
 _SETTINGS = Path("/etc/beehive/edge.yaml")
 _IMAGE = "kubeedge/installation-package"
@@ -129,7 +129,10 @@ def _settings(arguments: argparse.Namespace) -> Config:
     source = replace(source, flags=flags)
     loaded: Config = configuration.load({"upgrader": Config}, with_agent_proxy(source), others=True)["upgrader"]
     if "target" in arguments:  # The other commands concern all targets.
-        loaded = Targets(loaded).settings(arguments.target)
+        targets = Targets(loaded)
+        loaded = targets.settings(arguments.target)
+        if arguments.command is commands.upgrade:
+            check_unambiguous(loaded, targets.own, configuration.with_ambiguous(source).invalid)
     if arguments.config:
         loaded = replace(loaded, target=replace(loaded.target, config=arguments.config))
     return loaded

@@ -16,6 +16,7 @@ import msgspec
 from msgspec import Struct
 
 from beehive.errors import UnavailableError
+from beehive.files import read_bytes
 from beehive.messages.host import AttemptResult
 from modules.clients.net import http, proxy, trust
 from modules.upgrader.attempt.record import Plan
@@ -137,7 +138,7 @@ def load_identity(directory: Path, config: Cloud, now: float) -> Identity:
     and validity dates are ignored, as in the agent.
     """
     try:
-        about = msgspec.json.decode((directory / "identity.json").read_bytes(), type=_IdentityFile)
+        about = msgspec.json.decode(read_bytes(directory / "identity.json"), type=_IdentityFile)
         context = trust.client_context(filter(None, (directory / "ca.crt", config.ca_file)))
         context.load_cert_chain(directory / "node.pem")
     except FileNotFoundError:

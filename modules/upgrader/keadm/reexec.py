@@ -8,6 +8,7 @@ import time
 from pathlib import Path
 
 from beehive.errors import EXIT_BUSY, UnavailableError
+from beehive.files import read_text
 from beehive.messages.host import AttemptResult
 from modules.upgrader.attempt.deferral import raise_if_deferred
 from modules.upgrader.attempt.record import Plan, load_record
@@ -53,7 +54,7 @@ def is_called_by_target(host: Host) -> bool:
 
 
 def _control_group() -> str:
-    return Path("/proc/self/cgroup").read_text(encoding="utf-8")
+    return read_text(Path("/proc/self/cgroup"))
 
 
 def _wait_for_result(host: Host, plan: Plan) -> AttemptResult:

@@ -15,6 +15,7 @@ import msgspec
 from msgspec import Struct
 
 from beehive.errors import RejectedError, UnavailableError
+from beehive.files import read_bytes
 from modules.clients.oci.reference import DEFAULT_HOST, Tagged, parse_tagged, tag_of
 from modules.upgrader.host.files import digest_of
 from modules.upgrader.host.health import resources
@@ -178,7 +179,7 @@ def _is_staged(host: Host, version: str, image: Tagged) -> bool:
     """Return whether the image's archive is intact, and satisfies the keys that are now listed for it."""
     archive = _archive(host, version, image)
     try:
-        staged = msgspec.json.decode(archive.with_suffix(".json").read_bytes(), type=_Staged)
+        staged = msgspec.json.decode(read_bytes(archive.with_suffix(".json")), type=_Staged)
         check_signed(staged.evidence, staged.manifest_digest, signing.signers_of(host.config.images, image.name))
         return (staged.name, staged.pin) == (image.name, image.pin) and digest_of(archive) == staged.sha256
     except (OSError, msgspec.MsgspecError, RejectedError):

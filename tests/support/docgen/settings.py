@@ -26,6 +26,13 @@ An invalid `.yml` file fails `config check`, but a process starts without it and
 safeguard, the agent then fails the check of upgrades, configuration updates and reboots. It still rolls back. Unless
 the file mentions signatures or cannot be read, it also upgrades itself and a service that is down.
 
+YAML drops the first of two equal keys, and the `!` at the start of a value without quotes. `config check` and the
+doctor report both as errors. A process still starts if the key is within a target, a channel or another map or list.
+That target's upgrades and configuration updates then fail their check, and its rollbacks work. In a setting that all
+targets share, it holds up all of them, but the agent itself only if the file mentions signatures.
+
+A settings file, and a file of keys, tokens or URLs that it names, may have at most 8 MiB.
+
 `config check`, `beehive edge doctor` and the log at start-up warn of files that are not read, and of valid settings
 that have no effect: one that another file outranks, one for a target that the host lacks, one that needs another
 setting, a pattern that matches no image, or a misspelt key in a list's item. A warning changes no exit code.

@@ -149,3 +149,36 @@ def test_doctor_and_the_agent_say_the_same(settings, capsys, caplog, monkeypatch
     monkeypatch.setattr(serve.runtime, "run", start)
     serve.serve("edge", file, (), {}, trace=False)
     assert caplog.messages == [one["message"] for one in found]
+
+
+@pytest.mark.parametrize(
+    ("text", "path"),
+    [
+        ("upgrader: " + of_broker("files: [/a], files: [/b]"), "upgrader.targets.broker.files"),
+        ("upgrader: " + of_broker("probes: [{tcp: 'a:1', tcp: 'a:2'}]"), "upgrader.targets.broker.probes[0].tcp"),
+        ("upgrader: " + of_broker("files: [! /a]"), "upgrader.targets.broker.files[0]"),
+        ("upgrader: {targets: {broker: {files: [/a]}, broker: {}}}", "upgrader.targets.broker"),
+        ("upgrader: {soak: 1s}\nupgrader: {soak: 2s}", "upgrader"),
+    ],
+)
+def test_what_yaml_drops_is_an_error_that_stops_upgrades_but_not_the_agent(settings, capsys, text, path):
+    file = settings(text)
+    assert "broker" in load(sections(MODULES), serve.read(file, {}))["upgrader"].targets
+    assert run(["config", "check", file]) == 78
+    assert path in capsys.readouterr().err
+    assert cli.run(["upgrade", "edge", "--target", "broker", "--toVersion", "v2.0.0", "--settings", file]) == 1
+    assert f"{path} in edge.yaml.d/more.yaml" in capsys.readouterr().err
+
+
+def test_doctor_names_a_key_that_the_installers_file_has_twice(settings, tmp_path, capsys):
+    (tmp_path / "etc/beehive").mkdir(parents=True)
+    twice = of_broker("executable: /broker, files: [/a], files: [/b]")
+    (tmp_path / "etc/beehive/targets.yaml").write_text(f"upgrader: {twice}")
+    assert run(["edge", "doctor", "--config", settings(""), "-o", "json"]) == 1
+    assert "upgrader.targets.broker.files: is set twice" in capsys.readouterr().out
+
+
+def test_channel_that_is_given_twice_is_an_error(settings, capsys):
+    file = settings("rollout: {channels: {a: 'https://a.example', a: 'https://b.example'}}")
+    assert run(["config", "check", file]) == 78
+    assert "is set twice" in capsys.readouterr().err

@@ -8,7 +8,7 @@ import msgspec
 import yaml
 
 from beehive.api.node import Node
-from beehive.config import Source, load
+from beehive.config import Source, load, with_ambiguous
 from beehive.errors import BeehiveError, ConfigError, UnavailableError
 from beehive.runtime import sections
 from beehive_cli.console.doctor import conflicts, dry_runs, fleet, hub, installation, kubeedge, permissions, unattended
@@ -77,11 +77,14 @@ async def _adopt_settings(cluster: Cluster, check: Check) -> list[Finding]:
     """Load the cloud side's settings from the chart's ConfigMap into `cluster`. Report them if they are invalid."""
     if text := await _own_settings(cluster):
         variables = variables_of(await cluster.workload("deployments", "beehive"))
+        source = with_ambiguous(Source("the ConfigMap beehive-config", text, variables))
+        fix = f"correct the chart value config, then: {cluster.helm()}"
         try:
-            cluster.settings = load(sections(MODULES), Source("the ConfigMap beehive-config", text, variables))
+            cluster.settings = load(sections(MODULES), source)
             cluster.has_settings = True
         except ConfigError as error:
-            return [check.error(str(error), f"correct the chart value config, then: {cluster.helm()}")]
+            return [check.error(str(error), fix)]
+        return [check.error(file.describe(), fix) for file in source.invalid]
     return []
 
 

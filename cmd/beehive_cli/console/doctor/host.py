@@ -13,6 +13,7 @@ from urllib.parse import urlsplit
 import yaml
 
 from beehive.errors import BeehiveError, RejectedError, UnavailableError
+from beehive.files import read_bytes
 from beehive.text import some
 from beehive_cli.console.doctor.findings import Check, Finding
 from beehive_cli.console.doctor.host_images import registries
@@ -268,7 +269,7 @@ class HostDoctor:
         if host is None or host.layout.config is None or not host.layout.config.exists():
             return
         try:
-            is_on = yaml.safe_load(host.layout.config.read_bytes())["modules"]["taskManager"]["enable"]
+            is_on = yaml.safe_load(read_bytes(host.layout.config))["modules"]["taskManager"]["enable"]
         except (yaml.YAMLError, KeyError, TypeError):
             is_on = False
         fix = f"set modules.taskManager.enable to false in {host.layout.config}, then: systemctl restart edgecore"

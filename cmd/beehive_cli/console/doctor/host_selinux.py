@@ -40,7 +40,7 @@ def labels_and_denials(root: Path, now: float, output: Callable[..., str], check
 def _audit_log(root: Path) -> str:
     with contextlib.suppress(FileNotFoundError), (root / "var/log/audit/audit.log").open("rb") as file:
         file.seek(max(0, file.seek(0, os.SEEK_END) - _TAIL))
-        return file.read().decode(errors="replace")
+        return file.read(_TAIL).decode(errors="replace")
     return ""
 
 

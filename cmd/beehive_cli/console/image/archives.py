@@ -1,5 +1,6 @@
 """Unpacks the archive in which makers ship a release, and lists the files of a release's directory."""
 
+import itertools
 import lzma
 import os
 import shutil
@@ -7,7 +8,7 @@ import stat
 import tarfile
 import zipfile
 import zlib
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from pathlib import Path, PurePosixPath
 from typing import IO
 
@@ -16,8 +17,8 @@ from modules.upgrader.staging.images.request import Limits
 
 _SUFFIXES = (".tar", ".tar.gz", ".tgz", ".tar.bz2", ".tar.xz", ".zip")
 _ERRORS = (OSError, EOFError, KeyError, RuntimeError, tarfile.TarError, zipfile.BadZipFile, zlib.error, lzma.LZMAError)
-_Member = tuple[str, int, int, IO[bytes] | str | None]
-"""An entry's name, mode and size, and a file's content, the text of a symlink, or None for a directory."""
+_Member = tuple[str, int, IO[bytes] | str | None]
+"""An entry's name and mode, and a file's content, the text of a symlink, or None for a directory."""
 
 
 def is_archive(file: Path) -> bool:
@@ -31,16 +32,12 @@ def unpack(archive: Path, directory: Path) -> Path:
     A member's content shows its type: None for a directory, a string for a symlink, and an open file otherwise.
     """
     links = {}
-    total = 0
     directory.mkdir()
     members = _zip_members(archive) if archive.suffix.lower() == ".zip" else _tar_members(archive)
     try:
-        for name, mode, size, content in members:
+        for name, mode, content in members:
             if name.startswith("/") or ".." in PurePosixPath(name).parts:
                 raise RejectedError(f"{archive} has an entry that leads out of it: {name!r}.")
-            total += size
-            if total > Limits().unpacked:
-                raise RejectedError(f"{archive} holds more than the {Limits().unpacked:,} bytes that a host accepts.")
             _make_directories(directory / name if content is None else (directory / name).parent)
             if content is None:
                 (directory / name).chmod(_mode_for(mode or 0o755, is_program=True))
@@ -74,32 +71,55 @@ def _make_directories(directory: Path) -> None:
         directory.chmod(0o755)
 
 
+def _check_limits(archive: Path, members: Iterable[tuple[bool, int]]) -> None:
+    """Raise RejectedError at the first member beyond a limit. Each says whether it is a directory, and has a size."""
+    counts = {"files": 0, "directories": 0}
+    limits = Limits()
+    total = 0
+    for is_directory, size in members:
+        kind = "directories" if is_directory else "files"
+        counts[kind] += 1
+        total += size
+        if counts[kind] > limits.files:
+            raise _too_many(archive, kind)
+        if total > limits.unpacked:
+            raise RejectedError(f"{archive} holds more than the {limits.unpacked:,} bytes that a host accepts.")
+
+
+def _too_many(release: Path, kind: str) -> RejectedError:
+    advice = "Leave out what the service does not need."
+    return RejectedError(f"{release} holds more than the {Limits().files:,} {kind} that are allowed. {advice}")
+
+
 def _tar_members(archive: Path) -> Iterator[_Member]:
     with tarfile.open(archive) as opened:
+        _check_limits(archive, ((member.isdir(), member.size) for member in opened))
         for member in opened:
             if member.isdir():
-                yield member.name, member.mode, 0, None
+                yield member.name, member.mode, None
                 continue
             content = member.linkname if member.issym() else opened.extractfile(member)
             if content:  # Devices and pipes have none.
-                yield member.name, member.mode, member.size, content
+                yield member.name, member.mode, content
 
 
 def _zip_members(archive: Path) -> Iterator[_Member]:
     with zipfile.ZipFile(archive) as opened:
-        for member in opened.infolist():
+        members = [
+            member for member in opened.infolist() if not member.filename.startswith(("__MACOSX/", "__MACOSX\\"))
+        ]
+        _check_limits(archive, ((member.is_dir(), member.file_size) for member in members))
+        for member in members:
             name = member.filename.replace("\\", "/")
             mode = member.external_attr >> 16
-            if name.startswith("__MACOSX/"):
-                continue
             if name.endswith("/"):
-                yield name, mode, 0, None
+                yield name, mode, None
             else:
                 with opened.open(member) as content:
                     if stat.S_ISLNK(mode):  # A zip file stores a symlink's text as its content.
-                        yield name, mode, member.file_size, os.fsdecode(content.read(4096))
+                        yield name, mode, os.fsdecode(content.read(4096))
                     else:
-                        yield name, mode, member.file_size, content
+                        yield name, mode, content
 
 
 def _write(path: Path, mode: int, content: IO[bytes]) -> None:
@@ -158,16 +178,25 @@ def links_of_environments(top: Path) -> list[Path]:
     return sorted(filter(is_link_of_environment, candidates))
 
 
-def files_in(top: Path, directory: Path | None = None, above: tuple[Path, ...] = ()) -> Iterator[Path]:
-    """Yield the files below `top` in a stable order, following symlinks.
+def files_in(top: Path) -> list[Path]:
+    """Return the files below `top` in a stable order, following symlinks.
 
-    Raises RejectedError for a symlink that is broken or leads out of `top`. `directory` and `above` are for the
-    recursion: `above` has the directories being visited, so that a loop of links ends.
+    Raises RejectedError if there are too many, and for a symlink that is broken or leads out of `top`.
     """
-    directory = directory or top
+    files = list(itertools.islice(_walk(top, top, ()), Limits().files + 1))
+    if len(files) > Limits().files:
+        raise _too_many(top, "files")
+    return files
+
+
+def _walk(top: Path, directory: Path, above: tuple[Path, ...]) -> Iterator[Path]:
+    """Yield the files below `directory`. `above` has the directories being visited, so that a loop of links ends."""
     above = (*above, directory.resolve())
     real_top = above[0]
-    for path in sorted(directory.iterdir()):
+    for path in sorted(directory.iterdir(), key=lambda path: path.name):
+        if stat.S_ISREG(path.lstat().st_mode):
+            yield path
+            continue
         if is_link_of_environment(path):
             continue
         real = Path(os.path.realpath(path))
@@ -179,4 +208,4 @@ def files_in(top: Path, directory: Path | None = None, above: tuple[Path, ...] =
         if real.is_file():
             yield path
         elif real.is_dir() and real not in above:
-            yield from files_in(top, path, above)
+            yield from _walk(top, path, above)

@@ -11,6 +11,7 @@ from pathlib import Path
 import msgspec
 
 from beehive.errors import RejectedError
+from beehive.files import read_bytes, read_text
 from modules.clients.oci.credentials import Credentials, best_match, canonical, parse
 
 _FILES = "containers-auth.json"
@@ -76,7 +77,7 @@ def _configured_helpers() -> list[str]:
     for path in (directories[0] / "registries.conf", *drop_ins):
         if os.access(path, os.R_OK):
             try:
-                settings = tomllib.loads(path.read_text("utf-8"))
+                settings = tomllib.loads(read_text(path))
                 helpers = msgspec.convert(settings.get("credential-helpers", helpers), list[str])
             except (OSError, ValueError, msgspec.ValidationError) as error:
                 raise RejectedError(f"{path} cannot be used: {error}. Correct it, or pass --auth-file.") from None
@@ -90,7 +91,7 @@ def _from_file(file: Path, address: str, repository: str) -> Credentials | None:
     `credsStore`, comes next, and the file's own logins last.
     """
     try:
-        data = file.read_bytes().removeprefix(b"\xef\xbb\xbf").strip() or b"{}"
+        data = read_bytes(file).removeprefix(b"\xef\xbb\xbf").strip() or b"{}"
         logins = parse(data, is_legacy=file.name == _LEGACY)
         helpers = msgspec.json.decode(data, type=_Helpers)
     except OSError as error:

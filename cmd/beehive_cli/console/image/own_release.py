@@ -122,7 +122,7 @@ def place_directory(top: Path, release: Release) -> dict[str, Path]:
     with a virtual environment or one of the `PROJECT_FILES`. Its dependencies are not searched for the version, and its
     other programs are not suggested as companions.
     """
-    files = list(files_in(top))
+    files = files_in(top)
     programs = _programs_among(_at_top_or_in_bin(top, files))
     if not programs and not any(file.suffix in _INTERPRETED for file in files):
         raise RejectedError("The release has no Linux program or script, either at its top or in a directory bin.")

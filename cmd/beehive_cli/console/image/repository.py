@@ -10,6 +10,7 @@ from typing import Any, Protocol
 import msgspec
 
 from beehive.errors import RejectedError
+from beehive.files import MAX_LARGE_BYTES, read_bytes
 from beehive_cli.console.image.logins import find_login
 from modules.clients.oci import MANIFEST, registry
 from modules.clients.oci.layout import NAMES, is_name
@@ -123,7 +124,7 @@ class _LayoutWriter:
     def _tag(self, tag: str, manifest: Descriptor) -> None:
         """Name the manifest as the layout names this repository's images: in full, or by the tag alone."""
         file = self._directory / "index.json"
-        index = msgspec.json.decode(file.read_bytes())
+        index = msgspec.json.decode(read_bytes(file, limit=MAX_LARGE_BYTES))
         names = [name for entry in index["manifests"] for name in _names(entry)]
         name = self._name_for(tag, names)
         entry = {"mediaType": manifest.media_type, "digest": manifest.digest, "size": manifest.size}

@@ -35,7 +35,6 @@ from beehive_cli.console.job.explain import ended
 from beehive_cli.console.job.plan_etcd import with_verdict
 from beehive_cli.console.job.plan_image import check_image
 from beehive_cli.console.output import parse_time
-from modules.clients.expressions.syntax import expression_problems
 from modules.rollout.config import Prometheus
 from modules.taskmanager import codes
 from modules.taskmanager.codes import nodes
@@ -165,8 +164,6 @@ async def preview(
 ) -> plan.Preview:
     """Preview what the job would do. Raise RejectedError, listing all problems, if it is invalid."""
     job = job_of(manifest)
-    if problem := next(expression_problems(job.spec), None):
-        raise RejectedError(problem)
     others, nodes_by_name, api_server = await asyncio.gather(jobs.of_all_kinds(), jobs.nodes(), jobs.server_version())
     expected = with_verdict(
         plan.preview(job, [existing.job for existing in others], nodes_by_name, now, api_server),

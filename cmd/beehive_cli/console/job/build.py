@@ -7,7 +7,6 @@ from typing import Any
 import msgspec
 
 from beehive.api import window_spelling
-from beehive.api.immutability import creation_problems
 from beehive.api.kinds import KINDS, UPGRADES, JobKind, decode_spec, nest_spec, own_fields
 from beehive.api.meta import ObjectMeta
 from beehive.api.nodeupgradejob import LabelSelector, NodeUpgradeJob
@@ -16,6 +15,7 @@ from beehive.api.version import image_tag
 from beehive.errors import RejectedError
 from beehive_cli.console.job.errors import problems_text
 from beehive_cli.console.manifests import read, with_version_hint
+from modules.admission.validation import job_problems
 
 Manifest = dict[str, Any]
 _TERM = re.compile(
@@ -70,7 +70,7 @@ def job_of(result: Manifest) -> NodeUpgradeJob:
         text, _, place = str(error).partition(" - at `$")
         raise RejectedError(problems_text(name, [f"spec{place.strip('`')}: {text}"])) from None
     problems = [
-        _PLAIN_PROBLEMS.get(problem) or with_version_hint(problem, job.spec) for problem in creation_problems(job.spec)
+        _PLAIN_PROBLEMS.get(problem) or with_version_hint(problem, job.spec) for problem in job_problems(job.spec, meta)
     ]
     if problems:
         raise RejectedError(problems_text(name, problems))

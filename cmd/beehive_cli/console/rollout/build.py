@@ -11,7 +11,6 @@ from beehive import documents
 from beehive.api import window_spelling
 from beehive.api.noderollout import API_VERSION, KIND, NodeRollout
 from beehive.api.noderollout_crd import rollout_schema
-from beehive.api.noderollout_validate import rollout_problems
 from beehive.api.openapi import Schema
 from beehive.api.validate import printable
 from beehive.config import Duration
@@ -19,6 +18,7 @@ from beehive.errors import RejectedError
 from beehive_cli.console.job import build as job_build
 from beehive_cli.console.job.build import Manifest
 from beehive_cli.console.rollout.client import invalid
+from modules.admission.validation import rollout_problems
 
 _STAGE_EXAMPLE = '"canary size=1 soak=1h approval=Manual"'
 _STAGE_KEYS: dict[str, tuple[str, Callable[[str], Any]]] = {
@@ -56,7 +56,7 @@ def stage(text: str) -> dict[str, Any]:
 def from_text(text: str, source: str) -> Manifest:
     """Return the one rollout in a YAML or JSON text. Raise RejectedError if there is not exactly one."""
     try:
-        values = [documents.value_of(_without_duplicates(node)) for node in documents.parse(text)]
+        values = [documents.value_of(_without_duplicates(node)) for node in documents.parse(text, strict=True)]
     except ValueError as error:
         line = f" at line {error.line}" if isinstance(error, documents.DocumentError) and error.line else ""
         raise RejectedError(f"{source} cannot be read{line}: {error}.") from None

@@ -8,6 +8,7 @@ import msgspec
 from msgspec import Struct
 
 from beehive.errors import RejectedError
+from beehive.files import read_bytes, read_text
 
 _FILE_NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,99}")
 
@@ -43,11 +44,11 @@ class Pod(NamedTuple):
 def read(directory: Path, node: str) -> Pod:
     """Read the whole volume at once, because it disappears with the Pod. Raises RejectedError or OSError."""
     try:
-        request = msgspec.json.decode((directory / "request").read_bytes(), type=DesiredState)
+        request = msgspec.json.decode(read_bytes(directory / "request"), type=DesiredState)
     except msgspec.MsgspecError as error:
         raise RejectedError(f"the Pod's annotation beehive/request is invalid: {error}") from None
     for name in request.files:
         if not _FILE_NAME.fullmatch(name):
             raise RejectedError(f"agent.files: {name[:100]!r} is not a file name; write one like cosign.pub")
-    token = "" if request.uninstall else ".".join((directory / name).read_text().strip() for name in ("ca", "token"))
-    return Pod(node, (directory / "uid").read_text(), request, token)
+    token = "" if request.uninstall else ".".join(read_text(directory / name).strip() for name in ("ca", "token"))
+    return Pod(node, read_text(directory / "uid"), request, token)

@@ -7,6 +7,7 @@ import msgspec
 from msgspec import Struct
 
 from beehive.errors import RejectedError
+from beehive.files import MAX_LARGE_BYTES, read_bytes
 from beehive_cli.installer.layout import Layout, link_text
 from modules.upgrader.host.files import Files
 
@@ -45,7 +46,7 @@ class Trial:
     def restore(self) -> None:
         """Put the saved state back. It can be repeated until `end`."""
         try:
-            before = msgspec.json.decode(self._record.read_bytes(), type=dict[str, _Saved])
+            before = msgspec.json.decode(read_bytes(self._record, limit=MAX_LARGE_BYTES), type=dict[str, _Saved])
         except msgspec.MsgspecError as error:
             self.end()
             raise RejectedError(f"the last change cannot be undone, as {self._record} was damaged: {error}") from None
@@ -74,7 +75,7 @@ class Trial:
     def refusal_of(self, key: str) -> str | None:
         """Return why the change with this key was undone, or None if it was not."""
         try:
-            refusal = msgspec.json.decode(self._refusal.read_bytes(), type=_Refusal)
+            refusal = msgspec.json.decode(read_bytes(self._refusal, limit=MAX_LARGE_BYTES), type=_Refusal)
         except (FileNotFoundError, msgspec.MsgspecError):
             return None
         return refusal.reason if refusal.key == key else None
@@ -83,4 +84,4 @@ class Trial:
 def _saved(path: Path) -> _Saved:
     if path.is_symlink():
         return _Saved(link=link_text(path))
-    return _Saved(path.read_bytes(), path.stat().st_mode & 0o777) if path.is_file() else _Saved()
+    return _Saved(read_bytes(path, limit=MAX_LARGE_BYTES), path.stat().st_mode & 0o777) if path.is_file() else _Saved()

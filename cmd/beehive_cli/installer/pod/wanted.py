@@ -14,6 +14,7 @@ from msgspec.structs import replace
 from beehive import documents
 from beehive.config import Source, load, read_source, without_invalid
 from beehive.errors import RejectedError
+from beehive.files import read_bytes, read_text
 from beehive.runtime import sections
 from beehive_cli.installer.install import PLACEHOLDER, unit_files
 from beehive_cli.installer.layout import Layout
@@ -70,7 +71,7 @@ def settings(layout: Layout, package: Package, request: DesiredState) -> Wanted:
     if not layout.settings.exists():
         wanted[layout.settings] = OWN_SETTINGS
         return wanted
-    own = layout.settings.read_text(errors="replace")
+    own = read_text(layout.settings, errors="replace")
     if _is_as_shipped(own, package):
         # The shipped file spells out some defaults. Nobody chose them, so they must not outrank the cluster's values.
         own = _DEFAULTS.sub("", own)
@@ -89,7 +90,7 @@ def _is_as_shipped(text: str, package: Package) -> bool:
     """Return whether edge.yaml is the one that this or an earlier release shipped, apart from the hub's address."""
     shipped = _HUB.sub(PLACEHOLDER, text)
     digest = hashlib.sha256(shipped.encode()).hexdigest()
-    return digest in _RELEASED or shipped == (package.directory / "edge.yaml").read_text()
+    return digest in _RELEASED or shipped == read_text(package.directory / "edge.yaml")
 
 
 def differing(wanted: Wanted) -> Wanted:
@@ -98,7 +99,7 @@ def differing(wanted: Wanted) -> Wanted:
 
 
 def _text_of(path: Path) -> str | None:
-    return path.read_bytes().decode(errors="replace") if path.is_file() else None
+    return read_bytes(path).decode(errors="replace") if path.is_file() else None
 
 
 def source(layout: Layout, wanted: Wanted) -> Source:
@@ -144,7 +145,7 @@ def outranked(layout: Layout, request: DesiredState) -> list[str]:
     """Return the settings for which the host's own file has another value than the cluster."""
     own: dict[str, Any] = {}
     with contextlib.suppress(OSError, ValueError):
-        for node in documents.parse(layout.settings.read_text()):
+        for node in documents.parse(read_text(layout.settings)):
             own = dict(_leaves(documents.value_of(node)))
     return [path for path, value in _leaves(request.config) if own.get(path, value) != value]
 

@@ -11,6 +11,8 @@ from collections.abc import Iterable
 from pathlib import Path
 from typing import NamedTuple
 
+from beehive.files import MAX_LARGE_BYTES, read_bytes
+
 NAME = ".beehive-release"
 CODE_SUFFIXES = (
     *(".py", ".js", ".mjs", ".cjs", ".rb", ".pl", ".pm", ".php", ".lua", ".sh"),
@@ -62,7 +64,7 @@ def _load(file: Path | str) -> tuple[bytes, int] | None:
         return None
     if not stat.S_ISREG(status.st_mode):
         return None
-    content = Path(file).read_bytes()
+    content = read_bytes(Path(file), limit=MAX_LARGE_BYTES)
     is_complete = content.startswith(b"sha256:") and content.endswith(b"\0")
     return (content, status.st_mtime_ns) if is_complete else None
 

@@ -16,6 +16,7 @@ import msgspec
 from msgspec import Struct
 
 from beehive.errors import RejectedError
+from beehive.files import MAX_LARGE_BYTES, read_bytes
 from modules.upgrader.host.application import release_list
 from modules.upgrader.host.application.survey import WORK, Survey
 from modules.upgrader.host.backups.covered import disk_of
@@ -107,7 +108,7 @@ class Replacement:
         status = launcher.lstat()
         if not stat.S_ISREG(status.st_mode):
             return
-        content = launcher.read_bytes()
+        content = read_bytes(launcher, limit=MAX_LARGE_BYTES)
         shebang = _PYTHON_SHEBANG.match(content)
         if shebang and os.path.lexists(launcher.parent / shebang["python"].decode()):
             new_shebang = b"#!%s/%s" % (os.fsencode(installed_programs), shebang["python"])
@@ -232,7 +233,7 @@ class Replacement:
             return None
         with self._in_work() as work:
             try:
-                return msgspec.json.decode((work / _RENAMES).read_bytes(), type=Renames)
+                return msgspec.json.decode(read_bytes(work / _RENAMES, limit=MAX_LARGE_BYTES), type=Renames)
             except msgspec.MsgspecError as error:
                 raise RejectedError(
                     f"{self._work / _RENAMES} is damaged; take your own files out of {self._work}, and remove it"

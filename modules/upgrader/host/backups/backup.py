@@ -11,6 +11,7 @@ from msgspec.structs import replace
 
 from beehive.api.version import same
 from beehive.errors import RejectedError
+from beehive.files import MAX_LARGE_BYTES, read_bytes
 from modules.upgrader.host.files import digest_of
 from modules.upgrader.host.layout import MANIFEST, Layout
 from modules.upgrader.host.names import keadm_command
@@ -119,7 +120,7 @@ def read_manifest(path: Path) -> Backup | None:
 
 
 def _decode(path: Path) -> Backup:
-    backup = msgspec.json.decode((path / MANIFEST).read_bytes(), type=Backup)
+    backup = msgspec.json.decode(read_bytes(path / MANIFEST, limit=MAX_LARGE_BYTES), type=Backup)
     return replace(backup, paths=translated(backup.paths, unescaped)) if backup.paths else backup
 
 
@@ -213,7 +214,7 @@ def _is_rewritten_by_kubeedge(location: Path, backup: Backup, file: SavedFile) -
         return False
     if file.role == "config":
         with contextlib.suppress(yaml.YAMLError, ValueError, RecursionError):
-            return isinstance(yaml.safe_load(copy.read_bytes()), dict)
+            return isinstance(yaml.safe_load(read_bytes(copy, limit=MAX_LARGE_BYTES)), dict)
     return file.role == "database" and is_intact(copy)
 
 

@@ -19,6 +19,7 @@ from typing import NamedTuple
 
 from beehive.api.remarks import COPIED_FROM_MEMORY, LEFT_BEHIND, NOT_BACKED_UP, NOT_FOLLOWED
 from beehive.errors import RejectedError
+from beehive.files import read_text
 from beehive.text import some
 from modules.upgrader.host import view
 from modules.upgrader.host.application.survey import Survey
@@ -417,7 +418,7 @@ def _open_for_writing(pid: int) -> Iterator[tuple[int, int]]:
         if pid <= 1:
             return
         for children in Path(f"/proc/{pid}/task").glob("*/children"):
-            for child in children.read_text().split():
+            for child in read_text(children).split():
                 yield from _open_for_writing(int(child))
 
 

@@ -14,6 +14,7 @@ from collections.abc import Callable, Mapping
 from pathlib import Path
 
 from beehive.errors import RejectedError
+from beehive.files import read_bytes
 from modules.upgrader.host.execution import syscalls
 from modules.upgrader.host.services.procfs import Process, other_processes, read_process
 
@@ -137,7 +138,7 @@ def _is_running(process: Process) -> bool:
 def _has_mark(path: Path, key: str) -> bool:
     """Return whether a process has the marker. Zombies (no environment) and containers (another root) never match."""
     try:
-        if f"{_MARK}={key}".encode() not in (path / "environ").read_bytes().split(b"\0"):
+        if f"{_MARK}={key}".encode() not in read_bytes(path / "environ").split(b"\0"):
             return False
         return os.path.samestat((path / "root").stat(), os.stat("/"))  # noqa: PTH116
     except OSError:

@@ -21,6 +21,7 @@ from pathlib import Path
 from typing import Protocol
 
 from beehive.errors import UnavailableError
+from beehive.files import read_bytes
 from modules.upgrader.config import Config
 from modules.upgrader.host.execution import syscalls
 from modules.upgrader.host.execution.external import MAX_OUTPUT, Finished, run_child
@@ -73,7 +74,7 @@ def login_environment(layout: Layout) -> dict[str, str]:
         environment |= {"HOME": account.pw_dir, "SHELL": account.pw_shell}
     for place in _ENVIRONMENT_FILES:
         with contextlib.suppress(OSError):
-            for line in os.fsdecode(layout.below(place).read_bytes()).splitlines():
+            for line in os.fsdecode(read_bytes(layout.below(place))).splitlines():
                 name, equals, value = line.strip().removeprefix("export ").partition("=")
                 if equals and is_variable(name):
                     environment[name] = _without_quotes(value)

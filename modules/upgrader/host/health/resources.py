@@ -5,6 +5,7 @@ import time
 from pathlib import Path
 
 from beehive.errors import UnavailableError
+from beehive.files import read_text
 
 _INTERVAL = 0.1
 
@@ -34,7 +35,7 @@ def mem_available() -> int:
 def _memory() -> tuple[int, int]:
     """Return the available and the total bytes of memory."""
     try:
-        lines = Path("/proc/meminfo").read_text(encoding="ascii").splitlines()
+        lines = read_text(Path("/proc/meminfo"), encoding="ascii").splitlines()
         kibibytes = {}
         for line in lines:
             name, _, rest = line.partition(":")
@@ -69,7 +70,7 @@ def _file_system(path: Path) -> os.statvfs_result:
 def _cpu_ticks() -> tuple[int, int]:
     """Return the total and the idle CPU ticks. Idle includes iowait."""
     try:
-        all_cpus = Path("/proc/stat").read_text(encoding="ascii").partition("\n")[0]
+        all_cpus = read_text(Path("/proc/stat"), encoding="ascii").partition("\n")[0]
         # Eight counters follow the line's label. The further ones, for guests, are already included in those.
         ticks = [int(text) for text in all_cpus.split()[1:9]]
     except (OSError, ValueError) as error:

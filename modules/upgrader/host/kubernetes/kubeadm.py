@@ -8,6 +8,7 @@ from typing import Any
 from msgspec import Struct
 
 from beehive.api.version import is_newer, is_version, same
+from beehive.files import read_text
 from modules.upgrader.host.files import read_json, read_yaml
 from modules.upgrader.host.layout import Layout
 from modules.upgrader.host.services.service import COMMAND_ENVIRONMENT
@@ -55,7 +56,7 @@ def companions(layout: Layout) -> dict[str, Path]:
 
 def without_removed_flags(layout: Layout, flags: Sequence[str]) -> list[str]:
     """Return the kubelet's flags without the obsolete ones that `kubeadm upgrade` removes from its flags file."""
-    kubeadm_flags = layout.below(FLAGS).read_text(encoding="utf-8", errors="replace") if is_managed(layout) else ""
+    kubeadm_flags = read_text(layout.below(FLAGS), errors="replace") if is_managed(layout) else ""
     return [argument for argument in flags if not (argument.startswith(_REMOVED_FLAGS) and argument in kubeadm_flags)]
 
 

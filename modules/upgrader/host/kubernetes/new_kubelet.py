@@ -13,6 +13,7 @@ from collections.abc import Iterator, Sequence
 from pathlib import Path
 
 from beehive.errors import RejectedError
+from beehive.files import read_bytes
 from beehive.text import shortened
 from modules.upgrader.host.health.preflight import is_kubelet, kubeadm_advice
 from modules.upgrader.host.host import Host
@@ -93,10 +94,10 @@ def _read_files(host: Host, invocation: Invocation, from_kubeadm: bytes | None) 
     if given := flag(invocation.arguments, "--config"):
         path = path_of(host, given, invocation.directory)
         is_replaced = from_kubeadm and path.resolve() == host.layout.below(kubeadm.KUBELET_CONFIG).resolve()
-        main = from_kubeadm if is_replaced else path.read_bytes()
+        main = from_kubeadm if is_replaced else read_bytes(path)
     if given := flag(invocation.arguments, "--config[-_]dir"):
         directory = path_of(host, given, invocation.directory).resolve(strict=True)
-        drop_ins = [path.read_bytes() for path in sorted(directory.rglob("*.conf")) if path.is_file()]
+        drop_ins = [read_bytes(path) for path in sorted(directory.rglob("*.conf")) if path.is_file()]
     return main, drop_ins
 
 

@@ -6,6 +6,8 @@ import re
 from pathlib import Path
 from typing import NamedTuple
 
+from beehive.files import MAX_LARGE_BYTES, read_bytes, read_text
+
 IN_MEMORY = frozenset({"tmpfs", "ramfs"})
 _WITH_LASTING_ID = frozenset({"ext2", "ext3", "ext4", "btrfs"})
 """The file systems whose ID in `statvfs` comes from their UUID. Others derive it from a device number."""
@@ -26,7 +28,7 @@ class Mount(NamedTuple):
 def read_mounts(process: Path) -> dict[str, Mount]:
     """Return the topmost mount at each mount point, as the process with this /proc directory sees them."""
     mounts = {}
-    for line in os.fsdecode((process / "mountinfo").read_bytes()).split("\n")[:-1]:
+    for line in os.fsdecode(read_bytes(process / "mountinfo", limit=MAX_LARGE_BYTES)).split("\n")[:-1]:
         _, _, device, source_path, mount_point, *_ = line.split(" ")
         file_system = line.partition(" - ")[2].split()[0]
         source_path = _unescaped(source_path).removesuffix("//deleted")
@@ -50,7 +52,7 @@ def identify(mount: Mount, place: str) -> str:
         if mount.file_system in _WITH_LASTING_ID:
             return f"id:{os.statvfs(place).f_fsid:x}{mount.source_path}"
         if mount.file_system in IN_MEMORY:  # Each boot makes a new one, which takes the place of the last.
-            boot = Path("/proc/sys/kernel/random/boot_id").read_text(encoding="ascii").strip()
+            boot = read_text(Path("/proc/sys/kernel/random/boot_id"), encoding="ascii", limit=MAX_LARGE_BYTES).strip()
             return f"boot-{boot}:{os.statvfs(place).f_fsid:x}{mount.source_path}"
         if mount.file_system in _WITH_UUID:
             for link in Path("/dev/disk/by-uuid").iterdir():

@@ -13,6 +13,7 @@ from pathlib import Path
 from msgspec import Struct
 
 from beehive.errors import UnavailableError
+from beehive.files import read_text
 from modules.upgrader.host.backups.covered import NAMED, disk_of, scopes_of
 from modules.upgrader.host.host import Host
 from modules.upgrader.host.names import keadm_log
@@ -38,7 +39,7 @@ def own_drop_ins(directory: Path) -> list[DropIn]:
     drop_ins = []
     for path in sorted(directory.glob("before-*.conf")):
         unit = f"{path.stem.removeprefix('before-')}.service"
-        lines = path.read_text(errors="replace").splitlines()
+        lines = read_text(path, errors="replace").splitlines()
         mount_lines = [line for line in lines if line.startswith("After=") and line.endswith(".mount")]
         if lines == ["[Unit]", f"Before={unit}", *mount_lines]:
             drop_ins.append(DropIn(path, unit, frozenset(line.removeprefix("After=") for line in mount_lines)))
@@ -121,7 +122,7 @@ def _listed(host: Host, files: tuple[str, ...], directive: str) -> set[str]:
     units: set[str] = set()
     for file in files:
         with contextlib.suppress(OSError):
-            for line in host.layout.below(file).read_text(encoding="utf-8", errors="replace").splitlines():
+            for line in read_text(host.layout.below(file), errors="replace").splitlines():
                 if line.startswith(f"{directive}="):
                     units.update(line.partition("=")[2].split())
     return units

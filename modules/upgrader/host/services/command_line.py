@@ -8,6 +8,7 @@ import re
 from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 
+from beehive.files import read_bytes
 from modules.upgrader.host import view
 from modules.upgrader.host.layout import Layout
 from modules.upgrader.host.services.service import Unit
@@ -58,7 +59,7 @@ def environment_of(unit: Unit, files: Sequence[Path]) -> dict[str, str]:
         name, _, value = assignment.partition("=")
         variables[name] = value
     for path in filter(Path.is_file, files):
-        variables.update(_assignments(path.read_bytes().decode(errors="replace")))
+        variables.update(_assignments(read_bytes(path).decode(errors="replace")))
     unset = _split(unit.unset_environment)
     return {name: value for name, value in variables.items() if name not in unset and f"{name}={value}" not in unset}
 

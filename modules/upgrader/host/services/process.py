@@ -13,6 +13,7 @@ import msgspec
 from msgspec import Struct
 
 from beehive.errors import UnavailableError
+from beehive.files import read_bytes, read_text
 from modules.upgrader.host import process_supervisor
 from modules.upgrader.host.execution.kill import without_mark
 from modules.upgrader.host.files import Files
@@ -189,7 +190,7 @@ class ProcessServices:
 
     def _load(self, service: Service) -> _State:
         try:
-            state = msgspec.json.decode(self._state_file(service).read_bytes(), type=_State)
+            state = msgspec.json.decode(read_bytes(self._state_file(service)), type=_State)
         except (FileNotFoundError, msgspec.MsgspecError):
             return _State()
         # The PIDs of an earlier boot may now belong to other processes.
@@ -222,7 +223,7 @@ class ProcessServices:
 
 def boot_id() -> str:
     """Return the kernel's boot ID. A recorded PID is only meaningful within the same boot."""
-    return Path("/proc/sys/kernel/random/boot_id").read_text(encoding="ascii").strip()
+    return read_text(Path("/proc/sys/kernel/random/boot_id"), encoding="ascii").strip()
 
 
 def uptime() -> float:

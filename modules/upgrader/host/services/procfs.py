@@ -9,6 +9,8 @@ from pathlib import Path
 
 from msgspec import Struct
 
+from beehive.files import MAX_LARGE_BYTES, read_bytes, read_text
+
 _PROC = Path("/proc")
 _HIERARCHIES = ("name=systemd", "")
 """The controllers field of the hierarchy in which systemd tracks units: with cgroup v1, and with v2."""
@@ -43,7 +45,7 @@ def now() -> float:
 def read_process(pid: int) -> Process | None:
     """Return the process, or None if it has ended."""
     try:
-        text = (_PROC / str(pid) / "stat").read_text(errors="replace")
+        text = read_text(_PROC / str(pid) / "stat", errors="replace", limit=MAX_LARGE_BYTES)
     except OSError:
         return None
     head, _, tail = text.rpartition(")")
@@ -178,6 +180,6 @@ def _control_group(pid: int) -> str:
 
 def _read(pid: int, name: str) -> str:
     try:
-        return os.fsdecode((_PROC / str(pid) / name).read_bytes())
+        return os.fsdecode(read_bytes(_PROC / str(pid) / name, limit=MAX_LARGE_BYTES))
     except OSError:
         return ""

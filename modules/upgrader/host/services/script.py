@@ -6,6 +6,7 @@ import time
 from collections.abc import Iterator
 from pathlib import Path
 
+from beehive.files import read_bytes
 from modules.upgrader.host import view
 from modules.upgrader.host.layout import Layout
 
@@ -13,7 +14,7 @@ from modules.upgrader.host.layout import Layout
 def named_files(pid: int, directory: Path | None = None) -> Iterator[Path]:
     """Yield the real path of each word of a process's command line, by default from its own directory."""
     with contextlib.suppress(OSError):
-        for argument in os.fsdecode(Path(f"/proc/{pid}/cmdline").read_bytes()).split("\0"):
+        for argument in os.fsdecode(read_bytes(Path(f"/proc/{pid}/cmdline"))).split("\0"):
             if argument.startswith("/"):
                 yield view.real(Path(argument))
             elif argument and not argument.startswith("-"):

@@ -9,6 +9,7 @@ from pathlib import Path
 
 import msgspec
 
+from beehive.files import read_bytes
 from modules.upgrader.host.services.service import Service
 from modules.upgrader.redaction import arguments_of, parts_of, without_values
 
@@ -25,6 +26,6 @@ def _updated_values(records: Path) -> Iterator[str]:
     """Yield the values that configuration updates have set, from the records in the form that all releases store."""
     for path in records.glob("*.json"):
         with contextlib.suppress(OSError, msgspec.MsgspecError, LookupError, TypeError):
-            record = msgspec.json.decode(path.read_bytes())
+            record = msgspec.json.decode(read_bytes(path))
             fields = record["wrapped"]["order"]["config"]["fields"]
             yield from msgspec.convert(fields, dict[str, str]).values()

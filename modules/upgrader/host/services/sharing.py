@@ -6,6 +6,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from beehive.errors import RejectedError
+from beehive.files import read_text
 from modules.upgrader.host import view
 from modules.upgrader.host.host import Host
 from modules.upgrader.host.services import script
@@ -34,7 +35,7 @@ def processes_of_services() -> Iterator[tuple[int, str]]:
     """Yield the ID of each process that belongs to a service, with the service's name."""
     for process in Path("/proc").glob("[0-9]*"):
         with contextlib.suppress(OSError):
-            if names := _UNIT.findall((process / "cgroup").read_text(errors="replace")):
+            if names := _UNIT.findall(read_text(process / "cgroup", errors="replace")):
                 yield int(process.name), names[-1]
 
 

@@ -6,6 +6,7 @@ host's processes, removes that file and boots the host again. Both paths are bel
 
 from pathlib import Path
 
+from beehive.files import read_text
 from modules.upgrader.config import Config
 from modules.upgrader.host.layout import Layout
 from modules.upgrader.host.services.process import ProcessServices
@@ -30,7 +31,7 @@ class SimulatedServices(ProcessServices):
 
     def boot_id(self) -> str:
         """Return the ID of the current simulated boot."""
-        return (self._root / BOOT_ID).read_text(encoding="ascii")
+        return read_text(self._root / BOOT_ID, encoding="ascii")
 
     def starts_at_boot(self, service: Service) -> bool:
         return True

@@ -10,6 +10,7 @@ from pathlib import Path
 from msgspec.structs import replace
 
 from beehive.errors import UnavailableError
+from beehive.files import read_text
 from modules.upgrader.host.names import checked_name
 from modules.upgrader.host.services import run_ends
 from modules.upgrader.host.services.logind import read_blockers
@@ -503,7 +504,7 @@ def _query(command: Sequence[str]) -> str:
 def _this_boot() -> str:
     """Return the argument of journalctl that selects this boot. In a system container, a sandbox sees another ID."""
     with contextlib.suppress(OSError):
-        boot = Path("/proc/1/root/proc/sys/kernel/random/boot_id").read_text(encoding="ascii")
+        boot = read_text(Path("/proc/1/root/proc/sys/kernel/random/boot_id"), encoding="ascii")
         return f"_BOOT_ID={boot.strip().replace('-', '')}"
     return "--boot"
 

@@ -7,6 +7,7 @@ import struct
 from collections.abc import Iterator
 from pathlib import Path
 
+from beehive.files import read_bytes, read_text
 from modules.upgrader.host.layout import Layout
 
 _LOCKS = (
@@ -50,7 +51,7 @@ def _holder_of(lock: Path) -> int | None:
 
 def _process_in(pid_file: Path) -> int | None:
     with contextlib.suppress(ValueError):
-        pid = int(pid_file.read_bytes())
+        pid = int(read_bytes(pid_file))
         is_running = bool(_name_of(pid))
         if is_running:
             return pid
@@ -82,5 +83,5 @@ def _describe(pid: int, place: str) -> str:
 
 def _name_of(pid: int) -> str:
     with contextlib.suppress(OSError):
-        return Path(f"/proc/{pid}/comm").read_text(encoding="utf-8", errors="replace").strip()
+        return read_text(Path(f"/proc/{pid}/comm"), errors="replace").strip()
     return ""

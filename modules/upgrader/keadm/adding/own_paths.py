@@ -7,6 +7,7 @@ import re
 from collections.abc import Iterable, Iterator, Sequence
 from pathlib import Path
 
+from beehive.files import MAX_LARGE_BYTES, read_text
 from modules.upgrader.config import NamedTarget
 from modules.upgrader.host.application.release_list import CODE_SUFFIXES, PROJECT_FILES
 from modules.upgrader.host.system.shared_files import is_common_directory, why_shared
@@ -156,7 +157,7 @@ class OwnPaths:
         for file in itertools.islice(files, _MAX_CONFIG_FILES):
             with contextlib.suppress(OSError):
                 if file.is_file() and file.stat().st_size <= _MAX_CONFIG_SIZE:
-                    named = _STORE_SETTING.findall(file.read_text(errors="replace"))
+                    named = _STORE_SETTING.findall(read_text(file, errors="replace", limit=MAX_LARGE_BYTES))
                     yield from (Finding(Path(path), f"{file} names it") for path in named)
 
     def _written_state(self, configuration: Sequence[Path]) -> Iterator[Path]:

@@ -12,6 +12,7 @@ from pathlib import Path
 from msgspec import Struct
 
 from beehive.errors import RejectedError
+from beehive.files import MAX_LARGE_BYTES, read_bytes, read_text
 from modules.upgrader.host.host import Host
 from modules.upgrader.host.services import systemd
 from modules.upgrader.host.services.command_line import directory_of, environment_files, environment_of, expand
@@ -100,7 +101,9 @@ def observe(host: Host, name: str) -> RunningService:
         unit=unit,
         binary=binary,
         command=tuple(expand((unit.starts, *unit.argv[1:]), environment)),
-        process_command=tuple(os.fsdecode(Path(f"/proc/{pid}/cmdline").read_bytes()).rstrip("\0").split("\0")),
+        process_command=tuple(
+            os.fsdecode(read_bytes(Path(f"/proc/{pid}/cmdline"), limit=MAX_LARGE_BYTES)).rstrip("\0").split("\0")
+        ),
         environment=environment,
         directories=(Path(directory_of(unit)), Path(f"/proc/{pid}/cwd").readlink()),
         state_directories=_paths("/var/lib", shown, "StateDirectory", "ReadWritePaths"),
@@ -152,7 +155,7 @@ def _paths(base: str, unit: dict[str, str], *properties: str) -> tuple[Path, ...
 
 def _mapped_files(pid: int) -> Iterator[str]:
     with contextlib.suppress(OSError):
-        lines = os.fsdecode(Path(f"/proc/{pid}/maps").read_bytes()).splitlines()
+        lines = os.fsdecode(read_bytes(Path(f"/proc/{pid}/maps"), limit=MAX_LARGE_BYTES)).splitlines()
         # The sixth and last column of a line is the file's path.
         yield from dict.fromkeys(line.split(maxsplit=5)[-1] for line in lines)
 
@@ -164,7 +167,7 @@ def _paths_of_other_services(name: str, binary: Path) -> Iterator[tuple[str, str
             continue
         with contextlib.suppress(OSError):
             if not binary.samefile(f"/proc/{pid}/exe"):
-                words = os.fsdecode(Path(f"/proc/{pid}/cmdline").read_bytes()).split("\0")
+                words = os.fsdecode(read_bytes(Path(f"/proc/{pid}/cmdline"), limit=MAX_LARGE_BYTES)).split("\0")
                 values = (argument.rpartition("=")[2] for argument in words)
                 yield from ((value, service) for value in values if value.startswith("/"))
 
@@ -182,7 +185,7 @@ def _open_files(pid: int, *, for_writing: bool = False) -> Iterator[str]:
 def _listeners(opened: Sequence[str]) -> Iterator[tuple[str, int]]:
     """Yield the address and port of those sockets that listen in the host's network namespace."""
     for table in Path("/proc/self/net").glob("tcp*"):
-        rows = table.read_text().splitlines()[1:]  # The first line has the headings.
+        rows = read_text(table, limit=MAX_LARGE_BYTES).splitlines()[1:]  # The first line has the headings.
         for row in rows:
             fields = row.split()
             if fields[_STATE_COLUMN] == _LISTENING and f"socket:[{fields[_INODE_COLUMN]}]" in opened:

@@ -14,6 +14,7 @@ from msgspec.structs import replace
 from beehive.api.remarks import SETTINGS_NOT_SAVED, SETTINGS_UNDONE
 from beehive.api.version import is_newer, same
 from beehive.errors import RejectedError
+from beehive.files import MAX_LARGE_BYTES, read_bytes
 from beehive.text import some
 from modules.upgrader.attempt.change import Change, Restorer
 from modules.upgrader.attempt.executor import Part
@@ -64,7 +65,7 @@ def find_later(layout: Layout, version: str, leaving: str) -> Iterator[tuple[Lat
         with contextlib.suppress(RejectedError, OSError):  # A damaged file is restored as it was saved.
             current = without = read(location)
             if copy := copy_of(layout, backup, Path(location.path)):
-                without = copy.read_bytes()
+                without = read_bytes(copy, limit=MAX_LARGE_BYTES)
             else:  # No backup has this drop-in, so only the versions tell which updates came later.
                 for running_version, edit in reversed(updates):
                     if _came_after_backup(running_version, version, leaving):

@@ -5,6 +5,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from beehive.errors import RejectedError
+from beehive.files import MAX_LARGE_BYTES, read_bytes
 from modules.upgrader import presets
 from modules.upgrader.host.files import Files, digest_of
 from modules.upgrader.host.host import Host
@@ -94,7 +95,7 @@ def read(location: Location) -> bytes:
         return b""
     if path.stat().st_size > _MAX_SIZE or not path.is_file():
         raise RejectedError(f"{path} is not a file of at most 1 MiB")
-    return path.read_bytes()
+    return read_bytes(path, limit=MAX_LARGE_BYTES)
 
 
 def _checked_path(location: Location) -> Path:
@@ -127,7 +128,7 @@ def program_of(host: Host, own: str, invocation: Invocation, version: str) -> Pr
     files: dict[str, Tree] = {}
     for path in filter(None, (main, *_drop_ins(drop_in))):
         with name_file_in_errors(path):
-            files[str(path)] = tree.load(path.read_bytes()) if path.is_file() else {}
+            files[str(path)] = tree.load(read_bytes(path, limit=MAX_LARGE_BYTES)) if path.is_file() else {}
     sources = Sources(
         own=own, main=str(main or ""), files=files, invocation=invocation, name=_name(host), version=version
     )

@@ -6,6 +6,7 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from beehive.errors import RejectedError
+from beehive.files import MAX_LARGE_BYTES, read_bytes
 from modules.upgrader.attempt.phases import Phase
 from modules.upgrader.attempt.record import Plan, Record, all_records, load_record
 from modules.upgrader.attempt.request import AttemptRequest, plan_of
@@ -94,7 +95,7 @@ def _earlier_edit(layout: Layout, config: ConfigPlan) -> Edit:
 def save_copy(host: Host, key: str, name: str, content: bytes) -> Path:
     """Store a copy of the file for this attempt, and return its path. Raises OSError."""
     path = host.layout.config_copy(key, name)
-    if not (path.is_file() and path.read_bytes() == content):
+    if not (path.is_file() and read_bytes(path, limit=MAX_LARGE_BYTES) == content):
         host.files.directory(path.parent)
         host.files.replace(path, content)
     return path
@@ -107,7 +108,7 @@ def load_edit(layout: Layout, key: str, plan: Plan) -> Edit:
     for path, digest in ((before, plan.old_digest), (after, plan.new_digest)):
         if not digest or digest_of(path) != digest:
             raise RejectedError(f"the backup {path} is missing or damaged")
-    return Edit(before.read_bytes(), after.read_bytes())
+    return Edit(read_bytes(before, limit=MAX_LARGE_BYTES), read_bytes(after, limit=MAX_LARGE_BYTES))
 
 
 def has_begun(layout: Layout, key: str) -> bool:

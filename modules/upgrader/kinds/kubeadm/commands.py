@@ -14,6 +14,7 @@ import yaml
 
 from beehive.api.version import canonical, numbers, same
 from beehive.errors import RejectedError
+from beehive.files import read_text
 from modules.upgrader.host.execution.root_shell import RootShell, is_variable
 from modules.upgrader.host.health.checks import ExplainedError
 from modules.upgrader.host.host import Host
@@ -152,7 +153,7 @@ class Kubeadm:
     def _patches_of(self, component: str) -> str:
         paths = self.patches.glob(f"{component}*") if self.patches else ()
         used = (path for path in paths if path.suffix in (".json", ".yaml") and path.is_file())
-        return "".join(path.read_text(encoding="utf-8", errors="replace") for path in used)
+        return "".join(read_text(path, errors="replace") for path in used)
 
     def config_map(self, name: str, key: str) -> dict[str, Any]:
         """Return the YAML document in one of kubeadm's ConfigMaps. Raises RejectedError."""

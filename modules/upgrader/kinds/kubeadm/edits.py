@@ -14,6 +14,7 @@ import yaml
 
 from beehive.api.version import numbers
 from beehive.errors import RejectedError
+from beehive.files import read_bytes
 from modules.upgrader.host.health.checks import ExplainedError
 from modules.upgrader.host.kubernetes import kubeadm
 from modules.upgrader.host.kubernetes.rancher import flag
@@ -156,7 +157,7 @@ def _generate(
         for phase in phases:
             argv = (str(program), "init", "phase", *phase, "--dry-run", f"--config={config}")
             run(argv, tool.proxy_variables() | {"KUBEADM_INIT_DRYRUN_DIR": str(output)})
-        return {path.name: path.read_bytes() for path in output.rglob("*.yaml")}
+        return {path.name: read_bytes(path) for path in output.rglob("*.yaml")}
 
 
 def _endpoint(tool: Kubeadm) -> dict[str, Any]:
@@ -184,6 +185,6 @@ def _generated_for(path: Path, generated: dict[str, bytes]) -> dict[str, Any]:
 
 def _load(path: Path) -> dict[str, Any]:
     try:
-        return dict(yaml.safe_load(path.read_bytes()) or {})
+        return dict(yaml.safe_load(read_bytes(path)) or {})
     except (yaml.YAMLError, ValueError, TypeError):
         raise RejectedError(f"{path} is not valid YAML; repair it") from None

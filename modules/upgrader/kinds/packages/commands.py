@@ -12,6 +12,7 @@ from pathlib import Path
 from msgspec import Struct
 
 from beehive.errors import UnavailableError
+from beehive.files import read_text
 from modules.upgrader.host.execution.root_shell import RootShell, login_environment
 from modules.upgrader.host.host import Host
 from modules.upgrader.host.names import keadm_log
@@ -84,7 +85,7 @@ class Commands:
         """
         self.wait_for_unit()
         variables = {**login_environment(self._host.layout), "LC_ALL": _ENVIRONMENT["LC_ALL"], **environment}
-        if "/beehive-recover.service" in Path("/proc/self/cgroup").read_text(encoding="utf-8"):
+        if "/beehive-recover.service" in read_text(Path("/proc/self/cgroup")):
             variables["SYSTEMD_OFFLINE"] = "1"  # A script that starts the service would wait for this very unit.
         command = tuple(map(str, argv))
         # Every exit code counts as good, so that one package's failure does not kill what other scripts have started.

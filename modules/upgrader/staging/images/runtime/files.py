@@ -10,6 +10,8 @@ from typing import Any, TypeVar
 import msgspec
 import yaml
 
+from beehive.files import read_bytes
+
 _T = TypeVar("_T")
 _NULL = "tag:yaml.org,2002:null"
 _MERGE = "tag:yaml.org,2002:merge"
@@ -35,7 +37,7 @@ class RuntimeFiles:
     def read(self, path: Path, parse: Callable[[bytes], _T]) -> _T | None:
         """Return the parsed file, or None if it is missing or cannot be used."""
         try:
-            data = path.read_bytes()
+            data = read_bytes(path)
             self.found_any = True
             return parse(data)
         except (FileNotFoundError, NotADirectoryError):

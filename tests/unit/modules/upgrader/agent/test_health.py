@@ -9,7 +9,7 @@ from msgspec.structs import replace
 
 from beehive.api.health import without_answers
 from beehive.api.remarks import IGNORED_PROBES
-from beehive.config import Duration, InvalidDropIn
+from beehive.config import Duration, InvalidDropIn, Source, with_ambiguous
 from beehive.environment import Environment
 from beehive.messages.host import HostDescribed
 from beehive.messages.tasks import WatchHealth
@@ -154,6 +154,19 @@ async def test_invalid_drop_in_stops_all_but_repairs_and_rollbacks(one, text, is
     async with alone(Upgrader(one.edge.config, Environment(), invalid=(InvalidDropIn("a.yml", text, ()),))) as peers:
         ended = await done(peers, "Check")
         assert (ended.ok, "a.yml is invalid" in ended.reason) == (passes, not passes)
+        assert (await done(peers, "Check", attempt=1, version=OLD, rollback=True)).code in ("", "AlreadyAtVersion")
+
+
+@pytest.mark.parametrize(
+    ("text", "passes"),
+    [("target: {a: 1, a: 2}", False), ("targets: {edgecore: {a: 1, a: 2}}", False), ("targets: {b: 1, b: 2}", True)],
+)
+async def test_key_that_is_given_twice_stops_only_the_upgrades_of_its_target(one, text, passes):
+    one.host.back_up(OLD)
+    invalid = with_ambiguous(Source(text=f"upgrader: {{{text}}}")).invalid
+    async with alone(Upgrader(one.edge.config, Environment(), invalid=invalid)) as peers:
+        ended = await done(peers, "Check")
+        assert (ended.ok, ".a in configuration: is set twice" in ended.reason) == (passes, not passes)
         assert (await done(peers, "Check", attempt=1, version=OLD, rollback=True)).code in ("", "AlreadyAtVersion")
 
 

@@ -1,0 +1,29 @@
+"""The validation of a new object, which the webhook and the commands share.
+
+Sizes and expressions are checked only in a spec that is otherwise valid, which limits the work.
+"""
+
+from beehive.api import noderebootpolicy, noderollout_validate
+from beehive.api.immutability import creation_problems
+from beehive.api.meta import ObjectMeta
+from beehive.api.noderollout import NodeRolloutSpec
+from beehive.api.nodeupgradejob import NodeUpgradeJobSpec
+from beehive.api.validate import size_problems
+from modules.clients.expressions.syntax import expression_problems
+
+
+def job_problems(spec: NodeUpgradeJobSpec, meta: ObjectMeta) -> list[str]:
+    """Return what is wrong with a job of any kind."""
+    return creation_problems(spec) or [*size_problems(spec, meta), *expression_problems(spec)]
+
+
+def rollout_problems(name: str, spec: NodeRolloutSpec, *, check_stages: bool = True) -> list[str]:
+    """Return what is wrong with a rollout. `check_stages` adds the rule for stages that earlier releases lacked."""
+    rules = noderollout_validate.rollout_problems if check_stages else noderollout_validate.stored_problems
+    return rules(name, spec) or list(expression_problems(spec.template, "spec.template"))
+
+
+def policy_problems(spec: noderebootpolicy.RebootPolicySpec) -> list[str]:
+    """Return what is wrong with a reboot policy that fits its CRD's schema."""
+    problems = noderebootpolicy.policy_problems(spec)
+    return problems or list(expression_problems(noderebootpolicy.job_spec(spec), "spec.template"))
