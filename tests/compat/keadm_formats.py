@@ -16,7 +16,7 @@ from modules.upgrader.versions.section import VersionSection
 
 _WORK = {"config": ConfigPlan | None, "reboot": bool}
 _FLAGS = {"event": str, "turned": bool, "as_upgrade": bool, "for_restore": bool}
-_ONLY_IN_MEMORY = ("work", "details", "sections", "operation", "odd_flags")
+_ONLY_IN_MEMORY = ("work", "details", "sections", "operation", "odd_flags", "keeps_data")
 _SECTIONS = (VersionSection, ConfigSection, RebootSection)
 if hasattr(record, "Operation"):
     from modules.upgrader.attempt.stopping import StopSection
