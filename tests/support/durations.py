@@ -17,9 +17,9 @@ from tests import TOP
 from tests.support import progress
 
 FILE = TOP / "tests/durations.json"
-LONG = 0.1
-"""The seconds for one case from which a test is recorded, and left out of `make check`."""
-SWEEP = 1.5
+LONG = 0.05
+"""The seconds for all cases from which a test is recorded, and left out of `make check`."""
+SWEEP = 1.0
 """The seconds for all cases from which a unit test is left to `make test-system`."""
 
 
@@ -39,8 +39,9 @@ def merge(known: Mapping[str, float], entries: Iterable[progress.Entry]) -> dict
     cases = defaultdict(list)
     for name, seconds in {one.name: one.seconds for one in entries if one.outcome == progress.PASSED}.items():
         cases[function_of(name)].append(seconds)
-    merged = {**known, **{name: statistics.mean(times) for name, times in cases.items()}}
-    return {name: round(seconds, 1) for name, seconds in merged.items() if seconds >= LONG and _exists(name)}
+    merged = {name: seconds for name, seconds in known.items() if name not in cases}
+    merged |= {name: float(f"{statistics.mean(times):.2g}") for name, times in cases.items() if sum(times) >= LONG}
+    return {name: seconds for name, seconds in merged.items() if _exists(name)}
 
 
 def _exists(function: str) -> bool:

@@ -110,4 +110,4 @@ class _Recorder:
         if report.when == "teardown":
             reports = self._reports.pop(report.nodeid)
             outcome = next((one.outcome for one in reversed(reports) if not one.passed), PASSED)
-            append(self._file, Entry(report.nodeid, outcome, round(sum(one.duration for one in reports), 2)))
+            append(self._file, Entry(report.nodeid, outcome, round(sum(one.duration for one in reports), 3)))

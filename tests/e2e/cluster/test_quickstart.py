@@ -170,6 +170,7 @@ def faulty_rollout(cluster, workstation, containers, record_property, name, **sp
     assert {node: cluster.nodes[node].main_pid("kubelet") for node in EDGES[1:]} == others
 
 
+@pytest.mark.exhaustive
 def test_host_rolls_back_a_kubelet_that_never_serves(cluster, workstation, containers, record_property):
     with (
         with_settings(cluster.nodes["edge-7"], ["probing: {timeout: 30s}", "targets: {kubelet: {soak: 3s}}"]),
@@ -204,6 +205,7 @@ def test_host_rolls_it_back_while_the_cloud_is_down(cluster, workstation, contai
         cluster.api.kubectl(*scale, "--replicas=2")
 
 
+@pytest.mark.exhaustive
 def test_host_that_reaches_only_the_hub_upgrades_from_a_signed_delta(cluster, workstation, containers, record_property):
     edge = cluster.nodes["edge-9"]
     key, whole = deliver(cluster, workstation, PATCHED, NEW, unsigned=FAULTY)

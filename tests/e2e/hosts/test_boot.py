@@ -186,6 +186,7 @@ def test_boot_writes_an_unreported_result_to_the_report_file(edge: Make) -> None
     assert host.layout.report.read_bytes() == wanted
 
 
+@pytest.mark.exhaustive
 def test_version_that_crashes_after_a_power_loss_is_rolled_back(forge: HostFactory) -> None:
     """The power is cut during the soak, and the new version crashes after the reboot."""
     host = forge.edge(standin(NEW, Variant.DYING, lives="2s"), soak=30.0)

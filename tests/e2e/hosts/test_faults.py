@@ -56,6 +56,7 @@ def test_wrong_version_is_rolled_back(edge: Make) -> None:
     assert taken_back(edge(standin("v1.24.0"))) == f"edgecore runs v1.24.0, not {NEW}"
 
 
+@pytest.mark.exhaustive
 def test_port_conflict_is_rolled_back_with_the_reason(edge: Make) -> None:
     with socket.create_server(("127.0.0.1", 0)) as taken:
         address = f"127.0.0.1:{taken.getsockname()[1]}"

@@ -80,6 +80,7 @@ def upgrade(host, attempt, **more):
     return final_report(host)
 
 
+@pytest.mark.exhaustive
 def test_host_that_kubeadm_rejects_fails_our_check_until_its_settings_waive_that(worker):
     machine = worker.machine
     machine.path("/srv/config.gz").write_bytes(gzip.compress(b"CONFIG_NAMESPACES=n\n"))

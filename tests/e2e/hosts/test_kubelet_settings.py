@@ -35,6 +35,7 @@ def test_further_cases(on_host, case):
     on_host(case)
 
 
-@pytest.mark.parametrize("hosts", [1, pytest.param(30, marks=pytest.mark.exhaustive)])
+@pytest.mark.parametrize("hosts", [1, 30])
+@pytest.mark.exhaustive
 def test_generated_hosts_and_jobs(on_host, hosts, record_property):
     record_property("compared", on_host("generated", *seeds(hosts)).splitlines()[-1])

@@ -239,6 +239,7 @@ def test_package_that_is_changed_by_hand_after_the_check_stops_the_attempt(host)
 
 
 @DEB
+@pytest.mark.exhaustive
 def test_rollback_returns_a_file_that_the_new_version_took_from_another_package(host):
     host.build("broker-cli", "1.22.0", {MOVED: "of broker-cli", "/usr/share/broker/cli": ""})
     host.publish(BAD, Variant.CRASHING, takes_from="broker-cli")

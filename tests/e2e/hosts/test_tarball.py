@@ -427,6 +427,7 @@ def as_version(buildah: Buildah, source: str, version: str, directory: Path) -> 
         pytest.param(released_tarball, "agent", marks=pytest.mark.exhaustive),
     ],
 )
+@pytest.mark.exhaustive
 def test_beehive_upgrades_itself_from_an_image_and_goes_back(
     bare: Make, buildah: Buildah, cluster: Cluster, registry: Registry, tmp_path: Path, packed: Callable[[], Path],
     source: str,

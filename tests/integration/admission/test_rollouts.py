@@ -74,6 +74,7 @@ def store_without_rules(server):
         assert server.request("PATCH", f"{ROLLOUTS}/{path}", patch, kind=MERGE).status == 200
 
 
+@pytest.mark.exhaustive
 async def test_stored_rollout_with_an_empty_selector_can_be_edited_but_none_can_gain_one(own_apiserver):
     server = own_apiserver
     token = installed(server)

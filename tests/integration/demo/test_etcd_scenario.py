@@ -38,6 +38,7 @@ def test_node_passes_through_all_states_and_the_upgrade_waits(tmp_path):
     assert list(tmp_path.glob("beehive-demo-*")) == []
 
 
+@pytest.mark.exhaustive
 def test_cluster_starts_although_its_leader_already_misses_etcd(tmp_path, monkeypatch):
     start = Cloud.start
 

@@ -63,6 +63,7 @@ def kept():
         yield printed
 
 
+@pytest.mark.exhaustive
 def test_hints_can_be_pasted(kept, tmp_path):
     assert paste_hints(kept, tmp_path) == 7
 

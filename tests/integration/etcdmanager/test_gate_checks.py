@@ -102,6 +102,7 @@ async def test_difference_is_found_in_a_large_database_with_and_without_a_scan(t
 
 
 @pytest.mark.parametrize(("layout", "program"), [(K3sCluster, ETCD), slow(FaultyCluster, ETCD)], ids=version)
+@pytest.mark.exhaustive
 async def test_frozen_link_is_found_and_stands_while_the_metrics_fail(tmp_path, layout, program):
     with layout(tmp_path, 3, build(program)) as cluster:
         async with open_gate(cluster) as gate:

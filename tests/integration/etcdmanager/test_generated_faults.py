@@ -17,7 +17,7 @@ FAULTS = (*NEED_A_SOUND_CLUSTER, *OTHERS, *CERTIFICATES)
 UNANSWERED = ("slow_hash", "failing_hash", "slow_metrics", "failing_metrics")
 HARD_TO_SEE = ("freeze_one_link", "cut_one_link", "pause", "restore_older", "foreign_peer", "sufficient_link", "kill")
 SETUPS = ((FaultyCluster, ETCD), (K3sCluster, OLD_ETCD), (FaultyCluster, OLD_ETCD), (K3sCluster, ETCD))
-QUICK = (6, 7, 8)
+QUICK = (6,)
 PLAIN = 60
 """The seeds from here on pair each setup with each fault that is hard to see, and leave some checks unanswered."""
 SEEDS = range(PLAIN + len(SETUPS) * len(HARD_TO_SEE))

@@ -126,6 +126,7 @@ def test_started_server_is_withdrawn_when_another_member_dies(servers):
     servers.server.kubectl("delete", "nuj", "late")
 
 
+@pytest.mark.exhaustive
 def test_healthy_servers_are_upgraded_one_at_a_time_and_keep_their_quorum(servers):
     servers.revive(*NAMES)
     servers.deploy("chart-k3s")
@@ -163,6 +164,7 @@ def assert_command_names_the_silent_members(servers, config):
     ("how", "pending"),
     [("chart-k3s", "2s"), pytest.param("replicas-with-endpoints", None, marks=pytest.mark.exhaustive)],
 )
+@pytest.mark.exhaustive
 def test_lost_quorum_is_named_by_the_command_and_fires_the_alert(servers, tmp_path, how, pending):
     """`pending` replaces the minute for which the shipped rule waits."""
     servers.revive(*NAMES)

@@ -79,6 +79,7 @@ def test_deleted_secrets_are_reported_and_restored(fleet, tmp_path):
     assert "stolen" in fleet.operate(COMMAND, "edge", "revoked")
 
 
+@pytest.mark.exhaustive
 def test_commands_find_the_installation_or_refuse(own_apiserver, tmp_path):
     server = own_apiserver
 

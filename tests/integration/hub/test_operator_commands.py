@@ -163,6 +163,7 @@ def test_join_time_is_not_the_backdated_start_of_the_certificate(operator: Opera
     assert identity.read(operator.directory / "op-time" / "pki").joined >= before
 
 
+@pytest.mark.exhaustive
 def test_saved_job_is_created_again_and_held(operator: Operator) -> None:
     kubectl, saved = operator.server.kubectl, operator.directory / "saved.yaml"
     operator.job("create", "op-saved", "--version", "v1.23.0", "--nodes", "op-nobody", "--yes")

@@ -106,6 +106,7 @@ def test_first_release_has_both_platforms_and_the_chosen_chart(maintainer, tmp_p
     assert list((tmp_path / "run").rglob("config.json")) == []
 
 
+@pytest.mark.exhaustive
 def test_image_with_a_program_for_another_platform_gets_no_tag(maintainer, clone):
     write_artifacts(clone, "amd64", PROGRAMS["arm64"])
     printed = refusal(maintainer, f"{RELEASE} ARCH=amd64")

@@ -112,6 +112,7 @@ def test_release_is_upgraded_in_place_and_rolled_back(site, release, tmp_path):
     assert site.get("secret", "beehive-ca")["data"] == ca
 
 
+@pytest.mark.exhaustive
 def test_helm_keeps_what_the_controller_and_the_autoscaler_write(site):
     def hubs():
         return site.get("deployment", "beehive-hub")["spec"]["replicas"]

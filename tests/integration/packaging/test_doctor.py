@@ -55,6 +55,7 @@ def labels_of(component):
     return {"app.kubernetes.io/name": "beehive", "app.kubernetes.io/component": component}
 
 
+@pytest.mark.exhaustive
 def test_cluster_before_an_installation(own_apiserver, doctor):
     server = own_apiserver
     found = doctor(server)
@@ -178,6 +179,7 @@ def test_problems_of_the_fleet_are_named_and_bundled_without_secrets(installed, 
     assert bundle.stat().st_mode & 0o077 == 0
 
 
+@pytest.mark.exhaustive
 def test_separate_hubs_that_are_not_ready(installed, doctor):
     server, _, upgrade = installed
     upgrade("hub.replicas=2")

@@ -112,6 +112,7 @@ def test_kubectl_finds_the_plugins(person: Person) -> None:
     assert {"kubectl-nuj", "kubectl-beehive"} <= {Path(line).name for line in known.splitlines()}
 
 
+@pytest.mark.exhaustive
 def test_kubectl_completes_plugin_commands_and_job_names(person: Person) -> None:
     def completed(*words: str) -> list[str]:
         done = person.types(KUBECTL.path(), "__complete", *words)
@@ -126,6 +127,7 @@ def test_kubectl_completes_plugin_commands_and_job_names(person: Person) -> None
     assert completed("beehive", "job", "ab") == ["abort", ":4"]
 
 
+@pytest.mark.exhaustive
 def test_server_rejection_is_printed_as_one_sentence(person: Person) -> None:
     server = person.server
     stranger = server.kubeconfig_for(server.service_account_token("stranger", "default"), "stranger")

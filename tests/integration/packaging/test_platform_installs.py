@@ -64,6 +64,7 @@ def test_installation_upgrades_and_revokes_without_drift(tmp_path, tool, release
         site.revoke(host)
 
 
+@pytest.mark.exhaustive
 def test_firewall_before_the_webhooks_stops_no_rollout_and_is_named(tmp_path):
     with Site(tmp_path / "site", "platform") as site:
         site.sync("helm", "fleet", LOCAL)
@@ -88,6 +89,7 @@ def test_firewall_before_the_webhooks_stops_no_rollout_and_is_named(tmp_path):
         assert re.search("-> helm upgrade fleet .* -n platform .* --set webhook.securePort=10250$", finding)
 
 
+@pytest.mark.exhaustive
 def test_doctor_tries_what_no_object_shows(tmp_path):
     """Beehive is a dependency here. Its policies name another namespace, and one of the cluster rejects its Pods."""
     parent = tmp_path / "parent"

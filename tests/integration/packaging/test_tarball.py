@@ -172,6 +172,7 @@ def test_starts_without_python(host: Root) -> None:
     assert (done.returncode, done.stdout) == (0, version)
 
 
+@pytest.mark.exhaustive
 def test_reinstall_changes_nothing_and_keeps_settings(host: Root) -> None:
     assert "is installed" in installed(host)
     settings = host.written / "etc/beehive/edge.yaml"
@@ -288,6 +289,7 @@ def test_scripts_work_in_a_directory_that_is_mounted_noexec(host: Root) -> None:
         (("--node", "edge-7"), "require --cloud URL"),
     ],
 )
+@pytest.mark.exhaustive
 def test_invalid_arguments_are_usage_errors(host: Root, words: tuple[str, ...], message: str) -> None:
     done = host.run("/root/beehive/install.sh", *words)
     assert (done.returncode, message in done.stderr) == (2, True), done.stderr
@@ -329,6 +331,7 @@ def test_token_can_be_passed_on_command_line(host: Root, cluster: Cluster) -> No
     assert "--token is visible in the process list; prefer --token-file." in done.stderr
 
 
+@pytest.mark.exhaustive
 def test_install_joins_only_once(host: Root, cluster: Cluster) -> None:
     token = cluster.cloud.join_token()
     (host.written / "root").mkdir(mode=0o700)

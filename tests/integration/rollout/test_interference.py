@@ -211,6 +211,7 @@ def test_undo_outlasts_edits_the_job_clean_up_and_a_restore(site):
     assert (site.starts(), site.jobs()) == (starts, {})
 
 
+@pytest.mark.exhaustive
 def test_waiting_stage_follows_its_size_and_a_revert_returns_its_node(site):
     stage, never = {"name": "first", "approval": "Manual"}, {"start": "00:00", "end": "00:01", "timeZoneLabel": "none"}
     site.create({**stage, "size": 3}, template={"windows": [never]})
@@ -232,6 +233,7 @@ def test_waiting_stage_follows_its_size_and_a_revert_returns_its_node(site):
     assert site.run("get", site.name).splitlines()[1].split()[:3] == [site.name, OLD, "Completed"]
 
 
+@pytest.mark.exhaustive
 def test_nodes_that_are_rolled_back_or_held_stay_back(site):
     site.beehive("node", "hold", NAMES[2], "--reason", "on tour")
     site.create()

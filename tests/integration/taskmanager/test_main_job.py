@@ -13,6 +13,7 @@ from tests.support.fleet import HISTORY, NEW, OLD, Fleet, assert_runs, beehive
 from tests.support.servers.standins import Variant
 
 
+@pytest.mark.exhaustive
 def test_job_has_three_kinds_of_outcome(fleet: Fleet) -> None:
     fleet.push(NEW, schema=8)
     good = fleet.add_host("edge-1", schema=8)

@@ -162,6 +162,7 @@ wait $agent
 
 
 @with_releases(*RELEASES)
+@pytest.mark.exhaustive
 def test_the_released_agent_takes_over_after_a_rolled_back_self_upgrade(fleet, released):
     fleet.update_crd(TODAY)
     fleet.start_cloud(TODAY)

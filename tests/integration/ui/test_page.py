@@ -242,6 +242,7 @@ def test_markup_from_a_node_stays_text(browser, ui, fleet):
         expect(page.locator("main")).to_contain_text("It was aborted")
 
 
+@pytest.mark.exhaustive
 def test_other_kinds_appear_once_their_crd_is_installed(browser, ui, fleet):
     fleet.server.kubectl("apply", "-f", "-", stdin=beehive("crd", "imageprepulljobs").stdout)
     fleet.server.kubectl("wait", "--for=condition=Established", "crd/imageprepulljobs.operations.kubeedge.io")
@@ -337,6 +338,7 @@ class EmptyPage(http.server.BaseHTTPRequestHandler):
         self.wfile.write(b"<title>another page</title>")
 
 
+@pytest.mark.exhaustive
 def test_page_says_that_it_is_stale_and_recovers(browser, ui, fleet, paused):
     with opened(browser, ui.address(f"/jobs/{paused}")) as page:
         expect(page.get_by_role("button", name="Resume")).to_be_enabled()

@@ -3,6 +3,8 @@
 import subprocess
 import sys
 
+import pytest
+
 from tests import TOP
 from tests.support.browser import LAPTOP, TIMEOUT_MILLISECONDS, chromium
 
@@ -11,6 +13,7 @@ CUT_OFF = """() => [...document.querySelectorAll(".wy-table-responsive, table")]
     .map(box => `${box.querySelector("tr").innerText}: ${box.scrollWidth} px`)"""
 
 
+@pytest.mark.exhaustive
 def test_every_table_fits_on_a_laptop(tmp_path):
     subprocess.run((sys.executable, "-m", "mkdocs", "build", "-q", "-d", tmp_path), cwd=TOP, check=True)
     pages = [file for file in sorted(tmp_path.rglob("index.html")) if "<table" in file.read_text()]

@@ -27,7 +27,7 @@ pytestmark = pytest.mark.timeout(3600)
 
 
 @pytest.mark.parametrize("generator", ["generated_hosts", "changing_hosts"])
-@pytest.mark.parametrize(("first", "count"), [(0, 15), pytest.param(15, 285, marks=pytest.mark.exhaustive)])
+@pytest.mark.parametrize(("first", "count"), [(0, 5), pytest.param(5, 295, marks=pytest.mark.exhaustive)])
 def test_generated_hosts(tmp_path, generator, first, count):
     seeds = os.environ.get("BEEHIVE_SEED", str(first)), os.environ.get("BEEHIVE_CASES", str(count))
     python = ("env", "-C", TOP, "unshare", "--mount", sys.executable)

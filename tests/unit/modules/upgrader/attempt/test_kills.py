@@ -95,6 +95,7 @@ def test_third_kill_causes_a_rollback(tmp_path: Path) -> None:
 
 @pytest.mark.parametrize("first", [8, 25, 33])
 @pytest.mark.parametrize("new", [GOOD, CRASHING])
+@pytest.mark.exhaustive
 def test_second_kill_during_recovery(tmp_path: Path, first: int, new: str) -> None:
     for second in range(0, 40, 2):
         host = MemoryHost(tmp_path / f"host-{second}", new)

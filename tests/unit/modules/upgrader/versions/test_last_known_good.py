@@ -216,6 +216,7 @@ def test_last_healthy_backup_is_never_pruned_and_is_the_default_of_a_rollback(tm
     assert planning.last_backup(host, NEW) == OLDER
 
 
+@pytest.mark.exhaustive
 def test_fallback_survives_a_kill_at_every_step(tmp_path, monkeypatch):
     monkeypatch.setattr("os.fsync", lambda _: None)
     whole = with_older(tmp_path / "whole", f"{OLD} crash")
@@ -234,6 +235,7 @@ def test_fallback_survives_a_kill_at_every_step(tmp_path, monkeypatch):
 
 
 @pytest.mark.parametrize(("crashes", "attempt"), [(True, 0), (False, 0), (True, 1)], ids=["crash", "up", "retried"])
+@pytest.mark.exhaustive
 async def test_host_that_lost_its_journal_and_records_returns_to_the_old_version(edge, crashes, attempt):
     dies = 'while [ ! -e "$state/die" ]; do sleep 0.05; done; exit 1'
     host = edge(program(NEW, manner=f'echo 8 > "$database"; {dies}'), soak=60)

@@ -98,6 +98,7 @@ def test_any_cut_restores_the_copy_from_a_failed_rollback(place: Path) -> None:
 
 
 @pytest.mark.parametrize(("wanted", "end"), [(f"{OLD} good", OLD), (f"{OLD} crash", AS_BEFORE)])
+@pytest.mark.exhaustive
 def test_any_cut_in_a_same_version_rollback_loses_nothing(place: Path, wanted: str, end: str) -> None:
     made = sweep(place, f"{OLD} good", FEW, rollback=True, wanted=wanted, data=LOGGED)
     assert made.states > 60
@@ -128,6 +129,7 @@ def test_any_cut_with_other_targets(place: Path, new: str, target: Target) -> No
 
 @pytest.mark.timeout(600)
 @pytest.mark.parametrize("target", [TREE, K3S], ids=["to a tree", "of K3s' agent"])
+@pytest.mark.exhaustive
 def test_any_cut_in_a_rollback_with_other_targets(place: Path, target: Target) -> None:
     made = sweep(place, GOOD, FEW, rollback=True, target=target)
     assert made.states > (100 if target is TREE else 60)
