@@ -65,16 +65,16 @@ def _is_absent(node: Node) -> bool:
 
 
 def without_answers(reported: str) -> str:
-    """Return the encoded inventory with `asked_at` and `steady_since` of every target set to 0.
+    """Return the encoded inventory without the `asked_at`, `steady_since` and `counts` of its targets.
 
-    These timestamps change whenever the agent answers a health request. The Node stores the inventory without them,
+    These change whenever the agent answers a health request. The Node stores the inventory without them,
     so that it is written only when something else has changed.
     """
     inventory = parsed(reported) if '"askedAt"' in reported else None
     if inventory is None:
         return reported
     targets = (
-        replace(target, health=target.health and replace(target.health, asked_at=0, steady_since=0))
+        replace(target, health=target.health and replace(target.health, asked_at=0, steady_since=0, counts=None))
         for target in inventory.targets
     )
     return encoded(replace(inventory, targets=tuple(targets)))

@@ -35,6 +35,37 @@ HOST_UNCLEAN_BOOT = "UncleanBoot"
 HOST_SHUTTING_DOWN = "ShuttingDown"
 
 
+class Counts(Struct, frozen=True, rename="camel", omit_defaults=True, gc=False):
+    """A target's healthy running time in some period, and its interruptions by kind. A crash is no interruption."""
+
+    seconds: int = 0
+    away: int = 0
+    """The further seconds of the period, in which the host was off or cut off."""
+    shutdowns: int = 0
+    unclean_boots: int = 0
+    lost_links: int = 0
+    exits: int = 0
+    """The times that the service has ended cleanly by itself."""
+    restarts: int = 0
+    """The ends that were requested of systemd, or by `RuntimeMaxSec`."""
+
+
+class RunCounts(Struct, frozen=True, kw_only=True, rename="camel", omit_defaults=True, gc=False):
+    """What a host has counted for one target. `beehive.api.proof` says what follows from it."""
+
+    since: Counts = Counts()
+    """Since the running release was installed."""
+    past: Counts = Counts()
+    """In some weeks before that."""
+    failures: int = 0
+    clean_seconds: int = 0
+    """The running time since the last of those failures, or else all of it."""
+    back_for: int | None = None
+    """The seconds since the host last returned from a boot or a lost link, if this run of the agent has seen one."""
+    has_wrong_clock: bool = False
+    """Whether the host's clock differs from the cloud's or has been set back, so that its timestamps say nothing."""
+
+
 class Health(Struct, frozen=True, kw_only=True, rename="camel", omit_defaults=True, gc=False):
     """What an agent observes of a target's service."""
 
@@ -56,6 +87,16 @@ class Health(Struct, frozen=True, kw_only=True, rename="camel", omit_defaults=Tr
     steady_since: int = 0
     """In an answer, since when nothing has happened that explains a Node which is not Ready: no boot, change, planned
     restart or new session. It is by the cloud's clock, and is not stored on the Node."""
+    counts: RunCounts | None = None
+    """In an answer, what the host had counted by then. The agent withdraws it at the next interruption or failure, and
+    it is not stored on the Node."""
+    usual_absence: int | None = None
+    """For how many seconds at most the host is usually away. It is None if the agent or its hub is older than 0.7.0,
+    and so reports no counts."""
+    is_new: bool = False
+    """Whether that is from less than a day."""
+    is_booting: bool = False
+    """Whether the target still has time to come back after a boot of either kind."""
 
     @property
     def is_broken(self) -> bool:

@@ -200,20 +200,29 @@ class NodeRolloutSpec(Struct, frozen=True, kw_only=True, rename="camel", omit_de
 
 
 class NodeSoak(Struct, frozen=True, kw_only=True, rename="camel", omit_defaults=True):
-    """The soak of a node that has been interrupted, or that is repeated after a failure."""
+    """What is remembered of a node's soak while its host is away, or of its recovery from a failure."""
 
     name: str
     """The name of the node."""
     seconds: int = 0
-    """For how long it had soaked before its last interruption."""
+    """For how long it had soaked at its last answer, or with an agent of 0.6.0 before its last interruption."""
+    proved: bool = False
+    """Whether it has proved the release."""
+    excess: str = ""
+    """A message about the interruptions that its past does not predict, until it has made up for them."""
     since: str | None = None
-    """Since when it soaks again, in RFC 3339, UTC. It is not set while the host is away or its service is down."""
+    """With an agent of 0.6.0, since when it soaks again, in RFC 3339, UTC. It is not set while the host is away or its
+    service is down."""
+    shutdowns: int = 0
+    """With such an agent, how many shutdowns the cloud has seen."""
+    silences: int = 0
+    """With such an agent, how often the host has fallen silent without a shutdown."""
     was_silent: bool = False
-    """Whether the host has fallen silent without a shutdown."""
+    """Whether a cloud of 0.6.0 has seen that too."""
     failed_at: int = 0
     """In a stage that has passed, when the node's last failure became known, in seconds since the epoch."""
     recovered: bool = False
-    """Whether it has stayed healthy for the stage's soak since then."""
+    """Whether it has stayed healthy for one soak since then."""
 
 
 class StageStatus(Struct, frozen=True, kw_only=True, rename="camel", omit_defaults=True):
@@ -238,7 +247,7 @@ class StageStatus(Struct, frozen=True, kw_only=True, rename="camel", omit_defaul
     unhealthy: int = 0
     """The number of its nodes that did not stay Ready during the soak, or whose target did not stay healthy."""
     unhealthy_nodes: tuple[str, ...] | None = None
-    """The names of up to 200 of those nodes. Those with which the stage has passed hold up no later stage."""
+    """The names of up to 200 of those nodes."""
     start_time: str | None = None
     """When the stage began, in RFC 3339, UTC."""
     soak_start_time: str | None = None
@@ -254,12 +263,15 @@ class StageStatus(Struct, frozen=True, kw_only=True, rename="camel", omit_defaul
     not_observed: str = ""
     """What its soak could not observe, such as the target's health on nodes with older agents."""
     asked_time: str | None = None
-    """When its hosts were first asked for their health after the soak, in RFC 3339, UTC."""
+    """Since when it waits for answers of its hosts after the soak, in RFC 3339, UTC."""
     soak_end_time: str | None = None
     """When its soak ends unless hosts leave, in RFC 3339, UTC. It is not set while too many are away."""
     soaks: tuple[NodeSoak, ...] | None = None
-    """The nodes whose soak was interrupted, from a sample of about 500 in a larger stage. Once the stage has passed,
-    the nodes that have failed since."""
+    """The nodes that have answered or were interrupted, from a sample of about 500 in a larger stage. Once the stage
+    has passed, the nodes that have failed."""
+    observed_time: str | None = None
+    """A recent time at which the cloud observed its hosts with agents of 0.6.0, in RFC 3339, UTC. A new leader does not
+    count the time since then as soaked."""
     promoted_time: str | None = None
     """When `beehive rollout promote` ended its soak, in RFC 3339, UTC."""
     promoted_by: str = ""
@@ -406,6 +418,12 @@ class RolloutStatus(Struct, frozen=True, kw_only=True, rename="camel", omit_defa
     nodes too."""
     reinstall: tuple[str, ...] | None = None
     """The nodes that had been changed by hand when the revision or the attempt began, until they have the version."""
+    repairs: tuple[str, ...] | None = None
+    """Up to 1,000 nodes that an earlier release has left broken. They get a followed release first, and cannot fail
+    it."""
+    doubt_end_time: str | None = None
+    """While hosts that are down, absent or often interrupted hold up the stages, until when ordinary life can explain
+    that, in RFC 3339, UTC. After that time, a followed release replaces the revision."""
     unrecorded_version: str = ""
     """A version that Beehive 0.2.0 installed for this rollout. It kept no record, so the Nodes' history is used."""
     last_job: int = 0

@@ -25,12 +25,16 @@ class CloudReached(Event, frozen=True, kw_only=True, gc=False, tag="uplink.cloud
     url: str
     mirror: HubMirror | None = None
     """The hub's image mirror, if it has announced one."""
+    hub_age: float | None = None
+    """For how many seconds the hub has accepted nodes, if it says so."""
 
 
 class CloudLost(Event, frozen=True, kw_only=True, gc=False, tag="uplink.cloud-lost"):
     """Published by edgehub when the session ends, with a message in `reason`. If it is lost, request LinkState."""
 
     reason: str
+    is_planned: bool = False
+    """Whether the hub or the agent has ended it on purpose, as for a restart or a new certificate."""
 
 
 class SendToCloud(Command, frozen=True, kw_only=True, gc=False, tag="uplink.say"):

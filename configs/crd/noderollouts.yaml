@@ -1054,8 +1054,7 @@ spec:
                       type: integer
                       default: 0
                     unhealthyNodes:
-                      description: The names of up to 200 of those nodes. Those with
-                        which the stage has passed hold up no later stage.
+                      description: The names of up to 200 of those nodes.
                       type: array
                       items:
                         type: string
@@ -1086,17 +1085,17 @@ spec:
                         health on nodes with older agents.
                       type: string
                     askedTime:
-                      description: When its hosts were first asked for their health
-                        after the soak, in RFC 3339, UTC.
+                      description: Since when it waits for answers of its hosts after
+                        the soak, in RFC 3339, UTC.
                       type: string
                     soakEndTime:
                       description: When its soak ends unless hosts leave, in RFC 3339,
                         UTC. It is not set while too many are away.
                       type: string
                     soaks:
-                      description: The nodes whose soak was interrupted, from a sample
-                        of about 500 in a larger stage. Once the stage has passed,
-                        the nodes that have failed since.
+                      description: The nodes that have answered or were interrupted,
+                        from a sample of about 500 in a larger stage. Once the stage
+                        has passed, the nodes that have failed.
                       type: array
                       items:
                         type: object
@@ -1105,18 +1104,35 @@ spec:
                             description: The name of the node.
                             type: string
                           seconds:
-                            description: For how long it had soaked before its last
-                              interruption.
+                            description: For how long it had soaked at its last answer,
+                              or with an agent of 0.6.0 before its last interruption.
                             type: integer
                             default: 0
-                          since:
-                            description: Since when it soaks again, in RFC 3339, UTC.
-                              It is not set while the host is away or its service
-                              is down.
+                          proved:
+                            description: Whether it has proved the release.
+                            type: boolean
+                            default: false
+                          excess:
+                            description: A message about the interruptions that its
+                              past does not predict, until it has made up for them.
                             type: string
+                          since:
+                            description: With an agent of 0.6.0, since when it soaks
+                              again, in RFC 3339, UTC. It is not set while the host
+                              is away or its service is down.
+                            type: string
+                          shutdowns:
+                            description: With such an agent, how many shutdowns the
+                              cloud has seen.
+                            type: integer
+                            default: 0
+                          silences:
+                            description: With such an agent, how often the host has
+                              fallen silent without a shutdown.
+                            type: integer
+                            default: 0
                           wasSilent:
-                            description: Whether the host has fallen silent without
-                              a shutdown.
+                            description: Whether a cloud of 0.6.0 has seen that too.
                             type: boolean
                             default: false
                           failedAt:
@@ -1125,12 +1141,17 @@ spec:
                             type: integer
                             default: 0
                           recovered:
-                            description: Whether it has stayed healthy for the stage's
-                              soak since then.
+                            description: Whether it has stayed healthy for one soak
+                              since then.
                             type: boolean
                             default: false
                         required:
                         - name
+                    observedTime:
+                      description: A recent time at which the cloud observed its hosts
+                        with agents of 0.6.0, in RFC 3339, UTC. A new leader does
+                        not count the time since then as soaked.
+                      type: string
                     promotedTime:
                       description: When `beehive rollout promote` ended its soak,
                         in RFC 3339, UTC.
@@ -1247,6 +1268,18 @@ spec:
                 type: array
                 items:
                   type: string
+              repairs:
+                description: Up to 1,000 nodes that an earlier release has left broken.
+                  They get a followed release first, and cannot fail it.
+                type: array
+                items:
+                  type: string
+              doubtEndTime:
+                description: While hosts that are down, absent or often interrupted
+                  hold up the stages, until when ordinary life can explain that, in
+                  RFC 3339, UTC. After that time, a followed release replaces the
+                  revision.
+                type: string
               unrecordedVersion:
                 description: A version that Beehive 0.2.0 installed for this rollout.
                   It kept no record, so the Nodes' history is used.

@@ -3,8 +3,10 @@
 import asyncio
 import contextlib
 import logging
+import math
 import socket
 import ssl
+import time
 import weakref
 from collections.abc import Callable, Mapping
 from functools import partial
@@ -16,6 +18,7 @@ from picows.picows import WSProtocol  # type: ignore[attr-defined]  # the protoc
 from beehive.errors import RejectedError
 from beehive.messages import wire
 from beehive.messages.tasks import FEATURES, MIRROR_FEATURE
+from beehive.messages.wire.protocol import AGE_HEADER
 from modules.cloudhub import identity
 from modules.cloudhub.cert_store import CertStore
 from modules.cloudhub.connection import NodeConnection
@@ -93,6 +96,7 @@ class HandshakeHandler:
         max_nodes: int = 0,
     ) -> None:
         self._max_nodes = max_nodes
+        self._opened_at = time.monotonic()
         self._features = (*FEATURES, MIRROR_FEATURE) if has_mirror else FEATURES
         self._registry = fleet
         self._cert_store = cert_store
@@ -149,6 +153,7 @@ class HandshakeHandler:
             wire.PROTOCOL_HEADER: wire.PROTOCOL,
             wire.FEATURES_HEADER: ",".join(self._features),
             wire.CA_HEADER: self._cert_store.generation(),
+            AGE_HEADER: str(math.ceil(time.monotonic() - self._opened_at)),
         }
         return WSUpgradeResponseWithListener(WSUpgradeResponse.create_101_response(response_headers), peer)
 

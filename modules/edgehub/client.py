@@ -21,6 +21,7 @@ from websockets.typing import Data
 from beehive.errors import UnavailableError
 from beehive.messages import wire
 from beehive.messages.tasks import FEATURES
+from beehive.messages.wire.protocol import AGE_HEADER
 from beehive.text import shortened
 from modules.clients.net import transports, trust
 from modules.clients.net.proxy import for_hub
@@ -53,6 +54,8 @@ class Connection(Protocol):
     """Whether the peer is KubeEdge's CloudCore, which does not acknowledge reports."""
     features: tuple[str, ...]
     """What the cloud understands beyond the first release's protocol."""
+    hub_age: float | None
+    """For how many seconds the hub had accepted nodes when this connection began, if it says so."""
 
     async def send(self, data: bytes) -> None:
         """Send one message. Raises UnavailableError if the connection is closed."""
@@ -148,6 +151,8 @@ class Uplink:
         self.legacy = response is None or response.headers.get(wire.PROTOCOL_HEADER) != wire.PROTOCOL
         self.ca = "" if response is None else response.headers.get(wire.CA_HEADER, "")
         self.features = () if response is None else tuple(response.headers.get(wire.FEATURES_HEADER, "").split(","))
+        age = "" if response is None else response.headers.get(AGE_HEADER, "")
+        self.hub_age = float(age) if age.isdecimal() else None
         self._end: ConnectionClosed | None = None
 
     async def send(self, data: bytes) -> None:

@@ -239,7 +239,7 @@ class EdgeHub:
         has_mirror = MIRROR_FEATURE in connection.features
         server = self._url.removeprefix("wss://")
         offered = mirror.describe(self._config, server) if has_mirror else None
-        endpoint.publish(CloudReached(url=self._url, mirror=offered))
+        endpoint.publish(CloudReached(url=self._url, mirror=offered, hub_age=connection.hub_age))
         log.info("connected to %s as %s", self._url, self._network.node)
         self._warn_of_cloudcore(connection)
         try:
@@ -251,7 +251,7 @@ class EdgeHub:
         why, spread = connection.why()
         self._error = f"the connection to {self._url} was lost: {why}"
         log.info("%s", self._error)
-        endpoint.publish(CloudLost(reason=self._error))
+        endpoint.publish(CloudLost(reason=self._error, is_planned=spread is not None or session.has_left))
         endpoint.waiting_for(self._error)
         return spread
 

@@ -90,6 +90,11 @@ class Session:
         """Request that the connection be closed, so that a new one is opened."""
         self._close_requested.set()
 
+    @property
+    def has_left(self) -> bool:
+        """Whether `leave` has ended the session."""
+        return self._close_requested.is_set()
+
     def recheck(self) -> None:
         """Check the peer's liveness now with a short timeout, which also applies to a ping already in progress."""
         self._network_changed.set()

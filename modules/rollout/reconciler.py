@@ -84,6 +84,7 @@ class Reconciler:
         self.node_count = 0
         self._waits_left = _WAITS_FOR_HUBS
         """How many more times this leader may postpone its first pass until the hubs have reported their sessions."""
+        self._leads_since: float | None = None
         self.problem = ""
         """Why rollouts cannot be watched."""
         self.error = ""
@@ -100,6 +101,7 @@ class Reconciler:
         self._rejections = {}
         self._expected = {}
         self._waits_left = _WAITS_FOR_HUBS
+        self._leads_since = None
         self._forget_fleet()
         self._checks.keep(())
         self._poll_lookups(())
@@ -165,11 +167,13 @@ class Reconciler:
             self.wake_at = self._environment.now() + 1.0
             return []
         self._waits_left = 0
+        self._leads_since = self._leads_since or self._environment.now()
         errors = []
         for rollout in rollouts:
             uid = rollout.metadata.uid
             observed = Observed(
                 now=self._environment.now(),
+                since=self._leads_since,
                 nodes=self.fleet.nodes,
                 online=self.fleet.online,
                 reported=self.fleet.reported,

@@ -36,7 +36,7 @@ from beehive.messages.host import (
 )
 from beehive.messages.logins import GiveLogins
 from beehive.messages.tasks import WatchHealth
-from beehive.messages.uplink import CloudReached, HubMirror, SendToCloud
+from beehive.messages.uplink import CloudLost, CloudReached, HubMirror, SendToCloud
 from beehive.module import Endpoint
 from beehive.module_metrics import ModuleMetrics
 from modules.upgrader import metrics
@@ -58,6 +58,7 @@ from modules.upgrader.targets import NoSuchTargetError, name_of
 _UNTOUCHED = ObservedState(installed="", healthy=True, complete=True, unit_runs=False)
 _STOP_TIMEOUT = 5.0
 """Seconds for which a stopping agent waits to learn whether the host is going down."""
+_LAST_LOOK_TIMEOUT = 2.0
 
 
 class _Runner(Protocol):
@@ -85,6 +86,7 @@ class Upgrader:
         ReadLogs,
         GiveConfirmation,
         CloudReached,
+        CloudLost,
     )
     sends = (StepDone, StepProgress, ConfirmationGiven, HostDescribed, SendToCloud)
     asks = ()
@@ -103,7 +105,7 @@ class Upgrader:
         self._invalid = invalid
         self._hosts = Hosts(config, host)
         self._describer = Describer(self._hosts)
-        self._monitor = HealthMonitor(self._hosts, environment.now)
+        self._monitor = HealthMonitor(self._hosts, environment.now, version=self._describer.version)
         self._changing: str | None = None
         """The `spec.target` of the step that keadm is running."""
         self._boundary = ErrorBoundary("the inventory", environment, logging.getLogger(__name__))
@@ -161,9 +163,11 @@ class Upgrader:
                         group.start_soon(_reply, endpoint, envelope, status.latest_logs, self._hosts, lines)
                     case GiveConfirmation() as decision:
                         group.start_soon(self._decide, endpoint, envelope, decision)
-                    case CloudReached(mirror=mirror):
+                    case CloudLost(is_planned=is_planned):
+                        self._monitor.note_lost_session(is_planned=is_planned)
+                    case CloudReached(mirror=mirror, hub_age=hub_age):
+                        self._monitor.note_session(hub_age)
                         await self._remember(mirror)
-                        self._monitor.forget_questions()
                         self._has_connected = True
                         self._described = None
                         group.start_soon(self._describe, endpoint)
@@ -184,6 +188,10 @@ class Upgrader:
             )
             self._described = replace(self._described, targets=tuple(targets))
             self._endpoint.publish(self._described)
+        if is_shutdown and self._endpoint:  # A crash may have caused it, and the journal may not outlive it.
+            with anyio.move_on_after(_LAST_LOOK_TIMEOUT), self._boundary.guarding():
+                async with self._describing:
+                    await anyio.to_thread.run_sync(self._monitor.observe, self._changing, abandon_on_cancel=True)
 
     async def _remember(self, mirror: HubMirror | None) -> None:
         """Store the hub's mirror address now, because the next message may begin a download."""

@@ -35,7 +35,18 @@ from modules.rollout.plan.planner import decide
 from modules.taskmanager.cloud.plan import Fleet, PendingUpdates, plan
 from tests.support.fakes.jobs import HOUR_AGO, OLD, START, a_node, a_report, rolled_back, success
 from tests.support.noderollouts import decoded, manifest
-from tests.support.rollout_hosts import BROKER, BY_HAND, BY_ROLLOUT, BY_UNDO, CURRENT, FIFTH, Health, Host, Program
+from tests.support.rollout_hosts import (
+    BROKER,
+    BY_HAND,
+    BY_ROLLOUT,
+    BY_UNDO,
+    CURRENT,
+    FIFTH,
+    SIXTH,
+    Health,
+    Host,
+    Program,
+)
 
 try:
     from modules.rollout.plan.claims import Claims
@@ -82,7 +93,9 @@ class Simulation:
     """Whether each decision is compared with one made without indexes. `make test-all` always does that."""
 
     def __init__(self, count: int = 0) -> None:
-        self.now = START
+        self._now = START
+        self.leads_since = 0.0
+        self._gone: set[str] = set()
         self.nodes: dict[str, Node] = {}
         self.hosts: dict[str, Host] = {}
         self.online: set[str] = set()
@@ -123,6 +136,16 @@ class Simulation:
         self._uids = 0
         for number in range(count):
             self.add_node(f"edge-{number:02}")
+
+    @property
+    def now(self) -> float:
+        return self._now
+
+    @now.setter
+    def now(self, now: float) -> None:
+        for name, host in self.hosts.items():
+            host.pass_time(max(0, int(now) - int(self._now)), is_there=name not in self._gone)
+        self._now = now
 
     # ---- what operators and hosts do --------------------------------------------------------------------------------
 
@@ -204,6 +227,8 @@ class Simulation:
 
     def leave(self, name: str, *, shuts_down: bool = False) -> None:
         """Take a host away, by a shutdown or else by pulling its plug."""
+        self._gone.add(name)
+        self.hosts[name].count("shutdowns" if shuts_down else "unclean_boots")
         if shuts_down:
             self.hosts[name].state = "ShuttingDown"
             self.publish(name)
@@ -213,6 +238,7 @@ class Simulation:
 
     def come_back(self, name: str, *, ready: bool = True) -> None:
         """Bring a host back, with its boot over."""
+        self._gone.discard(name)
         self.hosts[name].state = "Up"
         self.hosts[name].steady_since = int(self.now)
         self.online.add(name)
@@ -308,6 +334,7 @@ class Simulation:
             checks = self._checks.pop(name, {})
             observed = Observed(now=self.now, nodes=self.nodes, online=self.online, checks=checks)
             observed = replace(observed, reported=self.reported) if Health else observed
+            observed = replace(observed, since=self.leads_since) if self.leads_since else observed
             if self.look_up:
                 observed = replace(observed, lookups={key: self.look_up(key) for key in self._lookups.get(name, ())})
             indexes = [self._indexes[rollout.metadata.uid]] if record_patch else []
@@ -331,9 +358,10 @@ class Simulation:
 
     def _ask_hosts(self, result: Any) -> None:
         for name, request in getattr(result, "health_requests", ()):
-            assert self.hosts[name].agent in (CURRENT, FIFTH), "an older agent would not understand it"
+            assert self.hosts[name].agent in (CURRENT, SIXTH, FIFTH), "an older agent would not understand it"
             if request.needs_answer and name not in self.silent:
                 self._asked_at[name] = request.sent_at
+                self.hosts[name].answer()
 
     def _receive_inventories(self) -> None:
         """Bring the sessions' inventories up to date. An answer does not outlive its session."""

@@ -4,9 +4,9 @@ import re
 
 import msgspec
 from msgspec import UNSET
-from msgspec.structs import replace
+from msgspec.structs import astuple, replace
 
-from beehive.api.inventory import MAX_HEALTH_TEXT, Health, Inventory, TargetInfo
+from beehive.api.inventory import MAX_HEALTH_TEXT, Counts, Health, Inventory, RunCounts, TargetInfo
 from beehive.api.rollout_records import is_plausible
 from beehive.errors import RejectedError
 from beehive.messages.wire.frame import Header, Other, Outgoing, Route, decoded, encode
@@ -72,10 +72,27 @@ def _health(health: Health) -> Health:
         state=_text(health.state),
         reason=_text(health.reason, MAX_HEALTH_TEXT),
         failure=_text(health.failure, MAX_HEALTH_TEXT),
-        failed_at=min(max(0, health.failed_at), _MAX_TIME),
+        failed_at=_bounded(health.failed_at),
         host=_text(health.host),
-        steady_since=min(max(0, health.steady_since), _MAX_TIME),
+        steady_since=_bounded(health.steady_since),
+        counts=_counts(health.counts) if health.counts and health.asked_at else None,
+        usual_absence=health.usual_absence and _bounded(health.usual_absence),
     )
+
+
+def _counts(counts: RunCounts) -> RunCounts:
+    return RunCounts(
+        since=Counts(*map(_bounded, astuple(counts.since))),
+        past=Counts(*map(_bounded, astuple(counts.past))),
+        failures=_bounded(counts.failures),
+        clean_seconds=_bounded(counts.clean_seconds),
+        back_for=counts.back_for and _bounded(counts.back_for),
+        has_wrong_clock=counts.has_wrong_clock,
+    )
+
+
+def _bounded(number: int) -> int:
+    return min(max(0, number), _MAX_TIME)
 
 
 def _text(text: str, limit: int = _MAX_TEXT) -> str:

@@ -7,6 +7,8 @@ PROTOCOL = "1"
 """The value of `PROTOCOL_HEADER`, which Beehive peers send in the upgrade request and in its response."""
 FEATURES_HEADER = "Beehive-Features"
 """The header in which an agent or a hub lists, separated by commas, what it understands beyond `PROTOCOL`."""
+AGE_HEADER = "Beehive-Hub-Age"
+"""The response header with the seconds for which the hub has accepted nodes. It tells a restart from a lost link."""
 CA_HEADER = "Beehive-CA"
 """The response header with the hex SHA-256 of the cloud's CA certificate. A node that has another CA renews its
 certificate soon. Nodes that are already connected are notified by `CA_CHANGED`.

@@ -5,8 +5,9 @@
 1. `observe` finds out what each node runs, and what this rollout last did to it.
 2. `revision` applies the edits and the requests to the status.
 3. `classify` gives each node one state.
-4. `allocation`, `passed_stages`, `stage`, `soak`, `catch_up` and `rollback` decide what must happen next.
-5. `jobs` and `next_job` turn that into jobs, and `summary` into the status.
+4. `verdicts` judges the upgraded hosts, and `evidence` counts them against the tolerance.
+5. `allocation`, `stage`, `soak`, `repairs`, `catch_up` and `rollback` decide what must happen next.
+6. `jobs` and `next_job` turn that into jobs, and `summary` into the status.
 
 A node's claim, facts and state follow from that node alone. `Claims`, `FactIndex` and `StateIndex` keep them between
 passes and derive them again only for the nodes that have changed. Empty indexes derive everything and give the same

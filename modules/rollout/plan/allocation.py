@@ -58,6 +58,11 @@ class Share(NamedTuple):
         adopted = (name for name, state in self.adopted.items() if state in states)
         return sorted(chain(adopted, *(self.own.get(state, ()) for state in states)))
 
+    def among(self, names: AbstractSet[str], state: str) -> list[str]:
+        """Return those of the nodes that are members in this state, without visiting the other members."""
+        adopted = (name for name, own_state in self.adopted.items() if own_state == state and name in names)
+        return sorted(chain(adopted, names & self.own.get(state, frozenset())))
+
 
 class _FreeNodes:
     """The waiting nodes that the stages so far have left to the later ones."""
@@ -227,9 +232,16 @@ def _queued_for(snapshot: Snapshot, name: str) -> str:
     return unstarted.owned.stage if unstarted else ""
 
 
-def _priority(pool: Pool, stage: Stage) -> tuple[bool, bool, bool]:
-    """Put kubeadm's control plane first, then the nodes that the stage had before, and Nodes not Ready last."""
-    return not pool.is_control_plane, pool.former_stage != stage.name, not pool.is_ready
+def _priority(pool: Pool, stage: Stage) -> tuple[bool, ...]:
+    """Return the key that sorts the pools which a stage takes first to the front."""
+    preferences = (
+        pool.is_control_plane,
+        pool.is_repair,
+        pool.runs_abandoned,
+        pool.former_stage == stage.name,
+        pool.is_ready,
+    )
+    return tuple(not preference for preference in preferences)
 
 
 def is_candidate(snapshot: Snapshot, share: Share, name: str) -> bool:

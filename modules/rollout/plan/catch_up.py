@@ -4,13 +4,14 @@ A release is abandoned if it was undone, or replaced before it completed. The ca
 upgrades the nodes that were offline or have joined since.
 """
 
+from collections.abc import Iterable
+
 from msgspec.structs import replace
 
 from beehive.api.noderollout import CATCH_UP_STAGE, Failure
-from beehive.api.tolerance import tolerance
 from beehive.api.version import is_newer
 from beehive.api.warnings import listed
-from modules.rollout.plan import health, model
+from modules.rollout.plan import model
 from modules.rollout.plan.classify import (
     AFTER_SERVERS,
     CHANGED,
@@ -30,15 +31,11 @@ from modules.rollout.plan.classify import (
     UPDATED,
     Snapshot,
 )
-from modules.rollout.plan.jobs import seconds
+from modules.rollout.plan.evidence import Evidence, max_failures
 from modules.rollout.plan.model import Step
 from modules.rollout.plan.next_job import build_upgrade_spec, continue_jobs, describe_nodes, find_failure
-from modules.rollout.plan.presence import find_departure
 from modules.rollout.plan.stage import explain_newer, find_unreturned, wait_for_servers
-
-_SUSPICIOUS_SILENCE = 86400.0
-"""Seconds after its upgrade in which a host's silence holds up the catch-up. Every stage has passed by then, and a
-fleet always has hosts that have been gone for weeks."""
+from modules.rollout.plan.verdicts import Finding
 
 
 def revert(snapshot: Snapshot) -> Step | None:
@@ -57,7 +54,7 @@ def revert(snapshot: Snapshot) -> Step | None:
     return replace(step, is_reverting=True, waiting=f"returning nodes to {snapshot.status.version}: {step.waiting}")
 
 
-def advance(snapshot: Snapshot) -> Step:
+def advance(snapshot: Snapshot, evidence: Evidence) -> Step:
     """Return the next step once all stages have passed."""
     counts = snapshot.count()
 
@@ -68,37 +65,19 @@ def advance(snapshot: Snapshot) -> Step:
         return Step(reason=failure.reason, failure=failure)
     names = snapshot.find(QUEUED, DUE)
     has_work = any(map(snapshot.is_available, names))
-    pause = _wait_for_recovery(snapshot, counts[UPDATED]) if has_work else None
+    pause = evidence.find_pause() if has_work else None
     if pause:
-        names = list(health.find_broken(snapshot, names))  # The version may still repair these.
-    step = _continue(snapshot, names) or pause or Step(reason=model.UP_TO_DATE, waiting=_explain(snapshot))
+        names = _find_broken(snapshot, names)  # The version may still repair these.
+    step = _continue(snapshot, names) or pause or Step(reason=model.UP_TO_DATE, waiting=_explain(snapshot, evidence))
+    step = evidence.with_requests(step, 0.0 if has_work else None)
     if step.failure is None and (unreturned := _explain_unreturned(snapshot)):
         return replace(step, reason=model.NODES_NOT_RETURNED, waiting=unreturned)
     return replace(step, reason=model.CATCHING_UP) if step.reason == model.UPGRADING else step
 
 
-def _wait_for_recovery(snapshot: Snapshot, updated: int) -> Step | None:
-    """Return a step that pauses the catch-up if the version may be at fault, or else None.
-
-    It pauses if more nodes are broken or silent than the tolerance allows, or if all `updated` nodes are broken.
-    """
-    broken = health.find_broken(snapshot, health.without_held(snapshot, health.find_troubled(snapshot)))
-    silent = [name for name in health.find_silent(snapshot) if _fell_silent_soon(snapshot, name)]
-    tolerated = tolerance(snapshot.template.failure_tolerate).max_failures(len(snapshot.selected))
-    if broken and len(broken) > min(tolerated, updated - 1):
-        waiting = f"waiting for nodes to recover: {listed(list(broken))}; {health.explain(snapshot, broken)}"
-        return Step(reason=model.TARGETS_DOWN, waiting=waiting)
-    return health.wait_for_silent(silent) if silent and len(broken.keys() | silent) > tolerated else None
-
-
-def _fell_silent_soon(snapshot: Snapshot, name: str) -> bool:
-    """Return whether the host fell silent so soon after this revision upgraded it that the release may be the cause."""
-    seen = snapshot.nodes[name]
-    if seen.record is None or not snapshot.is_of_revision(seen.record):
-        return False
-    departure = find_departure(seen.node)
-    left_at = seconds(departure) if departure else snapshot.observed.now
-    return left_at - seconds(seen.record.ended) < _SUSPICIOUS_SILENCE
+def _find_broken(snapshot: Snapshot, names: Iterable[str]) -> list[str]:
+    healths = ((name, snapshot.nodes[name].health) for name in names)
+    return [name for name, health in healths if health and health.is_broken]
 
 
 def _continue(snapshot: Snapshot, names: list[str]) -> Step | None:
@@ -111,7 +90,7 @@ def _continue(snapshot: Snapshot, names: list[str]) -> Step | None:
     """
     total = len(snapshot.selected)
     failed = sorted(name for name in snapshot.index.by_stage[CATCH_UP_STAGE][FAILED] if name in snapshot.selected)
-    tolerated = tolerance(snapshot.template.failure_tolerate).max_failures(total)
+    tolerated = max_failures(snapshot, total, failed)
     if failure := find_failure(snapshot, CATCH_UP_STAGE, failed, tolerated, total):
         return Step(reason=failure.reason, failure=failure)
     due = list(filter(snapshot.is_available, snapshot.filter(names, DUE)))
@@ -122,7 +101,7 @@ def _continue(snapshot: Snapshot, names: list[str]) -> Step | None:
     return continue_jobs(snapshot, CATCH_UP_STAGE, snapshot.filter(names, QUEUED), spare, spec)
 
 
-def _explain(snapshot: Snapshot) -> str:
+def _explain(snapshot: Snapshot, evidence: Evidence) -> str:
     """Name the nodes that do not run the version although the rollout has completed."""
     retry = f"beehive rollout retry {snapshot.rollout.metadata.name}"
     with_cause = (
@@ -135,7 +114,11 @@ def _explain(snapshot: Snapshot) -> str:
         ("waiting for offline nodes to return", snapshot.find(DUE, OFFLINE)),
         ("silent since their upgrade began", snapshot.find(SILENT)),
         (f"changed by hand, and left alone until `{retry}` or a new release", snapshot.find(CHANGED)),
-        ("at the version, but down or unhealthy", list(health.find_broken(snapshot, health.find_troubled(snapshot)))),
+        (
+            "at the version, but down or unhealthy",
+            _find_broken(snapshot, sorted(snapshot.facts.troubled & snapshot.index.by_state[UPDATED])),
+        ),
+        ("at the version, but unusually absent", snapshot.filter(evidence.find(Finding.ABSENT), UPDATED)),
         ("held", snapshot.find(HELD)),
         ("newer, and left alone", snapshot.find(NEWER, SUPERSEDED)),
         (f"without the target {snapshot.template.target}", snapshot.find(NO_TARGET)),

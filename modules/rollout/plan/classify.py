@@ -32,7 +32,7 @@ from modules.rollout.plan.jobs import OwnedJob
 from modules.rollout.plan.model import Claim, Observed
 from modules.rollout.plan.observe import JobEntry, ObservedNode
 from modules.rollout.plan.presence import Presence
-from modules.rollout.plan.revision import as_revision, is_part_of, was_changed_by_hand
+from modules.rollout.plan.revision import as_revision, is_part_of, list_failed_predecessors, was_changed_by_hand
 from modules.rollout.plan.spread import place_of
 from modules.rollout.plan.state_index import Classified, Pool, StateIndex
 from modules.rollout.plan.via import Via
@@ -84,10 +84,13 @@ class Indexes:
     """What the passes over one rollout have derived from its nodes. Discard it if a pass raises an exception."""
 
     def __init__(self) -> None:
+        self.valid_spec: api.NodeRolloutSpec | None = None
+        """The spec that was last validated. That takes a third of a pass over a small fleet."""
         self.facts = FactIndex()
         self.states = StateIndex()
         self.reinstall: frozenset[str] = frozenset()
-        """The `status.reinstall` with which the nodes were classified."""
+        self.repairs: frozenset[str] = frozenset()
+        """The `status.reinstall` and `status.repairs` with which the nodes were classified."""
 
 
 class Snapshot:
@@ -139,8 +142,10 @@ class Snapshot:
         """Whether the revision's version is an entry of `via`, and a later revision will follow."""
         self.only_moves_forward = rollout.spec.follow is not None or self.is_on_the_way
         """Whether the controller has chosen the version, so that a lower one is no request to go back."""
+        self.failed_predecessors = list_failed_predecessors(rollout, status)
+        self._repairs = frozenset(status.repairs or ())
         # Every node's state depends on these values. If one of them has changed, all nodes are classified again.
-        # Otherwise a node is classified only if its facts have changed, or if it has joined or left `status.reinstall`.
+        # Otherwise a node is classified only if its facts have changed, or if it has joined or left a status list.
         inputs = (
             self.via.entries,
             self.via.proved if self.via.entries else (),
@@ -152,15 +157,17 @@ class Snapshot:
             status.attempt,
             status.failure is not None and status.failure.returns_nodes,
             status.abandoned,
+            self.failed_predecessors,
         )
         if inputs != indexes.states.inputs:
             indexes.states = StateIndex(inputs, rollout.metadata.name)
             changed = self.nodes.keys()
         self.facts = indexes.facts
         self.index = indexes.states
-        for name in changed | (self._reinstall ^ indexes.reinstall):
+        for name in changed | (self._reinstall ^ indexes.reinstall) | (self._repairs ^ indexes.repairs):
             self.index.put(name, self._describe(name) if name in self.nodes else None)
         indexes.reinstall = self._reinstall
+        indexes.repairs = self._repairs
 
     # ---- questions about nodes --------------------------------------------------------------------------------------
 
@@ -204,7 +211,24 @@ class Snapshot:
 
     def is_available(self, name: str) -> bool:
         """Return whether a job would start the node instead of finding it offline."""
-        return name in self.observed.online and (is_ready(self.nodes[name].node) or self.template.starts_not_ready())
+        seen = self.nodes[name]
+        may_start = seen.is_ready or self.template.starts_not_ready() or self.needs_repair(seen)
+        return name in self.observed.online and may_start
+
+    def needs_repair(self, seen: ObservedNode) -> bool:
+        """Return whether one of the `failed_predecessors` has left the target faulty on a host that is there."""
+        return self._is_left_by_predecessor(seen) and seen.has_faulty_target and seen.presence is Presence.PRESENT
+
+    def _is_of_predecessor(self, seen: ObservedNode) -> bool:
+        uid = self.rollout.metadata.uid
+        return any(seen.record and is_part_of(seen.record, revision, uid) for revision in self.failed_predecessors)
+
+    def _is_left_by_predecessor(self, seen: ObservedNode) -> bool:
+        """Return whether such a release has reached the host, and is not known to have been taken off it."""
+        if seen.record is None or not self._is_of_predecessor(seen):
+            return False
+        is_unresolved = seen.may_still_report or seen.record.reason_code == ReasonCode.ROLLBACK_FAILED
+        return is_unresolved or same(seen.version, seen.record.version)
 
     def is_of_revision(self, record: Installation) -> bool:
         return is_part_of(record, self._revision, self.rollout.metadata.uid)
@@ -348,7 +372,29 @@ class Snapshot:
             pool = Pool(self.find_stages(name), self.is_available(name), seen.is_ready, seen.is_control_plane, former)
         place = place_of(seen.node, self._group_by)
         takes_place = pool is not None and pool.is_available
-        return Classified(state, stage, place, pool, is_selected, is_reverting, vacated if takes_place else None)
+        classified = Classified(state, stage, place, pool, is_selected, is_reverting, vacated if takes_place else None)
+        return self._mark_repair(name, seen, classified) if self.failed_predecessors else classified
+
+    def _mark_repair(self, name: str, seen: ObservedNode, classified: Classified) -> Classified:
+        """Add what `repairs.py` needs to know about the node."""
+        counts = classified.is_selected and hold_of(seen.node) is None
+        state = classified.state
+        if name in self._repairs and state == IN_PROGRESS:
+            return classified._replace(is_of_predecessor=True, is_left_broken=counts)
+        if name in self._repairs and (state == FAILED or (state == UPDATED and seen.has_faulty_target)):
+            vacated = classified.stage if state == UPDATED else None
+            is_broken = seen.has_faulty_target or seen.is_unusually_absent
+            return classified._replace(stage=None, vacated=vacated, is_left_broken=counts and is_broken)
+        classified = classified._replace(is_of_predecessor=self._is_of_predecessor(seen))
+        if not self._is_left_by_predecessor(seen):
+            return classified
+        pool = classified.pool
+        if pool and pool.is_available:
+            is_repair = self.needs_repair(seen)
+            stages = tuple(stage.name for stage in self._stages) if is_repair else pool.stages
+            pool = pool._replace(stages=stages, is_repair=is_repair, runs_abandoned=True)
+        is_broken = seen.has_faulty_target or seen.is_unusually_absent
+        return classified._replace(pool=pool, is_left_broken=counts and is_broken)
 
     def _classify(self, name: str, seen: ObservedNode) -> tuple[str, str | None]:
         """Return the node's state, and the stage in which it got that state.

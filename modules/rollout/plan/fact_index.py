@@ -13,7 +13,6 @@ from beehive.api.nodeupgradejob import NodeEntry
 from modules.rollout.plan.jobs import OwnedJob, list_entries
 from modules.rollout.plan.model import Claim, Observed
 from modules.rollout.plan.observe import JobEntry, ObservedNode, observe_node
-from modules.rollout.plan.presence import Presence
 
 
 class FactIndex:
@@ -22,9 +21,7 @@ class FactIndex:
     def __init__(self) -> None:
         self.nodes: dict[str, ObservedNode] = {}
         self.troubled: set[str] = set()
-        """The nodes whose target is broken, or has failed since its last change."""
-        self.silent: set[str] = set()
-        """The nodes that have fallen silent without a shutdown, and have not returned healthy."""
+        """The nodes whose target is faulty, or whose host is unusually absent."""
         self._stale: set[str] = set()
         """The nodes that the next update must observe."""
         self._claim: Claim | None = None
@@ -65,6 +62,10 @@ class FactIndex:
         """Return when the facts of a node are next expected to change through time alone."""
         return min(self._recheck_at.values(), default=None)
 
+    def expires_at(self) -> float | None:
+        """Return from when the facts of a node can change through time alone, as when a host becomes overdue."""
+        return min(self._expiring, default=None)
+
     def entries_of_deleted(self) -> Iterator[JobEntry]:
         """Yield the entries whose Nodes no longer exist."""
         for name in self._deleted:
@@ -87,10 +88,8 @@ class FactIndex:
 
     def _remember(self, name: str, facts: ObservedNode) -> None:
         self.nodes[name] = facts
-        if facts.health and (facts.health.is_broken or facts.health.failure):
+        if facts.has_faulty_target or facts.is_unusually_absent:
             self.troubled.add(name)
-        if facts.presence is Presence.SILENT:
-            self.silent.add(name)
         if facts.valid_until < math.inf:
             self._expiring.setdefault(facts.valid_until, set()).add(name)
         if facts.recheck_at:
@@ -98,7 +97,6 @@ class FactIndex:
 
     def _forget(self, name: str) -> None:
         self.troubled.discard(name)
-        self.silent.discard(name)
         self._deleted.discard(name)
         self._recheck_at.pop(name, None)
         facts = self.nodes.pop(name, None)

@@ -30,6 +30,8 @@ NODES_RECOVERING = "NodesRecovering"
 RETRYING = "Retrying"
 WAITING_FOR_SERVERS = "WaitingForServers"
 VERSION_SKEW = "VersionSkew"
+STAGE_PASSED = "StagePassed"
+"""The stage has nothing left to wait for. No status has this reason, because the next stage follows at once."""
 HELD = HELD_UP_REASONS
 # The reasons for which a revision stops.
 TOO_MANY_FAILURES = "TooManyFailures"
@@ -92,6 +94,8 @@ class Observed(Struct, frozen=True, kw_only=True):
     """What the planner knows apart from the rollout and its jobs."""
 
     now: float
+    since: float = 0.0
+    """From when this leader has observed the nodes."""
     nodes: Mapping[str, Node]
     online: AbstractSet[str] = frozenset()
     """The nodes whose agents are connected."""
@@ -131,6 +135,8 @@ class Step(Struct, frozen=True, kw_only=True):
     """The nodes that those jobs may still start. A job that has another one is replaced."""
     tolerated: int | None = None
     """How many more of their nodes may fail, or None for any number."""
+    doubted: Collection[str] = ()
+    """The hosts that speak against the release without failing it, if they are what holds it up."""
     is_reverting: bool = False
     """Whether nodes are returning from an abandoned release, which they do before the stages."""
     create: NodeUpgradeJob | None = None

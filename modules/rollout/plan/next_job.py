@@ -65,9 +65,15 @@ def build_upgrade_spec(snapshot: Snapshot, names: Sequence[str]) -> NodeUpgradeJ
     def is_downgrade(name: str) -> bool:
         return template.allow_downgrade or is_newer(snapshot.nodes[name].version, status.version)
 
+    def is_down_for_repair(name: str) -> bool:
+        return not snapshot.nodes[name].is_ready and snapshot.needs_repair(snapshot.nodes[name])
+
+    is_down = is_down_for_repair(names[0])
     downgrades = is_downgrade(names[0])
     same_step = (name for name in names[:JOB_SIZE] if snapshot.template_for(snapshot.nodes[name]) == template)
-    alike = tuple(name for name in same_step if is_downgrade(name) == downgrades)
+    alike = tuple(name for name in same_step if (is_downgrade(name), is_down_for_repair(name)) == (downgrades, is_down))
+    if is_down:  # No kubelet would end their Pods.
+        template = replace(template, allow_not_ready=True, drain=None)
     return replace(template, node_names=alike, image_digest_gatter=pins, allow_downgrade=downgrades)
 
 

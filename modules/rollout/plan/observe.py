@@ -25,7 +25,7 @@ from beehive.api.version import is_newer, same
 from modules.rollout.plan import retries
 from modules.rollout.plan.jobs import OwnedJob, seconds
 from modules.rollout.plan.model import Observed, earliest
-from modules.rollout.plan.presence import Presence, find_presence, is_absent
+from modules.rollout.plan.presence import Presence, find_presence, is_absent, judge_absence
 
 _REPORT_DELAY = 300.0
 """Seconds after an attempt in which an inventory that does not mention the attempt may still be from before it."""
@@ -63,6 +63,10 @@ class ObservedNode(Struct, frozen=True, kw_only=True, gc=False):
     can_answer: bool = False
     """Whether that is from the agent's current session."""
     presence: Presence = Presence.PRESENT
+    is_overdue: bool = False
+    """Whether its host has been away for longer than it usually is."""
+    is_unusually_absent: bool = False
+    """Whether that is so, or its host has left soon after the last attempt and is not back yet."""
     is_backing_off: bool = False
     """Whether it is too early to repeat an attempt that met a temporary fault."""
     is_skip_recent: bool = False
@@ -78,6 +82,16 @@ class ObservedNode(Struct, frozen=True, kw_only=True, gc=False):
     """When these facts are expected to change through time alone."""
     valid_until: float = math.inf
     """Until when they cannot change through time alone."""
+
+    @property
+    def is_soaking(self) -> bool:
+        """Whether the time that passes now shows anything about the release on this host."""
+        return self.presence is Presence.PRESENT and not (self.health and self.health.is_stopped)
+
+    @property
+    def has_faulty_target(self) -> bool:
+        """Whether its target is broken, or has failed since its last change."""
+        return self.health is not None and (self.health.is_broken or bool(self.health.failure))
 
 
 def observe_node(
@@ -99,7 +113,22 @@ def observe_node(
     seen = _observe_node(rollout, node, started, observed, unrecorded)
     if unstarted and not _was_replaced(node, unstarted.entry):
         seen = replace(seen, unstarted=unstarted)
-    return _with_delays(seen, observed)
+    return _with_absence(_with_delays(seen, observed), observed)
+
+
+def _with_absence(seen: ObservedNode, observed: Observed) -> ObservedNode:
+    health = seen.health
+    if health is None or not (health.is_booting or seen.presence in (Presence.AWAY, Presence.SILENT)):
+        return seen
+    has_reported = bool(observed.reported.get(seen.node.metadata.name))
+    upgraded_at = seconds(seen.record.ended) if seen.record else 0.0
+    absence = judge_absence(seen.node, health, upgraded_at, observed.now, has_reported=has_reported)
+    return replace(
+        seen,
+        is_overdue=absence.is_overdue,
+        is_unusually_absent=seen.record is not None and (absence.is_overdue or absence.follows_upgrade),
+        valid_until=min(seen.valid_until, absence.valid_until),
+    )
 
 
 def _job_order(job_entry: JobEntry) -> tuple[int, int, str]:
@@ -249,7 +278,8 @@ def _find_health(
 
     # The health of another version says nothing about this one.
     if health and target.version and target.version != version and not same(target.version, version):
-        return Health(reason=f"its agent reports {target.version}", host=health.host), bool(reported)
+        unknown = Health(reason=f"its agent reports {target.version}", host=health.host)
+        return replace(unknown, usual_absence=health.usual_absence, is_new=health.is_new), bool(reported)
     return health, bool(reported and health)
 
 

@@ -9,19 +9,19 @@ from beehive.api.node import hold_of
 from beehive.api.noderollout import Failure, NodeRollout, RolloutStatus, StageStatus
 from beehive.api.noderollout_validate import stored_problems, unlimited_stages
 from beehive.api.nodeupgradejob import NodeUpgradeJob
-from beehive.api.tolerance import tolerance
 from beehive.api.warnings import listed
 from beehive.environment import rfc3339
 from beehive.text import one_line
-from modules.rollout.plan import catch_up, health, model, passed_stages, releases, retries, rollback, stage, summary
+from modules.rollout.plan import catch_up, evidence, model, releases, repairs, retries, rollback, stage, summary
 from modules.rollout.plan.allocation import Share, allocate
-from modules.rollout.plan.classify import FAILED, RETURNED, Indexes, Snapshot
-from modules.rollout.plan.jobs import change_of, is_outdated, owned_jobs
+from modules.rollout.plan.classify import FAILED, IN_PROGRESS, RETURNED, UPDATED, Indexes, Snapshot
+from modules.rollout.plan.jobs import change_of, is_outdated, owned_jobs, seconds
 from modules.rollout.plan.model import Claim, Decision, JobChange, Observed, Step, earliest
 from modules.rollout.plan.next_job import wait_for_jobs
 from modules.rollout.plan.prefetch import plan_prefetch
 from modules.rollout.plan.pruning import find_prunable
 from modules.rollout.plan.revision import find_unrecorded_version, update_status
+from modules.rollout.plan.verdicts import Finding
 
 _ROLLED_BACK_FOR = (model.TOO_MANY_FAILURES, model.NODES_UNHEALTHY, api.CHECK_FAILED)
 """The failures that say something about the version, unlike what a person did to a job or to a node."""
@@ -38,10 +38,12 @@ def decide(
 
     `indexes` are those of the earlier passes. Without them, every node is observed and classified.
     """
-    if problems := stored_problems(rollout.metadata.name, rollout.spec):
+    indexes = indexes or Indexes()
+    if rollout.spec != indexes.valid_spec and (problems := stored_problems(rollout.metadata.name, rollout.spec)):
         changes = (change_of(owned, close=False, suspend=True) for owned in owned_jobs(rollout, jobs) if owned.is_open)
         status = summary.summarise_invalid(rollout, problems, claim, observed.now)
         return Decision(status=status, changes=tuple(filter(None, changes)))
+    indexes.valid_spec = rollout.spec
     choice = releases.choose(rollout, claim, observed)
     decision = _decide_revision(take_snapshot(releases.apply(rollout, choice), jobs, claim, observed, indexes))
     return replace(
@@ -58,14 +60,15 @@ def _decide_revision(snapshot: Snapshot) -> Decision:
     status = snapshot.status
 
     # `_advance` may set a failure, which is then handled in the same pass.
-    step = Step(reason="")  # One of the two branches below always replaces it.
+    step = None
     if status.failure is None:
         status, step = _advance(snapshot, shares)
     if status.failure is not None:
         step = _stop(snapshot, status.failure)
-    step = _wait_for_other_jobs(snapshot, step)
+    assert step
+    status, step = _time_doubt(snapshot, status, _wait_for_other_jobs(snapshot, step))
     rows = (stage.count_nodes(snapshot, row, share) for row, share in zip(status.stages or (), shares, strict=True))
-    status = replace(status, stages=tuple(rows))
+    status = replace(status, stages=tuple(rows), repairs=repairs.list_repairs(snapshot))
     status, prefetch_job, unneeded = plan_prefetch(snapshot, _recount_failure(snapshot, status, shares), shares)
     return Decision(
         status=summary.summarise(snapshot, status, step),
@@ -109,7 +112,7 @@ def _advance(snapshot: Snapshot, shares: Sequence[Share]) -> tuple[RolloutStatus
     step = _find_earlier_undo(snapshot) or catch_up.revert(snapshot)
     if step is None and not is_complete:
         step = _advance_stages(snapshot, rows, shares)  # This updates `rows` in place.
-    step = step or catch_up.advance(snapshot)
+    step = step or catch_up.advance(snapshot, evidence.of_selection(snapshot, rows))
     failure = _complete_failure(snapshot, step.failure, rows) if step.failure else None
     return replace(snapshot.status, stages=tuple(rows), failure=failure), step
 
@@ -118,10 +121,10 @@ def _advance_stages(snapshot: Snapshot, rows: list[StageStatus], shares: Sequenc
     """Update the rows until a stage has to wait or fails, and return its step. Return None once all have passed."""
     if problems := unlimited_stages(snapshot.rollout.spec):
         return Step(reason=api.INVALID, waiting="; ".join(problems))
-    review = passed_stages.review(snapshot, rows, shares)
-    rows[:] = review.rows
-    if review.failure:
-        return Step(reason=review.failure.reason, failure=review.failure)
+    passed = evidence.of_passed_stages(snapshot, rows, shares)
+    if failure := _check_passed_stages(snapshot, rows, shares, passed):
+        return Step(reason=failure.reason, failure=failure)
+    pause = passed.find_pause()
     for index, share in enumerate(shares):
         row = rows[index]
         if row.phase == api.PASSED:
@@ -130,15 +133,13 @@ def _advance_stages(snapshot: Snapshot, rows: list[StageStatus], shares: Sequenc
         # The stage waits until the jobs of other stages, attempts and revisions have ended.
         current = snapshot.find_open_jobs(row.name)
         earlier = [owned for owned in snapshot.owned if owned.is_open and owned not in current]
-        step = wait_for_jobs(earlier) if earlier else stage.advance(snapshot, row, share)
-        if review.pause and not step.failure:
-            step = _pause(step, review.pause, row)
+        step = wait_for_jobs(earlier) if earlier else stage.advance(snapshot, row, share, pause)
         rows[index] = step.row or row
         if step.failure:
             rows[index] = replace(rows[index], phase=api.FAILED, completion_time=rfc3339(snapshot.observed.now))
         if rows[index].phase != api.PASSED:
             rows[index + 1 :] = map(_reset_unless_passed, rows[index + 1 :])
-            return health.with_requests(step, review.requests, snapshot.observed.now)
+            return passed.with_requests(step, 0.0)
     return None
 
 
@@ -146,23 +147,39 @@ def _reset_unless_passed(row: StageStatus) -> StageStatus:
     return row if row.phase == api.PASSED else StageStatus(name=row.name)
 
 
-def _pause(step: Step, pause: Step, former: StageStatus) -> Step:
-    """Return the stage's step under a pause: its soak and its checks go on, but it neither starts a node nor passes.
+def _check_passed_stages(
+    snapshot: Snapshot, rows: list[StageStatus], shares: Sequence[Share], passed: evidence.Evidence
+) -> Failure | None:
+    """Return the first failure among the passed stages. Mark all that have one, so that a retry repeats their soaks."""
+    bad = set(passed.find(Finding.BAD))
+    failures = []
+    for index, share in enumerate(shares):
+        row = rows[index]
+        unhealthy = share.among(bad, UPDATED)
+        failure = passed.find_failure(row.name) if unhealthy else None
+        if row.phase == api.PASSED and not (share.counts[UPDATED] or share.counts[IN_PROGRESS]):
+            failure = stage.fail_by_hand(snapshot, share)
+        if failure:
+            failures.append(failure)
+            now = rfc3339(snapshot.observed.now)
+            rows[index] = replace(row, phase=api.FAILED, completion_time=now, unhealthy=len(unhealthy))
+    if not failures:
+        return None
+    rows[:] = [row if row.phase == api.FAILED else _reset_unless_passed(row) for row in rows]
+    return failures[0]
 
-    `former` is the stage's row from before this step. It is kept if the stage would otherwise pass.
-    """
-    would_pass = step.row is not None and step.row.phase == api.PASSED
-    # A step that names a stage wakes the rollout in order to open a job, which the pause forbids.
-    own_wake_at = None if step.stage else step.wake_at
-    return Step(
-        reason=pause.reason,
-        waiting=pause.waiting,
-        row=former if would_pass else step.row,
-        queries=step.queries,
-        health_requests=step.health_requests,
-        soak_end=step.soak_end,
-        wake_at=earliest(pause.wake_at, own_wake_at),
+
+def _time_doubt(snapshot: Snapshot, status: RolloutStatus, step: Step) -> tuple[RolloutStatus, Step]:
+    """Note until when ordinary life can explain the step's doubt, and wake the rollout then or if a host is overdue."""
+    now = snapshot.observed.now
+    end = None
+    if step.doubted:
+        end = status.doubt_end_time or rfc3339(now + evidence.find_patience(snapshot, step.doubted))
+    is_idle = step.reason == model.UP_TO_DATE or status.failure is not None
+    wake_at = earliest(
+        step.wake_at, seconds(end) if seconds(end) > now else None, None if is_idle else snapshot.facts.expires_at()
     )
+    return replace(status, doubt_end_time=end), replace(step, wake_at=wake_at)
 
 
 def _find_earlier_undo(snapshot: Snapshot) -> Step | None:
@@ -201,10 +218,9 @@ def _blames_release(snapshot: Snapshot, row: StageStatus) -> bool:
     """
     failed = snapshot.index.by_stage[row.name][FAILED]
     host_faults = sum(snapshot.find_reason_code(name) in retries.HOST_FAULTS for name in failed)
-    evidence = len(failed) - host_faults + row.unhealthy
+    blamed = len(failed) - host_faults + row.unhealthy
     has_no_healthy_node = 0 < row.upgraded <= row.unhealthy
-    tolerated = tolerance(snapshot.template.failure_tolerate).max_failures(row.total)
-    return not host_faults or has_no_healthy_node or evidence > tolerated
+    return not host_faults or has_no_healthy_node or blamed > evidence.max_failures(snapshot, row.total)
 
 
 def _recount_failure(snapshot: Snapshot, status: RolloutStatus, shares: Sequence[Share]) -> RolloutStatus:
@@ -215,7 +231,7 @@ def _recount_failure(snapshot: Snapshot, status: RolloutStatus, shares: Sequence
     for row, share in zip(status.stages or (), shares, strict=True):
         if row.name != failure.stage:
             continue
-        recounted, _ = stage.check_failures(snapshot, row, share)
+        recounted = stage.check_failures(snapshot, row, share)
         if recounted:
             message = one_line(recounted.message) if recounted.reason == failure.reason else failure.message
             return replace(status, failure=replace(failure, message=message))
@@ -224,7 +240,7 @@ def _recount_failure(snapshot: Snapshot, status: RolloutStatus, shares: Sequence
 
 def _stop(snapshot: Snapshot, failure: Failure) -> Step:
     """Return the step of a revision that has failed: its rollback, or nothing."""
-    return rollback.advance(snapshot, failure) if failure.returns_nodes else Step(reason="")
+    return rollback.advance(snapshot, failure) if failure.returns_nodes else Step(reason=failure.reason)
 
 
 def _wait_for_other_jobs(snapshot: Snapshot, step: Step) -> Step:

@@ -1,9 +1,13 @@
 """Find out whether a node's host is there to be judged. An agent older than 0.6.0 always counts as present."""
 
+import math
 from enum import Enum
+from typing import NamedTuple
 
+from beehive.api import proof
 from beehive.api.inventory import HOST_SHUTTING_DOWN, HOST_UNCLEAN_BOOT, HOST_UP, Health, connection_of, is_connected
-from beehive.api.node import Node, is_ready, ready_changed_at
+from beehive.api.node import Node, is_ready
+from modules.rollout.plan.jobs import seconds
 
 
 class Presence(Enum):
@@ -32,9 +36,30 @@ def is_absent(node: Node, *, has_reported: bool) -> bool:
     return not has_reported and not (is_connected(node) and is_ready(node))
 
 
-def find_departure(node: Node) -> str | None:
-    """Return when an absent host was last heard from, as far as its Node shows that."""
+def find_departure(node: Node) -> float | None:
+    """Return when the hub last heard from an absent host, once its Node shows that."""
     connection = connection_of(node)
-    if connection is not None and connection.status != "True":
-        return connection.last_transition_time
-    return None if is_ready(node) else ready_changed_at(node) or None
+    return seconds(connection.last_transition_time) if connection and connection.status != "True" else None
+
+
+class Absence(NamedTuple):
+    """How a host's absence compares with its habits."""
+
+    follows_upgrade: bool
+    """Whether it began within an hour of the upgrade."""
+    is_overdue: bool
+    """Whether it has lasted for longer than the host's usual ones."""
+    valid_until: float
+
+
+def judge_absence(node: Node, health: Health, upgraded_at: float, now: float, *, has_reported: bool) -> Absence:
+    """Judge the absence of a host that is away, silent or still booting."""
+    is_back = has_reported and health.host != HOST_SHUTTING_DOWN
+    usual = math.inf if is_back else proof.usual_absence(health)
+    first_hour_end = upgraded_at + proof.HOUR
+    left_at = None if has_reported else find_departure(node)
+    if left_at is None:
+        return Absence(now < first_hour_end, not usual, first_hour_end if now < first_hour_end else math.inf)
+    # Whole minutes give a large fleet few different times.
+    due = (left_at + usual) // 60 * 60
+    return Absence(left_at < first_hour_end, now >= due, due if now < due else math.inf)

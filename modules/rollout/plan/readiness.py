@@ -6,16 +6,12 @@ against the release only if the host's agent answers that none of these has happ
 A lapse is a time during the soak in which a Node is not Ready, whether or not it has become Ready again.
 """
 
-from collections.abc import Mapping
-from typing import NamedTuple
+from enum import Enum, auto
 
-from beehive.api.node import Node, is_ready, ready_changed_at
-from beehive.environment import rfc3339
+from beehive.api.node import ready_changed_at
 from beehive.messages.health_requests import ANSWER_INTERVAL
-from modules.rollout.plan.classify import Snapshot
 from modules.rollout.plan.jobs import seconds
 from modules.rollout.plan.observe import ObservedNode
-from modules.rollout.plan.soak_clock import is_soaking
 
 _CLOCK_SKEW = 30.0
 """Seconds by which a node's clock may be ahead, without its return from the upgrade looking like a later one."""
@@ -23,50 +19,39 @@ _SETTLING = 300.0
 """Seconds that a Node has to become Ready after a boot, a change, a planned restart or a lost link."""
 
 
-class Lapses(NamedTuple):
-    """The Nodes that are not Ready, or have not been for a while."""
+class Lapse(Enum):
+    """A lapse that nothing has explained."""
 
-    certain: set[str]
-    """Those for which nothing but the release is to blame."""
-    suspected: list[str]
-    """Those whose agents must be asked."""
-
-
-def find_lapses(snapshot: Snapshot, starts: Mapping[str, str]) -> Lapses:
-    """Find the Nodes that have not stayed Ready. `starts` maps each node to the start of its soak.
-
-    A Node with a lapse is neither certain nor suspected in two cases: its host is away or its service is stopped, or it
-    is Ready again and its agent's answer has explained the lapse.
-    """
-    now = snapshot.observed.now
-    periods = {start: (rfc3339(seconds(start) + _CLOCK_SKEW), rfc3339(now)) for start in set(starts.values())}
-    lapses = Lapses(set(), [])
-    for name, start in starts.items():
-        seen = snapshot.nodes[name]
-        if not _has_lapsed(seen.node, *periods[start]):
-            continue
-        if seen.health is None or not seen.health.host:
-            # An agent older than 0.6.0 does not report the state of its host, so it cannot explain the lapse.
-            lapses.certain.add(name)
-        elif not is_soaking(seen):
-            continue  # The host is away or its service is stopped, which pauses its soak instead.
-        elif _blames_release(seen, now):
-            lapses.certain.add(name)
-        elif not seen.is_ready or not _has_answered(seen, now):
-            # The answer is missing, or it excuses the Node only for now. The agent is asked again.
-            lapses.suspected.append(name)
-    return lapses
+    CERTAIN = auto()
+    """Nothing but the release is to blame."""
+    SUSPECTED = auto()
+    """The agent must be asked."""
 
 
-def _has_lapsed(node: Node, start: str, now: str) -> bool:
-    """Return whether the Node is not Ready, or has become Ready again since `start`.
+def find_lapse(seen: ObservedNode, start: str, now: float) -> Lapse | None:
+    """Judge a Node whose soak began at `start`. One that has become Ready since reveals a lapse that no leader saw."""
+    health = seen.health
+    if seen.is_ready and ready_changed_at(seen.node) <= start:
+        return None
+    changed_at = seconds(ready_changed_at(seen.node))
+    if seen.is_ready and not seconds(start) + _CLOCK_SKEW < changed_at <= now:
+        return None
+    if health is None or not health.host:  # An agent older than 0.6.0 cannot explain it.
+        return Lapse.CERTAIN
+    if not seen.is_soaking:
+        return None
+    if health.usual_absence is not None and health.counts is None:
+        return Lapse.SUSPECTED
+    if seen.is_ready and health.counts and health.counts.has_wrong_clock:  # The kubelet has dated the change.
+        return None
+    if not _has_answered(seen, changed_at, now):
+        return Lapse.SUSPECTED
+    if _blames_release(seen, changed_at):
+        return Lapse.CERTAIN
+    return None if seen.is_ready else Lapse.SUSPECTED  # The answer excuses the Node only for now.
 
-    The latter reveals an interruption even if no leader saw it.
-    """
-    return not is_ready(node) or start < ready_changed_at(node) <= now
 
-
-def _has_answered(seen: ObservedNode, now: float) -> bool:
+def _has_answered(seen: ObservedNode, changed_at: float, now: float) -> bool:
     """Return whether the agent's latest answer is recent enough to judge the lapse.
 
     An answer is dated by `asked_at`, the time at which the cloud sent the request for it. For a Node that is Ready
@@ -74,7 +59,6 @@ def _has_answered(seen: ObservedNode, now: float) -> bool:
     and needs a recent answer.
     """
     assert seen.health
-    changed_at = seconds(ready_changed_at(seen.node))
     needed_from = changed_at
     if not seen.is_ready:
         # A request from the last interval always counts, and one from before the last two never does. One in between
@@ -83,7 +67,7 @@ def _has_answered(seen: ObservedNode, now: float) -> bool:
     return seen.can_answer and seen.health.asked_at >= needed_from
 
 
-def _blames_release(seen: ObservedNode, now: float) -> bool:
+def _blames_release(seen: ObservedNode, changed_at: float) -> bool:
     """Return whether the agent's answer leaves the release as the only cause of the lapse.
 
     The answer says since when the host has been steady, which means without a boot, a change, a planned restart or a
@@ -91,12 +75,14 @@ def _blames_release(seen: ObservedNode, now: float) -> bool:
     `_SETTLING` seconds after the last such event.
     """
     assert seen.health
-    if not _has_answered(seen, now):
-        return False
-    steady_since = seen.health.steady_since
-    if seen.record and steady_since <= seconds(seen.record.ended) + _CLOCK_SKEW:  # Only the upgrade has happened.
-        return True
+    steady_since: float = seen.health.steady_since
+    if seen.record and steady_since <= seconds(seen.record.ended) + _CLOCK_SKEW:
+        # The upgrade excuses nothing, but the host may have returned during it.
+        back_for = seen.health.counts.back_for if seen.health.counts else None
+        if back_for is None:
+            return True
+        steady_since = seen.health.asked_at - back_for
 
     # The lapse has lasted until the Node became Ready again, or else at least until the agent was asked.
-    not_ready_until = seconds(ready_changed_at(seen.node)) if seen.is_ready else seen.health.asked_at
+    not_ready_until = changed_at if seen.is_ready else seen.health.asked_at
     return not_ready_until - steady_since >= _SETTLING

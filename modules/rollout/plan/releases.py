@@ -162,7 +162,7 @@ def _list_proved(rollout: NodeRollout, releases: Releases) -> tuple[str, ...] | 
     return tuple(version for version in ordered if version in required or version in ordered[-_MAX_PROVED:]) or None
 
 
-def _explain_busy(rollout: NodeRollout) -> str | None:
+def _explain_busy(rollout: NodeRollout, *, has_lasting_doubt: bool = False) -> str | None:
     """Say what the rollout must do before another revision may begin, or return None if one may begin now."""
     status = rollout.status
     if rollout.spec.suspend or status.held:
@@ -171,7 +171,7 @@ def _explain_busy(rollout: NodeRollout) -> str | None:
     if status.phase == api.ROLLING_BACK or api.requested_undo(rollout, status, api.AGAIN if is_undoing else ""):
         return "the rollback has ended"
     is_current = status.uid == rollout.metadata.uid and not api.is_revised(rollout)
-    is_idle = status.phase in _IDLE_PHASES or status.reason == model.NO_NODE_UPGRADED
+    is_idle = status.phase in _IDLE_PHASES or status.reason == model.NO_NODE_UPGRADED or has_lasting_doubt
     if not is_current or not is_idle or api.is_requested(rollout, status, api.RETRY):
         return "the current stages have ended"
     return None
@@ -209,7 +209,7 @@ def _follow(rollout: NodeRollout, releases: Releases, claim: Claim, observed: Ob
             if answer.error:
                 source = offers.SourceState(answer.error)
                 obstacle = "begins once its image is available"
-        obstacle = obstacle or _explain_turn(rollout, offer, claim)
+        obstacle = obstacle or _explain_turn(rollout, offer, claim, observed.now)
         if obstacle is None:
             later = tuple(offered for offered in releases.offered or () if is_later(offered.version, offer.version))
             return Choice(replace(releases, goal=offer.version, offered=later or None, next=""), tuple(lookups), source)
@@ -248,9 +248,9 @@ def _obeys_skew(rollout: NodeRollout, offer: Offer, claim: Claim) -> bool:
     return any(skew.changes_kubernetes(template, node) for node in claim.nodes.values())
 
 
-def _explain_turn(rollout: NodeRollout, offer: Offer, claim: Claim) -> str | None:
+def _explain_turn(rollout: NodeRollout, offer: Offer, claim: Claim, now: float) -> str | None:
     """Say what must happen before an available release may begin, or return None if it may begin now."""
-    if busy := _explain_busy(rollout):
+    if busy := _explain_busy(rollout, has_lasting_doubt=0 < seconds(rollout.status.doubt_end_time) <= now):
         return f"begins once {busy}"
     if not servers.have_taken(offer.version, rollout, claim) and _obeys_skew(rollout, offer, claim):
         return "begins once the servers have taken it"

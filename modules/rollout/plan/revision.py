@@ -11,6 +11,7 @@ from beehive.api.noderollout import Failure, NodeRollout, Revision, RolloutStatu
 from beehive.api.nodeupgradejob import NodeUpgradeJobSpec
 from beehive.api.rollout_records import release_of
 from beehive.api.version import canonical, same
+from beehive.api.version_range import is_later
 from modules.rollout.plan import model
 from modules.rollout.plan.jobs import OwnedJob
 from modules.rollout.plan.observe import ObservedNode
@@ -62,6 +63,19 @@ def is_part_of(record: Installation, revision: Revision, uid: str) -> bool:
         return record.release in ("", revision.release)
     is_same_release = record.release == revision.release if record.release else same(record.version, revision.version)
     return revision.adopted and is_same_release
+
+
+def list_failed_predecessors(rollout: NodeRollout, status: RolloutStatus) -> tuple[Revision, ...]:
+    """Return the revisions abandoned since the last proved release, unless a person has begun or retried this one."""
+    releases = rollout.status.releases
+    if rollout.spec.follow is None or releases is None or same(status.version, releases.start) or status.attempt > 1:
+        return ()
+    proved = releases.proved or ()
+    return tuple(
+        revision
+        for revision in status.abandoned or ()
+        if not revision.completed and (not proved or is_later(revision.version, proved[-1]))
+    )
 
 
 def was_changed_by_hand(seen: ObservedNode, version: str) -> bool:
@@ -260,7 +274,9 @@ def _retry(status: RolloutStatus, nodes: Nodes, *, from_start: bool) -> RolloutS
         from_start = True
     rows = () if from_start else status.stages or ()
     kept = tuple(replace(row, reached=0) for row in rows if row.phase != api.FAILED)
-    return replace(status, failure=None, stages=kept, reinstall=_list_changed(nodes, status.version))
+    return replace(
+        status, failure=None, doubt_end_time=None, stages=kept, reinstall=_list_changed(nodes, status.version)
+    )
 
 
 def _list_changed(nodes: Nodes, version: str) -> tuple[str, ...] | None:

@@ -1,200 +1,301 @@
-"""Observe a stage after its jobs have ended: the health of its nodes, its checks, and then its approval.
-
-Health and checks still count while the stage waits for its approval.
-"""
+"""Observe a stage after its jobs have ended. It passes once no rule of `_WAITS` has anything left to wait for."""
 
 import math
-from collections.abc import Container, Mapping, Sequence
+from bisect import bisect_left
+from collections.abc import Callable, Container, Sequence
+from typing import NamedTuple
 
 from msgspec.structs import replace
 
 from beehive.api import noderollout as api
 from beehive.api import nodeupgradejob as job_api
-from beehive.api.inventory import history_key
+from beehive.api import proof
+from beehive.api.inventory import DEGRADED, history_key
 from beehive.api.noderollout import Failure, Stage, StageStatus
 from beehive.api.version import same
 from beehive.api.warnings import listed
 from beehive.environment import rfc3339
-from modules.rollout.plan import health, model, readiness, soak_clock
-from modules.rollout.plan.classify import SILENT, Snapshot
+from modules.rollout.plan import model
+from modules.rollout.plan.allocation import Share
+from modules.rollout.plan.classify import Snapshot
+from modules.rollout.plan.evidence import Evidence, of_stage, wait_for_absent
 from modules.rollout.plan.jobs import list_entries, seconds
-from modules.rollout.plan.model import Step, earliest
-from modules.rollout.plan.soak_clock import SoakProgress
+from modules.rollout.plan.model import Step
+from modules.rollout.plan.verdicts import UNANSWERED, Finding, SoakJudge, Verdict
 
 _MAX_NAMED = 200
 _CHANGE_DELAY = 30.0
 """Seconds in which a Node and its inventory may not show the result of another job yet."""
 _ANSWER_DELAY = 60.0
 """Seconds for which a stage waits for the answers of connected hosts, even if it could tolerate their failure."""
+_CHECKPOINTS = 20
+"""How often in a soak the status notes that the cloud still observes the hosts that have no counts."""
+_DOUBTS = (Finding.ABSENT, Finding.DOWN, Finding.UNKNOWN, Finding.INTERRUPTED)
+_OPEN = (*_DOUBTS, Finding.AWAY, Finding.ASKED, Finding.RUNNING)
 
 
-def advance(snapshot: Snapshot, stage: Stage, row: StageStatus, watched: Sequence[str], tolerated: int) -> Step:
-    """Return the next step of a stage whose soak has begun.
+class _Soak(NamedTuple):
+    """All that the rules decide from."""
 
-    `watched` are the nodes whose health counts. At most `tolerated` of the stage's nodes may fail or have an
-    unknown health.
-    """
-    # Find the unhealthy nodes, and fail the stage if there are too many or if a check fails. A node that was unhealthy
-    # once stays so for this soak, because the row keeps up to `_MAX_NAMED` of their names.
-    starts = {name: max(row.soak_start_time or "", _find_upgrade_time(snapshot, name)) for name in watched}
-    findings = health.find_evidence(snapshot, row, snapshot.facts.troubled.intersection(watched))
-    lapses = readiness.find_lapses(snapshot, starts)
-    known_unhealthy = lapses.certain.union(row.unhealthy_nodes or ())
-    known_unhealthy.update(findings)
-    unhealthy = [name for name in watched if name in known_unhealthy]
-    row = replace(
-        row,
-        phase=api.SOAKING,
-        unhealthy=len(unhealthy),
-        unhealthy_nodes=tuple(unhealthy[:_MAX_NAMED]) or None,
-        not_observed=health.describe_gaps(snapshot, watched),
-    )
-    failure = check_health(snapshot, row, unhealthy, findings, len(watched), tolerated)
-    failure = failure or _check_queries(snapshot, stage, seconds(row.soak_start_time))
-    if failure:
-        return Step(reason=failure.reason, row=row, failure=failure)
+    snapshot: Snapshot
+    stage: Stage
+    row: StageStatus
+    evidence: Evidence
+    earliest_end: float
+    """When the soak ends if no host is interrupted."""
+    end: float
+    """When enough hosts will have their proof. It is infinite while that depends on hosts that do not run."""
 
-    # Time the soak of the other nodes. `spare` of them need not complete it: that is the tolerance which is left after
-    # the unhealthy, failed and rolled back nodes, and those that have not reported how their upgrade ended.
-    judged = _find_judged(snapshot, [name for name in watched if name not in known_unhealthy])
-    unreported = health.without_held(snapshot, sorted(snapshot.index.by_stage[stage.name][SILENT]))
-    spare = tolerated - len(unhealthy) - row.failed - row.rolled_back - len(unreported)
-    progress = soak_clock.measure(snapshot, row, {name: starts[name] for name in judged}, stage.soak_seconds, spare)
-    row, progress = _apply_promotion(snapshot, stage, row, progress)
-    row = replace(row, soaks=progress.clocks, soak_end_time=rfc3339(progress.end) if progress.end < math.inf else None)
-    # A step without a reason means that the stage passes.
-    step = _wait_or_pass(snapshot, stage, row, watched, progress.end)
 
-    # Before the stage passes, its hosts must confirm their health. `questions` maps each host that must answer to the
-    # earliest time of a request whose answer counts.
+def advance(snapshot: Snapshot, share: Share, row: StageStatus, watched: Sequence[str]) -> tuple[Step, Evidence]:
+    """Return the next step of a stage whose soak has begun, and the evidence of its `watched` hosts."""
+    stage = share.stage
     now = snapshot.observed.now
-    questions = dict.fromkeys(lapses.suspected, now)
-    # The jobs of a last stage have verified its nodes, and no other stage depends on it.
-    is_verified = not stage.soak_seconds and stage.name == snapshot.rollout.spec.all_stages()[-1].name
-    if not step.reason and not is_verified:
-        step = _confirm(snapshot, step, row, _find_doubts(snapshot, judged, progress, lapses.suspected), judged, spare)
-        questions = dict.fromkeys(judged, progress.end) | questions
-    if not step.reason:
-        return step
+    row = _apply_promotion(snapshot, stage, row)
+    earliest_end = min(seconds(row.soak_start_time) + stage.soak_seconds, seconds(row.promoted_time) or math.inf)
+    judge = SoakJudge(snapshot, row, watched, 0 if row.promoted_time else stage.soak_seconds, earliest_end)
+    verdicts = {name: judge.judge(name) for name in watched}
+    evidence = of_stage(snapshot, row, share, verdicts)
+    end = max(earliest_end, _expect_proof(evidence))
+    if now >= end and not _needs_approval(snapshot, stage):
+        # The hosts that can answer must do so once more before the stage passes.
+        asked_from = max(earliest_end, (seconds(row.asked_time) or now) - _ANSWER_DELAY)
+        evidence = of_stage(snapshot, row, share, verdicts | _find_stale(evidence, asked_from))
+    row = _note_checkpoint(snapshot, stage, row) if judge.uses_clocks else row
+    soak = _Soak(snapshot, stage, _record(evidence, row, end), evidence, earliest_end, end)
+    if failure := evidence.find_failure(row.name) or _check_queries(snapshot, stage, seconds(row.soak_start_time)):
+        return Step(reason=failure.reason, row=soak.row, failure=failure), evidence
+    step = next(filter(None, (rule(soak) for rule in _WAITS)), None)
+    queries = tuple(check.query for check in stage.checks or ())
+    if step is None:
+        step = Step(
+            reason=model.STAGE_PASSED,
+            row=replace(soak.row, not_observed=_describe_gaps(evidence, _find_unproved(soak))),
+        )
+    step = replace(
+        step,
+        row=step.row or soak.row,
+        queries=queries,
+        soak_end=earliest_end,
+        doubted=step.doubted or _find_doubted(soak),
+    )
+    return evidence.with_requests(
+        step, max(0.0, min(end - now, stage.soak_seconds + 1)), set(judge.suspected)
+    ), evidence
 
-    # The stage goes on waiting, so its hosts must go on watching the target.
-    step = _name_absent(snapshot, step, [*judged, *unreported], progress)
-    watched_until = min(progress.end, now + stage.soak_seconds + 1)
-    return health.with_requests(step, health.build_requests(snapshot, watched, watched_until, questions), now)
 
-
-def _find_judged(snapshot: Snapshot, names: Sequence[str]) -> Sequence[str]:
-    """Return the nodes whose soak the stage waits for.
-
-    Held nodes that are away or stopped are left out, so that an operator can let the stage go on without them. If that
-    would leave no node, all are returned, because a stage cannot pass without evidence.
-    """
-    absent = {name for name in names if not soak_clock.is_soaking(snapshot.nodes[name])}
-    excused = absent.difference(health.without_held(snapshot, absent))
-    return [name for name in names if name not in excused] or names
-
-
-def _apply_promotion(
-    snapshot: Snapshot, stage: Stage, row: StageStatus, progress: SoakProgress
-) -> tuple[StageStatus, SoakProgress]:
+def _apply_promotion(snapshot: Snapshot, stage: Stage, row: StageStatus) -> StageStatus:
     """End the soak of a promoted stage now. Its checks and its hosts must still answer after that."""
     if not api.is_promoted(snapshot.rollout, snapshot.status, stage.name):
-        return replace(row, promoted_time=None, promoted_by=""), progress
+        return replace(row, promoted_time=None, promoted_by="")
     promoted = row.promoted_time or rfc3339(math.ceil(snapshot.observed.now))
-    row = replace(row, promoted_time=promoted, promoted_by=api.promoter(snapshot.rollout))
-    return row, progress._replace(end=min(progress.end, seconds(promoted)), delayed={})
+    return replace(row, promoted_time=promoted, promoted_by=api.promoter(snapshot.rollout))
 
 
-def _find_doubts(
-    snapshot: Snapshot, names: Sequence[str], progress: SoakProgress, suspected: Container[str]
-) -> dict[str, str]:
-    """Return the hosts that have not shown after their whole soak that the release works, each with the reason."""
-    doubts = health.find_unknown(snapshot, names, progress.end)
-    for name in names:
-        has_specific_reason = name in doubts and doubts[name] != health.UNANSWERED
-        if has_specific_reason:
-            continue
-        if name in progress.delayed:
-            doubts[name] = "it has yet to make up for the time that it was away"
-        elif name in suspected:
-            doubts[name] = health.UNANSWERED if snapshot.nodes[name].is_ready else "its Node is not Ready"
-    return doubts
+def _expect_proof(evidence: Evidence) -> float:
+    """Return when one host will be proved and the open ones will be within the tolerance, if nothing happens."""
+    verdicts = evidence.verdicts
+    first = min(verdict.due for verdict in verdicts.values())
+    latest_first = sorted(evidence.find(*_OPEN), key=lambda name: -verdicts[name].due)
+    tolerated = bisect_left(
+        range(len(latest_first)), True, key=lambda last: evidence.spare(latest_first[: last + 1]) < 0
+    )
+    return max(first, verdicts[latest_first[tolerated]].due) if tolerated < len(latest_first) else first
 
 
-def _confirm(
-    snapshot: Snapshot, passing: Step, row: StageStatus, unknown: Mapping[str, str], names: Sequence[str], spare: int
-) -> Step:
-    """Return the `passing` step if few enough hosts have an unknown health, or else a step that waits.
-
-    `unknown` maps each such host to the reason. They count as if they had failed, and `spare` of them are
-    tolerated. Hosts that have merely not answered yet first get `_ANSWER_DELAY` seconds to do so.
-    """
-    assert passing.row
-    now = snapshot.observed.now
-    end = passing.soak_end
-
-    # `doubts` are the unknown hosts with a specific reason. The others have merely not answered yet.
-    doubts = {name: why for name, why in unknown.items() if why != health.UNANSWERED}
-    row = replace(row, asked_time=max(row.asked_time or rfc3339(now), rfc3339(end)))
-    answers_due = seconds(row.asked_time) + _ANSWER_DELAY
-    is_early = now < answers_due
-
-    # Whatever the tolerance is, at least one host must have confirmed its health.
-    is_tolerated = len(unknown) <= spare and len(unknown) < len(names)
-    awaits_answers = is_early and len(doubts) < len(unknown)
-    if is_tolerated and not awaits_answers:
-        gaps = health.describe_gaps(snapshot, names, unknown)
-        return replace(passing, row=replace(passing.row, not_observed=gaps, asked_time=None))
-    waiting = "some hosts have not reported how their upgrade has ended"
-    if unknown:
-        first = min(doubts or unknown)
-        waiting = f"the target's health is unknown on {listed(sorted(unknown))} ({first}: {unknown[first]})"
-    reason = model.CHECKING if is_early and unknown and not doubts else model.HEALTH_UNKNOWN
-    return replace(passing, row=row, reason=reason, waiting=waiting, wake_at=answers_due if is_early else None)
+def _find_stale(evidence: Evidence, asked_from: float) -> dict[str, Verdict]:
+    """Return new verdicts for the proved hosts that are connected, and have answered no request since this time."""
+    stale = {}
+    for name in evidence.find(Finding.PROVED):
+        seen = evidence.snapshot.nodes[name]
+        if seen.health and seen.can_answer and seen.health.asked_at < asked_from:
+            stale[name] = evidence.verdicts[name]._replace(finding=Finding.ASKED, reason=UNANSWERED)
+    return stale
 
 
-def _name_absent(snapshot: Snapshot, step: Step, names: Sequence[str], progress: SoakProgress) -> Step:
-    """Return the step with the absent hosts as its reason to wait, if they are what holds up the soak.
-
-    The step also wakes the rollout when the next delayed host has completed its soak.
-    """
-    returns = [at for at in progress.delayed.values() if at < math.inf]
-    step = replace(step, wake_at=earliest(step.wake_at, *returns))
-    is_paused = step.reason == model.SOAKING and progress.end == math.inf
-    is_unconfirmed = step.reason == model.HEALTH_UNKNOWN
-    absence = health.wait_for_absent(snapshot, names) if is_paused or is_unconfirmed else None
-    return replace(step, reason=absence.reason, waiting=absence.waiting) if absence else step
+def _note_checkpoint(snapshot: Snapshot, stage: Stage, row: StageStatus) -> StageStatus:
+    observed = snapshot.observed
+    oldest = max(int(observed.since), observed.now - max(_ANSWER_DELAY, stage.soak_seconds / _CHECKPOINTS))
+    return replace(row, observed_time=rfc3339(observed.now)) if seconds(row.observed_time) < oldest else row
 
 
-def _wait_or_pass(snapshot: Snapshot, stage: Stage, row: StageStatus, watched: Sequence[str], end: float) -> Step:
-    """Return what a healthy stage whose soak lasts until `end` still waits for, or else that it has passed.
+def _record(evidence: Evidence, row: StageStatus, end: float) -> StageStatus:
+    """Return the row with what the next pass and the operator need of the evidence."""
+    bad = evidence.find(Finding.BAD)
+    now = evidence.snapshot.observed.now
+    is_asking = now >= end and bool(evidence.find(Finding.ASKED))
+    return replace(
+        row,
+        phase=api.SOAKING,
+        unhealthy=len(bad),
+        unhealthy_nodes=tuple(bad[:_MAX_NAMED]) or None,
+        not_observed=_describe_gaps(evidence, ()),
+        soaks=tuple(verdict.memory for verdict in evidence.verdicts.values() if verdict.memory) or None,
+        soak_end_time=rfc3339(math.ceil(end)) if end < now + 3650 * proof.DAY else None,
+        asked_time=(row.asked_time or rfc3339(now)) if is_asking else None,
+    )
 
-    A step without a reason means that it has passed. `end` is infinite while too many hosts are away. The stage waits,
-    in this order, for checks that have no result, the end of the soak, a run of each check after that end, its
-    approval, and any other job that is taking the version off its nodes.
-    """
-    now = snapshot.observed.now
-    is_paused = end == math.inf
-    queries = tuple(check.query for check in stage.checks or ())
-    wake_at = end if now < end and not is_paused else None
-    step = Step(reason="", row=row, queries=queries, soak_end=0.0 if is_paused else end, wake_at=wake_at)
-    results = [(check.name, snapshot.observed.checks.get(check.query)) for check in stage.checks or ()]
-    for name, result in results:
+
+def _describe_gaps(evidence: Evidence, unproved: Sequence[str]) -> str:
+    """Say what the soak has not observed."""
+    healths = {name: evidence.snapshot.nodes[name].health for name in evidence.verdicts}
+    gaps = (
+        ("the target's health, as the agent is too old", [name for name, health in healths.items() if health is None]),
+        ("the target's health, which is unknown", unproved),
+        (
+            "probes that already failed",
+            [name for name, health in healths.items() if health and health.state == DEGRADED],
+        ),
+    )
+    return "; ".join(f"{subject}, on {listed(nodes)}" for subject, nodes in gaps if nodes)
+
+
+def _needs_proof(soak: _Soak) -> bool:
+    """Return False for a last stage without a soak. Its jobs have verified its nodes, and no stage depends on it."""
+    return bool(soak.stage.soak_seconds) or soak.stage.name != soak.snapshot.rollout.spec.all_stages()[-1].name
+
+
+def _find_unproved(soak: _Soak) -> list[str]:
+    evidence = soak.evidence
+    return [name for name in evidence.find(*_OPEN) if evidence.verdicts[name].weight] if _needs_proof(soak) else []
+
+
+def _find_doubted(soak: _Soak) -> list[str]:
+    """Return the hosts that speak against the release, if they keep the stage from passing."""
+    evidence = soak.evidence
+    doubted = evidence.find(*_DOUBTS)
+    has_others = evidence.find(Finding.PROVED, Finding.RUNNING, Finding.AWAY, Finding.ASKED)
+    return doubted if _needs_proof(soak) and (evidence.spare(doubted) < 0 or not has_others) else []
+
+
+# ---- what a stage waits for -----------------------------------------------------------------------------------------
+
+
+def _checks_work(soak: _Soak) -> Step | None:
+    for check in soak.stage.checks or ():
+        result = soak.snapshot.observed.checks.get(check.query)
         if result is not None and result.error:
-            return replace(step, reason=model.CHECK_UNAVAILABLE, waiting=f"check {name} has no result: {result.error}")
-    if now < end:
-        return replace(step, reason=model.SOAKING, waiting="" if is_paused else f"soaking until {rfc3339(end)}")
-    if unanswered := [name for name, result in results if result is None or result.asked_at < end]:
-        return replace(step, reason=model.CHECKING, waiting=f"waiting for the checks {listed(unanswered)}")
-    if _needs_approval(snapshot, stage):
-        waiting = f"to continue, run: beehive rollout approve {snapshot.rollout.metadata.name} {stage.name}"
-        return replace(
-            step, reason=model.AWAITING_APPROVAL, waiting=waiting, row=replace(row, phase=api.AWAITING_APPROVAL)
-        )
-    if changing := _find_change(snapshot, set(watched)):
-        return replace(step, reason=model.SOAKING, waiting=changing, wake_at=now + _CHANGE_DELAY)
-    passed = replace(row, phase=api.PASSED, soaks=None, soak_end_time=None, completion_time=rfc3339(now))
-    return replace(step, row=passed)
+            return Step(reason=model.CHECK_UNAVAILABLE, waiting=f"check {check.name} has no result: {result.error}")
+    return None
+
+
+def _hosts_are_as_steady_as_before(soak: _Soak) -> Step | None:
+    """Say what was seen on the hosts that must make up for interruptions, once that has taken too long."""
+    snapshot = soak.snapshot
+    doubted = _find_doubted(soak)
+    interrupted = _find_interrupted(soak, doubted)
+    is_late = snapshot.observed.now >= (seconds(snapshot.status.doubt_end_time) or math.inf)
+    if not interrupted or not (is_late or (soak.end < math.inf and not soak.row.soak_end_time)):
+        return None
+    waiting = f"these have not proved the release: {listed(doubted)}{_explain_excess(soak)}"
+    healths = (snapshot.nodes[name].health for name in interrupted)
+    cause = (
+        "that is their habit"
+        if any(health and proof.is_new_host(health) for health in healths)
+        else "the release is not the cause"
+    )
+    advice = f"if {cause}, run: beehive rollout promote {snapshot.rollout.metadata.name}"
+    return Step(reason=model.HEALTH_UNKNOWN, waiting=f"{waiting}; {advice}", row=replace(soak.row, soak_end_time=None))
+
+
+def _find_interrupted(soak: _Soak, names: Sequence[str]) -> dict[str, str]:
+    """Return what was seen on those of the hosts that were interrupted more often than their past predicts."""
+    interrupted = {}
+    for name in names:
+        verdict = soak.evidence.verdicts[name]
+        if verdict.finding is Finding.INTERRUPTED:
+            interrupted[name] = verdict.reason
+    return interrupted
+
+
+def _explain_excess(soak: _Soak) -> str:
+    interrupted = _find_interrupted(soak, soak.evidence.find(Finding.INTERRUPTED))
+    return next((f"; {name} has had {excess}" for name, excess in interrupted.items()), "")
+
+
+def _hosts_are_there(soak: _Soak) -> Step | None:
+    if not _needs_proof(soak):
+        return soak.evidence.find_pause()
+    if soak.end < math.inf:
+        return None
+    verdicts = soak.evidence.verdicts
+    names = soak.evidence.find(*_OPEN) or [name for name in verdicts if verdicts[name].finding is not Finding.BAD]
+    stuck = [name for name in names if verdicts[name].due == math.inf] or names
+    if unknown := [name for name in stuck if verdicts[name].finding is Finding.UNKNOWN]:
+        return _wait_for_unknown(soak, unknown, model.HEALTH_UNKNOWN)
+    step = wait_for_absent(soak.snapshot, stuck)
+    return replace(step, waiting=step.waiting + _explain_excess(soak))
+
+
+def _time_is_up(soak: _Soak) -> Step | None:
+    if soak.snapshot.observed.now >= soak.end or not _needs_proof(soak):
+        return None
+    return Step(
+        reason=model.SOAKING, waiting=f"soaking until {soak.row.soak_end_time}{_explain_excess(soak)}", wake_at=soak.end
+    )
+
+
+def _checks_have_run(soak: _Soak) -> Step | None:
+    results = ((check.name, soak.snapshot.observed.checks.get(check.query)) for check in soak.stage.checks or ())
+    unanswered = [name for name, result in results if result is None or result.asked_at < soak.earliest_end]
+    return Step(reason=model.CHECKING, waiting=f"waiting for the checks {listed(unanswered)}") if unanswered else None
+
+
+def _hosts_have_answered(soak: _Soak) -> Step | None:
+    """Wait until a host is proved and the open ones are within the tolerance. Connected hosts get time to answer."""
+    evidence = soak.evidence
+    unproved = _find_unproved(soak)
+    if not unproved:
+        return None
+    answers_due = seconds(soak.row.asked_time) + _ANSWER_DELAY
+    if soak.snapshot.observed.now < answers_due:
+        return replace(_wait_for_unknown(soak, evidence.find(Finding.ASKED), model.CHECKING), wake_at=answers_due)
+    if evidence.find(Finding.PROVED) and evidence.spare(unproved) >= 0:
+        return None
+    if unanswered := evidence.find(Finding.ASKED):
+        return replace(_wait_for_unknown(soak, unanswered, model.HEALTH_UNKNOWN), doubted=unanswered)
+    return _wait_for_unknown(soak, unproved, model.CHECKING)
+
+
+def _wait_for_unknown(soak: _Soak, names: Sequence[str], reason: str) -> Step:
+    why = soak.evidence.verdicts[names[0]].reason or UNANSWERED
+    return Step(reason=reason, waiting=f"the target's health is unknown on {listed(names)} ({names[0]}: {why})")
+
+
+def _is_approved(soak: _Soak) -> Step | None:
+    if not _needs_approval(soak.snapshot, soak.stage):
+        return None
+    waiting = f"to continue, run: beehive rollout approve {soak.snapshot.rollout.metadata.name} {soak.stage.name}"
+    return Step(reason=model.AWAITING_APPROVAL, waiting=waiting, row=replace(soak.row, phase=api.AWAITING_APPROVAL))
+
+
+def _is_approved_if_requested(soak: _Soak) -> Step | None:
+    """Keep asking for an approval while hosts come and go. They must still have their proof afterwards."""
+    was_requested = (
+        soak.snapshot.status.reason == model.AWAITING_APPROVAL and soak.snapshot.status.stage == soak.stage.name
+    )
+    is_valid = soak.snapshot.observed.now >= soak.earliest_end and not _find_interrupted(soak, _find_doubted(soak))
+    return _is_approved(soak) if was_requested and is_valid else None
+
+
+def _version_stays(soak: _Soak) -> Step | None:
+    changing = _find_change(soak.snapshot, soak.evidence.verdicts)
+    wake_at = soak.snapshot.observed.now + _CHANGE_DELAY
+    return Step(reason=model.SOAKING, waiting=changing, wake_at=wake_at) if changing else None
+
+
+_WAITS: tuple[Callable[[_Soak], Step | None], ...] = (
+    _checks_work,
+    _is_approved_if_requested,
+    _hosts_are_as_steady_as_before,
+    _hosts_are_there,
+    _time_is_up,
+    _checks_have_run,
+    _hosts_have_answered,
+    _is_approved,
+    _version_stays,
+)
+"""Each rule returns the step that waits for it, or None if it is met. The first step is the stage's."""
 
 
 def _needs_approval(snapshot: Snapshot, stage: Stage) -> bool:
@@ -235,24 +336,6 @@ def _find_change(snapshot: Snapshot, names: Container[str]) -> str | None:
             if is_active and history_key(node, job.spec.target) == history_key(node, snapshot.template.target):
                 return f"job {job.metadata.name} is taking {snapshot.status.version} off {name}"
     return None
-
-
-def check_health(
-    snapshot: Snapshot,
-    row: StageStatus,
-    unhealthy: Sequence[str],
-    findings: Mapping[str, str],
-    observed: int,
-    tolerated: int,
-) -> Failure | None:
-    """Fail the stage if its failed and unhealthy nodes together exceed the tolerance, or if none stayed healthy.
-
-    `observed` is the number of nodes that were judged. `findings` has the reason for each of the `unhealthy` nodes on
-    which the target, and not the Node, is at fault.
-    """
-    if len(unhealthy) + row.failed + row.rolled_back <= tolerated and len(unhealthy) < observed:
-        return None
-    return health.fail_stage(snapshot, row.name, unhealthy, findings, observed)
 
 
 def _check_queries(snapshot: Snapshot, stage: Stage, begun: float) -> Failure | None:

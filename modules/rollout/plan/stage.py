@@ -9,10 +9,9 @@ from msgspec.structs import replace
 from beehive.api import noderollout as api
 from beehive.api.node import is_ready, ready_changed_at
 from beehive.api.noderollout import Failure, Stage, StageStatus
-from beehive.api.tolerance import tolerance
 from beehive.api.warnings import listed
 from beehive.environment import rfc3339
-from modules.rollout.plan import health, model, soak
+from modules.rollout.plan import model, repairs, soak
 from modules.rollout.plan.allocation import Share, choose, count_vacated
 from modules.rollout.plan.claims import explain_conflict
 from modules.rollout.plan.classify import (
@@ -22,6 +21,7 @@ from modules.rollout.plan.classify import (
     DUE,
     FAILED,
     HELD,
+    IN_PROGRESS,
     NEWER,
     NO_TARGET,
     OFFLINE,
@@ -35,7 +35,8 @@ from modules.rollout.plan.classify import (
     Snapshot,
     is_in_scope,
 )
-from modules.rollout.plan.jobs import JOB_SIZE, OwnedJob
+from modules.rollout.plan.evidence import Evidence, max_failures, of_stage, wait_for_absent
+from modules.rollout.plan.jobs import JOB_SIZE
 from modules.rollout.plan.model import Step, earliest
 from modules.rollout.plan.next_job import (
     build_upgrade_spec,
@@ -44,6 +45,7 @@ from modules.rollout.plan.next_job import (
     find_failure,
     wait_for_jobs,
 )
+from modules.rollout.plan.verdicts import Finding
 
 _UNPROVEN = (OFFLINE, FAILED, CHANGED, SILENT, RETRYING)
 """The states of a stage's nodes for which no other node that runs the version can stand in."""
@@ -64,73 +66,87 @@ def count_nodes(snapshot: Snapshot, row: StageStatus, share: Share) -> StageStat
     )
 
 
-def advance(snapshot: Snapshot, row: StageStatus, share: Share) -> Step:
+def advance(snapshot: Snapshot, row: StageStatus, share: Share, pause: Step | None) -> Step:
     """Return the stage's next step, whose `row` is always set.
 
-    A stage that soaks still takes the nodes that join it, but they neither restart its soak nor hold it up.
+    With a `pause` of the passed stages, its soak and its checks go on, but it neither starts a node nor passes. A stage
+    that soaks still takes the nodes that join it, but they do not restart its soak.
     """
     open_jobs = snapshot.find_open_jobs(share.stage.name)
 
     # A stage is upgrading until its soak begins: while it has open jobs, wants more nodes, or has a `delay`, which is a
     # wait for nodes that cannot be started yet.
     delay = None if row.soak_start_time else _wait_for_members(snapshot, share)
-    is_upgrading = not row.soak_start_time and bool(open_jobs or share.wanted or delay)
-    watched = [] if is_upgrading else _find_watched(snapshot, row, share)
+    has_work = bool(open_jobs or share.wanted or delay)
+    watched = [] if has_work and not row.soak_start_time else _find_watched(snapshot, row, share)
     row = count_nodes(snapshot, _begin_unless_soaking(snapshot, row, share, watched), share)
-
-    # Fail if too many nodes have failed. Nodes that were changed by hand use the same tolerance.
-    failure, tolerated = check_failures(snapshot, row, share)
-    if failure is None and row.failed + row.rolled_back > tolerated:
-        failure = fail_by_hand(snapshot, share)
-    if failure:
+    if failure := check_failures(snapshot, row, share):
         return Step(reason=failure.reason, row=row, failure=failure)
+    if has_work and not row.soak_start_time:
+        return _upgrade(snapshot, row, share, pause, delay)
+    step = None if row.soak_start_time else _end_without_soak(snapshot, row, share, watched)
+    step = step or _observe(snapshot, row, share, watched, pause)
+    row = step.row or row
+    if step.failure:
+        return replace(step, row=row)
+    if step.reason in (model.STAGE_PASSED, model.NO_NODE_UPGRADED):
+        pause = pause or (wait_for_jobs(open_jobs) if open_jobs else _wait_for_repairs(snapshot))
+    if pause:
+        return replace(step, reason=pause.reason, waiting=pause.waiting, doubted=pause.doubted, row=row)
+    if step.reason == model.STAGE_PASSED:
+        row = replace(row, phase=api.PASSED, completion_time=rfc3339(snapshot.observed.now))
+        row = replace(row, soaks=None, soak_end_time=None, asked_time=None, observed_time=None)
+    return replace(step, row=row)
 
-    # A `pause` keeps further nodes from starting, because too many upgraded ones are down or silent.
-    silent = health.find_silent(snapshot, row.name)
-    pause = wait_for_targets(snapshot, row) or _wait_for_silent(snapshot, row, silent, tolerated)
-    jobs = None if pause else _continue_jobs(snapshot, share, open_jobs, tolerated - row.failed - len(silent))
-    if is_upgrading:
-        step = _check_crashes(snapshot, row, tolerated) or pause or jobs or delay
-        assert step
-        return replace(step, row=step.row or row)
-    return _observe(snapshot, row, share, watched, tolerated, jobs=jobs, pause=pause)
+
+def _upgrade(snapshot: Snapshot, row: StageStatus, share: Share, pause: Step | None, delay: Step | None) -> Step:
+    evidence = of_stage(snapshot, row, share)
+    if failure := evidence.find_failure(row.name):
+        return Step(reason=failure.reason, row=replace(row, unhealthy=len(evidence.find(Finding.BAD))), failure=failure)
+    step = pause or _continue_jobs(snapshot, share, evidence) or delay
+    assert step
+    return evidence.with_requests(replace(step, row=row), None)
 
 
-def _observe(
-    snapshot: Snapshot,
-    row: StageStatus,
-    share: Share,
-    watched: list[str],
-    tolerated: int,
-    *,
-    jobs: Step | None,
-    pause: Step | None,
-) -> Step:
-    """Begin or continue the soak of the `watched` nodes, and return the stage's step.
-
-    `jobs` is the step of the jobs for nodes that join the stage late, or None if there are none. `pause` says why no
-    further node may start. It also keeps the stage from passing.
-    """
+def _observe(snapshot: Snapshot, row: StageStatus, share: Share, watched: list[str], pause: Step | None) -> Step:
+    """Begin or continue the soak of the `watched` nodes, and upgrade the nodes that join the stage meanwhile."""
     stage = share.stage
-    if not row.soak_start_time:
-        if step := jobs or _end_without_soak(snapshot, row, share, watched):
-            return replace(step, row=step.row or row)
-        now = snapshot.observed.now
-        row = replace(row, soak_start_time=rfc3339(math.ceil(now) if stage.soak_seconds else now))
-    step = soak.advance(snapshot, stage, replace(row, scope=_hash_scope(stage)), watched, tolerated)
-    if pause and step.row and step.row.phase == api.PASSED:
-        return replace(pause, row=replace(row, phase=api.SOAKING))
-    if jobs is None or step.failure:
+    now = snapshot.observed.now
+    start = row.soak_start_time or rfc3339(math.ceil(now) if stage.soak_seconds else now)
+    step, evidence = soak.advance(
+        snapshot, share, replace(row, soak_start_time=start, scope=_hash_scope(stage)), watched
+    )
+    is_over = step.failure is not None or step.reason == model.STAGE_PASSED
+    jobs = None if pause or is_over else _continue_jobs(snapshot, share, evidence)
+    if jobs is None:
         return step
-    return _merge_steps(step, jobs, snapshot.find_open_jobs(stage.name), row)
+    wake_at = earliest(step.wake_at, jobs.wake_at)
+    return replace(
+        step, stage=jobs.stage, queued=jobs.queued, tolerated=jobs.tolerated, create=jobs.create, wake_at=wake_at
+    )
 
 
-def _continue_jobs(snapshot: Snapshot, share: Share, open_jobs: list[OwnedJob], spare: int) -> Step | None:
-    """Return the step of the stage's jobs, or None if it has none and needs none. `spare` more nodes may fail."""
-    if not open_jobs and not share.wanted:
+def _continue_jobs(snapshot: Snapshot, share: Share, evidence: Evidence) -> Step | None:
+    """Return the step of the stage's jobs, or why they must pause. Return None if it has none and needs none."""
+    if pause := evidence.find_pause():
+        return pause
+    if not snapshot.find_open_jobs(share.stage.name) and not share.wanted:
         return None
+    if pause := repairs.find_pause(snapshot):
+        queued = tuple(name for name in share.queued if name in snapshot.index.left_broken)
+        share = share._replace(queued=queued, pools=tuple(pool for pool in share.pools if pool.is_repair))
+        share = share._replace(wanted=len(choose(snapshot, share, JOB_SIZE)))
+        if not (share.wanted or queued or share.counts[IN_PROGRESS]):
+            return pause
     spec = (lambda: build_upgrade_spec(snapshot, choose(snapshot, share, JOB_SIZE))) if share.wanted else None
-    return continue_jobs(snapshot, share.stage.name, share.queued, max(0, spare), spec, share.reached)
+    spare = max(0, evidence.spare(evidence.find(Finding.ABSENT)))
+    return continue_jobs(snapshot, share.stage.name, share.queued, spare, spec, share.reached)
+
+
+def _wait_for_repairs(snapshot: Snapshot) -> Step | None:
+    """Keep a stage from passing beside too many broken hosts, unless a later stage has yet to repair some."""
+    has_repairs = any(pool.is_repair and nodes for pool, nodes in snapshot.index.pools.items())
+    return None if has_repairs else repairs.find_pause(snapshot)
 
 
 def _wait_for_members(snapshot: Snapshot, share: Share) -> Step | None:
@@ -163,67 +179,12 @@ def _begin_unless_soaking(snapshot: Snapshot, row: StageStatus, share: Share, wa
     return StageStatus(name=row.name, phase=api.UPGRADING, start_time=row.start_time or rfc3339(snapshot.observed.now))
 
 
-def _merge_steps(step: Step, jobs: Step, open_jobs: list[OwnedJob], row: StageStatus) -> Step:
-    """Combine the soak's step with that of the jobs for late nodes. The stage does not pass while a job is open."""
-    if step.row and step.row.phase == api.PASSED:
-        waiting = wait_for_jobs(open_jobs)
-        return replace(step, reason=waiting.reason, waiting=waiting.waiting, row=row) if open_jobs else step
-    wake_at = earliest(step.wake_at, jobs.wake_at)
-    return replace(
-        step, stage=jobs.stage, queued=jobs.queued, tolerated=jobs.tolerated, create=jobs.create, wake_at=wake_at
-    )
-
-
-def check_failures(snapshot: Snapshot, row: StageStatus, share: Share) -> tuple[Failure | None, int]:
-    """Return the failure that the stage's nodes or jobs amount to, if any, and how many nodes may fail.
-
-    No failure of a control-plane node is tolerated.
-    """
+def check_failures(snapshot: Snapshot, row: StageStatus, share: Share) -> Failure | None:
+    """Return the failure that the stage's jobs amount to. Nodes that were changed by hand use the same tolerance."""
     failed = share.find(FAILED) if row.failed else []
-    tolerated = tolerance(snapshot.template.failure_tolerate).max_failures(row.total)
-    if any(snapshot.nodes[name].is_control_plane for name in failed):
-        tolerated = 0
-    return find_failure(snapshot, row.name, failed, tolerated, row.total), tolerated
-
-
-def _check_crashes(snapshot: Snapshot, row: StageStatus, tolerated: int) -> Step | None:
-    """Fail a stage that is still upgrading if too many of its nodes have crashed."""
-    crashes = health.find_failures(snapshot, row, health.find_troubled(snapshot, row.name))
-    if crashes and (failure := soak.check_health(snapshot, row, list(crashes), crashes, row.total, tolerated)):
-        return Step(reason=failure.reason, row=replace(row, unhealthy=len(crashes)), failure=failure)
-    return None
-
-
-def wait_for_targets(snapshot: Snapshot, row: StageStatus) -> Step | None:
-    """Start no further node while the service is down on too many of the stage's hosts. That may be maintenance.
-
-    The limit is the one that would fail a soak. Return None while the stage is within it.
-    """
-    troubled = health.without_held(snapshot, health.find_troubled(snapshot, row.name))
-    broken = health.find_broken(snapshot, troubled)
-    if not broken:
-        return None
-    tolerated = tolerance(snapshot.template.failure_tolerate).max_failures(row.total)
-    findings = health.find_failures(snapshot, row, troubled) | broken
-    observed = row.upgraded if row.phase == api.PASSED else row.total
-    if soak.check_health(snapshot, row, list(findings), findings, observed, tolerated) is None:
-        return None
-    waiting = f"waiting for nodes of stage {row.name} to recover: {listed(list(broken))}"
-    return Step(reason=model.TARGETS_DOWN, waiting=f"{waiting}; {health.explain(snapshot, broken)}")
-
-
-def _wait_for_silent(snapshot: Snapshot, row: StageStatus, silent: list[str], tolerated: int) -> Step | None:
-    """Return a step that starts no further node, if the stage would fail once its silent hosts count as failed.
-
-    The release may have cut off their network.
-    """
-    if not silent:
-        return None
-    crashes = health.find_failures(snapshot, row, health.find_troubled(snapshot, row.name))
-    if any(snapshot.nodes[name].is_control_plane for name in silent):
-        tolerated = 0
-    in_doubt = len(crashes.keys() | silent) + row.failed + row.rolled_back
-    return health.wait_for_silent(silent) if in_doubt > tolerated else None
+    tolerated = max_failures(snapshot, row.total, failed)
+    failure = find_failure(snapshot, row.name, failed, tolerated, row.total)
+    return failure or (fail_by_hand(snapshot, share) if row.failed + row.rolled_back > tolerated else None)
 
 
 def fail_by_hand(snapshot: Snapshot, share: Share) -> Failure | None:
@@ -251,7 +212,9 @@ def _find_watched(snapshot: Snapshot, row: StageStatus, share: Share) -> list[st
     # Nodes that already had the version stand in only if the stage has no unproven node of its own.
     names = upgraded
     if not upgraded and not any(name in snapshot.selected for name in share.find(*_UNPROVEN)):
-        names = _find_in_scope(snapshot, share.stage, UPDATED)
+        repaired = set(snapshot.status.repairs or ())
+        in_scope = _find_in_scope(snapshot, share.stage, UPDATED)
+        names = [name for name in in_scope if not (name in repaired and snapshot.nodes[name].has_faulty_target)]
     nodes = snapshot.observed.nodes
     # A Node that has not been Ready since before the stage says nothing about the version.
     start = row.start_time or rfc3339(snapshot.observed.now)
@@ -265,12 +228,12 @@ def _find_in_scope(snapshot: Snapshot, stage: Stage, state: str) -> list[str]:
 def _end_without_soak(snapshot: Snapshot, row: StageStatus, share: Share, watched: list[str]) -> Step | None:
     """Return the step of a stage whose jobs have ended without a node to observe, or None if a soak follows."""
     has_members = share.counts.total() > share.counts[SUPERSEDED]
-    if not has_members and (step := _end_empty_stage(snapshot, row)):
+    if not has_members and (step := _end_empty_stage(snapshot)):
         return step
     if watched:
         return None
-    if absence := health.wait_for_absent(snapshot, share.find(SILENT)):
-        return absence
+    if silent := share.find(SILENT):
+        return replace(wait_for_absent(snapshot, silent), doubted=silent)
     failure = fail_by_hand(snapshot, share)
     if failed := share.find(FAILED):
         message = f"no node was upgraded, and these failed: {describe_nodes(snapshot, failed)}"
@@ -280,7 +243,7 @@ def _end_without_soak(snapshot: Snapshot, row: StageStatus, share: Share, watche
     return Step(reason=model.NO_NODE_UPGRADED, waiting=_explain_no_upgrade(snapshot, share))
 
 
-def _end_empty_stage(snapshot: Snapshot, row: StageStatus) -> Step | None:
+def _end_empty_stage(snapshot: Snapshot) -> Step | None:
     """Return the step of a stage without nodes, if no node is left for a later stage either.
 
     The stage passes if some node runs the version. It waits instead if nodes run a newer version, and either this
@@ -296,10 +259,7 @@ def _end_empty_stage(snapshot: Snapshot, row: StageStatus) -> Step | None:
         newer = snapshot.find(NEWER)
     if newer:
         return Step(reason=model.NO_NODE_UPGRADED, waiting=explain_newer(snapshot, newer))
-    if not snapshot.find(UPDATED):
-        return None
-    passed = replace(row, phase=api.PASSED, completion_time=rfc3339(snapshot.observed.now))
-    return Step(reason=model.UP_TO_DATE, row=passed)
+    return Step(reason=model.STAGE_PASSED) if snapshot.find(UPDATED) else None
 
 
 def find_unreturned(snapshot: Snapshot) -> list[str]:

@@ -16,6 +16,9 @@ class Pool(NamedTuple):
     is_control_plane: bool
     former_stage: str
     """The stage of this revision that had it before a retry, or an empty string."""
+    is_repair: bool = False
+    """Whether an abandoned release has left it broken."""
+    runs_abandoned: bool = False
 
 
 class Classified(NamedTuple):
@@ -30,7 +33,11 @@ class Classified(NamedTuple):
     is_selected: bool
     is_reverting: bool
     vacated: str | None = None
-    """The stage that had upgraded its host before that was reinstalled, if it can be started again now."""
+    """The stage that had upgraded its host before that was reinstalled, if it can be started again now. It is
+    also the stage that has upgraded it without repairing it."""
+    is_of_predecessor: bool = False
+    """Whether its record is from one of `Snapshot.failed_predecessors`."""
+    is_left_broken: bool = False
 
 
 class StateIndex:
@@ -48,6 +55,8 @@ class StateIndex:
         self.pools: dict[Pool, ShuffledNodes] = defaultdict(lambda: ShuffledNodes(salt))
         self.reverting: set[str] = set()
         """The selected nodes that have yet to return from an abandoned release."""
+        self.of_predecessors: set[str] = set()
+        self.left_broken: set[str] = set()
         self.vacated: Counter[str] = Counter()
         """By stage, how many of the hosts that it upgraded have been reinstalled since, and can be started."""
 
@@ -67,6 +76,10 @@ class StateIndex:
             self.by_state[classified.state].add(name)
         if classified.is_reverting:
             self.reverting.add(name)
+        if classified.is_of_predecessor:
+            self.of_predecessors.add(name)
+        if classified.is_left_broken:
+            self.left_broken.add(name)
         if classified.vacated:
             self.vacated[classified.vacated] += 1
         if classified.stage is not None:
@@ -79,6 +92,8 @@ class StateIndex:
         del self.nodes[name]
         self.by_state[classified.state].discard(name)
         self.reverting.discard(name)
+        self.of_predecessors.discard(name)
+        self.left_broken.discard(name)
         if classified.vacated:
             self.vacated[classified.vacated] -= 1
         if classified.stage is not None:

@@ -7,12 +7,13 @@ A boot, or a change of another target, may take a service down for reasons that 
 period in which to come back.
 
 A change is an attempt of keadm that has touched a target's service, and `_identify` gives it a text. A question is a
-`WatchHealth` that needs an answer. The answer says since when the target has run undisturbed.
+`WatchHealth` that needs an answer. The answer says since when the target has run undisturbed, and has its counts.
 """
 
 import contextlib
 import logging
 import time
+from collections import deque
 from collections.abc import Callable, Mapping
 from pathlib import Path
 from typing import NamedTuple
@@ -21,16 +22,28 @@ import msgspec
 from msgspec import Struct
 from msgspec.structs import replace
 
-from beehive.api.inventory import HOST_RECOVERING, HOST_SHUTTING_DOWN, HOST_UNCLEAN_BOOT, HOST_UP, Health
+from beehive.api.inventory import (
+    HOST_RECOVERING,
+    HOST_SHUTTING_DOWN,
+    HOST_UNCLEAN_BOOT,
+    HOST_UP,
+    Counts,
+    Health,
+    RunCounts,
+)
+from beehive.api.version import is_newer, same
 from beehive.files import read_bytes
 from beehive.messages.tasks import WatchHealth
-from modules.upgrader.agent.boots import MAX_UNCLEAN_BOOTS, BootHistory
+from modules.upgrader.agent.history import HostHistory
 from modules.upgrader.agent.inventory import changed_at
+from modules.upgrader.agent.target_counts import TargetCounts
 from modules.upgrader.agent.target_health import TargetHealth
 from modules.upgrader.attempt.hosts import Hosts
-from modules.upgrader.attempt.record import Record, host_records
+from modules.upgrader.attempt.record import Plan, Record, host_records
 from modules.upgrader.host.host import Host
 from modules.upgrader.host.lock import current_holder
+from modules.upgrader.host.services.service import EndCause
+from modules.upgrader.versions.provenance import list_changes
 
 IDLE_INTERVAL = 15.0
 """Seconds between two observations, unless a fault has yet to be confirmed."""
@@ -40,6 +53,12 @@ _OTHER_CHANGE = "another change on the host"
 _REBOOT = "Reboot"
 _MAX_NETWORK_DELAY = 2
 """A change of the clocks' offset by up to so many seconds is put down to the network's delay, and ignored."""
+_MAX_CLOCK_ERROR = 20.0
+_MAX_EXITS = 3
+_EXIT_PERIOD = 1800.0
+"""A service keeps exiting if it does so this many times within this many seconds."""
+_QUIET_PAST = 100
+"""It also does after twice as many exits, if its past without any is this many times as long as its runs are now."""
 _log = logging.getLogger(__name__)
 
 
@@ -61,30 +80,54 @@ class _Disturbance(NamedTuple):
     """The target's last change before it. If there is a later one, keadm has verified the target since."""
 
 
+class _LinkEvent(NamedTuple):
+    """The beginning or the end of a session with the cloud."""
+
+    at: float
+    is_connected: bool
+    hub_age: float | None = None
+    is_planned: bool = False
+
+
 class _Followed:
     """What the monitor knows about one target since that target's last change."""
 
-    def __init__(self, host: Host, record: Record | None, saved: _Failure) -> None:
+    def __init__(self, host: Host, record: Record | None, saved: _Failure, examined_until: float | None) -> None:
         self.change = _identify(record)
         self.saved = self.latest = saved if saved.change == self.change else _Failure()
         """`saved` is the failure that is on disk and is reported. `latest` is the newest one, which may not be saved
         yet. A failure from before the last change is dropped.
         """
-        self.target = TargetHealth(host, record, has_failed=bool(self.saved.text), judged_run=self.saved.run)
+        self.target = TargetHealth(
+            host, record, has_failed=bool(self.saved.text), judged_run=self.saved.run, examined_until=examined_until
+        )
         self.handled: WatchHealth | None = None
         """The last request for which `saved` was brought up to date."""
         self.answered: WatchHealth | None = None
         """The last question that has been answered."""
         self.steady_since = 0
         """The `Health.steady_since` of that answer."""
-        self.has_unclean_boot = False
-        """Whether its grace period follows an unclean boot."""
+        self.counts: RunCounts | None = None
+        """The counts of that answer, until an interruption or a failure outdates them."""
+        self.has_booted = False
+        """Whether its grace period follows a boot."""
+        self.running_since: float | None = None
+        """From when its running time has yet to be counted, or None while it does not run."""
+        self.exit_times: deque[float] = deque(maxlen=_MAX_EXITS)
 
 
 class HealthMonitor:
     """The health of this host's targets. `observe` runs in a worker thread, one call at a time."""
 
-    def __init__(self, hosts: Hosts, now: Callable[[], float], clock: Callable[[], float] = time.monotonic) -> None:
+    def __init__(
+        self,
+        hosts: Hosts,
+        now: Callable[[], float],
+        clock: Callable[[], float] = time.monotonic,
+        version: Callable[[str, Host], str] | None = None,
+    ) -> None:
+        """`version` returns a target's version, which shows a release that was installed without keadm."""
+        self._version = version
         self._hosts = hosts
         self._now = now
         self._clock = clock
@@ -105,7 +148,18 @@ class HealthMonitor:
         """The targets, by `Layout.target`, that have an attempt without a result."""
         self._last_attempt: int | None = None
         """The number of the host's newest record, or None before the records have been read."""
-        self._boots: BootHistory | None = None
+        self._upgrades: dict[str, Plan] = {}
+        """By `Layout.target`, the last attempt that has installed a version."""
+        self._own_reboots: set[str] = set()
+        """The IDs of the boots that keadm has ended."""
+        self._history: HostHistory | None = None
+        self._link_events: deque[_LinkEvent] = deque(maxlen=100)
+        """What the next observation must count."""
+        self._was_changing = False
+        self._latest_origin = now() - clock()
+        """The highest wall time that the zero of `clock` has had. It shows that the wall clock was set back."""
+        self._unexamined: dict[str, float] = {}
+        """By target, after which time of the previous boot its ends have yet to be examined."""
         self._disturbances: dict[str, _Disturbance] = {}
         """By target, the boot or other change for which its next observation is to grant a grace period."""
         self._steady_since = clock()
@@ -127,17 +181,21 @@ class HealthMonitor:
         if request.needs_answer:
             self._questions[name] = request
 
-    def forget_questions(self) -> None:
-        """Drop the cloud's health questions, because a new session with the cloud has begun."""
+    def note_session(self, hub_age: float | None = None) -> None:
+        """Note that a session with the cloud has begun, and drop the questions of the last one."""
         self._questions = {}
         self._steady_since = self._clock()
+        self._link_events.append(_LinkEvent(self._clock(), is_connected=True, hub_age=hub_age))
+
+    def note_lost_session(self, *, is_planned: bool) -> None:
+        self._link_events.append(_LinkEvent(self._clock(), is_connected=False, is_planned=is_planned))
 
     def note_stop(self) -> bool:
         """Note that the agent is being stopped, and return whether the host is going down. Blocks."""
         host = self._hosts.any()
         self._is_shutting_down = host.services.is_shutting_down()
-        if self._boots:
-            self._boots.note_stop(is_shutdown=self._is_shutting_down)
+        if self._history:
+            self._history.note_stop(is_shutdown=self._is_shutting_down)
         return self._is_shutting_down
 
     def observe(self, changing: str | None = None) -> dict[str, Health]:
@@ -155,8 +213,13 @@ class HealthMonitor:
 
         # This also notices an attempt that has begun and ended between two observations.
         has_new_attempt = earlier_attempt not in (None, self._last_attempt)
-        self._follow_boot(installed)
         self.interval = IDLE_INTERVAL
+        if not installed:
+            return {}
+        history = self._history or self._load_history(installed)
+        is_host_changing = bool(is_keadm_running or changing)
+        self._count_time(history, is_changing=is_host_changing or self._was_changing or has_new_attempt)
+        self._was_changing = is_host_changing
         health_by_target = {}
         for name, host in installed.items():
             has_running_attempt = is_keadm_running and host.layout.target in self._open
@@ -167,15 +230,19 @@ class HealthMonitor:
             if has_new_attempt or is_other_changing:
                 last_change = _identify(earlier_records.get(host.layout.target))
                 self._disturbances.setdefault(name, _Disturbance(_OTHER_CHANGE, last_change))
-            if is_keadm_running or changing:
+            if is_host_changing:
                 self._steady_since = self._clock()
+                self._set_examined(name, None)
             else:
                 self._observe(name, host)
             health = _CHANGING if is_changing or name not in self._followed else self._describe(name)
-            if self._is_shutting_down:
-                health = replace(health, host=HOST_SHUTTING_DOWN)
-            health_by_target[name] = health
+            health_by_target[name] = self._with_host(health, history.targets.get(name) or TargetCounts())
+        history.update(self._clock(), self._now())
         return health_by_target
+
+    def _with_host(self, health: Health, counts: TargetCounts) -> Health:
+        host = HOST_SHUTTING_DOWN if self._is_shutting_down else health.host
+        return replace(health, host=host, usual_absence=counts.usual_absence, is_new=counts.is_new)
 
     def _read_records(self) -> None:
         """Reload keadm's records if their directory has changed or an attempt is unfinished."""
@@ -186,26 +253,92 @@ class HealthMonitor:
             self._records = {record.target: record for record in records if _is_change(record)}
             self._open = {record.target for record in records if record.result is None}
             self._last_attempt = max((record.number for record in records), default=0)
+            self._upgrades = {
+                record.target: record.plan
+                for record in records
+                if record.plan.changes_program and list_changes([record])
+            }
+            self._own_reboots = {
+                boot for record in records for boot in (record.reboot_from, record.rollback_reboot_from)
+            }
 
-    def _follow_boot(self, installed: Mapping[str, Host]) -> None:
-        """Give the targets their grace period if the host has just booted, and keep the record of the boot current."""
-        if not installed:
-            return
-        changes = {name: _identify(self._records.get(host.layout.target)) for name, host in installed.items()}
-        if self._boots is None:
-            path = self._hosts.layout.records.with_name("boot.json")
-            self._boots = BootHistory(next(iter(installed.values())), path, self._clock())
-            if self._boots.is_new:
-                self._disturbances = {name: _Disturbance(_BOOT, change) for name, change in changes.items()}
-        self._boots.update([change for change in changes.values() if change], self._clock())
+    def _load_history(self, installed: Mapping[str, Host]) -> HostHistory:
+        """Load the history, and give the targets their grace period if the host has just booted."""
+        path = self._hosts.layout.records.with_name("boot.json")
+        history = self._history = HostHistory(next(iter(installed.values())), path, self._clock(), self._own_reboots)
+        if history.previous_boot:
+            for name, host in installed.items():
+                self._disturbances[name] = _Disturbance(_BOOT, _identify(self._records.get(host.layout.target)))
+            for name, counts in history.targets.items():
+                if counts.examined_until is not None:
+                    self._unexamined[name] = counts.examined_until
+                counts.examined_until = None
+        return history
+
+    def _count_time(self, history: HostHistory, *, is_changing: bool) -> None:
+        """Count the running time and the lost links since the last observation. Beehive's own changes cause none."""
+        now = self._clock()
+        origin = self._now() - now
+        self._latest_origin = max(self._latest_origin, origin)
+        is_excused = is_changing or self._is_shutting_down
+        while self._link_events:
+            event = self._link_events.popleft()
+            self._count_running(history, event.at)
+            if event.is_connected:
+                history.note_session(event.at, event.hub_age)
+            else:
+                history.note_loss(event.at, origin + event.at, is_planned=event.is_planned or is_excused)
+        self._count_running(history, now)
+        for followed in self._followed.values():
+            followed.running_since = None
+
+    def _count_running(self, history: HostHistory, until: float) -> None:
+        for name, followed in self._followed.items():
+            if followed.running_since is not None and until > followed.running_since:
+                history.add_running_time(name, int(until) - int(followed.running_since))
+                followed.running_since = until
+
+    def _follow_release(self, name: str, host: Host) -> TargetCounts:
+        """Return the target's counts, which begin again if keadm or anybody else has installed another release."""
+        assert self._history
+        plan = self._upgrades.get(host.layout.target)
+        upgrade = f"{plan.uid} {plan.attempt} {plan.to_version}" if plan else ""
+        version = self._version(name, host) if self._version else ""
+        counts = self._history.targets.get(name)
+        if counts is None:
+            counts = self._history.targets[name] = TargetCounts(version, upgrade)
+        if plan and upgrade != counts.upgrade:
+            # A rollout names a `previous` version if the release that it replaces has not passed its stages.
+            was_abandoned = plan.origin is not None and bool(plan.origin.previous)
+            went_back = plan.is_rollback or is_newer(plan.from_version, plan.to_version)
+            self._history.begin_release(name, was_withdrawn=was_abandoned or went_back)
+            counts.upgrade = upgrade
+            counts.version = ""
+        elif version and counts.version not in ("", version) and not same(version, counts.version):
+            self._history.begin_release(name, was_withdrawn=is_newer(counts.version, version))
+        counts.version = version or counts.version
+        return counts
+
+    def _set_examined(self, name: str, until: float | None) -> None:
+        """Note after which time a crash of the target counts. None means that it is excused for now."""
+        assert self._history
+        if counts := self._history.targets.get(name):
+            if counts.change and (until is None) != (counts.examined_until is None):
+                self._history.save_soon()
+            counts.examined_until = until
 
     def _observe(self, name: str, host: Host) -> None:
         """Observe one target, save any failure, and answer the cloud's question once the target's state is clear."""
         record = self._records.get(host.layout.target)
+        counts = self._follow_release(name, host)
+        if counts.change != _identify(record):
+            counts.change = _identify(record)
+            counts.examined_until = None
+            self._unexamined.pop(name, None)
         before = self._followed.get(name)
-        has_just_changed = before is not None and before.change != _identify(record)
+        has_just_changed = before is not None and before.change != counts.change
         if before is None or has_just_changed:
-            self._followed[name] = _Followed(host, record, self._load(name))
+            self._followed[name] = _Followed(host, record, self._load(name), counts.examined_until)
         followed = self._followed[name]
         question = self._questions.get(name)
         now = self._clock()
@@ -218,13 +351,39 @@ class HealthMonitor:
         failure = target.observe(now, is_watched=is_watched, is_verified=has_just_changed)
         if was_in_grace or target.runs != earlier_runs:
             self._steady_since = now
-        self._remember(name, host, followed, failure or boot_failure)
+        exits = self._count_ends(followed, counts, host, is_excused=was_in_grace)
+        if failure := failure or boot_failure or exits:
+            counts.note_failure()
+            followed.counts = None
+        self._remember(name, host, followed, failure)
+        self._set_examined(name, None if target.is_in_grace else target.crashes.examined_until)
+        followed.running_since = now if target.is_running and not target.is_in_grace else None
 
         # A fault may still pass, so look again soon, and leave the question open until then.
         if target.is_undecided:
             self.interval = min(self.interval, host.config.probing.period)
         elif question and needs_answer:
             self._answer(name, host, question, now)
+
+    def _count_ends(self, followed: _Followed, counts: TargetCounts, host: Host, *, is_excused: bool) -> str | None:
+        """Count the target's new interruptions. Return a failure if it keeps exiting, unless it did so before."""
+        ends = followed.target.crashes.interruptions
+        followed.target.crashes.interruptions = []
+        if not ends or is_excused or host.services.is_shutting_down():
+            return None
+        exit_times = [end.at for end in ends if end.cause is EndCause.EXITED]
+        counts.add(Counts(exits=len(exit_times), restarts=len(ends) - len(exit_times)))
+        followed.counts = None
+        followed.exit_times.extend(exit_times)
+        past = counts.report().past
+        since = counts.since
+        if not exit_times or past.exits:
+            return None
+        if len(followed.exit_times) == _MAX_EXITS and exit_times[-1] - followed.exit_times[0] <= _EXIT_PERIOD:
+            return f"keeps exiting: {_MAX_EXITS} times within {_EXIT_PERIOD / 60:g} minutes"
+        if since.exits >= 2 * _MAX_EXITS and _QUIET_PAST * (since.seconds + since.away) < since.exits * past.seconds:
+            return f"keeps exiting: {since.exits} times since the upgrade, and never before"
+        return None
 
     def _answer(self, name: str, host: Host, question: WatchHealth, now: float) -> None:
         """Note the answer to the cloud's question: since when, by the cloud's clock, the target has run undisturbed."""
@@ -233,19 +392,27 @@ class HealthMonitor:
         steady_seconds = now - self._steady_since if is_steady else 0.0
         followed.answered = question
         followed.steady_since = int(question.sent_at - steady_seconds)
+        assert self._history
+        set_back = self._latest_origin - (self._now() - self._clock())
+        returned_at = self._history.returned_at
+        followed.counts = replace(
+            self._history.targets[name].report(),
+            back_for=None if returned_at is None else int(now - returned_at),
+            has_wrong_clock=max(set_back, abs(self._offset)) > _MAX_CLOCK_ERROR,
+        )
 
     def _apply_disturbance(self, name: str, followed: _Followed, now: float) -> str | None:
-        """Begin the target's grace period if one is due. Return a failure if the host keeps going down uncleanly."""
+        """Begin the target's grace period if one is due. Return a crash from just before the boot, if any."""
         disturbance = self._disturbances.pop(name, None)
         if disturbance is None or disturbance.change != followed.change:
             return None
-        assert self._boots
+        assert self._history
         followed.target.grant_grace(disturbance.cause, now)
-        followed.has_unclean_boot = disturbance.cause == _BOOT and self._boots.is_unclean
-        count = self._boots.count_unclean(followed.change)
-        if followed.has_unclean_boot and count >= MAX_UNCLEAN_BOOTS:
-            return f"runs on a host that went down {count} times in a row without a shutdown"
-        return None
+        followed.has_booted = disturbance.cause == _BOOT
+        examined_until = self._unexamined.pop(name, None)
+        if examined_until is None or self._history.previous_boot is None:
+            return None
+        return followed.target.crashes.find_crash_before_boot(self._history.previous_boot, examined_until)
 
     def _remember(self, name: str, host: Host, followed: _Followed, failure: str | None) -> None:
         """Save the target's first failure, or the fact that a crash was excused.
@@ -275,15 +442,21 @@ class HealthMonitor:
         """Return the target's last observed health, with its saved failure, the host's state and any answer."""
         followed = self._followed[name]
         saved = followed.saved
+        assert self._history
+        is_booting = followed.has_booted and followed.target.is_in_grace
         host = HOST_UP
         if name in self._disturbances:
             host = HOST_RECOVERING
         elif followed.target.is_in_grace:
-            host = HOST_UNCLEAN_BOOT if followed.has_unclean_boot else HOST_RECOVERING
+            host = HOST_UNCLEAN_BOOT if is_booting and self._history.is_unclean else HOST_RECOVERING
         failed_at = saved.at + self._offset if saved.text else 0
-        health = replace(followed.target.health, failure=saved.text, failed_at=failed_at, host=host)
+        health = replace(
+            followed.target.health, failure=saved.text, failed_at=failed_at, host=host, is_booting=is_booting
+        )
         if followed.answered and name in self._questions:
-            return replace(health, asked_at=followed.answered.sent_at, steady_since=followed.steady_since)
+            return replace(
+                health, asked_at=followed.answered.sent_at, steady_since=followed.steady_since, counts=followed.counts
+            )
         return health
 
     def _path(self, name: str) -> Path:

@@ -40,16 +40,28 @@ class _Grace(NamedTuple):
 class TargetHealth:
     """The health of one target between two changes. `now` is always on a monotonic clock."""
 
-    def __init__(self, host: Host, change: Record | None, *, has_failed: bool = False, judged_run: str = "") -> None:
+    def __init__(
+        self,
+        host: Host,
+        change: Record | None,
+        *,
+        has_failed: bool = False,
+        judged_run: str = "",
+        examined_until: float | None = None,
+    ) -> None:
         """Begin to follow a target.
 
-        `change` is keadm's record of its last change, if any. `has_failed` and `judged_run` are what an earlier run of
-        the agent has saved since that change: whether there was a failure, and which crash was counted last.
+        `change` is keadm's record of its last change, if any. The other arguments are what an earlier run of the
+        agent has saved since that change: whether there was a failure, and the state of the `CrashDetector`.
         """
         self.health = Health(reason="it has not been observed yet")
         self.is_undecided = False
         """Whether the last observation has found a fault that may still pass, so that another should follow soon."""
-        self.crashes = CrashDetector(host, has_changed=change is not None, judged_run=judged_run)
+        self.crashes = CrashDetector(
+            host, has_changed=change is not None, judged_run=judged_run, examined_until=examined_until
+        )
+        self.is_running = False
+        """Whether the last observation has found the service working. Unlike `health`, it follows at once."""
         self.runs = 0
         """How many different processes of the service have been observed."""
         self._host = host
@@ -104,6 +116,7 @@ class TargetHealth:
         except (BeehiveError, OSError) as error:
             health = _health(UNKNOWN_HEALTH, f"its service cannot be observed: {describe_error(error)}")
         self.is_undecided = health is None
+        self.is_running = health is not None and health.is_working
         if health:
             self._settle(health, now)
             self._is_recovering = self.health.state != HEALTHY
@@ -119,7 +132,8 @@ class TargetHealth:
         has_just_broken = is_broken and not self.health.is_broken
         is_new_fault = self._failure is not None or has_just_broken
         if is_new_fault and self._host.services.is_shutting_down():
-            self._failure = None
+            if self._grace or not self.crashes.has_own_cause:
+                self._failure = None
             return _health(UNKNOWN_HEALTH, "the host is shutting down")
         if self._grace is None:
             return health

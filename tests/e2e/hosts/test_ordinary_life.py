@@ -28,6 +28,7 @@ def test_agent_reads_real_restarts_as_it_reads_the_simulated_ones(forge):
     for name, case in CASES.items():
         result = results[name]
         assert (tuple(result["causes"]), result["state"]) == (case.causes, case.state), name
+        assert tuple(result["interruptions"]) == case.interruptions, name
         assert (bool(result["failure"]), result["failure"].startswith(case.failure)) == (bool(case.failure), True), name
 
 
@@ -48,6 +49,10 @@ def test_cloud_learns_of_a_shutdown_and_of_repeated_power_cuts(forge, tmp_path):
 
     def health():
         return parsed(cluster.node("edge-7")["metadata"]["annotations"][INVENTORY]).target(None).health
+
+    def counted():
+        text = machine.run("find", "/var/lib", "/etc/kubeedge", "-name", "boot.json", "-exec", "cat", "{}", ";")
+        return json.loads(text)["targets"]["edgecore"]["since"]
 
     def wait_for(state):
         wait_until(lambda: health().host == state, f"the host is {state}", 120, lambda: f"{health()}\n{host.explain()}")
@@ -88,6 +93,26 @@ def test_cloud_learns_of_a_shutdown_and_of_repeated_power_cuts(forge, tmp_path):
                 wait_for("UncleanBoot")
                 wait_for("Up")
                 failures.append(health().failure)
-            assert failures == ["", "", "runs on a host that went down 3 times in a row without a shutdown"]
+            assert failures == ["", "", ""]
+            assert (counted()["shutdowns"], counted()["uncleanBoots"], counted().get("restarts")) == (1, 3, None)
+
+            # The service fails during a shutdown, while its own stop still waits for another unit's.
+            kill = "ExecStop=/bin/sh -c 'systemctl kill --signal=KILL edgecore; sleep 2'"
+            after = "After=edgecore.service beehive-edge.service"
+            machine.run("systemd-run", "--remain-after-exit", "--property", after, "--property", kill, "true")
+            machine.shut_down()
+            machine.boot()
+            wait_for("Recovering")
+            wait_for("Up")
+            assert health().failure == ""
+
+            machine.run("systemctl", "kill", "--signal=KILL", "edgecore")
+            wait_until(
+                lambda: machine.show("edgecore", "NRestarts") == {"NRestarts": "2"}, "a restart", 60, host.explain
+            )
+            machine.shut_down()
+            machine.boot()
+            wait_for("Recovering")
+            assert health().failure.startswith("was killed by SIGKILL")
         finally:
             machine.remove()

@@ -180,7 +180,7 @@ class MemoryServices:
         status = Status(active=True, pid=1) if self.running else self._last
         return msgspec.structs.replace(status, run=str(len(self.starts)))
 
-    def ends(self, service: Service):
+    def ends(self, service: Service, boot=None):
         del service
         return ()
 

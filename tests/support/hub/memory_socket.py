@@ -21,6 +21,7 @@ class Wire:
         self.legacy = legacy
         self.features: tuple[str, ...] = ()
         self.ca = ""
+        self.hub_age = None
         self.up: list[tuple[float, bytes]] = []
         self.answers_pings = True
         self.closes_before_pong = False

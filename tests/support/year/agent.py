@@ -19,11 +19,25 @@ TARGET = "broker"
 class _UnsyncedFiles(Files):
     """A simulated power cut loses no file, so nothing needs to reach the disk."""
 
+    def __init__(self):
+        super().__init__()
+        self.unwritten = {}
+        """The files that only the next run of the agent reads."""
+
     def directory(self, path, *arguments, **options):
-        path.mkdir(parents=True, exist_ok=True)
+        pass
 
     def replace(self, path, data, *arguments, **options):
-        path.write_bytes(data)
+        self.unwritten[path] = data
+        if path.name != "boot.json":
+            self.flush()
+
+    def flush(self):
+        while self.unwritten:
+            path, data = self.unwritten.popitem()
+            path.parent.mkdir(parents=True, exist_ok=True)
+            path.unlink(missing_ok=True)  # ext4 would sync a file that is truncated.
+            path.write_bytes(data)
 
 
 class _Host(Host):
@@ -64,11 +78,22 @@ class ObservedService:
         self.start_agent()
 
     def start_agent(self):
+        self._host.files.flush()
         self.monitor = HealthMonitor(self._hosts, self._now, self._clock)
 
     def stop_agent(self):
         """Return whether the agent announces a shutdown."""
         return self.monitor.note_stop() if hasattr(self.monitor, "note_stop") else False
+
+    def connect(self, hub_age=None):
+        if hasattr(self.monitor, "note_session"):
+            self.monitor.note_session(hub_age)
+        else:  # Releases up to 0.6.0.
+            self.monitor.forget_questions()
+
+    def disconnect(self):
+        if hasattr(self.monitor, "note_lost_session"):
+            self.monitor.note_lost_session(is_planned=False)
 
     def boot(self):
         self._host.boots += 1
@@ -77,13 +102,16 @@ class ObservedService:
     def observe(self, *, is_changing=False):
         return self.monitor.observe(TARGET if is_changing else None)[TARGET]
 
-    def record_change(self, old, new, *, target=None, work=""):
+    def record_change(self, old, new, *, target=None, work="", origin=None):
         """Write the record that keadm leaves when it has succeeded with this target, another one, or other work."""
         self._attempts += 1
         layout = self._host.layout
         plan = Plan(uid=f"{self._attempts}", from_version=old, to_version=new, old_digest="", new_digest="", backup=old)
         record = Record(
-            plan=replace(plan, work=work),
+            plan=replace(
+                plan, work=work, origin=origin, details={"fields": {}} if work == "ConfigUpdate" else plan.details
+            ),
+            reboot_from=self._host.boot() if work else "",
             number=self._attempts,
             target=target or layout.target,
             result=AttemptResult("Upgrade", True, "", "", to_version=new),
@@ -95,4 +123,5 @@ class ObservedService:
         self.monitor._signature = None  # In virtual time, two changes can fall into one tick of the directory's ctime.
 
     def erase(self):
+        self._host.files.unwritten.clear()
         shutil.rmtree(self._root, ignore_errors=True)

@@ -132,7 +132,7 @@ class _Hub:
 
     def __init__(self, cloud):
         self._cloud = cloud
-        self._opened = cloud.environment.now()
+        self.opened = cloud.environment.now()
         self._reports = asyncio.Queue()
         self.sessions = {}
 
@@ -144,7 +144,7 @@ class _Hub:
             async for envelope in endpoint.messages():
                 body = envelope.body
                 if isinstance(body, ListOnline):
-                    endpoint.reply(envelope, Online(tuple(self.sessions.values()), self._opened))
+                    endpoint.reply(envelope, Online(tuple(self.sessions.values()), self.opened))
                 elif isinstance(body, SendToNode) and body.node in self.sessions:
                     self._cloud.hosts[body.node].receive(body.body)
 
@@ -211,7 +211,7 @@ class Cloud:
         self.check_modules()
         self.hub = self._informer = None
         for host in self.hosts.values():
-            host.epoch = None
+            host.lose_session()
         await self._process.kill()
 
     def check_modules(self):

@@ -43,6 +43,7 @@ class Build(NamedTuple):
     runtime_max: float | None = None
     exits_after: float | None = None
     first_start_fails: bool = False
+    clock_error: float = 0.0
 
 
 class Host:
@@ -51,7 +52,7 @@ class Host:
     def __init__(self, name, world, build, random, version):
         self.name, self.world, self.build, self.random = name, world, build, random
         self._loop, self._cloud = asyncio.get_running_loop(), world.cloud
-        self.service = ObservedService(world.directory / name, world.cloud.environment.now, self._loop.time)
+        self.service = ObservedService(world.directory / name, self._wall_time, self._loop.time)
         self.program = Program(version)
         self.is_on = self._has_agent = self._has_kubelet = False
         self.has_link, self.is_cut_off = True, False
@@ -76,6 +77,9 @@ class Host:
     @property
     def is_reachable(self):
         return self.is_on and self.has_link and not self.is_cut_off
+
+    def _wall_time(self):
+        return self._cloud.environment.now() + self.build.clock_error
 
     def _after(self, seconds, purpose, action, *arguments):
         self._cancel(purpose)
@@ -162,7 +166,7 @@ class Host:
     def _update_node(self):
         is_up = self._has_kubelet and self.is_reachable
         if is_up != is_ready(self._cloud.store.nodes[self.name]):
-            now = rfc3339(self._cloud.environment.now())
+            now = rfc3339(self._wall_time() if is_up else self._cloud.environment.now())  # The kubelet dates Ready.
             ready = NodeCondition(type="Ready", status="True" if is_up else "Unknown", last_transition_time=now)
             self._cloud.set_condition(self.name, ready)
 
@@ -222,9 +226,15 @@ class Host:
         if self._attempt:
             resume = self._verify_reboot if self._is_rebooting else self._replace
             self._worker = self._loop.create_task(resume(self._attempt))
-        self._after(7 * HOUR, "idle observation", self._notice)
+        self._after(60, "idle observation", self._observe_idly, 60)
         self._notice()
         self.connect_soon()
+
+    def _observe_idly(self, uptime):
+        """Observe less and less often while nothing happens. The agent needs that only to save its counts."""
+        pause = min(self.world.idle_interval, uptime / 2)
+        self._after(pause, "idle observation", self._observe_idly, uptime + pause)
+        self._observe()
 
     def connect_soon(self):
         if self._has_agent:
@@ -234,13 +244,20 @@ class Host:
         if self.epoch or not (self.is_reachable and self._cloud.hub):
             return
         self.epoch, self._sent = self._cloud.hub.open(self.name), None
-        self.service.monitor.forget_questions()
+        self.service.connect(self._cloud.environment.now() - self._cloud.hub.opened)
         self._observe()
         for key in sorted(self._unacknowledged):
             self._send(self._results[key])
 
+    def lose_session(self):
+        if self.epoch and self._has_agent:
+            self.service.disconnect()
+            self._after(15, "observation", self._observe)
+        self.epoch = None
+
     def _disconnect(self, hub_notices_after):
-        epoch, self.epoch = self.epoch, None
+        epoch = self.epoch
+        self.lose_session()
         if epoch:
             self._loop.call_later(hub_notices_after, self._end_session, epoch)
         self._loop.call_later(_NODE_GRACE, self._update_node)
@@ -352,7 +369,7 @@ class Host:
         self._cancel("network")
         self.service.unit.request_stop()
         self.start_service()
-        self.service.record_change(old, new)
+        self.service.record_change(old, new, origin=origin)
         self.world.note_install(self, origin)
         self._observe()
         if is_revert:
@@ -370,6 +387,7 @@ class Host:
         self._send_new(a_report(action="Upgrade", wait_seconds=_REBOOT_TIMEOUT, **about))
         await asyncio.sleep(self.random.uniform(1, 5))
         self._is_rebooting = True
+        self.service.record_change("", "", work="Reboot")
         self._is_stuck_at_boot = not self._is_kernel_bootable
         self.world.note_reboot(self, has_booted=self._is_kernel_bootable)
         self._loop.call_later(self.random.uniform(10, 120), self.power_on)

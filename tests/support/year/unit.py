@@ -22,13 +22,15 @@ class SimulatedUnit:
 
     def __init__(self, clock):
         self._clock = clock
+        self._journal = []
         self.boot()
 
     def boot(self):
-        """Forget the last boot. The unit is not started yet."""
+        """Begin a boot. The unit is not started yet."""
         self.is_host_stopping = False
         self.started_at = 0.0
-        self._journal = []
+        self._lines = 0
+        self._earlier_journal, self._journal = self._journal, []
         self._shown = {"ActiveState": "inactive", "NRestarts": 0}
 
     @property
@@ -62,6 +64,21 @@ class SimulatedUnit:
         self._log("Failed with result 'exit-code'." if code else "Deactivated successfully.")
         self._end(1, code, restarts=restarts, has_failed=bool(code))
 
+    def die_of(self, number, *, restarts=True):
+        """Let a signal end the process."""
+        has_failed = number not in (signal.SIGHUP, signal.SIGINT, signal.SIGTERM, signal.SIGPIPE)
+        if has_failed:
+            self._log(f"Main process exited, code=killed, status={int(number)}/{number.name[3:]}")
+        self._log("Failed with result 'signal'." if has_failed else "Deactivated successfully.")
+        self._end(2, number, restarts=restarts, has_failed=has_failed)
+
+    def kill_after_stop_timeout(self):
+        """Run `systemctl stop` on a process that hangs."""
+        self._log("Stopping the service...")
+        self._log("Main process exited, code=killed, status=9/KILL")
+        self._log("Failed with result 'timeout'.")
+        self._end(2, signal.SIGKILL, restarts=False, has_failed=True)
+
     def reach_time_limit(self):
         self._log("Service reached runtime time limit. Stopping.")
         self._log("Failed with result 'timeout'.")
@@ -77,6 +94,8 @@ class SimulatedUnit:
             self._shown |= {"ActiveState": "inactive", "SubState": "dead"}
 
     def _end(self, code, status, *, restarts, has_failed):
+        if self.is_host_stopping:  # The queued stop job ends with the run.
+            self._log("Stopped the service.")
         state = "activating" if restarts else "failed" if has_failed else "inactive"
         self._shown |= {
             "ActiveState": state,
@@ -87,10 +106,11 @@ class SimulatedUnit:
         }
 
     def _log(self, message):
+        self._lines += 1
         entry = {
             "MESSAGE": message,
             "INVOCATION_ID": self._shown["InvocationID"],
-            "__MONOTONIC_TIMESTAMP": str(int(self._clock() * 1e6) + len(self._journal)),
+            "__MONOTONIC_TIMESTAMP": str(int(self._clock() * 1e6) + self._lines),
         }
         self._journal = [*self._journal[-_JOURNAL_LINES:], json.dumps(entry)]
 
@@ -99,8 +119,8 @@ class SimulatedUnit:
     def status(self, service):
         return systemd.read_status("\n".join(f"{name}={value}" for name, value in self._shown.items()))
 
-    def ends(self, service):
-        return run_ends.read_ends(f"{service.name}.service", self._journal)
+    def ends(self, service, boot=None):
+        return run_ends.read_ends(f"{service.name}.service", self._earlier_journal if boot else self._journal)
 
     def is_shutting_down(self):
         return self.is_host_stopping

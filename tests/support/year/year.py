@@ -6,6 +6,7 @@ import logging
 from collections import defaultdict
 from dataclasses import dataclass, field
 from random import Random
+from unittest import mock
 
 from beehive.api import noderollout as api
 from beehive.errors import RejectedError
@@ -93,10 +94,28 @@ def move_channel(year, version):
         _create_rollout(year, year.first_version, follow={"channel": "stable"})
 
 
+def run_in_virtual_time(coroutine):
+    loop = VirtualLoop()
+    loop._clock_resolution = 1e-6  # After some months, a float no longer resolves asyncio's nanosecond.
+    errors = []
+    loop.set_exception_handler(lambda _, context: errors.append(context.get("exception") or context["message"]))
+    logging.disable(logging.WARNING)
+    try:
+        # The cloud's clock never jumps here, so the rollout controller need not look at it every minute.
+        with mock.patch("modules.rollout.module._MAX_SLEEP", DAY), asyncio.Runner(loop_factory=lambda: loop) as runner:
+            runner.run(coroutine)
+    finally:
+        logging.disable(logging.NOTSET)
+    if errors:
+        raise AssertionError(f"a simulated host has failed: {errors[0]!r}") from errors[0]
+
+
 class Year:
     """One seeded year. A shorter one has as many releases and events, and soaks of an hour."""
 
     first_version = "v1.0.0"
+    idle_interval = DAY
+    """The longest time between two observations of a host on which nothing happens."""
 
     def __init__(self, seed, directory, *, hosts=200, days=365, habits=life.HABITS, publish=None):
         self.seed, self.directory, self._size = seed, directory, hosts
@@ -125,18 +144,7 @@ class Year:
         return self.cloud.rollouts[NAME]
 
     def run(self):
-        loop = VirtualLoop()
-        loop._clock_resolution = 1e-6  # After some months, a float no longer resolves asyncio's nanosecond.
-        errors = []
-        loop.set_exception_handler(lambda _, context: errors.append(context.get("exception") or context["message"]))
-        logging.disable(logging.WARNING)
-        try:
-            with asyncio.Runner(loop_factory=lambda: loop) as runner:
-                runner.run(self._live())
-        finally:
-            logging.disable(logging.NOTSET)
-        if errors:
-            raise AssertionError(f"a simulated host has failed: {errors[0]!r}") from errors[0]
+        run_in_virtual_time(self._live())
         return self.score
 
     async def _live(self):
@@ -162,13 +170,15 @@ class Year:
         await self.cloud.kill_leader()
 
     async def _release(self):
-        """Publish at any hour. A fix follows a bad release after a fifth of the usual time."""
+        """Publish at any hour. A fix follows a bad release after a fifth of the usual time, once a host has got it."""
         random = Random(f"{self.seed} releases")
         shares = [0.2 if version in self.faults else 1.0 for version in self.versions]
         due = HOUR
         for version, share in zip(self.versions, shares, strict=True):
             await asyncio.sleep(max(0.0, due + random.uniform(0, min(DAY / 2, self.length / 200)) - self.now))
             self._publish(self, version)
+            while version in self.faults and not self._installed[version] and self.now < self.calm_from:  # noqa: ASYNC110
+                await asyncio.sleep(HOUR)
             due += share / sum(shares) * self.calm_from
 
     async def _operate(self):

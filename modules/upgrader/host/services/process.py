@@ -123,8 +123,8 @@ class ProcessServices:
             run=state.run,
         )
 
-    def ends(self, service: Service) -> Sequence[RunEnd]:
-        del service
+    def ends(self, service: Service, boot: str | None = None) -> Sequence[RunEnd]:
+        del service, boot
         return ()  # It restarts only a process that has failed, so the status says enough.
 
     def log_tail(self, service: Service, lines: int) -> list[str]:

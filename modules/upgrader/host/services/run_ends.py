@@ -8,6 +8,7 @@ from collections.abc import Iterable
 
 import msgspec
 from msgspec import Struct
+from msgspec.structs import replace
 
 from modules.upgrader.host.services.service import EndCause, RunEnd, Status
 
@@ -15,6 +16,8 @@ FIELDS = "MESSAGE,INVOCATION_ID"
 """The fields of the journal that are needed. journalctl adds the timestamp by itself."""
 _EXIT = re.compile(r"Main process exited, code=(?P<code>exited|killed|dumped), status=(?P<status>[0-9]{1,3})")
 _RESTART = "Scheduled restart job"
+_AT_ONCE = 0.5
+"""If a stop job finishes within so many seconds of a run's end, and no restart lies between, it was queued before."""
 _CAUSES = (
     ("Stopping ", EndCause.REQUESTED),
     ("Service reached runtime time limit", EndCause.TIME_LIMIT),
@@ -39,6 +42,7 @@ def read_ends(unit: str, lines: Iterable[str]) -> list[RunEnd]:
     The first cause of a run counts. A process that exits with an error because it was told to stop has not crashed.
     """
     ends: dict[str, RunEnd] = {}
+    restarted = set()
     for line in lines:
         try:
             entry = msgspec.json.decode(line, type=_Entry, strict=False)
@@ -46,13 +50,18 @@ def read_ends(unit: str, lines: Iterable[str]) -> list[RunEnd]:
             continue  # It belongs to no run, or is not text.
         message = entry.message.removeprefix(f"{unit}: ")
         cause = next((cause for start, cause in _CAUSES if message.startswith(start)), None)
+        earlier = ends.get(entry.run)
+        at = entry.microseconds / 1_000_000
+        if message.startswith(_RESTART):
+            restarted.add(entry.run)
+        if earlier and message.startswith("Stopped ") and entry.run not in restarted and at - earlier.at < _AT_ONCE:
+            ends[entry.run] = replace(earlier, was_stop_queued=True)
         if cause is None:
             continue
-        earlier = ends.get(entry.run)
         # A run that exited cleanly still fails if systemd then refuses to restart it so soon.
         is_start_limit = earlier is not None and earlier.cause is EndCause.EXITED and cause is EndCause.FAILED
         if earlier is None or is_start_limit:
-            ends[entry.run] = RunEnd(entry.run, cause, entry.microseconds / 1_000_000, _read_exit(message))
+            ends[entry.run] = RunEnd(entry.run, cause, at, _read_exit(message))
     return list(ends.values())
 
 

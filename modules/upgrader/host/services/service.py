@@ -93,6 +93,8 @@ class RunEnd(Struct, frozen=True):
     """Seconds since the boot."""
     exit: Status | None = None
     """The exit code or the signal of a process that has failed."""
+    was_stop_queued: bool = False
+    """Whether the manager was already waiting to stop the service, as it does during a shutdown."""
 
 
 class Unit(Struct, frozen=True):
@@ -144,8 +146,11 @@ class ServiceManager(Protocol):
     def status(self, service: Service) -> Status:
         """Return the service's status. An unknown service is reported as inactive."""
 
-    def ends(self, service: Service) -> Sequence[RunEnd]:
-        """Return how the service's last runs in this boot have ended, oldest first, as far as that is recorded."""
+    def ends(self, service: Service, boot: str | None = None) -> Sequence[RunEnd]:
+        """Return how the service's last runs in a boot have ended, oldest first, as far as that is recorded.
+
+        `boot` is the ID of an earlier boot, or None for this one.
+        """
 
     def log_tail(self, service: Service, lines: int) -> list[str]:
         """Return the last log lines since the service's latest start, oldest first."""

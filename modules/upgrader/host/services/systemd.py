@@ -176,9 +176,10 @@ class SystemdServices:
     def status(self, service: Service) -> Status:
         return status_of(service)
 
-    def ends(self, service: Service) -> Sequence[RunEnd]:
+    def ends(self, service: Service, boot: str | None = None) -> Sequence[RunEnd]:
         unit = unit_name(service)
-        options = (_this_boot(), "--output=json", f"--output-fields={run_ends.FIELDS}")
+        which = f"_BOOT_ID={boot.replace('-', '')}" if boot else _this_boot()
+        options = (which, "--output=json", f"--output-fields={run_ends.FIELDS}")
         try:
             return run_ends.read_ends(unit, _journal(_HISTORY_LINES, (*options, "_PID=1", f"UNIT={unit}")))
         except UnavailableError:

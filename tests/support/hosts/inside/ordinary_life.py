@@ -4,12 +4,16 @@ It must only be run inside a test host.
 """
 
 import json
+import os
+import signal
 import subprocess
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 from beehive.config import Duration
-from modules.upgrader.agent.target_health import TargetHealth
+from beehive.messages.tasks import WatchHealth
+from modules.upgrader.agent.health import HealthMonitor
+from modules.upgrader.attempt.hosts import Hosts
 from modules.upgrader.config import Config, Target
 from modules.upgrader.host.host import Host
 from tests.support.fakes.edge_host import until
@@ -27,25 +31,38 @@ def _systemctl(*arguments):
     subprocess.run(["systemctl", *arguments], check=True)
 
 
+class _OneTarget(Hosts):
+    def installed(self):
+        return {self.targets.default: self.any()}
+
+
 def _play(name, case):
     target = Target(name=name, executable=str(_PROGRAM), service=name, config="", database="", format="any", probes=())
     host = Host(Config(target=target, soak=Duration(0), service_manager="systemd"))
-    health = TargetHealth(host, None)
+    now = [0.0]
+    monitor = HealthMonitor(_OneTarget(host.config, host), lambda: now[0], lambda: now[0])
     _systemctl("start", name)
-    health.observe(0.0, is_watched=False)
+    monitor.observe()
     for step in case.steps:
         run = host.status().run
         if step.startswith("exit"):
             Path(f"/run/{name}.exit").write_text(f"{step.split()[1]}\n")
+        elif step.startswith("SIG"):
+            os.kill(host.status().pid, signal.Signals[step])
         elif step != "time limit":
-            _systemctl(step, name)
+            _systemctl("restart" if step == "hang" else step, name)
         if step != "stop" and ALWAYS in case.unit:
             until(lambda run=run: (status := host.status()).pid and status.run != run, f"{name} restarts", 60)
         else:
             until(lambda: not host.status().active, f"{name} ends", 60)
-    failures = [health.observe(600.0 * number, is_watched=False) for number in range(1, 5)]
+    for _ in range(4):
+        now[0] += 100
+        monitor.watch(WatchHealth(job="", uid="", target=name, sent_at=now[0], seconds=0, needs_answer=True))
+        health = monitor.observe()[name]
     causes = [end.cause.value for end in host.services.ends(host.service)][: len(case.causes)]
-    return {"causes": causes, "state": health.health.state, "failure": next(filter(None, failures), "")}
+    counted = health.counts.since
+    interruptions = counted.exits, min(counted.restarts, len(causes))  # The time limit may have been reached again.
+    return {"causes": causes, "state": health.state, "failure": health.failure, "interruptions": interruptions}
 
 
 def main():
@@ -53,7 +70,10 @@ def main():
     _PROGRAM.chmod(0o755)
     for name, case in CASES.items():
         limit = "RuntimeMaxSec=8" if "time limit" in case.steps else ""
-        (_UNITS / f"{name}.service").write_text(f"[Service]\nExecStart={_PROGRAM} {name}\n{case.unit}\n{limit}\n")
+        (_UNITS / f"{name}.service").write_text(
+            f"[Service]\nExecStart={_PROGRAM} {name}\n{case.unit}\n{limit}\n[Install]\nWantedBy=multi-user.target\n"
+        )
+    _systemctl("enable", "--runtime", *CASES)  # systemd forgets how a unit has ended if nothing refers to it.
     _systemctl("daemon-reload")
     with ThreadPoolExecutor(len(CASES)) as pool:
         results = dict(zip(CASES, pool.map(_play, CASES, CASES.values()), strict=True))

@@ -77,6 +77,8 @@ class Harness:
         """Wait for the request at the end of a soak, and answer it as the host does."""
         while not (command := await self.peers.receive(SendToNode, 600)).body.needs_answer:
             pass
+        self.sim.now = command.body.sent_at
+        self.sim.hosts[command.node].answer()
         inventory = encoded(self.sim.hosts[command.node].inventory(command.body.sent_at))
         self.peers.publish(InventoryReported(node=command.node, epoch=1, inventory=inventory))
 

@@ -21,7 +21,6 @@ from modules.rollout.plan.planner import decide, take_snapshot
 from tests import TOP
 from tests.support import rollout_cases as cases
 from tests.support.fakes.jobs import OLD
-from tests.support.noderollouts import REST
 from tests.support.rollout_cases import HEALTHY, REGISTRY_DOWN, SOAK, STOPPED, broker, completed, fleet, soaking, start
 from tests.support.rollout_hosts import BROKER, Program
 from tests.support.rollout_simulation import HOLD
@@ -158,8 +157,8 @@ def stopped_service():
 
 
 def crash_in_a_passed_stage():
-    sim = soaking(template={"failureTolerate": "50%"}, later=({"name": "early", "size": 2, "soakSeconds": 600}, REST))
-    sim.run(SOAK)
+    sim = completed()
+    sim.add_node("late")
     broker(sim).crash(sim.now, restarts=True)
     yield sim, "a"
 
@@ -348,6 +347,7 @@ REASONS = {
     model.NODES_UNHEALTHY: EVIDENCE,
     api.CHECK_FAILED: EVIDENCE,
     model.ROLLED_BACK: EVIDENCE,
+    model.STAGE_PASSED: NoWait("The next stage follows in the same pass."),
     model.UP_TO_DATE: NoWait("All stages have passed."),
 }
 """By `status.reason`, or by condition."""

@@ -19,7 +19,7 @@ def run_good_year(year):
     assert (score.behind, score.alerts) == ([], []), "the fleet ends at the last release, without an alert"
     assert score.commands == []
     assert len(score.completed) >= 5, "most good releases complete before the next one, in spite of the voyages"
-    assert any(score.stopped_bad.values()), "bad releases were installed"
+    assert all(score.stopped_bad.values()), "each bad release was installed"
     assert max(score.stopped_bad.values()) < len(year.hosts) / 2
 
     assert len(score.lost_to_kernel) == 1, "the kernel that does not boot costs one node"
@@ -51,6 +51,7 @@ def assert_expected_messages(year, score):
     assert not any(message.startswith("Job ") for message in score.messages), "no job of an owner is announced"
 
 
+@pytest.mark.long
 def test_small_fleet_needs_no_operator(tmp_path):
     score = run_good_year(Year(3, tmp_path, **SMALL))
     assert max(score.stopped_bad.values()) == 3, "no bad release got beyond its canaries"

@@ -62,10 +62,15 @@ def one(edge, tmp_path):
     return Watched(edge, tmp_path)
 
 
-def test_idle_agent_writes_nothing_and_runs_nothing(one, monkeypatch):
+def test_idle_agent_writes_only_its_counts_and_runs_nothing(one, monkeypatch):
     before, first = one.files(), one.look()
     monkeypatch.setattr(one.host.services, "status", None)
-    assert (first.state, one.look(100), one.files(), one.runs.exists()) == ("Healthy", first, before, False)
+    assert (first.state, one.look(30), one.files()) == ("Healthy", first, before)
+    one.look(10)
+    written = []
+    monkeypatch.setattr(one.host.files, "replace", lambda path, _: written.append(path.name))
+    assert (one.look(6 * 240), one.runs.exists()) == (first, False)
+    assert written == ["boot.json"] * 16
 
 
 def test_crash_outlives_a_recovery_and_the_agent(one):
@@ -112,7 +117,7 @@ def test_commands_run_in_a_soak_and_until_the_recovery(one):
     health = one.look()
     assert (health.state, health.failure) == ("Unhealthy", "fails probe ready: exited with code 1")
     assert health.asked_at == question.sent_at
-    one.monitor.forget_questions()
+    one.monitor.note_session()
     assert without_answers(inventory(health)) == inventory(one.look())
     assert "askedAt" not in inventory(one.look())
     one.broken.unlink()

@@ -1,49 +1,13 @@
 """The agent's health monitor on a model of systemd: restarts by design, boots, shutdowns and other changes."""
 
 import json
+import signal
 
 import pytest
 
-from beehive.messages.tasks import WatchHealth
 from modules.upgrader.host.services.run_ends import read_ends
 from tests.support.ordinary_life import ALWAYS, CASES
-from tests.support.year.agent import TARGET, ObservedService
-
-
-class Machine:
-    """A host whose service was upgraded an hour ago."""
-
-    def __init__(self, root):
-        self.now = 1000.0
-        self.service = ObservedService(root, lambda: self.now, lambda: self.now)
-        self.unit = self.service.unit
-        self.unit.run()
-        self.service.record_change("v1.0.0", "v1.1.0")
-        self.wait(3600)
-
-    def wait(self, seconds):
-        """Let the agent observe for this long, and return the last health."""
-        for _ in range(min(40, max(1, seconds // 15))):
-            self.now += max(15, seconds / 40)
-            health = self.service.observe()
-        return health
-
-    def reboot(self, *, is_clean=True, starts=True):
-        if is_clean:
-            self.unit.is_host_stopping = True
-            self.unit.request_stop()
-            assert self.service.stop_agent()
-            assert self.service.observe().host == "ShuttingDown"
-        self.now += 60
-        self.service.boot()
-        self.service.start_agent()
-        if starts:
-            self.unit.run()
-
-    def ask(self):
-        request = WatchHealth(job="north", uid="u", target=TARGET, sent_at=self.now, seconds=0, needs_answer=True)
-        self.service.monitor.watch(request)
-        return self.service.observe()
+from tests.support.year.machine import Machine
 
 
 @pytest.fixture
@@ -58,6 +22,10 @@ def test_end_of_a_run(machine, case, is_observed):
     for step in case.steps:
         if step.startswith("exit"):
             unit.exit(int(step.split()[1]), restarts=ALWAYS in case.unit)
+        elif step.startswith("SIG"):
+            unit.die_of(signal.Signals[step], restarts=ALWAYS in case.unit)
+        elif step == "hang":
+            unit.kill_after_stop_timeout()
         elif step == "time limit":
             unit.reach_time_limit()
         else:
@@ -65,12 +33,14 @@ def test_end_of_a_run(machine, case, is_observed):
         machine.now += 1
         if is_observed:
             machine.wait(15)
-        if unit.awaits_restart or step == "restart":
+        if unit.awaits_restart or step in ("restart", "hang"):
             unit.run()
     health = machine.wait(900)
     assert tuple(end.cause.value for end in unit.ends(machine.service._host.service)) == case.causes
     assert (health.state, bool(health.failure)) == (case.state, bool(case.failure))
     assert health.failure.startswith(case.failure)
+    counted = machine.ask().counts.since
+    assert (counted.exits, counted.restarts) == case.interruptions
 
 
 def test_service_that_exits_every_hour_by_design_never_fails(machine):
@@ -155,15 +125,31 @@ def test_crash_during_a_shutdown_is_no_failure(machine):
     assert machine.wait(15).failure == ""
 
 
-@pytest.mark.parametrize(
-    ("is_clean", "uptime", "fails"), [(False, 600, True), (False, 10 * 3600, False), (True, 600, False)]
-)
-def test_only_repeated_unclean_boots_are_a_failure(machine, is_clean, uptime, fails):
-    failures = []
+@pytest.mark.parametrize("is_clean", [True, False])
+def test_crash_counts_although_a_boot_follows_before_the_next_observation(machine, is_clean):
+    machine.unit.exit(3)
+    machine.reboot(is_clean=is_clean)
+    if is_clean:
+        machine.unit._earlier_journal.clear()
+    assert machine.wait(300).failure.startswith("exited with code 3")
+    assert machine.ask().counts.failures == 1
+
+
+def test_failed_first_start_stays_excused_after_the_next_boot(machine):
+    for seconds in (15, 300, 300):
+        machine.reboot(is_clean=False)
+        machine.unit.exit(1)
+        machine.unit.run()
+        assert machine.wait(seconds).failure == ""
+
+
+@pytest.mark.parametrize("is_clean", [True, False])
+def test_repeated_boots_are_counted_and_are_no_failure(machine, is_clean):
     for _ in range(3):
         machine.reboot(is_clean=is_clean)
-        failures.append(machine.wait(uptime).failure)
-    assert failures == ["", "", "runs on a host that went down 3 times in a row without a shutdown" if fails else ""]
+        assert machine.wait(600).failure == ""
+    since = machine.ask().counts.since
+    assert (since.shutdowns, since.unclean_boots, since.restarts) == ((3, 0, 0) if is_clean else (0, 3, 0))
 
 
 @pytest.mark.parametrize("event", ["nothing", "boot", "new session", "planned restart", "other change", "shutdown"])
@@ -172,7 +158,7 @@ def test_answer_says_since_when_nothing_has_disturbed_the_host(machine, event):
     if event == "boot":
         machine.reboot()
     elif event == "new session":
-        machine.service.monitor.forget_questions()
+        machine.service.monitor.note_session()
     elif event == "planned restart":
         machine.unit.reach_time_limit()
         machine.unit.run()

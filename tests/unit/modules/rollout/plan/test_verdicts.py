@@ -126,6 +126,8 @@ def test_catch_up_gives_a_broken_release_only_to_hosts_that_are_down():
     assert (sim.status.reason, sim.started_in("catch-up")) == ("TargetsDown", ["down"])
     broker.health |= HEALTHY
     sim.run()
+    assert sim.status.reason == "NodesRecovering"
+    sim.run(600)
     assert sim.versions(BROKER) == {NEW: 6}
 
 

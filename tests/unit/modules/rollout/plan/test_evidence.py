@@ -18,10 +18,11 @@ from tests.support.rollout_cases import (
     soaking,
     start,
 )
-from tests.support.rollout_hosts import BROKER, FIFTH, Program
+from tests.support.rollout_hosts import BROKER, CURRENT, FIFTH, SIXTH, Program
 from tests.support.rollout_simulation import HOLD, Simulation
 
 NIGHT = 12 * 3600
+DAY = 86400
 HALF = {"failureTolerate": "50%"}
 
 
@@ -30,8 +31,9 @@ HALF = {"failureTolerate": "50%"}
 
 @pytest.mark.parametrize("has_crashed", [False, True])
 @pytest.mark.parametrize(("shuts_down", "reason"), [(True, "NodesAway"), (False, "HealthUnknown")])
-def test_night_off_pauses_the_soak_and_the_host_is_judged_when_it_returns(shuts_down, reason, has_crashed):
-    sim = soaking()
+@pytest.mark.parametrize("agent", [CURRENT, SIXTH])
+def test_night_off_pauses_the_soak_and_the_host_is_judged_when_it_returns(shuts_down, reason, has_crashed, agent):
+    sim = soaking(agent=agent)
     sim.run(SOAK / 2)
     sim.leave("a", shuts_down=shuts_down)
     sim.run()
@@ -42,22 +44,73 @@ def test_night_off_pauses_the_soak_and_the_host_is_judged_when_it_returns(shuts_
         broker(sim).crash(sim.now, restarts=True)
     sim.come_back("a")
     sim.run()
-    sim.run(SOAK / 2 - 200)
-    assert sim.status.reason == ("NodesUnhealthy" if has_crashed else "Soaking")
+    sim.run(SOAK / 2 - 200 + (0 if shuts_down else SOAK))  # A new host is not expected to lose its power.
+    has_lasting_doubt = agent == SIXTH and not shuts_down
+    assert sim.status.reason == (
+        "NodesUnhealthy" if has_crashed else "HealthUnknown" if has_lasting_doubt else "Soaking"
+    )
     sim.run(200)
     assert sim.versions(BROKER) == {OLD if has_crashed else NEW: 4}
 
 
-def test_approved_stage_waits_for_a_host_that_is_off():
-    sim = soaking(stage={"approval": "Manual"})
+@pytest.mark.parametrize("agent", [CURRENT, SIXTH])
+@pytest.mark.parametrize(("away", "reason"), [(NIGHT, "AllStagesPassed"), (2 * DAY, "HealthUnknown")])
+def test_host_keeps_its_proof_while_it_is_off_for_no_longer_than_usual(away, reason, agent):
+    sim = soaking(stage={"approval": "Manual"}, agent=agent)
     sim.run(SOAK)
     sim.leave("a", shuts_down=True)
+    sim.run()
     sim.annotate(actions.approve(sim.rollout, "canary"))
-    sim.run(NIGHT)
-    assert (sim.status.reason, sim.started_in("rest")) == ("NodesAway", [])
+    sim.run(away)
+    assert (sim.status.reason, bool(sim.started_in("rest"))) == (reason, away == NIGHT)
     sim.come_back("a")
     sim.run()
     assert sim.status.phase == "Completed"
+
+
+@pytest.mark.parametrize("agent", [CURRENT, SIXTH])
+def test_canaries_need_not_be_online_together(agent):
+    sim = soaking("ab", agent=agent)
+    sim.leave("b", shuts_down=True)
+    sim.run()
+    sim.run(2 * SOAK)
+    sim.leave("a", shuts_down=True)
+    sim.run()
+    sim.come_back("b")
+    sim.run()
+    assert sim.status.reason == "Soaking"
+    sim.run(SOAK)
+    assert sim.status.phase == "Completed"
+
+
+@pytest.mark.parametrize("agent", [CURRENT, SIXTH])
+def test_time_in_which_the_cloud_was_off_with_its_hosts_does_not_count(agent):
+    sim = soaking(agent=agent)
+    sim.run(SOAK / 2)
+    sim.leave("a", shuts_down=True)
+    sim.now += NIGHT
+    sim.come_back("a")
+    sim.leads_since = sim.now
+    sim.run()
+    sim.run(SOAK / 2 - 200)
+    assert sim.status.reason == "Soaking"
+    sim.run(200)
+    assert sim.status.phase == "Completed"
+
+
+@pytest.mark.parametrize("before", [0, 2000])
+def test_power_cuts_hold_up_a_release_only_if_they_are_new(before):
+    sim = soaking()
+    sim.hosts["a"].past = {"seconds": 21 * DAY, "unclean_boots": before}
+    for _ in range(9):
+        sim.run(SOAK / 3)
+        sim.leave("a")
+        sim.come_back("a")
+        sim.run()
+    assert (sim.status.reason, sim.status.failure) == ("AllStagesPassed" if before else "HealthUnknown", None)
+    assert (
+        "a has had 9 unclean boots since the upgrade, and none in the 21 days before" in sim.status.waiting
+    ) is not bool(before)
 
 
 def test_hosts_that_were_away_make_up_for_it_although_another_has_soaked_in_full():
@@ -86,8 +139,9 @@ def test_stage_passes_without_the_hosts_that_it_tolerates_only_if_one_has_soaked
     assert (sim.status.phase, sim.status.stages[0].not_observed[-4:]) == ("Completed", "on b")
 
 
-def test_release_that_cuts_the_network_after_each_boot_never_soaks():
-    sim = soaking()
+@pytest.mark.parametrize("agent", [CURRENT, SIXTH])
+def test_release_that_cuts_the_network_after_each_boot_never_soaks(agent):
+    sim = soaking(agent=agent)
     for _ in range(8):
         sim.run(SOAK / 4)
         sim.leave("a")
@@ -95,12 +149,21 @@ def test_release_that_cuts_the_network_after_each_boot_never_soaks():
         sim.run(NIGHT)
         sim.come_back("a")
         sim.run()
-    assert (sim.status.reason, sim.status.failure, sim.started_in("rest")) == ("Soaking", None, [])
+    assert (sim.status.reason, sim.status.failure, sim.started_in("rest")) == ("HealthUnknown", None, [])
+    assert sim.status.waiting.endswith(
+        "no past to compare with; if that is their habit, run: beehive rollout promote north"
+    )
+    sim.annotate(actions.promote(sim.rollout))
+    sim.run()
+    assert sim.status.phase == "Completed"
 
 
-def test_large_stage_times_a_sample_of_its_hosts(monkeypatch):
-    monkeypatch.setattr("modules.rollout.plan.soak_clock._MAX_TIMED", 8)
+@pytest.mark.parametrize("agent", [CURRENT, SIXTH])
+def test_large_stage_times_a_sample_of_its_hosts(monkeypatch, agent):
+    monkeypatch.setattr("modules.rollout.plan.verdicts._MAX_TIMED", 8)
     sim = Simulation(32)
+    for host in sim.hosts.values():
+        host.agent = agent
     sim.apply(template={"target": BROKER, "concurrency": 32}, stages=[{**REST, "soakSeconds": SOAK}])
     sim.run()
     for name in sim.nodes:
@@ -128,12 +191,15 @@ def test_stage_goes_on_without_an_absent_host_that_is_held():
 # ---- silence uses the tolerance -------------------------------------------------------------------------------------
 
 
-@pytest.mark.parametrize(("shuts_down", "started"), [(False, 3), (True, 10)])
-def test_no_node_starts_while_more_upgraded_hosts_are_silent_than_are_tolerated(shuts_down, started):
+@pytest.mark.parametrize(
+    ("shuts_down", "after", "started"), [(False, 0, 3), (True, 0, 3), (False, 7200, 3), (True, 7200, 10)]
+)
+def test_no_node_starts_while_more_upgraded_hosts_are_unusually_absent_than_are_tolerated(shuts_down, after, started):
     sim = Simulation(10)
-    sim.apply(template={"target": BROKER}, onFailure="RollBack")
+    sim.apply(template={"target": BROKER, "timeoutSeconds": DAY}, onFailure="RollBack")
     while len(sim.started) < 3:
         sim.turn()
+    sim.now += after
     gone = [start.node for start in sim.started[:2]]
     for name in gone:
         sim.leave(name, shuts_down=shuts_down)
@@ -188,11 +254,13 @@ def test_host_that_stays_connected_and_sends_no_result_still_fails():
     assert sim.status.failure.reason == "TooManyFailures"
 
 
-def test_silent_canary_of_a_passed_stage_stops_the_next_one():
+@pytest.mark.parametrize("shuts_down", [False, True])
+def test_canary_that_does_not_return_stops_the_next_stage(shuts_down):
     sim = soaking()
+    sim.hosts["a"].past = {"seconds": 21 * DAY}
     sim.slow = set(sim.nodes)
     sim.run(SOAK)
-    sim.leave("a")
+    sim.leave("a", shuts_down=shuts_down)
     sim.slow.clear()
     sim.run()
     assert (sim.status.reason, len(sim.started_in("rest"))) == ("HealthUnknown", 1)
@@ -201,9 +269,10 @@ def test_silent_canary_of_a_passed_stage_stops_the_next_one():
     assert sim.status.phase == "Completed"
 
 
-@pytest.mark.parametrize(("after", "is_upgraded"), [(600, False), (3 * 86400, True)])
-def test_catch_up_waits_only_for_hosts_that_fell_silent_soon_after_their_upgrade(after, is_upgraded):
+@pytest.mark.parametrize(("after", "usual", "is_upgraded"), [(600, NIGHT, False), (DAY, 0, False), (DAY, NIGHT, True)])
+def test_catch_up_waits_only_for_hosts_that_are_unusually_absent(after, usual, is_upgraded):
     sim = completed()
+    sim.hosts["edge-00"].usual_absence = usual
     sim.run(after)
     sim.leave("edge-00")
     sim.add_node("late")
@@ -288,23 +357,38 @@ def in_fourth_stage(tolerance="50%"):
 
 
 @pytest.mark.parametrize("again", [False, True])
-def test_crash_in_a_passed_stage_stops_further_nodes_until_that_one_has_soaked_again(again):
-    sim = in_fourth_stage()
+@pytest.mark.parametrize("agent", [CURRENT, SIXTH])
+def test_crash_beyond_the_tolerance_stops_the_catch_up_until_that_host_has_soaked_again(again, agent):
+    sim = soaking(agent=agent)
+    sim.run(SOAK)
+    sim.add_node("late")
     broker(sim).crash(sim.now, restarts=True)
     sim.run()
     sim.run(SOAK - 100)
-    assert (sim.status.reason, len(sim.started)) == ("NodesRecovering", 6)
+    assert (sim.status.reason, len(sim.started)) == ("NodesRecovering", 4)
     assert "on a, broker exited with code 3" in sim.status.waiting
     if again:
         broker(sim).crash(sim.now, restarts=True)
         sim.run()
         sim.run(SOAK - 100)
-        assert len(sim.started) == 6
+        assert len(sim.started) == 4
     sim.run(100)
-    assert (sim.status.phase, sim.versions(BROKER)) == ("Completed", {NEW: 8})
+    assert (sim.status.phase, sim.versions(BROKER)) == ("Completed", {NEW: 5})
 
 
-@pytest.mark.parametrize(("crashes", "phase"), [(2, "Progressing"), (4, "RolledBack")])
+def test_host_that_keeps_crashing_does_not_recover_between_its_crashes():
+    sim = completed()
+    for _ in range(4):
+        sim.run(3 * SOAK)
+        broker(sim).crash(sim.now, restarts=True)
+    sim.add_node("late")
+    sim.run(3 * SOAK)
+    assert (sim.status.reason, broker(sim, "late").version) == ("NodesRecovering", OLD)
+    sim.run(4 * SOAK)
+    assert broker(sim, "late").version == NEW
+
+
+@pytest.mark.parametrize(("crashes", "phase"), [(2, "Completed"), (4, "RolledBack")])
 def test_crashes_in_passed_stages_fail_beyond_the_tolerance_of_all_upgraded_nodes(crashes, phase):
     sim = in_fourth_stage()
     for started in sim.started[:crashes]:

@@ -1,0 +1,36 @@
+"""Keep a source's bad releases from taking one healthy host after another.
+
+In a revision that no person began, the hosts that an abandoned release has left broken get the new one first. One that
+stays broken says nothing about the new release, as its data may be damaged. It leaves its stage instead of failing it.
+"""
+
+from beehive.api.warnings import listed
+from modules.rollout.plan import model
+from modules.rollout.plan.classify import FAILED, UPDATED, Snapshot
+from modules.rollout.plan.evidence import max_failures
+from modules.rollout.plan.model import Step
+
+_MAX_LISTED = 1000
+"""The most repairs that a status has room for. A further host that stays broken counts against the new release."""
+
+
+def list_repairs(snapshot: Snapshot) -> tuple[str, ...] | None:
+    """Return the value for `status.repairs`."""
+    if not snapshot.failed_predecessors:
+        return None
+    reachable = (name for name in sorted(snapshot.index.left_broken) if not snapshot.nodes[name].is_unusually_absent)
+    return tuple(dict.fromkeys((*(snapshot.status.repairs or ()), *reachable)))[:_MAX_LISTED] or None
+
+
+def find_pause(snapshot: Snapshot) -> Step | None:
+    """Return why no healthy host may start. The tolerance is a share of the hosts that these releases have reached."""
+    index = snapshot.index
+    broken = sorted(index.left_broken)
+    reached = len(index.of_predecessors) + len(index.by_state[UPDATED]) + len(index.by_state[FAILED])
+    if len(broken) <= max_failures(snapshot, reached, broken):
+        return None
+    waiting = (
+        f"no healthy node starts while these are broken or absent after an earlier release: {listed(broken)}; "
+        f"repair them, or to go on without one, run: beehive node hold {broken[0]}"
+    )
+    return Step(reason=model.TARGETS_DOWN, waiting=waiting, doubted=broken)

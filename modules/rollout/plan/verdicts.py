@@ -1,0 +1,230 @@
+"""Give each upgraded host one verdict: it is bad, it has proved the release, or the question is open."""
+
+import math
+import zlib
+from collections.abc import Sequence
+from enum import Enum
+from typing import NamedTuple
+
+from msgspec.structs import replace
+
+from beehive.api import proof
+from beehive.api.health import NOT_CONNECTED
+from beehive.api.inventory import Health, RunCounts
+from beehive.api.noderollout import NodeSoak, StageStatus
+from beehive.environment import rfc3339
+from modules.rollout.plan import readiness, soak_clock
+from modules.rollout.plan.classify import Snapshot
+from modules.rollout.plan.jobs import seconds
+from modules.rollout.plan.observe import ObservedNode
+from modules.rollout.plan.presence import Presence
+
+UNANSWERED = "its agent has not answered"
+_MAX_TIMED = 500
+"""About how many hosts of a stage the status remembers. In a larger stage they are a sample."""
+
+
+class Finding(Enum):
+    """A verdict. All but the first and the last are open, and say why."""
+
+    BAD = "bad"
+    ABSENT = "unusually absent"
+    DOWN = "down without having failed, or not known to have recovered"
+    UNKNOWN = "of unknown health"
+    INTERRUPTED = "interrupted more often than its past predicts"
+    AWAY = "away as usual, or just back"
+    ASKED = "yet to answer"
+    RUNNING = "short of running time"
+    PROVED = "proved"
+
+
+class Verdict(NamedTuple):
+    """What one host shows about the release."""
+
+    finding: Finding
+    reason: str = ""
+    """What was seen. For a bad host it is empty if the Node, and not the target, is at fault."""
+    due: float = math.inf
+    """When the host will have its proof or have recovered, if nothing happens. It is asked from then on."""
+    memory: NodeSoak | None = None
+    """What the status must keep about the host."""
+    weight: int = 1
+    """For how many hosts it stands. That differs from 1 only if the verdict rests on a sample."""
+
+
+def judge_present_state(snapshot: Snapshot, name: str, row: StageStatus) -> Verdict | None:
+    """Return the verdict of a host that is bad, down or unusually absent, and None for any other."""
+    seen = snapshot.nodes[name]
+    health = seen.health
+    if health and health.failure:
+        if seen.record and snapshot.is_of_attempt(seen.record):
+            return Verdict(Finding.BAD, health.failure)
+        # A retry must not fail again for the same crash. The agent dates it by the cloud's clock once it was asked.
+        if health.failed_at >= seconds(row.start_time):
+            if health.asked_at:
+                return Verdict(Finding.BAD, health.failure)
+            return Verdict(Finding.DOWN, health.failure, due=0.0 if seen.can_answer else math.inf)
+    return _judge_availability(seen)
+
+
+def _judge_availability(seen: ObservedNode) -> Verdict | None:
+    if seen.is_unusually_absent:
+        return Verdict(Finding.ABSENT)
+    return Verdict(Finding.DOWN, seen.health.reason) if seen.health and seen.health.is_broken else None
+
+
+def judge_after_stage(snapshot: Snapshot, name: str, row: StageStatus, stored: NodeSoak | None) -> Verdict | None:
+    """Like `judge_present_state` for a host whose stage has passed. It recovers by the rollout's longest soak."""
+    verdict = judge_present_state(snapshot, name, row)
+    seen = snapshot.nodes[name]
+    health = seen.health
+    if verdict is None or verdict.finding is not Finding.BAD or health is None:
+        return verdict
+    now = snapshot.observed.now
+    length = max(stage.soak_seconds for stage in snapshot.rollout.spec.all_stages())
+    memory = stored or NodeSoak(name=name, failed_at=int(now))
+    if health.counts:
+        due = health.asked_at + proof.missing_recovery(health.counts, length)
+        memory = replace(memory, recovered=memory.recovered and due <= health.asked_at)
+    elif health.usual_absence is not None:
+        # Only an answer tells a host that has recovered long ago from one that has just failed again.
+        if seen.can_answer and not health.is_broken:
+            return Verdict(Finding.DOWN, verdict.reason, 0.0, stored)
+        due = 0.0
+    else:
+        memory, due = _time_recovery(memory, seen, health, length, now)
+    if health.is_working and seen.is_soaking and health.asked_at >= due > 0:
+        memory = NodeSoak(name=name, failed_at=memory.failed_at, recovered=True)
+    if memory.recovered:
+        verdict = _judge_availability(seen) or Verdict(Finding.PROVED)
+        return verdict._replace(memory=memory, due=due if seen.can_answer and not due else math.inf)
+    is_recovering = seen.can_answer and seen.is_soaking and health.is_working
+    return verdict._replace(memory=memory, due=due if is_recovering else math.inf)
+
+
+def _time_recovery(
+    clock: NodeSoak, seen: ObservedNode, health: Health, length: int, now: float
+) -> tuple[NodeSoak, float]:
+    """Return the clock of a failed host whose agent has no counts, and when it will have run for one soak."""
+    if clock.failed_at < health.failed_at and (health.asked_at or health.failed_at <= now):
+        clock = NodeSoak(name=clock.name, failed_at=max(int(now), health.failed_at))
+    if clock.recovered:
+        return clock, math.inf
+    clock = replace(clock, since=None, seconds=0) if health.is_broken else soak_clock.advance(clock, seen, now, None)
+    return clock, seconds(clock.since) + length - clock.seconds if clock.since else math.inf
+
+
+class SoakJudge:
+    """Judges the hosts of a stage that soaks."""
+
+    def __init__(self, snapshot: Snapshot, row: StageStatus, names: Sequence[str], length: int, end: float) -> None:
+        """`length` is the soak that each host needs, and `end` the earliest time at which the stage may pass."""
+        self._snapshot = snapshot
+        self._row = row
+        self._length = length
+        self._end = end
+        self._now = snapshot.observed.now
+        self._start = row.soak_start_time or ""
+        self._stored = {memory.name: memory for memory in row.soaks or ()}
+        self._unhealthy = frozenset(row.unhealthy_nodes or ())
+        self._stride = 2 ** max(0, math.ceil(math.log2(len(names) / _MAX_TIMED)))
+        observed_at = seconds(row.observed_time)
+        self._unobserved_from = observed_at if 0 < observed_at < int(snapshot.observed.since) else None
+        self.suspected: list[str] = []
+        """The nodes whose agents must say whether something explains that the Node was not Ready."""
+        self.uses_clocks = False
+
+    def judge(self, name: str) -> Verdict:
+        """Return the host's verdict. One that was bad once stays so for this soak."""
+        seen = self._snapshot.nodes[name]
+        health = seen.health
+        start = self._start
+        if seen.record and seen.record.ended > start:
+            start = min(seen.record.ended, rfc3339(self._now))
+        state = judge_present_state(self._snapshot, name, self._row)
+        if state and state.finding is Finding.BAD:
+            return state
+        if health and health.is_broken and not health.is_stopped:
+            return Verdict(Finding.BAD, health.reason)
+        lapse = readiness.find_lapse(seen, start, self._now)
+        if lapse is readiness.Lapse.CERTAIN or name in self._unhealthy:
+            return Verdict(Finding.BAD)
+        if lapse:
+            self.suspected.append(name)
+        verdict = self._judge_proof(name, seen, start, is_suspected=lapse is not None)
+        if state:
+            return state._replace(memory=verdict.memory)
+        # A host that has joined the stage late does not prolong its soak, unless something speaks against it.
+        is_excused = start > self._start and verdict.finding is Finding.RUNNING
+        return verdict._replace(weight=0) if is_excused else verdict
+
+    def _judge_proof(self, name: str, seen: ObservedNode, start: str, *, is_suspected: bool) -> Verdict:
+        health = seen.health
+        due = self._end if start == self._start else seconds(start) + self._length
+        if health is None:  # Only its Node shows anything.
+            return Verdict(Finding.PROVED if self._now >= due else Finding.RUNNING, due=due)
+        memory = self._stored.get(name)
+        has_clock = bool(health.host) and health.usual_absence is None
+        if has_clock:
+            memory, due = self._read_clock(memory, NodeSoak(name=name, since=start), seen, due)
+        elif health.counts:
+            memory, due = self._apply(memory or NodeSoak(name=name), health.counts, health.asked_at)
+            # Release 0.6.0 continues from these seconds after a downgrade. Tenths of the soak cause few writes.
+            tenths = math.ceil(10 * max(0.0, due - health.asked_at) / max(1, self._length))
+            memory = replace(memory, since=None, seconds=self._length * max(0, 10 - tenths) // 10)
+        elif health.host and (memory or not seen.is_soaking):
+            memory = memory or NodeSoak(name=name)
+            due = 0.0  # It has counted something that the cloud has yet to hear.
+        verdict = self._conclude(name, seen, memory, due, is_suspected=is_suspected)
+        if verdict.finding is Finding.PROVED and health.host:
+            memory = replace(memory or NodeSoak(name=name, since=start), proved=True)
+
+        # The hash of the name selects the same sample in every pass.
+        is_timed = self._stride == 1 or zlib.crc32(name.encode()) % self._stride == 0
+        if not seen.is_soaking or (has_clock and verdict.finding in (Finding.RUNNING, Finding.INTERRUPTED)):
+            verdict = verdict._replace(weight=self._stride if is_timed else 0)
+        return verdict._replace(memory=memory) if memory and is_timed else verdict
+
+    def _read_clock(
+        self, stored: NodeSoak | None, new: NodeSoak, seen: ObservedNode, due: float
+    ) -> tuple[NodeSoak | None, float]:
+        """Return the clock of a host without counts, which it needs only once it is interrupted, and when it is due."""
+        self.uses_clocks = True
+        clock = soak_clock.advance(stored or new, seen, self._now, self._unobserved_from)
+        if clock == new:
+            return None, due
+        return self._apply(clock, soak_clock.read(clock, seconds(new.since), self._now), int(self._now))
+
+    def _apply(self, memory: NodeSoak, counts: RunCounts, counted_at: float) -> tuple[NodeSoak, float]:
+        """Return the memory with what the counts show, and when the host has its proof if it keeps running."""
+        missing = proof.missing_seconds(counts, self._length)
+        excess = proof.describe_excess(counts, self._length) if missing > 0 else None
+        return replace(memory, proved=memory.proved and missing <= 0, excess=excess or ""), counted_at + missing
+
+    def _conclude(
+        self, name: str, seen: ObservedNode, memory: NodeSoak | None, due: float, *, is_suspected: bool
+    ) -> Verdict:
+        """Return the first verdict that applies to a host which is neither bad, down nor unusually absent."""
+        health = seen.health
+        assert health
+        excess = memory.excess if memory else ""
+        if seen.presence is not Presence.PRESENT:
+            if memory and memory.proved and not seen.can_answer:
+                return Verdict(Finding.PROVED, due=0.0)
+            return Verdict(Finding.INTERRUPTED, excess) if excess else Verdict(Finding.AWAY)
+        if self._now < due:
+            return Verdict(Finding.INTERRUPTED if excess else Finding.RUNNING, excess, due)
+        if unknown := _explain_unknown(seen, health, is_online=name in self._snapshot.observed.online):
+            return Verdict(Finding.UNKNOWN, unknown, self._end if self._now < self._end else math.inf)
+        has_counts = health.counts is not None or health.usual_absence is None
+        if is_suspected or not (seen.can_answer and has_counts and health.asked_at >= due):
+            return Verdict(Finding.INTERRUPTED, excess, due) if excess else Verdict(Finding.ASKED, UNANSWERED, due)
+        return Verdict(Finding.PROVED, due=0.0)
+
+
+def _explain_unknown(seen: ObservedNode, health: Health, *, is_online: bool) -> str | None:
+    if not is_online:
+        return NOT_CONNECTED
+    if not health.is_working:
+        return health.reason or "its agent gives no reason"
+    return None if seen.is_ready else "its Node is not Ready"

@@ -1,0 +1,121 @@
+"""One target's running time and interruptions, since its release was installed and for some weeks before. No I/O."""
+
+import math
+from collections.abc import Iterable
+
+import msgspec
+from msgspec import Struct
+from msgspec.structs import astuple
+
+from beehive.api.inventory import Counts, RunCounts
+from beehive.api.proof import DAY
+
+_WEEK = 7 * DAY
+_KEPT_WEEKS = 4
+_ABSENCE_STEP = 1.25
+"""The usual absence is the longest one times this, rounded up to a power of it, so that it rarely changes the Node."""
+
+
+class _Week(Struct, omit_defaults=True):
+    """About a week of the host's life, or less."""
+
+    counts: Counts = Counts()
+    longest_absence: int = 0
+    """The longest time between two sessions with the cloud, whether the host was off or not."""
+    longest_lost_link: int = 0
+    """The longest such time without a boot."""
+
+    @property
+    def length(self) -> int:
+        return self.counts.seconds + self.counts.away
+
+
+class TargetCounts(Struct):
+    """What is stored about one target."""
+
+    version: str = ""
+    upgrade: str = ""
+    """Identifies the last attempt of keadm that has installed a version."""
+    since: Counts = Counts()
+    weeks: list[_Week] = msgspec.field(default_factory=lambda: [_Week()])
+    """The last weeks of `since`, which are the past of the next release."""
+    past: list[_Week] = []
+    """The weeks before this release. It is empty if no release has been installed since the counting began."""
+    failures: int = 0
+    failed_after: int = 0
+    """The running time in `since` at the last failure."""
+    examined_until: float | None = None
+    """The `RunEnd.at` after which this boot's ends have yet to be judged. None means that they are excused."""
+    change: str = ""
+    """The target's last change of any kind when `examined_until` was set."""
+
+    def begin_release(self, *, was_withdrawn: bool) -> None:
+        """Begin to count for another release. The time under a withdrawn one must not excuse its successor."""
+        if not was_withdrawn:
+            self.past = _join_short([*self.past, *self.weeks])[-_KEPT_WEEKS:]
+        self.past = self.past or [_Week()]
+        self.since = Counts()
+        self.weeks = [_Week()]
+        self.failures = 0
+        self.failed_after = 0
+
+    def add(self, counts: Counts) -> None:
+        if self.weeks[-1].length >= _WEEK:
+            self.weeks = [*self.weeks, _Week()][-_KEPT_WEEKS:]
+        self.since = _total((self.since, counts))
+        self.weeks[-1].counts = _total((self.weeks[-1].counts, counts))
+
+    def note_failure(self) -> None:
+        self.failures += 1
+        self.failed_after = self.since.seconds
+
+    def note_absence(self, seconds: int, *, has_booted: bool) -> None:
+        week = self.weeks[-1]
+        week.longest_absence = max(week.longest_absence, seconds)
+        if not has_booted:
+            week.longest_lost_link = max(week.longest_lost_link, seconds)
+
+    def report(self) -> RunCounts:
+        return RunCounts(
+            since=self.since,
+            past=_total(week.counts for week in self.past),
+            failures=self.failures,
+            clean_seconds=self.since.seconds - self.failed_after,
+        )
+
+    @property
+    def is_new(self) -> bool:
+        return sum(week.length for week in self._usual_weeks()) < DAY
+
+    @property
+    def usual_absence(self) -> int:
+        return _with_margin(max(week.longest_absence for week in self._usual_weeks()))
+
+    @property
+    def usual_lost_link(self) -> int:
+        return _with_margin(max(week.longest_lost_link for week in self._usual_weeks()))
+
+    def _usual_weeks(self) -> list[_Week]:
+        """Return the weeks that show the host's habits. A release's first week does not, as it may be the cause."""
+        if self.past and len(self.weeks) == 1:
+            return self.past
+        return [*self.past, *self.weeks][-_KEPT_WEEKS - 1 :]
+
+
+def _total(parts: Iterable[Counts]) -> Counts:
+    return Counts(*(max(0, sum(values)) for values in zip(*map(astuple, parts), strict=True)))
+
+
+def _join_short(weeks: Iterable[_Week]) -> list[_Week]:
+    """Join each week that a release has cut short with the next, so that frequent releases do not shorten the past."""
+    joined: list[_Week] = []
+    for week in weeks:
+        earlier = joined.pop() if joined and joined[-1].length < _WEEK else _Week()
+        longest_absence = max(earlier.longest_absence, week.longest_absence)
+        longest_lost_link = max(earlier.longest_lost_link, week.longest_lost_link)
+        joined.append(_Week(_total((earlier.counts, week.counts)), longest_absence, longest_lost_link))
+    return joined
+
+
+def _with_margin(seconds: int) -> int:
+    return int(_ABSENCE_STEP ** math.ceil(math.log(seconds, _ABSENCE_STEP) + 1)) if seconds > 0 else 0

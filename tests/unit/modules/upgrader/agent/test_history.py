@@ -1,0 +1,122 @@
+"""What a host counts for a target, and what becomes its past."""
+
+import pytest
+
+from beehive.api.installation import Installation
+from beehive.api.proof import DAY, HOUR, describe_excess
+from tests.support.year.machine import Machine
+
+
+@pytest.fixture
+def machine(tmp_path):
+    return Machine(tmp_path)
+
+
+def upgrade(machine, old="v1.1.0", new="v1.2.0", **options):
+    machine.unit.request_stop()
+    machine.unit.run()
+    machine.service.record_change(old, new, **options)
+    machine.wait(15)
+
+
+def lose_power(machine, times):
+    for _ in range(times):
+        machine.reboot(is_clean=False)
+        machine.wait(300)
+
+
+def lose_link(machine, seconds, hub_age=DAY):
+    machine.service.disconnect()
+    machine.wait(seconds)
+    machine.service.connect(hub_age)
+    machine.wait(150)
+
+
+@pytest.mark.parametrize("way", ["completed", "abandoned", "rolled back", "configured"])
+def test_time_under_a_bad_release_does_not_excuse_the_next(machine, way):
+    machine.wait(3 * DAY)
+    upgrade(machine)
+    lose_power(machine, 2)
+    if way == "configured":
+        machine.service.record_change("v1.2.0", "v1.2.0", work="ConfigUpdate")
+    elif way == "rolled back":
+        upgrade(machine, "v1.2.0", "v1.1.0")
+    else:
+        upgrade(machine, "v1.2.0", "v1.3.0", origin=Installation(rollout="r", previous="v1.1.0" * (way == "abandoned")))
+    counts = machine.ask().counts
+    assert (counts.past.unclean_boots, counts.past.seconds // DAY) == (2 * (way == "completed"), 3)
+    seen = "2 unclean boots since the upgrade, and none in the 3 days before"
+    assert describe_excess(counts, HOUR) == (seen if way == "configured" else None)
+
+
+def test_version_that_was_installed_by_hand_is_counted_from_then(machine):
+    for version in ("v1.1.0", "v1.2.0"):
+        machine.service.monitor._version = lambda *_, version=version: version
+        machine.wait(60)
+    assert machine.ask().counts.since.seconds < 60
+
+
+@pytest.mark.parametrize("is_habit", [False, True])
+def test_time_without_a_link_counts_only_if_that_is_usual(machine, is_habit):
+    if is_habit:
+        lose_link(machine, HOUR)
+    upgrade(machine)
+    lose_link(machine, HOUR)
+    since = machine.ask().counts.since
+    assert (since.lost_links, since.seconds > HOUR) == (1, is_habit)
+
+
+def test_what_beehive_does_is_no_interruption(machine):
+    upgrade(machine)
+    lose_link(machine, 600, hub_age=5)
+    machine.service.record_change("", "", work="Reboot")
+    machine.reboot()
+    machine.wait(300)
+    upgrade(machine, target="runtime")
+    machine.wait(300)
+    since = machine.ask().counts.since
+    assert (since.lost_links, since.shutdowns, since.restarts, since.seconds > 900) == (0, 0, 0, True)
+
+
+def test_restarted_agent_counts_each_end_once_and_withdraws_outdated_counts(machine):
+    for number in (1, 2):
+        machine.unit.exit(0)
+        machine.unit.run()
+        assert (machine.wait(15).counts, machine.ask().counts.since.exits) == (None, number)
+        machine.service.stop_agent()
+        machine.service.start_agent()
+        assert machine.ask().counts.since.exits == number
+
+
+@pytest.mark.parametrize("interval", [300, 960])
+@pytest.mark.parametrize("did_before", [False, True])
+def test_service_that_keeps_exiting_has_failed_unless_it_did_so_before(machine, did_before, interval):
+    def keep_exiting():
+        for _ in range(6):
+            machine.unit.exit(0)
+            machine.unit.run()
+            machine.wait(interval)
+
+    machine.wait(21 * DAY)
+    if did_before:
+        keep_exiting()
+    upgrade(machine)
+    keep_exiting()
+    assert machine.ask().failure.startswith("keeps exiting") is not did_before
+
+
+def test_absences_under_a_new_release_are_not_usual_yet(machine):
+    machine.reboot(away=12 * HOUR)
+    usual = machine.wait(300).usual_absence
+    upgrade(machine)
+    machine.reboot(away=3 * DAY)
+    assert 15 * HOUR <= machine.wait(300).usual_absence == usual < 19 * HOUR
+
+
+@pytest.mark.parametrize(
+    "text", ["", "{", '{"id":"boot 0","targets":{"broker":{"weeks":[]}}}', '{"id":"x","unclean":{}}']
+)
+def test_damaged_or_older_file_begins_a_new_count(machine, tmp_path, text):
+    machine.service.start_agent()
+    next(tmp_path.rglob("boot.json")).write_text(text)
+    assert (machine.ask().counts.since.seconds, machine.ask().is_new) == (0, True)
