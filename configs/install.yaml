@@ -3893,8 +3893,8 @@ spec:
                 type: integer
                 default: 0
               stuck:
-                description: The number of hosts on which a reboot stays pending,
-                  because they do not allow it or it did not help.
+                description: The number of hosts that cannot be rebooted, cannot say
+                  whether they need it, or were not helped by it.
                 type: integer
                 default: 0
               lastJob:
@@ -3931,7 +3931,7 @@ spec:
                       description: When its turn ended, in RFC 3339, UTC.
                       type: string
                     message:
-                      description: Why it failed.
+                      description: Why it failed or was postponed.
                       type: string
                     wasDown:
                       description: Whether the host was away or unhealthy after its
@@ -3944,7 +3944,8 @@ spec:
                   - state
                 x-kubernetes-list-type: atomic
               conditions:
-                description: Ready and Stalled, for kubectl wait and Flux.
+                description: Ready and Stalled, for kubectl wait and Flux. NeedsAttention
+                  appears once it has needed a person.
                 type: array
                 items:
                   type: object
@@ -3984,6 +3985,34 @@ spec:
                 x-kubernetes-list-type: map
                 x-kubernetes-list-map-keys:
                 - type
+              stuckHosts:
+                description: The 100 hosts that have been stuck for longest.
+                type: array
+                items:
+                  type: object
+                  properties:
+                    name:
+                      description: The name of the node.
+                      type: string
+                    since:
+                      description: Since when, in RFC 3339, UTC.
+                      type: string
+                    message:
+                      description: Why.
+                      type: string
+                    isRetried:
+                      description: Whether its last turn has failed, so that only
+                        another one shows whether it is repaired.
+                      type: boolean
+                      default: false
+                  required:
+                  - name
+                  - since
+                  - message
+              progressTime:
+                description: When a host's turn last ended, or the phase or the spec
+                  changed, in RFC 3339, UTC.
+                type: string
             default:
               observedGeneration: -1
         x-kubernetes-validations:
@@ -5160,7 +5189,8 @@ spec:
                 x-kubernetes-list-type: atomic
               conditions:
                 description: Ready, Reconciling, Stalled and Conflict, for kubectl
-                  wait and Flux. With follow, also SourceAvailable.
+                  wait and Flux. With follow, also SourceAvailable. NeedsAttention
+                  appears once it has needed a person.
                 type: array
                 items:
                   type: object
@@ -5364,6 +5394,10 @@ spec:
                 required:
                 - start
                 - goal
+              progressTime:
+                description: When the rollout last advanced, got work or was edited,
+                  in RFC 3339, UTC. A retry of a node is no advance.
+                type: string
             default:
               observedGeneration: -1
         x-kubernetes-validations:

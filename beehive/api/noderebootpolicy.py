@@ -75,9 +75,22 @@ class HostRecord(Struct, frozen=True, kw_only=True, rename="camel", omit_default
     since: str = ""
     """When its turn ended, in RFC 3339, UTC."""
     message: str = ""
-    """Why it failed."""
+    """Why it failed or was postponed."""
     was_down: bool = False
     """Whether the host was away or unhealthy after its failure, so that its recovery ends the failure."""
+
+
+class StuckHost(Struct, frozen=True, kw_only=True, rename="camel"):
+    """A host that the policy cannot reboot."""
+
+    name: str
+    """The name of the node."""
+    since: str
+    """Since when, in RFC 3339, UTC."""
+    message: str
+    """Why."""
+    is_retried: bool = False
+    """Whether its last turn has failed, so that only another one shows whether it is repaired."""
 
 
 class RebootPolicyStatus(Struct, frozen=True, kw_only=True, rename="camel", omit_defaults=True):
@@ -94,7 +107,7 @@ class RebootPolicyStatus(Struct, frozen=True, kw_only=True, rename="camel", omit
     failed: int = 0
     """The number of hosts whose reboot has failed, and that have not recovered."""
     stuck: int = 0
-    """The number of hosts on which a reboot stays pending, because they do not allow it or it did not help."""
+    """The number of hosts that cannot be rebooted, cannot say whether they need it, or were not helped by it."""
     last_job: int = 0
     """The number of the newest job."""
     resumed: str = ""
@@ -104,7 +117,11 @@ class RebootPolicyStatus(Struct, frozen=True, kw_only=True, rename="camel", omit
     hosts: tuple[HostRecord, ...] | None = None
     """The hosts that the newest job has started, and earlier ones that have failed or still ask for a reboot."""
     conditions: tuple[Condition, ...] | None = None
-    """Ready and Stalled, for kubectl wait and Flux."""
+    """Ready and Stalled, for kubectl wait and Flux. NeedsAttention appears once it has needed a person."""
+    stuck_hosts: tuple[StuckHost, ...] | None = None
+    """The 100 hosts that have been stuck for longest."""
+    progress_time: str | None = None
+    """When a host's turn last ended, or the phase or the spec changed, in RFC 3339, UTC."""
 
 
 class NodeRebootPolicy(Struct, frozen=True, kw_only=True, rename="camel"):

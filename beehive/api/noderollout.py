@@ -400,7 +400,8 @@ class RolloutStatus(Struct, frozen=True, kw_only=True, rename="camel", omit_defa
     stages: tuple[StageStatus, ...] | None = None
     """A row for each stage."""
     conditions: tuple[Condition, ...] | None = None
-    """Ready, Reconciling, Stalled and Conflict, for kubectl wait and Flux. With follow, also SourceAvailable."""
+    """Ready, Reconciling, Stalled and Conflict, for kubectl wait and Flux. With follow, also SourceAvailable.
+    NeedsAttention appears once it has needed a person."""
     uid: str = ""
     """The UID of the object for which this status was written. It differs in a status that a backup tool restored."""
     release: str = ""
@@ -434,6 +435,8 @@ class RolloutStatus(Struct, frozen=True, kw_only=True, rename="camel", omit_defa
     """The builds that the revision's first nodes resolved. Its other nodes install the same."""
     releases: Releases | None = None
     """What follow and via have chosen. It stays after follow is removed, until template.version is edited."""
+    progress_time: str | None = None
+    """When the rollout last advanced, got work or was edited, in RFC 3339, UTC. A retry of a node is no advance."""
 
 
 class NodeRollout(Struct, frozen=True, kw_only=True, rename="camel"):

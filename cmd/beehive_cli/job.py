@@ -28,6 +28,7 @@ from beehive_cli.job_options import (
     names,
     now,
     output,
+    print_attention,
     print_result,
     print_warnings,
     qualified,
@@ -148,6 +149,7 @@ def describe(name: str, output: str | None, everything: bool, where: Cluster) ->
         wide = everything or output == "wide"
         lines(render.described(stored.job, now(), everything=wide, screen=columns()))
         lines([*wrapped(job_logs.foreign_writer_warning(stored.job, events, now()), columns())])
+        print_attention(where, stored.job.metadata.uid)
 
 
 @job.command()

@@ -219,3 +219,12 @@ def confirmed(question: str) -> bool:
         click.echo("Nothing was changed.", err=True)
         return False
     return True
+
+
+def print_attention(where: Cluster, *uids: str) -> None:
+    """Say why the objects with these UIDs need a person, if they do."""
+    from beehive_cli.console import attention  # noqa: PLC0415 - only `describe` judges the cluster
+
+    problems = where.connect(lambda client: attention.read_problems(client, now()))
+    if paragraph := attention.described(problems, uids, now(), columns()):
+        lines(paragraph)

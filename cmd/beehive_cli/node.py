@@ -20,7 +20,18 @@ from beehive_cli.console.node.watch import SummaryChanges
 from beehive_cli.console.output import columns
 from beehive_cli.console.resource import Patch
 from beehive_cli.job import create_jobs
-from beehive_cli.job_options import Cluster, JobCommand, client_dry_run, dry_run, now, output, show, where, yes
+from beehive_cli.job_options import (
+    Cluster,
+    JobCommand,
+    client_dry_run,
+    dry_run,
+    now,
+    output,
+    print_attention,
+    show,
+    where,
+    yes,
+)
 from beehive_cli.job_spec_options import given_flags, spec_options
 from beehive_cli.list_options import ListOptions, list_options, show_each, watch_objects
 from modules.clients.kube.client import Client
@@ -102,6 +113,7 @@ def describe(name: str, output: str | None, where: Cluster) -> None:
         )
     else:
         click.echo("\n".join(render.described(described, node_summary, own, now(), columns())))
+        print_attention(where, described.metadata.uid)
 
 
 @node.command()

@@ -3,10 +3,12 @@
 import click
 
 from beehive.config import load
-from beehive.errors import RejectedError
+from beehive.errors import RejectedError, UnavailableError
 from beehive.runtime import sections
 from beehive_cli.serve import read
-from modules.notifier import receivers
+from modules.notifier import Config, receivers
+from modules.notifier.notices import FAILURE, with_cluster
+from modules.notifier.urls import find_risk, read_urls
 from modules.registry import MODULES
 
 
@@ -19,22 +21,33 @@ def notify() -> None:
 @click.option("--config", "file", metavar="FILE", help="The cloud's configuration, which sets notifier.urlsFile.")
 @click.option("--urls-file", metavar="FILE", help="A file with one Apprise URL on each line.")
 def test(file: str | None, urls_file: str | None) -> None:
-    """Send a test message to each URL, and say which have failed. The URLs are not printed."""
-    urls_file = urls_file or load(sections(MODULES), read(file, {}))["notifier"].urls_file
+    """Send a test message to each URL, and say which have failed. The URLs are not printed.
+
+    The message has the highest severity, so it may page whoever is on call.
+    """
+    config = load(sections(MODULES), read(file, {}))["notifier"] if file or not urls_file else Config()
+    urls_file = urls_file or config.urls_file
     if not urls_file:
         raise click.UsageError("give --urls-file FILE, or --config FILE with the setting notifier.urlsFile")
-    urls = receivers.read_urls(urls_file)
+    urls = read_urls(urls_file)
     if not urls:
         raise RejectedError(f"{urls_file} has no URL. Write one on each line.")
     failures = 0
+    title = with_cluster(config.cluster_name, "Beehive's test message")
     for number, url in enumerate(urls, 1):
-        if not receivers.is_known(url):
-            problem = "is not a URL that Apprise knows"
-        elif not receivers.send(url, "Beehive's test message", "Messages about rollouts will arrive here."):
-            problem = "did not take the message; check its address and its token"
-        else:
-            problem = None
+        if risk := find_risk(url):
+            click.echo(f"URL {number} {risk}.")
+        problem = _try(url, title)
         click.echo(f"URL {number} {problem or 'took the message'}.")
         failures += problem is not None
     if failures:
         raise RejectedError(f"{failures} of {len(urls)} URLs in {urls_file} have failed.")
+
+
+def _try(url: str, title: str) -> str | None:
+    """Send the message, and return why that failed."""
+    try:
+        was_sent = receivers.send(url, title, "What needs a person will be reported here.", FAILURE, "test")
+    except UnavailableError as error:
+        return error.reason
+    return None if was_sent else "opens no alert; remove its parameter action"

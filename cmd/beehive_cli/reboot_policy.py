@@ -6,7 +6,7 @@ from beehive.api import noderebootpolicy as api
 from beehive.api.noderebootpolicy import NodeRebootPolicy
 from beehive_cli.console.output import columns, relative, since, table, wrapped
 from beehive_cli.console.reboot_policy import policies, resume_patch, suspend_patch
-from beehive_cli.job_options import Cluster, JobCommand, lines, now, output, show, where
+from beehive_cli.job_options import Cluster, JobCommand, lines, now, output, print_attention, show, where
 from modules.taskmanager.codes import one_line
 
 _MAX_LINE_LENGTH = 1200
@@ -32,6 +32,7 @@ def list_(output: str | None, where: Cluster) -> None:
         lines([f"{api.KIND.lower()}/{policy.object.metadata.name}" for policy in stored])
     elif stored:
         lines(_listing([policy.object for policy in stored]))
+        print_attention(where, *(policy.object.metadata.uid for policy in stored))
     else:
         click.echo("No reboot policies. The guide for users of kured has an example.", err=True)
 

@@ -24,6 +24,7 @@ from beehive_cli.job_options import (
     lines,
     now,
     output,
+    print_attention,
     print_warnings,
     show,
     where,
@@ -128,6 +129,7 @@ def describe(name: str, output: str | None, everything: bool, where: Cluster) ->
     jobs = [item.job for item in owned]
     wide = everything or output == "wide"
     lines(render.described(stored.rollout, jobs, now(), everything=wide, screen=columns()))
+    print_attention(where, stored.rollout.metadata.uid)
 
 
 @rollout.command()

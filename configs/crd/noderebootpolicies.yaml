@@ -524,8 +524,8 @@ spec:
                 type: integer
                 default: 0
               stuck:
-                description: The number of hosts on which a reboot stays pending,
-                  because they do not allow it or it did not help.
+                description: The number of hosts that cannot be rebooted, cannot say
+                  whether they need it, or were not helped by it.
                 type: integer
                 default: 0
               lastJob:
@@ -562,7 +562,7 @@ spec:
                       description: When its turn ended, in RFC 3339, UTC.
                       type: string
                     message:
-                      description: Why it failed.
+                      description: Why it failed or was postponed.
                       type: string
                     wasDown:
                       description: Whether the host was away or unhealthy after its
@@ -575,7 +575,8 @@ spec:
                   - state
                 x-kubernetes-list-type: atomic
               conditions:
-                description: Ready and Stalled, for kubectl wait and Flux.
+                description: Ready and Stalled, for kubectl wait and Flux. NeedsAttention
+                  appears once it has needed a person.
                 type: array
                 items:
                   type: object
@@ -615,6 +616,34 @@ spec:
                 x-kubernetes-list-type: map
                 x-kubernetes-list-map-keys:
                 - type
+              stuckHosts:
+                description: The 100 hosts that have been stuck for longest.
+                type: array
+                items:
+                  type: object
+                  properties:
+                    name:
+                      description: The name of the node.
+                      type: string
+                    since:
+                      description: Since when, in RFC 3339, UTC.
+                      type: string
+                    message:
+                      description: Why.
+                      type: string
+                    isRetried:
+                      description: Whether its last turn has failed, so that only
+                        another one shows whether it is repaired.
+                      type: boolean
+                      default: false
+                  required:
+                  - name
+                  - since
+                  - message
+              progressTime:
+                description: When a host's turn last ended, or the phase or the spec
+                  changed, in RFC 3339, UTC.
+                type: string
             default:
               observedGeneration: -1
         x-kubernetes-validations:

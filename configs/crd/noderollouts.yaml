@@ -1165,7 +1165,8 @@ spec:
                 x-kubernetes-list-type: atomic
               conditions:
                 description: Ready, Reconciling, Stalled and Conflict, for kubectl
-                  wait and Flux. With follow, also SourceAvailable.
+                  wait and Flux. With follow, also SourceAvailable. NeedsAttention
+                  appears once it has needed a person.
                 type: array
                 items:
                   type: object
@@ -1369,6 +1370,10 @@ spec:
                 required:
                 - start
                 - goal
+              progressTime:
+                description: When the rollout last advanced, got work or was edited,
+                  in RFC 3339, UTC. A retry of a node is no advance.
+                type: string
             default:
               observedGeneration: -1
         x-kubernetes-validations:

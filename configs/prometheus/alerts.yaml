@@ -116,14 +116,24 @@ groups:
 - name: beehive-jobs
   rules:
   - alert: BeehiveRollbackFailed
-    expr: max(beehive_failed_nodes{reason="RollbackFailed"}) > 0
+    expr: label_replace(max by (object, reason) (beehive_needs_attention{reason="RollbackFailed"}) > 0, "name", "$1", "object", ".*/(.*)")
     labels: {severity: critical}
     annotations:
-      summary: "{{ $value }} hosts could not roll back a failed change, and their service may be down."
-      action: "Run beehive job describe JOB. On each host with reason RollbackFailed, run exactly the command that its message gives: any other rollback can restore an older version with older data. This alert ends when their service is healthy again."
-      description: "Run beehive job describe JOB. On each host with reason RollbackFailed, run exactly the command that its message gives: any other rollback can restore an older version with older data. This alert ends when their service is healthy again."
+      summary: "Host {{ $labels.name }} could not roll back a failed change, and its service may be down."
+      action: "Run beehive node describe {{ $labels.name }}. On the host, run exactly the command that its message gives: any other rollback can restore an older version with older data. This alert ends when its service is healthy again."
+      description: "Run beehive node describe {{ $labels.name }}. On the host, run exactly the command that its message gives: any other rollback can restore an older version with older data. This alert ends when its service is healthy again."
       runbook: docs/operations.md#beehiverollbackfailed
       runbook_url: docs/operations.md#beehiverollbackfailed
+  - alert: BeehiveHostBroken
+    expr: label_replace(max by (object, reason) (beehive_needs_attention{object=~"Node/.*",reason!="RollbackFailed"}) > 0, "name", "$1", "object", ".*/(.*)")
+    for: 1m
+    labels: {severity: critical}
+    annotations:
+      summary: "A change has left host {{ $labels.name }} out of service: {{ $labels.reason }}."
+      action: "beehive node describe {{ $labels.name }} names the change and the cause."
+      description: "beehive node describe {{ $labels.name }} names the change and the cause."
+      runbook: docs/operations.md#beehivehostbroken
+      runbook_url: docs/operations.md#beehivehostbroken
   - alert: BeehiveTargetDown
     expr: max by (target) (sum by (instance, target) (beehive_target_health_nodes{state=~"Down|Unhealthy"})) > 0
     for: 30m
@@ -135,12 +145,12 @@ groups:
       runbook: docs/operations.md#beehivetargetdown
       runbook_url: docs/operations.md#beehivetargetdown
   - alert: BeehiveJobFailed
-    expr: max(delta(beehive_jobs{phase="Failure"}[10m])) > 0
+    expr: label_replace(max by (object, reason) (beehive_needs_attention{object=~".*Job/.*",reason=~"Failed|Invalid"}) > 0, "name", "$1", "object", ".*/(.*)")
     labels: {severity: warning}
     annotations:
-      summary: "A job has failed."
-      action: "Run beehive job list. beehive job describe NAME then shows which nodes failed and why."
-      description: "Run beehive job list. beehive job describe NAME then shows which nodes failed and why."
+      summary: "{{ $labels.object }} has failed."
+      action: "beehive job describe {{ $labels.object }} shows which nodes failed and why."
+      description: "beehive job describe {{ $labels.object }} shows which nodes failed and why."
       runbook: docs/operations.md#beehivejobfailed
       runbook_url: docs/operations.md#beehivejobfailed
   - alert: BeehiveBudgetAlmostSpent
@@ -163,17 +173,13 @@ groups:
       runbook: docs/operations.md#beehivedispatchunanswered
       runbook_url: docs/operations.md#beehivedispatchunanswered
   - alert: BeehiveJobStands
-    expr: >-
-      max(beehive_nodes{phase="InProgress"}) == 0
-      and max(sum by (instance) (beehive_nodes{phase="Pending"})) > 0
-      and max(beehive_jobs{phase="InProgress"}) >
-      max(beehive_jobs_suspended) + (max(beehive_jobs_outside_window) or vector(0))
-    for: 1h
-    labels: {severity: info}
+    expr: label_replace(max by (object, reason) (beehive_needs_attention{object=~".*Job/.*",reason!~"Failed|Invalid"}) > 0, "name", "$1", "object", ".*/(.*)")
+    for: 1m
+    labels: {severity: warning}
     annotations:
-      summary: "Nodes are pending, but no upgrade has been in progress for an hour."
-      action: "beehive job describe NAME shows what they are waiting for, such as offline nodes, another job or the etcd quorum."
-      description: "beehive job describe NAME shows what they are waiting for, such as offline nodes, another job or the etcd quorum."
+      summary: "{{ $labels.object }} does not advance: {{ $labels.reason }}."
+      action: "beehive job describe {{ $labels.object }} shows what it is waiting for."
+      description: "beehive job describe {{ $labels.object }} shows what it is waiting for."
       runbook: docs/operations.md#beehivejobstands
       runbook_url: docs/operations.md#beehivejobstands
 - name: beehive-hub
@@ -278,65 +284,75 @@ groups:
 - name: beehive-rollouts
   rules:
   - alert: BeehiveRolloutStopped
-    expr: sum(beehive_rollouts{phase=~"Failed|RollingBack|RolledBack|Invalid"}) > 0
+    expr: label_replace(max by (object, reason) (beehive_needs_attention{object=~"NodeRollout/.*",reason=~"Failed|Invalid"}) > 0, "name", "$1", "object", ".*/(.*)")
     for: 1m
     labels: {severity: warning}
     annotations:
-      summary: "A rollout has failed, was rolled back or is invalid. It upgrades no further node."
-      action: "beehive rollout list -o wide shows the cause. Set another version, or run beehive rollout retry NAME."
-      description: "beehive rollout list -o wide shows the cause. Set another version, or run beehive rollout retry NAME."
+      summary: "Rollout {{ $labels.name }} has failed, was rolled back or is invalid. It upgrades no further node."
+      action: "beehive rollout describe {{ $labels.name }} shows the cause. Set another version, or run beehive rollout retry {{ $labels.name }}."
+      description: "beehive rollout describe {{ $labels.name }} shows the cause. Set another version, or run beehive rollout retry {{ $labels.name }}."
       runbook: docs/operations.md#beehiverolloutstopped
       runbook_url: docs/operations.md#beehiverolloutstopped
   - alert: BeehiveRolloutHeld
-    expr: sum by (reason) (beehive_rollouts_held{reason!="NodesAway"}) > 0
-    for: 30m
+    expr: label_replace(max by (object, reason) (beehive_needs_attention{object=~"NodeRollout/.*",reason!~"Failed|Invalid|HostsAway|HostsBehind"}) > 0, "name", "$1", "object", ".*/(.*)")
+    for: 1m
     labels: {severity: warning}
     annotations:
-      summary: "A rollout has been held for 30 minutes: {{ $labels.reason }}."
-      action: "beehive rollout describe NAME says what it is waiting for."
-      description: "beehive rollout describe NAME says what it is waiting for."
+      summary: "Rollout {{ $labels.name }} needs a person: {{ $labels.reason }}."
+      action: "beehive rollout describe {{ $labels.name }} says what it is waiting for."
+      description: "beehive rollout describe {{ $labels.name }} says what it is waiting for."
       runbook: docs/operations.md#beehiverolloutheld
       runbook_url: docs/operations.md#beehiverolloutheld
   - alert: BeehiveRebootPolicyStopped
-    expr: sum(beehive_reboot_policies{phase=~"Stopped|Invalid"}) > 0
-    for: 15m
+    expr: label_replace(max by (object, reason) (beehive_needs_attention{object=~"NodeRebootPolicy/.*",reason=~"Failed|Invalid"}) > 0, "name", "$1", "object", ".*/(.*)")
+    for: 1m
     labels: {severity: warning}
     annotations:
-      summary: "A reboot policy has stopped or is invalid. It reboots no further host."
+      summary: "Reboot policy {{ $labels.name }} has stopped or is invalid. It reboots no further host."
       action: "beehive reboot-policy list shows the cause."
       description: "beehive reboot-policy list shows the cause."
       runbook: docs/operations.md#beehiverebootpolicystopped
       runbook_url: docs/operations.md#beehiverebootpolicystopped
   - alert: BeehiveRebootsStuck
-    expr: sum(beehive_reboot_policy_hosts{state="stuck"}) > 0
-    for: 24h
+    expr: label_replace(max by (object, reason) (beehive_needs_attention{object=~"NodeRebootPolicy/.*",reason!~"Failed|Invalid"}) > 0, "name", "$1", "object", ".*/(.*)")
+    for: 1m
     labels: {severity: warning}
     annotations:
-      summary: "Hosts have needed a reboot for a day, which their policy cannot give them."
+      summary: "Reboot policy {{ $labels.name }} cannot reboot hosts that need it: {{ $labels.reason }}."
       action: "beehive reboot-policy list names the hosts and the cause."
       description: "beehive reboot-policy list names the hosts and the cause."
       runbook: docs/operations.md#beehiverebootsstuck
       runbook_url: docs/operations.md#beehiverebootsstuck
   - alert: BeehiveRolloutWaitsForHosts
-    expr: sum(beehive_rollouts_held{reason="NodesAway"}) > 0
-    for: 4d
+    expr: label_replace(max by (object, reason) (beehive_needs_attention{object=~"NodeRollout/.*",reason="HostsAway"}) > 0, "name", "$1", "object", ".*/(.*)")
+    for: 1m
     labels: {severity: warning}
     annotations:
-      summary: "A rollout has waited for four days for hosts that were shut down."
-      action: "beehive rollout describe NAME names the hosts. Switch them on, or run beehive node hold NODE to go on without them."
-      description: "beehive rollout describe NAME names the hosts. Switch them on, or run beehive node hold NODE to go on without them."
+      summary: "Rollout {{ $labels.name }} waits for hosts that are away for longer than usual."
+      action: "beehive rollout describe {{ $labels.name }} names the hosts. Switch them on, or run beehive node hold NODE to go on without them."
+      description: "beehive rollout describe {{ $labels.name }} names the hosts. Switch them on, or run beehive node hold NODE to go on without them."
       runbook: docs/operations.md#beehiverolloutwaitsforhosts
       runbook_url: docs/operations.md#beehiverolloutwaitsforhosts
   - alert: BeehiveHostsBehind
-    expr: max by (noderollout) (beehive_rollout_nodes_behind) > 0
-    for: 6h
+    expr: label_replace(label_replace(max by (object, reason) (beehive_needs_attention{object=~"NodeRollout/.*",reason="HostsBehind"}) > 0, "name", "$1", "object", ".*/(.*)"), "noderollout", "$1", "name", "(.*)")
+    for: 1m
     labels: {severity: warning}
     annotations:
-      summary: "{{ $value }} connected hosts have stayed behind rollout {{ $labels.noderollout }} for six hours."
-      action: "beehive rollout describe {{ $labels.noderollout }} names the hosts and the cause."
-      description: "beehive rollout describe {{ $labels.noderollout }} names the hosts and the cause."
+      summary: "Hosts have stayed behind rollout {{ $labels.name }}."
+      action: "beehive rollout describe {{ $labels.name }} names the hosts and the cause."
+      description: "beehive rollout describe {{ $labels.name }} names the hosts and the cause."
       runbook: docs/operations.md#beehivehostsbehind
       runbook_url: docs/operations.md#beehivehostsbehind
+  - alert: BeehiveReceiverFails
+    expr: max by (receiver) (beehive_notifier_receiver_failing) > 0
+    for: 5m
+    labels: {severity: warning}
+    annotations:
+      summary: "Messages do not reach receiver {{ $labels.receiver }} of notifier.urlsFile."
+      action: "beehive doctor names the cause."
+      description: "beehive doctor names the cause."
+      runbook: docs/operations.md#beehivereceiverfails
+      runbook_url: docs/operations.md#beehivereceiverfails
   - alert: BeehiveRolloutErrors
     expr: sum(increase(beehive_rollout_errors_total[5m])) > 0
     for: 15m

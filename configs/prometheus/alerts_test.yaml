@@ -85,27 +85,31 @@ tests:
   input_series:
   - {series: 'up{job="beehive",instance="a"}', values: '1x200'}
   - {series: 'beehive_lease_held{instance="a"}', values: '1x120'}
-  - {series: 'beehive_jobs{phase="Failure",instance="a"}', values: '0x9 1x120'}
-  - {series: 'beehive_jobs{phase="InProgress",instance="a"}', values: '1x120'}
-  - {series: 'beehive_jobs_suspended{instance="a"}', values: '0x120'}
-  - {series: 'beehive_nodes{phase="Pending",reason="none",instance="a"}', values: '0x120'}
-  - {series: 'beehive_nodes{phase="Pending",reason="Busy",instance="a"}', values: '4x120'}
-  - {series: 'beehive_nodes{phase="InProgress",reason="none",instance="a"}', values: '2x19 0x100'}
+  - {series: 'beehive_needs_attention{object="NodeRebootJob/north",reason="Failed",instance="a"}', values: '_x10 1x120'}
+  - {series: 'beehive_needs_attention{object="NodeRebootJob/north",reason="Standstill",instance="a"}', values: '_x75 1x50'}
   promql_expr_test:
   - {expr: 'count(ALERTS{alertname=~"Beehive(Job|Budget|Rollback|Dispatch).*",alertstate="firing"}) or vector(0)', eval_time: 9m, exp_samples: [{labels: '{}', value: 0}]}
   - {expr: 'count(ALERTS{alertname="BeehiveJobFailed",alertstate="firing"})', eval_time: 12m, exp_samples: [{labels: '{}', value: 1}]}
   - {expr: 'count(ALERTS{alertname="BeehiveJobStands",alertstate="firing"}) or vector(0)', eval_time: 70m, exp_samples: [{labels: '{}', value: 0}]}
   - {expr: 'count(ALERTS{alertname="BeehiveJobStands",alertstate="firing"})', eval_time: 90m, exp_samples: [{labels: '{}', value: 1}]}
 - interval: 1m
-  name: a job waits for its window
+  name: a reason that no rule names has an alert, and so has a receiver
   input_series:
-  - {series: 'beehive_jobs{phase="InProgress",instance="a"}', values: '1x120'}
-  - {series: 'beehive_jobs_suspended{instance="a"}', values: '0x120'}
-  - {series: 'beehive_jobs_outside_window{instance="a"}', values: '1x120'}
-  - {series: 'beehive_nodes{phase="Pending",reason="none",instance="a"}', values: '4x120'}
-  - {series: 'beehive_nodes{phase="InProgress",reason="none",instance="a"}', values: '0x120'}
+  - {series: 'up{job="beehive",instance="a"}', values: '1x20'}
+  - {series: 'beehive_notifier_receiver_failing{receiver="2",instance="a"}', values: '1x20'}
+  - {series: 'beehive_needs_attention{object="Node/north",reason="New",instance="a"}', values: '1x20'}
+  - {series: 'beehive_needs_attention{object="ConfigUpdateJob/north",reason="New",instance="a"}', values: '1x20'}
+  - {series: 'beehive_needs_attention{object="NodeRollout/north",reason="New",instance="a"}', values: '1x20'}
+  - {series: 'beehive_needs_attention{object="NodeRebootPolicy/north",reason="New",instance="a"}', values: '1x20'}
   promql_expr_test:
-  - {expr: 'count(ALERTS{alertname="BeehiveJobStands"}) or vector(0)', eval_time: 90m, exp_samples: [{labels: '{}', value: 0}]}
+  - expr: 'sum by (alertname) (ALERTS{alertstate="firing"})'
+    eval_time: 10m
+    exp_samples:
+    - {labels: '{alertname="BeehiveHostBroken"}', value: 1}
+    - {labels: '{alertname="BeehiveJobStands"}', value: 1}
+    - {labels: '{alertname="BeehiveRolloutHeld"}', value: 1}
+    - {labels: '{alertname="BeehiveRebootsStuck"}', value: 1}
+    - {labels: '{alertname="BeehiveReceiverFails"}', value: 1}
 - interval: 1m
   name: one failing job
   input_series:
@@ -115,7 +119,7 @@ tests:
   - {series: 'beehive_job_budget_spent{nodeupgradejob="north",instance="a"}', values: '0x9 1x20'}
   - {series: 'beehive_job_budget_spent{nodeupgradejob="south",instance="a"}', values: '0x30'}
   - {series: 'beehive_nodes{phase="Failure",reason="RolledBack",instance="a"}', values: '0x9 1x20'}
-  - {series: 'beehive_failed_nodes{reason="RollbackFailed",instance="a"}', values: '0x19 1x10'}
+  - {series: 'beehive_needs_attention{object="Node/north",reason="RollbackFailed",instance="a"}', values: '0x19 1x10'}
   - {series: 'beehive_dispatch_unanswered_seconds{instance="a"}', values: '0x15 30+60x14'}
   promql_expr_test:
   - {expr: 'count(ALERTS{alertstate="firing"}) or vector(0)', eval_time: 9m, exp_samples: [{labels: '{}', value: 0}]}
@@ -176,9 +180,8 @@ tests:
   name: rollouts
   input_series:
   - {series: 'up{job="beehive",instance="a"}', values: '1x60'}
-  - {series: 'beehive_rollouts{instance="a",phase="AwaitingApproval"}', values: '1x60'}
-  - {series: 'beehive_rollouts{instance="a",phase="RolledBack"}', values: '0x29 1x30'}
-  - {series: 'beehive_rollouts_held{instance="a",reason="CheckUnavailable"}', values: '1x60'}
+  - {series: 'beehive_needs_attention{object="NodeRollout/north",reason="Failed",instance="a"}', values: '0x29 1x30'}
+  - {series: 'beehive_needs_attention{object="NodeRollout/north",reason="Standstill",instance="a"}', values: '_x30 1x30'}
   - {series: 'beehive_rollout_errors_total{instance="a"}', values: '0 1x19 2+2x40'}
   promql_expr_test:
   - {expr: 'count(ALERTS{alertname=~"BeehiveRollout.*",alertstate="firing"}) or vector(0)', eval_time: 25m, exp_samples: [{labels: '{}', value: 0}]}
@@ -193,8 +196,8 @@ tests:
   input_series:
   - {series: 'up{job="beehive",instance="a"}', values: '1x400'}
   - {series: 'beehive_reboot_policies{instance="a",phase="Rebooting"}', values: '1x400'}
-  - {series: 'beehive_reboot_policies{instance="a",phase="Stopped"}', values: '0x12 1x388'}
-  - {series: 'beehive_reboot_policy_hosts{instance="a",state="stuck"}', values: '1x400'}
+  - {series: 'beehive_needs_attention{object="NodeRebootPolicy/north",reason="Failed",instance="a"}', values: '0x12 1x388'}
+  - {series: 'beehive_needs_attention{object="NodeRebootPolicy/north",reason="HostsStuck",instance="a"}', values: '_x13 1x388'}
   promql_expr_test:
   - {expr: 'count(ALERTS{alertname=~"BeehiveReboot.*",alertstate="firing"}) or vector(0)', eval_time: 1h, exp_samples: [{labels: '{}', value: 0}]}
   - expr: 'sum by (alertname) (ALERTS{alertname=~"BeehiveReboot.*",alertstate="firing"})'
@@ -207,7 +210,7 @@ tests:
   input_series:
   - {series: 'up{job="beehive",instance="a"}', values: '1x200'}
   - {series: 'beehive_nodes{phase="Failure",reason="RollbackFailed",instance="a"}', values: '1x30'}
-  - {series: 'beehive_failed_nodes{reason="RollbackFailed",instance="a"}', values: '1x9 0x20'}
+  - {series: 'beehive_needs_attention{object="Node/north",reason="RollbackFailed",instance="a"}', values: '1x9 0x20'}
   promql_expr_test:
   - {expr: 'sum by (alertname) (ALERTS)', eval_time: 5m, exp_samples: [{labels: '{alertname="BeehiveRollbackFailed"}', value: 1}]}
   - {expr: 'count(ALERTS) or vector(0)', eval_time: 20m, exp_samples: [{labels: '{}', value: 0}]}
@@ -217,8 +220,8 @@ tests:
   - {series: 'up{job="beehive",instance="a"}', values: '1x1200'}
   - {series: 'beehive_target_health_nodes{target="broker",state="Down",instance="a"}', values: '1x12 0x1188'}
   - {series: 'beehive_target_health_nodes{target="broker",state="Unknown",instance="a"}', values: '30x1200'}
-  - {series: 'beehive_rollout_nodes_behind{noderollout="north",instance="a"}', values: '2x100 stale'}
-  - {series: 'beehive_rollouts_held{reason="NodesAway",instance="a"}', values: '1x1200'}
+  - {series: 'beehive_needs_attention{object="NodeRollout/north",reason="HostsBehind",instance="a"}', values: '_x20 1x80 stale'}
+  - {series: 'beehive_needs_attention{object="NodeRollout/north",reason="HostsAway",instance="a"}', values: '_x1000 1x200'}
   promql_expr_test:
   - {expr: 'count(ALERTS{alertstate="firing"}) or vector(0)', eval_time: 25m, exp_samples: [{labels: '{}', value: 0}]}
   - {expr: 'sum by (alertname) (ALERTS{alertstate="firing"})', eval_time: 45m, exp_samples: [{labels: '{alertname="BeehiveTargetDown"}', value: 1}]}

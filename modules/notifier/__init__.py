@@ -1,7 +1,7 @@
-"""Sends a short message when a person would want one.
+"""Tells what needs a person, as `beehive.api.attention` decides it, and what has begun or ended.
 
-`notices.py` derives the messages from the stored objects, `module.py` remembers which were sent, and `receivers.py`
-sends them with Apprise. Without `notifier.urlsFile`, the module does nothing.
+`metrics.py` derives the metric, `marks.py` the conditions and Events, and `notices.py` the messages. `outbox.py` sends
+those that a receiver's `record.py` lacks, through `receivers.py`. Only the messages need `notifier.urlsFile`.
 """
 
 from beehive.environment import Environment
@@ -11,7 +11,7 @@ from modules.notifier.config import Config
 
 __all__ = ["Config", "make"]
 
-OFFERED_PARTS = ("receivers",)
+OFFERED_PARTS = ("receivers", "record", "urls")
 """The further files of this package that the console, the page and the installer may import."""
 
 

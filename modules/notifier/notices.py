@@ -1,51 +1,55 @@
 """Derive the messages that the present state of rollouts, jobs, policies and etcd calls for."""
 
-from collections.abc import Iterable, Iterator
+import hashlib
+from collections.abc import Collection, Iterator, Sequence
 from itertools import chain
 from typing import NamedTuple
 
-from beehive.api import noderebootpolicy, noderollout
-from beehive.api.kinds import kind_of, reference
-from beehive.api.meta import condition
-from beehive.api.noderebootpolicy import NodeRebootPolicy
+from beehive.api.attention import Objects, Problem, Severity, Topic
+from beehive.api.attention.jobs import describe_end, has_ended, owner_uid
+from beehive.api.attention.model import NODE, seconds
+from beehive.api.attention.rollouts import has_version, passed_at
+from beehive.api.kinds import reference
 from beehive.api.noderollout import NodeRollout, RolloutStatus
-from beehive.api.nodeupgradejob import COMPLETED, FAILURE, UNKNOWN, NodeUpgradeJob
-from beehive.api.rollout_records import reason_of
+from beehive.api.nodeupgradejob import COMPLETED, NodeUpgradeJob
+from beehive.api.selection import selected
 from beehive.api.warnings import listed
 from beehive.messages.etcd import QuorumEvaluated
-from beehive.text import one_line
+from beehive.text import one_line, some
 
-ETCD = "etcd"
-_PATIENCE = 600.0
-"""Seconds for which a rollout must be held up before that is worth a message."""
-_SOURCE_PATIENCE = 3600.0
-"""Seconds for which a rollout's channel or registry must be unavailable before that is worth a message."""
-_MAX_CAUSE_LENGTH = 500
+ETCD_SUBJECT = "etcd/spare"
+NEWS_SECONDS = 86400.0
+"""For how long a beginning or an end is worth a message."""
+# Apprise's types of messages.
+INFO = "info"
+SUCCESS = "success"
+WARNING = "warning"
+FAILURE = "failure"
+_TYPES = {Severity.CRITICAL: FAILURE, Severity.WARNING: WARNING}
+_HOSTS = "hosts"
+_MAX_HOSTS = 10
+_MAX_CAUSE_LENGTH = 1024
 _MARKUP = "@<>&*_~`|[]#\\"
 _FULLWIDTH_OFFSET = 0xFEE0
 _AS_TEXT = {ord(character): ord(character) + _FULLWIDTH_OFFSET for character in _MARKUP}
-
-NoticeKey = tuple[str, str]
-"""The subject and the occurrence of a message."""
 
 
 class Notice(NamedTuple):
     """One message."""
 
     subject: str
-    """What it is about: the UID of an object or `ETCD`, a slash and a topic."""
+    """What it is about: usually the UID of an object, a slash and a topic."""
     occurrence: str
     """Identifies what has happened. The subject gets another message only if this changes."""
     title: str
     cause: str
     command: str
-    delay: float = 0.0
-    """Seconds for which the state must last before the message is sent."""
-
-    @property
-    def key(self) -> NoticeKey:
-        """What tells this message from all others."""
-        return self.subject, self.occurrence
+    type: str = INFO
+    happened_at: float | None = None
+    """When the news happened. A state that stands has no such time, and is news to whoever has not heard of it."""
+    is_problem: bool = False
+    needs_predecessor: bool = False
+    """Whether it is news only to a receiver whose record has another occurrence."""
 
     def body(self) -> str:
         """Return the cause and the next command as text."""
@@ -60,55 +64,95 @@ def as_text(text: str) -> str:
     return one_line(text, _MAX_CAUSE_LENGTH).translate(_AS_TEXT)
 
 
-def about_everything(
-    rollouts: Iterable[NodeRollout],
-    policies: Iterable[NodeRebootPolicy],
-    jobs: Iterable[NodeUpgradeJob],
-    quorum: QuorumEvaluated | None,
-) -> list[Notice]:
-    """Return the messages for the present state, whether or not they have been sent."""
+def with_cluster(cluster: str, title: str) -> str:
+    return f"{one_line(cluster)}: {title}" if cluster else title
+
+
+# ---- what needs a person --------------------------------------------------------------------------------------------
+
+
+def subject_of(problem: Problem) -> str:
+    """All hosts share one message, because a bad release may break hundreds."""
+    return _HOSTS if problem.kind == NODE else f"{problem.uid}/{problem.topic}"
+
+
+def about_problems(problems: Sequence[Problem], certain: Collection[Problem]) -> Iterator[Notice]:
+    """Yield the messages for those of the problems that are `certain`, the worst first."""
+    hosts = [problem for problem in problems if problem.kind == NODE]
+    if any(problem in certain for problem in hosts):
+        yield _about_hosts(hosts)
+    yield from (_about_problem(problem) for problem in problems if problem.kind != NODE and problem in certain)
+
+
+def _about_problem(problem: Problem) -> Notice:
+    type_ = _TYPES[problem.severity]
+    subject = subject_of(problem)
+    return Notice(subject, problem.occurrence, problem.title, problem.cause, problem.command, type_, is_problem=True)
+
+
+def _about_hosts(problems: Sequence[Problem]) -> Notice:
+    """Return one message for all broken hosts. Another follows if the named ones change, or their number doubles."""
+    names = [problem.name for problem in problems]
+    state = (sorted(names[:_MAX_HOSTS]), len(names).bit_length())
+    notice = _about_problem(problems[0])._replace(occurrence=hashlib.sha256(repr(state).encode()).hexdigest()[:10])
+    if len(problems) == 1:
+        return notice
+    cause = f"{some(names, limit=_MAX_HOSTS)}. {notice.title}: {notice.cause}"
+    return notice._replace(title=f"{len(names):,} hosts are broken", cause=cause, command="beehive doctor")
+
+
+def about_end(subject: str, occurrence: str, title: str, standing: Collection[str]) -> Notice:
+    """Return the message about the end of a problem. `standing` has the subjects of those that have not ended."""
+    uid = subject.partition("/")[0]
+    has_another = any(other.startswith(f"{uid}/") for other in standing)
+    cause = "It still needs a person for another reason." if has_another else "This no longer needs a person."
+    return Notice(subject, occurrence, f"Resolved: {title}", cause, "beehive doctor", SUCCESS)
+
+
+# ---- what has happened ----------------------------------------------------------------------------------------------
+
+
+def about_news(objects: Objects, problems: Sequence[Problem], now: float) -> list[Notice]:
+    """Return the messages about the beginnings and ends of the last day."""
+    broken = [problem.name for problem in problems if problem.kind == NODE]
+    troubled = {problem.uid for problem in problems}
+    oldest = now - NEWS_SECONDS
+    jobs = (job for job in objects.jobs if has_ended(job) and seconds(job.status.completion_time) > oldest)
     return [
-        *about_etcd(quorum),
-        *chain.from_iterable(map(about_rollout, rollouts)),
-        *chain.from_iterable(map(about_policy, policies)),
-        *chain.from_iterable(map(about_job, jobs)),
+        *chain.from_iterable(_about_rollout(rollout, objects, broken, oldest) for rollout in objects.rollouts),
+        *(_about_job(job, broken) for job in jobs if not owner_uid(job) and job.metadata.uid not in troubled),
     ]
 
 
-def about_rollout(rollout: NodeRollout) -> Iterator[Notice]:
-    """Yield the messages for a rollout's present state. A catch-up gets none."""
-    name = rollout.metadata.name
+def _about_rollout(rollout: NodeRollout, objects: Objects, broken: Sequence[str], oldest: float) -> Iterator[Notice]:
+    """Yield the messages about a revision's beginning and its completion. A catch-up gets none."""
     uid = rollout.metadata.uid
     status = rollout.status
-    describe = f"beehive rollout describe {name}"
-    if status.phase == noderollout.INVALID:
-        generation = str(rollout.metadata.generation)
-        yield Notice(f"{uid}/invalid", generation, f"Rollout {name} is invalid", status.waiting, describe)
+    if not status.stages:
         return
-    if not status.revision:
-        return
-    title = f"Rollout {name} to {status.version}"
+    title = f"Rollout {rollout.metadata.name} to {status.version}"
+    describe = f"beehive rollout describe {rollout.metadata.name}"
     revision = str(status.revision)
-    attempt = f"{status.revision}/{status.attempt}"
-    yield Notice(f"{uid}/begun", revision, f"{title} has begun", _describe_beginning(status), describe)
-    if status.failure:
-        what = "is being undone" if status.failure.reason == "Undone" else "has failed"
-        yield Notice(f"{uid}/failed", attempt, f"{title} {what}", status.failure.message, describe)
-    elif status.phase == noderollout.AWAITING_APPROVAL:
-        approve = f"beehive rollout approve {name} {status.stage} --revision {revision}"
-        cause = f"Stage {status.stage} has soaked."
-        yield Notice(f"{uid}/approval", f"{attempt}/{status.stage}", f"{title} awaits approval", cause, approve)
-    elif status.stages and not status.stage:  # The status names no current stage once all have passed.
-        cause = f"All stages have passed, and {status.done} nodes are at the version."
-        yield Notice(f"{uid}/completed", revision, f"{title} has completed", cause, describe)
-    if status.reason in noderollout.HELD_UP_REASONS or status.reason == "RollbackIncomplete":
-        occurrence = f"{attempt}/{status.reason}"
-        yield Notice(f"{uid}/held", occurrence, f"{title} is held up", status.waiting, describe, _PATIENCE)
-    source = condition(status.conditions or (), noderollout.SOURCE_AVAILABLE)
-    if source and source.status == "False":
-        title = f"Rollout {name} cannot follow its releases"
-        outage_began = source.last_transition_time or ""
-        yield Notice(f"{uid}/source", outage_began, title, source.message, describe, _SOURCE_PATIENCE)
+    begun_at = seconds(status.stages[0].start_time or status.progress_time)
+    if begun_at > oldest:
+        cause = _describe_beginning(status)
+        yield Notice(f"{uid}/begun", revision, f"{title} has begun", cause, describe, INFO, begun_at)
+    ended_at = passed_at(rollout)
+    if status.stage or status.failure or ended_at <= oldest:  # The status names no stage once all have passed.
+        return
+    names = selected(rollout.spec.job_spec(), objects.nodes)
+    damage = _describe_broken(broken, set(names))
+    cause = f"All stages have passed, and {status.done} nodes are at the version.{damage}"
+    if status.updated < status.total:
+        lacking = [name for name in names if not has_version(objects.nodes[name], rollout)]
+        cause += f" These lack it: {listed(lacking)}." if lacking else ""
+    type_ = WARNING if damage else SUCCESS
+    yield Notice(f"{uid}/completed", revision, f"{title} has completed", cause, describe, type_, ended_at)
+
+
+def _describe_broken(broken: Sequence[str], own: Collection[str]) -> str:
+    names = [name for name in broken if name in own]
+    return f" These are broken: {listed(names)}." if names else ""
 
 
 def _describe_beginning(status: RolloutStatus) -> str:
@@ -124,44 +168,33 @@ def _describe_beginning(status: RolloutStatus) -> str:
     return text
 
 
-def about_job(job: NodeUpgradeJob) -> Iterator[Notice]:
-    """Yield the message for a job that has ended, unless a rollout or a policy owns the job."""
+def _about_job(job: NodeUpgradeJob, broken: Sequence[str]) -> Notice:
+    """Return the message for a job that has ended, and that does not need a person itself."""
     status = job.status
-    labels = job.metadata.labels or {}
-    is_owned = noderollout.UID_LABEL in labels or noderebootpolicy.UID_LABEL in labels
-    if is_owned or status.phase not in (COMPLETED, FAILURE):
-        return
-    cause = f"{status.successful:,} {kind_of(job).done}, {status.failed + status.unknown:,} failed"
-    cause += f", {status.skipped:,} skipped."
-    failed = [entry for entry in status.node_status or () if entry.phase in (FAILURE, UNKNOWN)]
-    if failed:
-        cause += f" {failed[0].node_name}: {reason_of(failed[0])}"
-    title = f"Job {reference(job)} has {'completed' if status.phase == COMPLETED else 'failed'}"
-    describe = f"beehive job describe {reference(job)}"
-    yield Notice(f"{job.metadata.uid}/ended", str(status.observed_retry), title, cause, describe)
-
-
-def about_policy(policy: NodeRebootPolicy) -> Iterator[Notice]:
-    """Yield the message for a reboot policy that has stopped or is invalid."""
-    status = policy.status
-    if status.phase in (noderebootpolicy.STOPPED, noderebootpolicy.INVALID):
-        stalled = condition(status.conditions or (), noderollout.STALLED)
-        occurrence = f"{status.last_job}/{stalled.last_transition_time if stalled else ''}"
-        title = f"Reboot policy {policy.metadata.name} has stopped"
-        yield Notice(f"{policy.metadata.uid}/stopped", occurrence, title, status.waiting, "beehive reboot-policy list")
+    damage = _describe_broken(broken, {entry.node_name for entry in status.node_status or ()}) if broken else ""
+    has_completed = status.phase == COMPLETED
+    # A failure has the subject of the problem that it may have been, so that its repair does not announce it again.
+    return Notice(
+        subject=f"{job.metadata.uid}/{'ended' if has_completed else Topic.FAILED}",
+        occurrence=str(status.observed_retry),
+        title=f"Job {reference(job)} has {'completed' if has_completed else 'failed'}",
+        cause=f"{damage} {describe_end(job)}".lstrip(),
+        command=f"beehive job describe {reference(job)}",
+        type=SUCCESS if has_completed and not damage else WARNING,
+        happened_at=seconds(status.completion_time),
+    )
 
 
 def about_etcd(quorum: QuorumEvaluated | None) -> Iterator[Notice]:
-    """Yield the message that says whether etcd can spare a member, if that is known.
-
-    A loss is reported only after a delay that is longer than the planned reboot of a member takes.
-    """
+    """Yield the message that says whether etcd can spare a member, if that is known."""
     if quorum is None or not quorum.known or not quorum.voters:
         return
-    subject = f"{ETCD}/spare"
     command = "beehive etcd status"
     if quorum.critical_nodes:
         cause = f"The quorum needs {listed(list(quorum.critical_nodes))}. {quorum.reason}"
-        yield Notice(subject, "lost", "etcd has lost its spare member", cause, command, _PATIENCE)
+        title = "etcd has lost its spare member"
+        may_never_have_had_one = quorum.voters < 3
+        yield Notice(ETCD_SUBJECT, "lost", title, cause, command, FAILURE, needs_predecessor=may_never_have_had_one)
     else:
-        yield Notice(subject, "present", "etcd has regained its spare member", quorum.reason, command)
+        title = "etcd has regained its spare member"
+        yield Notice(ETCD_SUBJECT, "present", title, quorum.reason, command, SUCCESS, needs_predecessor=True)

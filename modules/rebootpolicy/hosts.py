@@ -9,7 +9,7 @@ from beehive.api import noderollout
 from beehive.api import nodeupgradejob as job_api
 from beehive.api.inventory import Inventory, inventory_of, is_connected
 from beehive.api.node import Node, hold_of, is_ready
-from beehive.api.noderebootpolicy import HostRecord
+from beehive.api.noderebootpolicy import HostRecord, StuckHost
 from beehive.api.noderollout import NodeRollout
 from beehive.api.nodeupgradejob import NodeEntry
 from beehive.api.reasons import ReasonCode
@@ -23,6 +23,12 @@ _SETTLING_SECONDS = 300.0
 _HARMLESS_FAILURES = (ReasonCode.DRAIN_FAILED, ReasonCode.CORDON_FAILED)
 """The failures that come before the host is asked to reboot."""
 _NOT_STARTED = (ReasonCode.ABORTED, ReasonCode.BUDGET_EXCEEDED)
+_ORDINARY_SKIPS = (
+    ReasonCode.NOT_CONNECTED,
+    ReasonCode.NOT_READY,
+    ReasonCode.NODE_HELD,
+    ReasonCode.REBOOT_NOT_REQUIRED,
+)
 
 # Why a host with a pending reboot gets no job now.
 NOT_ALLOWED = "lack upgrader.allowReboot"
@@ -55,6 +61,28 @@ def find_obstacle(node: Node, record: HostRecord | None, rollouts: Iterable[Node
     return SOAKING if any(_is_observed(node, rollout) for rollout in rollouts) else None
 
 
+def find_stuck(node: Node, record: HostRecord | None, former: StuckHost | None, now: float) -> StuckHost | None:
+    """Return why the host will not be rebooted unless a person acts, or None. `former` is the last pass's result."""
+    inventory = inventory_of(node)
+    if inventory is None or not (inventory.reboot_pending or inventory.reboot_unknown) or hold_of(node) is not None:
+        return None
+    stuck = StuckHost(name=node.metadata.name, since=former.since if former else rfc3339(now), message="")
+    state = record.state if record else None
+    if inventory.reboot_unknown:
+        return replace(stuck, message="it cannot find out whether it needs a reboot")
+    if not inventory.allows_reboot:
+        return replace(stuck, message="it lacks upgrader.allowReboot")
+    if state == api.REBOOTED:
+        return replace(stuck, message="it asks for a reboot again since its last one")
+    if record and record.message and state in (api.POSTPONED, api.FAILED):
+        return replace(stuck, message=record.message, is_retried=state == api.POSTPONED)
+    if former and former.is_retried:  # A retry is no progress.
+        return former
+    if state != api.IN_PROGRESS and is_connected(node) and not is_ready(node):
+        return replace(stuck, message="its Node is not Ready")
+    return None
+
+
 def _is_observed(node: Node, rollout: NodeRollout) -> bool:
     """Return whether the rollout's current stage has upgraded the node, and has yet to finish its soak."""
     status = rollout.status
@@ -79,7 +107,7 @@ def record_of(entry: NodeEntry, job_number: int) -> HostRecord | None:
     if entry.phase == job_api.PENDING or had_no_turn:
         return None
     if entry.phase == job_api.SKIPPED or entry.reason_code in _HARMLESS_FAILURES:
-        return record
+        return record if entry.reason_code in _ORDINARY_SKIPS else replace(record, message=reason_of(entry))
     return replace(record, state=api.FAILED, message=reason_of(entry), was_down=entry.phase == job_api.UNKNOWN)
 
 

@@ -1,12 +1,11 @@
 """The reboot policy module's I/O: read the informer's caches, plan each policy, store its status and then act."""
 
 import logging
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Sequence
 
 from beehive.api import noderebootpolicy as api
-from beehive.api.node import Node
+from beehive.api.attention.policies import share_nodes
 from beehive.api.noderebootpolicy import NodeRebootPolicy
-from beehive.api.selection import selected
 from beehive.environment import Environment
 from beehive.errors import InboxFullError, PeerFailedError, RequestTimeoutError, UndeliverableError
 from beehive.message import Lagged, Message
@@ -81,6 +80,8 @@ class RebootPolicyModule:
         self._loop = LeaderLoop(self._reconcile, _PERIOD)
         self._policies: Sequence[NodeRebootPolicy] = ()
         self._needs_fresh_jobs = True
+        self._rejections: dict[str, str] = {}
+        """By a policy's UID, why its last new job was rejected."""
         self.warning = ""
         """Why the last pass must be repeated, or an empty string."""
         self.metrics = ModuleMetrics(*metrics.ALL)
@@ -128,8 +129,15 @@ class RebootPolicyModule:
         nodes = {node.metadata.name: node for node in (await ask(ListNodes(), _TIMEOUT)).items}
         self._loop.pause = _PAUSE + _PAUSE_PER_NODE * len(nodes)
         errors: list[str] = []
-        for policy, names in _share_nodes(self._policies, nodes):
-            observed = Observed(now=self._environment.now(), nodes=nodes, selected=names, jobs=jobs, rollouts=rollouts)
+        for policy, names in share_nodes(self._policies, nodes):
+            observed = Observed(
+                now=self._environment.now(),
+                nodes=nodes,
+                selected=names,
+                jobs=jobs,
+                rollouts=rollouts,
+                rejection=self._rejections.get(policy.metadata.uid),
+            )
             results = await self._carry_out(policy, decide(policy, observed))
             failures = (result for result in results if isinstance(result, Rejected | Unreachable))
             errors += (f"reboot policy {policy.metadata.name}: {failure.reason}" for failure in failures)
@@ -153,10 +161,12 @@ class RebootPolicyModule:
         results.append(status_result)
         if not isinstance(status_result, Patched):
             return results
+        self._rejections.pop(meta.uid, None)
         if decision.create:
             creation = CreateJob(job=decision.create, owner=meta.name, owner_uid=meta.uid, owner_kind=api.KIND)
             result = await ask(creation, _TIMEOUT)
             if isinstance(result, Rejected):
+                self._rejections[meta.uid] = result.reason
                 await self._record_event(policy, "JobRejected", result.reason, is_warning=True)
             results.append(result)
         for job in decision.delete:
@@ -185,17 +195,3 @@ class RebootPolicyModule:
         meta = policy.metadata
         event = RecordEvent(kind=api.KIND, name=meta.name, uid=meta.uid, warning=is_warning, reason=reason, note=note)
         await self._endpoint.send(event)
-
-
-def _share_nodes(
-    policies: Sequence[NodeRebootPolicy], nodes: Mapping[str, Node]
-) -> Iterator[tuple[NodeRebootPolicy, list[str]]]:
-    """Yield each policy with its nodes. A node that several policies select belongs to the oldest."""
-    taken: set[str] = set()
-    for policy in sorted(policies, key=lambda policy: (policy.metadata.creation_timestamp or "", policy.metadata.name)):
-        if api.policy_problems(policy.spec):
-            yield policy, []
-            continue
-        names = [name for name in selected(api.job_spec(policy.spec), nodes) if name not in taken]
-        taken.update(names)
-        yield policy, names

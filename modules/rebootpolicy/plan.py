@@ -29,6 +29,7 @@ from modules.rebootpolicy import hosts
 _JOB_SIZE = 500
 _MAX_REMEMBERED = 1000
 """The most hosts that a status remembers from earlier jobs. With more, the policy stops."""
+_MAX_STUCK = 100
 _REPLACE_AFTER = 300.0
 """Seconds for which a job stays although further hosts are due."""
 
@@ -42,6 +43,8 @@ class Observed(Struct, frozen=True, kw_only=True):
     """The nodes that the policy selects, without those of an older policy."""
     jobs: Sequence[NodeUpgradeJob]
     rollouts: Sequence[NodeRollout] = ()
+    rejection: str | None = None
+    """Why the API server rejected the policy's last new job."""
 
 
 class Decision(Struct, frozen=True, kw_only=True):
@@ -69,12 +72,13 @@ def decide(policy: NodeRebootPolicy, observed: Observed) -> Decision:
     failed = [record for record in status.hosts or () if record.state == api.FAILED]
     spare_failures = tolerance(template.failure_tolerate).max_failures(len(observed.selected)) - len(failed)
     left_alone = sum(len(names) for names in by_obstacle.values())
-    stuck = len(by_obstacle.get(hosts.NOT_ALLOWED, ())) + len(by_obstacle.get(hosts.STILL_PENDING, ()))
-    status = replace(status, pending=len(due) + left_alone, failed=len(failed), stuck=stuck)
+    status = _with_stuck_hosts(replace(status, pending=len(due) + left_alone, failed=len(failed)), observed)
 
     pause_end = _find_pause_end(status, template, observed.now)
     newest_job = jobs.get(status.last_job)
     phase, message = _find_phase(policy, status, newest_job, due, pause_end, is_tolerated=spare_failures >= 0)
+    if observed.rejection and phase == api.REBOOTING and not open_job:
+        message = f"its next job was rejected: {observed.rejection}"
     notes = [f"these {obstacle}: {listed(names)}" for obstacle, names in sorted(by_obstacle.items(), key=str)]
     status = _with_phase(policy, status, phase, "; ".join(filter(None, (message, *notes))), observed.now)
 
@@ -159,6 +163,19 @@ def _sort_pending_hosts(status: RebootPolicyStatus, observed: Observed) -> dict[
     return dict(by_obstacle)
 
 
+def _with_stuck_hosts(status: RebootPolicyStatus, observed: Observed) -> RebootPolicyStatus:
+    """Return the status with the hosts that need a person. Those that have failed are counted as failed alone."""
+    records = {record.name: record for record in status.hosts or ()}
+    former = {host.name: host for host in status.stuck_hosts or ()}
+    results = (
+        hosts.find_stuck(observed.nodes[name], records.get(name), former.get(name), observed.now)
+        for name in observed.selected
+    )
+    stuck = sorted(filter(None, results), key=lambda host: (host.since, host.name))
+    count = sum(host.name not in records or records[host.name].state != api.FAILED for host in stuck)
+    return replace(status, stuck=count, stuck_hosts=tuple(stuck[:_MAX_STUCK]) or None)
+
+
 def _find_pause_end(status: RebootPolicyStatus, template: NodeUpgradeJobSpec, now: float) -> str | None:
     """Return when `pauseSeconds` will have passed since the last host of the last job, or None if they have."""
     last_result = max((record.since for record in status.hosts or ()), default="")
@@ -222,7 +239,17 @@ def _with_phase(
             observed_generation=generation,
         )
         conditions = set_condition(conditions, condition)
-    return replace(status, phase=phase, waiting=waiting, observed_generation=generation, conditions=conditions)
+    status = replace(status, phase=phase, waiting=waiting, observed_generation=generation, conditions=conditions)
+    return replace(status, progress_time=_find_progress_time(policy.status, status, now))
+
+
+def _find_progress_time(old: RebootPolicyStatus, new: RebootPolicyStatus, now: float) -> str | None:
+    """Return when the policy last advanced. A job that only replaces another is no advance."""
+    if old == new:
+        return old.progress_time
+    if old.progress_time is None or (old.phase, old.observed_generation) != (new.phase, new.observed_generation):
+        return rfc3339(now)
+    return max((old.progress_time, *(record.since for record in new.hosts or ())))
 
 
 # ---- the jobs -------------------------------------------------------------------------------------------------------

@@ -20,7 +20,7 @@ from beehive_cli.demo.scenarios import SCENARIOS
 @click.option("--scene", type=click.Choice(list(SCENARIOS)), hidden=True, help="The former name of --scenario.")
 @click.option("--json", "as_json", is_flag=True, help="Print the result as one line of JSON.")
 @click.option("--keep", is_flag=True, help="Keep the demo running until Ctrl-C, and write a kubeconfig.")
-@click.option("--ui", is_flag=True, help="Show a bad release, or --scenario etcd, on the fleet page, until Ctrl-C.")
+@click.option("--ui", is_flag=True, help="Show a bad release, or the scenario etcd or unattended, on the fleet page.")
 def demo(scenario: str, scene: str | None, as_json: bool, keep: bool, ui: bool) -> None:
     """Upgrade a few simulated hosts on this Linux machine, without a cluster or root.
 
@@ -31,7 +31,7 @@ def demo(scenario: str, scene: str | None, as_json: bool, keep: bool, ui: bool) 
     rollout     a success, a rollback, an offline host and a power cut
     stages      a NodeRollout with a canary, an approval and a late host
     etcd        real etcd members join and fail, and an upgrade waits for them
-    unattended  a channel, a gate, a reboot and messages, without an operator
+    unattended  a channel, a gate, a reboot, and a message that needs you
     upgrade     every host succeeds
     rollback    one host cannot run the new version and rolls back
     powercut    one host loses power while its binary is replaced
@@ -43,10 +43,10 @@ def demo(scenario: str, scene: str | None, as_json: bool, keep: bool, ui: bool) 
     """
     is_chosen = click.get_current_context().get_parameter_source("scenario") is not ParameterSource.DEFAULT
     is_named = is_chosen or scene is not None
-    names_scenario_without_page = is_named and not SCENARIOS[scene or scenario].etcd
+    names_scenario_without_page = is_named and not SCENARIOS[scene or scenario].has_page
     if ui and (as_json or names_scenario_without_page):
         raise click.UsageError(
-            "--ui runs a scenario of its own, or etcd, and prints no JSON; leave out --scenario and --json."
+            "--ui runs a scenario of its own, etcd or unattended, and prints no JSON; leave out --scenario and --json."
         )
     if scene and is_chosen:
         raise click.UsageError("--scene is the former name of --scenario; give only --scenario.")

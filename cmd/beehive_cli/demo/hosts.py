@@ -99,8 +99,9 @@ class Host:
                     "format": "any",
                     "database": f"/{STATE}/schema",
                     "start": [*self._wrapper, "{executable}", "--state", f"{{root}}/{STATE}"],
+                    **self._upgrader.get("target", {}),
                 },
-                **self._upgrader,
+                **{key: value for key, value in self._upgrader.items() if key != "target"},
             },
         }
 

@@ -34,7 +34,7 @@ _UNCUT = 1000
 
 def run(scenario_name: str, *, as_json: bool, keep: bool, ui: bool = False) -> int:
     """Run a scenario and print the result. Return 0 if it ended as expected, otherwise 1."""
-    scenario = page.SCENARIO if ui and not SCENARIOS[scenario_name].etcd else SCENARIOS[scenario_name]
+    scenario = page.SCENARIO if ui and not SCENARIOS[scenario_name].has_page else SCENARIOS[scenario_name]
     for number in (signal.SIGTERM, signal.SIGHUP):
         signal.signal(number, _stop)
     # A process that a script starts in the background inherits SIGINT as ignored.
@@ -46,17 +46,19 @@ def run(scenario_name: str, *, as_json: bool, keep: bool, ui: bool = False) -> i
         runner.set_up()
         if isinstance(runner, EtcdRunner):
             return _run_etcd(scenario_name, runner, as_json=as_json, keep=keep, ui=ui)
-        if ui:
+        if ui and not scenario.unattended:
             with contextlib.suppress(KeyboardInterrupt, SystemExit):
                 page.run_page(runner, lambda text: _print(text, quiet=False))
             return 0
         if isinstance(runner, UnattendedRunner):
-            as_expected = _run_unattended(scenario_name, runner, as_json)
+            if ui:
+                _print(f" Open {cleanup.enter_context(page.serving(runner.cluster, ''))}\n", quiet=False)
+            as_expected = _run_unattended(scenario_name, runner, as_json, _PAGE_PAUSE if ui else 0.0)
         elif scenario.staged:
             as_expected = _run_rollout(scenario_name, runner, as_json)
         else:
             as_expected = _run_job(scenario_name, runner, as_json)
-        if keep:
+        if keep or ui:
             _keep_running(runner, directory)
     return 0 if as_expected else 1
 
@@ -97,8 +99,8 @@ def _run_rollout(name: str, runner: ScenarioRunner, as_json: bool) -> bool:
     return not outcome.deviations()
 
 
-def _run_unattended(name: str, runner: UnattendedRunner, as_json: bool) -> bool:
-    outcome = runner.play(partial(_print_step, quiet=as_json))
+def _run_unattended(name: str, runner: UnattendedRunner, as_json: bool, pause: float) -> bool:
+    outcome = runner.play(partial(_print_step, quiet=as_json), pause)
     if as_json:
         print(json.dumps({"scene": name, **outcome.as_json()}), flush=True)
     else:

@@ -49,6 +49,11 @@ class Scenario(Struct, frozen=True):
     phase: str = api.COMPLETED
     """The job's expected final phase."""
 
+    @property
+    def has_page(self) -> bool:
+        """Whether `--ui` can show it."""
+        return self.etcd or self.unattended
+
 
 def _host(number: int, **part: Any) -> HostPlan:
     return HostPlan(f"edge-{number}", **part)
@@ -81,7 +86,7 @@ SCENARIOS = {
         etcd=True,
     ),
     "unattended": Scenario(
-        "nobody types anything: a release arrives and waits for a backup, a host catches up and is rebooted",
+        "nobody types anything: a release waits for a backup, a host is rebooted, and another needs a person",
         (_host(1), _host(2), _host(3)),
         tolerate="0",
         unattended=True,

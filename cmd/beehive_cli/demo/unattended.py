@@ -1,7 +1,7 @@
 """Run the demo's scenario without an operator: a release arrives, waits for a backup, and a reboot follows.
 
 The demo creates one rollout and one reboot policy, and gives Beehive no command afterwards. It only plays the channel,
-the backup and the hosts.
+the backup and the hosts. A second reboot fails, and the chat is told.
 """
 
 import time
@@ -21,7 +21,7 @@ from beehive_cli.demo.loopback import LoopbackServer
 from beehive_cli.demo.runner import JOB, ScenarioRunner
 from beehive_cli.demo.scenarios import NEW, OLD, Scenario
 from beehive_cli.demo.stages import StagedOutcome
-from modules.notifier.module import CONFIG_MAP
+from modules.notifier.record import CONFIG_MAP
 
 _TIMEOUT = 90.0
 _BACKUP = "backup"
@@ -31,6 +31,9 @@ _GATE = {
     "objects": {"apiVersion": "v1", "kind": "ConfigMap", "namespace": NAMESPACE, "name": _BACKUP},
     "expr": 'object.data.state != "Running"',
 }
+_JAMMED = "robot-jammed"
+_PARK_ROBOT = 'if [ -e "$0" ]; then echo "the robot is jammed"; exit 1; fi'
+_HOOKS = {"beforeStop": [{"run": ["/bin/sh", "-c", _PARK_ROBOT, f"{{root}}/{_JAMMED}"]}]}
 
 
 def cloud_settings(directory: Path, server: LoopbackServer) -> dict[str, Any]:
@@ -50,6 +53,7 @@ class UnattendedOutcome(Struct, frozen=True):
 
     upgrade: StagedOutcome
     policy: NodeRebootPolicy
+    """The policy after the first reboot."""
     waited: str
     """What the rollout's status said while the backup was running."""
     upgraded_early: tuple[str, ...]
@@ -78,21 +82,21 @@ class UnattendedRunner(ScenarioRunner):
     """A runner whose hosts can reboot. Every state that it prints was read from the API server or the chat."""
 
     def __init__(self, scenario: Scenario, directory: Path, cluster: Cluster, server: LoopbackServer) -> None:
-        super().__init__(scenario, directory, cluster, {"allowReboot": True})
+        super().__init__(scenario, directory, cluster, {"allowReboot": True, "target": {"hooks": _HOOKS}})
         self._server = server
         self._titles: list[str] = []
         self._rebooted: list[str] = []
         self._print_line: Callable[[str], None] = print
 
     def set_up(self) -> None:
-        self.cluster.create_config_map(CONFIG_MAP, {"sent": "{}"})
+        self.cluster.create_config_map(CONFIG_MAP, {})
         self.cluster.create_config_map(_BACKUP, {"state": "Idle"})
         for host in self.hosts.values():
             host.begin_boot()
         super().set_up()
 
-    def play(self, print_line: Callable[[str], None]) -> UnattendedOutcome:
-        """Run the scenario. Raise RuntimeFailedError if one of its steps does not happen."""
+    def play(self, print_line: Callable[[str], None], pause: float = 0.0) -> UnattendedOutcome:
+        """Run the scenario with `pause` seconds between its steps. Raise RuntimeFailedError if one does not happen."""
         self._print_line = print_line
         begun = time.monotonic()
         hosts = tuple(self.hosts.values())
@@ -102,6 +106,7 @@ class UnattendedRunner(ScenarioRunner):
         self._create_objects()
         self._await_message(f"{OLD} has completed")
 
+        time.sleep(pause)
         print_line(f" 2. {late_host.name} is switched off, a backup begins, and the channel moves to {NEW}.")
         late_host.cut_power()
         self.cluster.set_ready(late_host.name, False)
@@ -112,21 +117,30 @@ class UnattendedRunner(ScenarioRunner):
         waited = self._rollout().status.waiting
         print_line(f"    The rollout waits: {waited}")
 
+        time.sleep(pause)
         print_line(" 3. The backup ends.")
         upgraded_early = tuple(host.name for host in hosts if NEW in host.starts())
         self.cluster.change_config_map(_BACKUP, {"state": "Idle"})
         self._await_message(f"{NEW} has completed")
 
+        time.sleep(pause)
         print_line(f" 4. {late_host.name} is switched on, and catches up.")
         self._boot_again(late_host)
         self._await(lambda: late_host.reported_version() == NEW, f"The upgrade of {late_host.name}")
 
+        time.sleep(pause)
         print_line(f" 5. {late_host.name} asks for a reboot, as after a kernel update.")
         late_host.require_reboot()
         self._await(self._is_reboot_over, f"The reboot of {late_host.name}")
         self._await(lambda: self._rollout().status.phase == noderollout.COMPLETED, "The end of the catch-up")
         policy = self.cluster.policy(JOB)
         print_line(f"    The policy is {policy.status.phase}, and {policy.status.pending} reboots are pending.")
+
+        time.sleep(pause)
+        print_line(f" 6. {hosts[0].name} asks for a reboot too, but its robot cannot be parked. That needs a person.")
+        (hosts[0].directory / _JAMMED).touch()
+        hosts[0].require_reboot()
+        self._await_message("has stopped")
 
         upgrade = StagedOutcome(self._rollout(), time.monotonic() - begun, hosts)
         return UnattendedOutcome(upgrade, policy, waited, upgraded_early, tuple(self._rebooted), tuple(self._titles))

@@ -23,10 +23,21 @@ from beehive_cli.ui.views.etcd import etcd_view
 from beehive_cli.ui.views.fleet import Fleet
 from beehive_cli.ui.views.jobs import entry_view, job_list, job_view
 from beehive_cli.ui.views.nodes import node_view
+from beehive_cli.ui.views.policies import policy_view
 from beehive_cli.ui.views.rollouts import new_rollout_view, rollout_list, rollout_view
 from modules.clients.kube.client import Client
 
-_PAGES = ("/", "/rollouts", "/rollouts/{name}", "/jobs", "/new-rollout", "/jobs/{name:path}", "/nodes/{name}", "/etcd")
+_PAGES = (
+    "/",
+    "/rollouts",
+    "/rollouts/{name}",
+    "/jobs",
+    "/new-rollout",
+    "/jobs/{name:path}",
+    "/nodes/{name}",
+    "/etcd",
+    "/policies/{name}",
+)
 _MEDIA_TYPES = {".html": "text/html", ".js": "text/javascript", ".css": "text/css", ".svg": "image/svg+xml"}
 _KINDS = {
     "fleet": ("Nodes", "NodeUpgradeJobs"),
@@ -34,11 +45,12 @@ _KINDS = {
     "job": ("NodeUpgradeJobs", "Nodes"),
     "rollouts": ("NodeRollouts", "NodeRebootPolicies"),
     "rollout": ("NodeRollouts", "NodeUpgradeJobs"),
+    "policy": ("NodeRebootPolicies", "Nodes"),
     "node": ("Nodes", "NodeUpgradeJobs"),
     "new-rollout": ("Nodes", "NodeRollouts"),
 }
 """The kinds that each view shows, the essential one first."""
-_WITH_EVENTS = {"rollout": "NodeRollout", "node": "Node"}
+_WITH_EVENTS = {"rollout": "NodeRollout", "policy": "NodeRebootPolicy", "node": "Node"}
 _REFRESH_SECONDS = 5.0
 """The longest pause between two updates. Sentences contain durations, and the page takes silence for a lost server."""
 _MIN_PAUSE = 0.2
@@ -74,6 +86,7 @@ class Page:
             "entry": entry_view,
             "rollouts": rollout_list,
             "rollout": rollout_view,
+            "policy": policy_view,
             "etcd": etcd_view,
             "node": node_view,
             "new-rollout": new_rollout_view,

@@ -82,7 +82,8 @@ def test_release_gate_reboot_and_messages_need_no_operator(tmp_path):
         f"Rollout demo to {version} has {event}"
         for version in ("v1.22.0", "v1.23.0")
         for event in ("begun", "completed")
-    ]
+    ] + ["Reboot policy demo has stopped"]
+    assert "These lack it: edge-3." in done.stderr
     assert proxied_messages == []
     assert left_behind(tmp_path) == []
 

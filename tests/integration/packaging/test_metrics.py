@@ -124,6 +124,7 @@ def test_metric_values_match_scenario(prometheus: Prometheus) -> None:
     assert value('beehive_nodes{phase="Failure",reason="RolledBack",job="beehive"}') == 1
     assert value('beehive_jobs{phase="Failure",job="beehive"}') == 1
     assert value("beehive_jobs_suspended") == 1
+    wait_until(lambda: prometheus.query('ALERTS{alertname="BeehiveJobFailed",name="demo"}'), 120, "the job's alert")
     assert value('sum(beehive_step_seconds_count{step="Upgrade"})') == 2
     assert value('beehive_step_seconds_count{step="Upgrade",result="ok"}') == 1
     assert 0 < value('beehive_step_seconds_sum{step="Upgrade",result="ok"}') < 60

@@ -387,4 +387,4 @@ def test_frozen_demo_follows_a_channel_reboots_and_notifies_without_root(host: R
     done = host.run("beehive", "demo", "--json", "--scenario", "unattended", user="65534:65534", timeout=200)
     assert done.returncode == 0, done.stderr
     summary = json.loads(done.stdout)
-    assert (summary["rebooted"], summary["messages"][-1]) == (["edge-3"], "Rollout demo to v1.23.0 has completed")
+    assert (summary["rebooted"], summary["messages"][-1]) == (["edge-3"], "Reboot policy demo has stopped")

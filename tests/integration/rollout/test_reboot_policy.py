@@ -65,6 +65,8 @@ def test_policy_creates_a_job_and_its_stop_is_announced(own_apiserver, registry,
             wait_until(lambda: messages, TIMEOUT, "the message")
             assert messages[0]["title"] == "Reboot policy monthly has stopped"
             assert messages[0]["message"].endswith("Next: beehive reboot-policy list")
-            wait_until(lambda: "stopped" in server.get(record)["data"]["sent"], TIMEOUT, "the message's record")
+            wait_until(
+                lambda: "stopped" in server.get(record)["data"].get("receivers", ""), TIMEOUT, "the message's record"
+            )
         finally:
             fleet.end()

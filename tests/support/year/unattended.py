@@ -52,7 +52,7 @@ class Unattended:
             module._loop._period = _PERIOD
         return {"objects": self, "rebootpolicy": policies, "notifier": notifier}
 
-    def _send(self, _url, title, body):
+    def _send(self, _url, title, body, *_):
         self._year.score.messages.append(f"{title}: {body}")
         return True
 

@@ -37,9 +37,8 @@ _CHECKS: tuple[tuple[str, Examination, bool], ...] = (
     ("other tools", conflicts.other_tools, False),
     ("installer", fleet.installer, False),
     ("agents", fleet.agents, False),
-    ("work", fleet.work, True),
+    ("work", unattended.work, True),
     ("releases", unattended.releases, True),
-    ("reboots", unattended.reboot_policies, True),
     ("notifier", unattended.notifier, True),
     ("etcd", fleet.etcd, True),
 )

@@ -8,10 +8,8 @@ import msgspec
 
 from beehive.api import noderollout
 from beehive.api.inventory import connection_of, inventory_of, is_connected
-from beehive.api.meta import condition
 from beehive.api.node import Node
-from beehive.api.noderollout import NodeRollout
-from beehive.api.nodeupgradejob import API_VERSION, COMPLETED, FAILURE, NEW, PLURAL, NodeUpgradeJob
+from beehive.api.nodeupgradejob import API_VERSION, PLURAL
 from beehive.api.version import is_newer
 from beehive.errors import RejectedError
 from beehive.text import shortened, some
@@ -19,18 +17,12 @@ from beehive_cli.console import etcd as etcd_report
 from beehive_cli.console.doctor.cluster import Cluster, Object, at
 from beehive_cli.console.doctor.findings import Check, Finding
 from beehive_cli.console.doctor.installation import EDGE_LABEL, NODES, why_not_ready
-from beehive_cli.console.output import format_duration, parse_time
 from modules.etcdmanager.findings import COUNTING
 from modules.etcdmanager.report import Report
-from modules.taskmanager.cloud.rules.auto_suspension import is_auto_suspended
 from modules.taskmanager.codes import clean_version
 
 JOBS = f"/apis/{API_VERSION}/{PLURAL}"
 ROLLOUTS = f"/apis/{noderollout.API_VERSION}/{noderollout.PLURAL}"
-_UNSEEN = 60.0
-"""Seconds after which a job without a status is reported."""
-_STALLED = 3600.0
-"""Seconds after which a job in which no node has changed is reported."""
 _MAX_REASONS = 5
 _RENEW = "on each server, run: kubeadm certs renew all, or restart K3s or RKE2"
 _ETCD_STATUS = "beehive etcd status"
@@ -157,56 +149,6 @@ def _unready(cluster: Cluster, check: Check, pods: Iterator[Object]) -> Iterator
             yield check.error(f"the installer failed on {where}: {why}", cluster.kubectl(f"logs {pod_name}"))
         else:
             yield check.warning(f"the Pod is not Ready on {where}: {why}", cluster.kubectl(f"describe pod {pod_name}"))
-
-
-async def work(cluster: Cluster, check: Check) -> list[Finding]:
-    """Check for jobs and rollouts that do not advance by themselves."""
-    findings = [
-        finding for job in await cluster.items(JOBS, NodeUpgradeJob) if (finding := _of_job(check, job, cluster.now))
-    ]
-    for rollout in await cluster.items(ROLLOUTS, NodeRollout):
-        name = rollout.metadata.name
-        status = rollout.status
-        stalled = condition(status.conditions or (), noderollout.STALLED)
-        if stalled and stalled.status == "True":
-            text = f"rollout {name} is {status.phase}: {status.waiting or status.reason}"
-            findings.append(check.warning(text, f"beehive rollout describe {name}"))
-        elif status.phase == noderollout.AWAITING_APPROVAL:
-            findings.append(
-                check.warning(f"rollout {name} awaits approval", f"beehive rollout approve {name} {status.stage}")
-            )
-        elif status.phase == noderollout.SUSPENDED:
-            findings.append(check.warning(f"rollout {name} is suspended", f"beehive rollout resume {name}"))
-    return check.or_ok(findings, "no job or rollout is held or stalled")
-
-
-def _of_job(check: Check, job: NodeUpgradeJob, now: float) -> Finding | None:
-    """Return a finding if an unfinished job is held, suspended, never reconciled or stalled, and otherwise None.
-
-    A job is *held* if the controller has suspended it because it is old or was restored from a backup. A rollout's
-    suspended job is not reported, because the rollout controls it. A job with maintenance windows may be idle for long,
-    so it never counts as stalled.
-    """
-    name = job.metadata.name
-    status = job.status
-    times = (job.metadata.creation_timestamp, *(entry.since for entry in status.node_status or ()))
-    last_change = parse_time(max(filter(None, times), default=None))
-    idle_seconds = now - last_change if last_change else 0.0
-    if status.phase in (COMPLETED, FAILURE):
-        return None
-    if is_auto_suspended(job):
-        return check.warning(f"job {name} is held, as it is old or was restored", f"beehive job resume {name}")
-    if status.phase == NEW and idle_seconds > _UNSEEN:
-        return check.error(
-            f"job {name} has had no status for {format_duration(idle_seconds)}", f"beehive job describe {name}"
-        )
-    if job.spec.suspend:
-        is_standalone = noderollout.ROLLOUT_LABEL not in (job.metadata.labels or {})
-        return check.warning(f"job {name} is suspended", f"beehive job resume {name}") if is_standalone else None
-    if idle_seconds > _STALLED and not job.spec.windows:
-        text = f"no node of job {name} has changed for {format_duration(idle_seconds)}: {status.waiting}"
-        return check.warning(text, f"beehive job describe {name}")
-    return None
 
 
 async def etcd(cluster: Cluster, check: Check) -> list[Finding]:

@@ -1,17 +1,75 @@
-"""Checks what keeps working without an operator: followed releases, reboot policies and the notifier's URLs."""
+"""Checks what keeps working without an operator: all unfinished work, followed releases and the notifier's URLs."""
 
 import base64
+from collections.abc import Iterator
 from pathlib import PurePosixPath
 
+import msgspec
+
 from beehive.api import noderebootpolicy as api
+from beehive.api.attention import Objects, Topic, find_problems
+from beehive.api.attention.jobs import has_ended, owner_uid
+from beehive.api.attention.model import NODE, changed_at
+from beehive.api.kinds import KINDS, decode_job, reference
 from beehive.api.meta import condition
+from beehive.api.node import Node
 from beehive.api.noderebootpolicy import NodeRebootPolicy
 from beehive.api.noderollout import SOURCE_AVAILABLE, NodeRollout
+from beehive_cli.console.attention import sentence
 from beehive_cli.console.doctor.cluster import Cluster, Object, at, helm_list
 from beehive_cli.console.doctor.findings import Check, Finding
 from beehive_cli.console.doctor.fleet import ROLLOUTS
-from modules.notifier import receivers
+from beehive_cli.console.doctor.installation import NODES
+from beehive_cli.console.output import format_duration
+from modules.notifier import receivers, record
+from modules.notifier.urls import explain_unknown, find_risk, receiver_id, urls_in
 from modules.rollout.plan.offers import image_of, registry_of
+
+_UNSEEN = 60.0
+"""Seconds after which a job without a status shows that the installation does not work."""
+_MAX_HOSTS = 20
+
+
+async def work(cluster: Cluster, check: Check) -> list[Finding]:
+    """Warn of everything that needs a person, and of what somebody has suspended."""
+    jobs = [decode_job(kind, raw) for kind in KINDS.values() for raw in await cluster.items(kind.path, msgspec.Raw)]
+    objects = Objects(
+        nodes={node.metadata.name: node for node in await cluster.items(NODES, Node)},
+        jobs=jobs,
+        rollouts=list(await cluster.items(ROLLOUTS, NodeRollout)),
+        policies=list(await cluster.items(api.PATH, NodeRebootPolicy)),
+    )
+    problems = find_problems(objects, cluster.now)
+    unnamed = set([problem for problem in problems if problem.kind == NODE][_MAX_HOSTS:])
+    findings = []
+    for problem in problems:
+        if problem not in unnamed:
+            own_check = Check("reboots") if problem.kind == api.KIND else check  # Scripts may know that name.
+            findings.append(own_check.warning(sentence(problem, cluster.now), problem.command))
+    if unnamed:
+        findings.append(check.warning(f"{len(unnamed):,} more hosts are broken", "beehive node list"))
+    restored = {problem.uid for problem in problems if problem.topic == Topic.RESTORED}
+    findings += _list_idle(check, objects, restored, cluster.now)
+    return check.or_ok(findings, "no job, rollout, reboot policy or host needs a person")
+
+
+def _list_idle(check: Check, objects: Objects, restored: set[str], now: float) -> Iterator[Finding]:
+    """Yield the work that no controller has seen, and the suspensions, which are easily forgotten."""
+    for job in objects.jobs:
+        name = reference(job)
+        age = now - changed_at(job)
+        if has_ended(job) or job.metadata.uid in restored:
+            continue
+        if not job.status.phase and age > _UNSEEN:
+            yield check.error(
+                f"job {name} has had no status for {format_duration(age)}", f"beehive job describe {name}"
+            )
+        elif job.spec.suspend and not owner_uid(job):
+            yield check.warning(f"job {name} is suspended", f"beehive job resume {name}")
+    for rollout in objects.rollouts:
+        name = rollout.metadata.name
+        if rollout.spec.suspend and rollout.metadata.uid not in restored:
+            yield check.warning(f"rollout {name} is suspended", f"beehive rollout resume {name}")
 
 
 async def releases(cluster: Cluster, check: Check) -> list[Finding]:
@@ -38,29 +96,16 @@ def _check_registry(cluster: Cluster, check: Check, rollout: NodeRollout) -> Fin
 
 
 def _check_source(check: Check, rollout: NodeRollout) -> Finding | None:
-    """Warn if the rollout's last lookup has failed."""
-    name = rollout.metadata.name
+    """Say if the last lookup has no answer. The check `work` decides when that needs a person."""
     source = condition(rollout.status.conditions or (), SOURCE_AVAILABLE)
-    if source is None:
-        return check.unknown(f"the source of rollout {name} has not answered yet")
-    if source.status == "True":
+    if source and source.status == "True":
         return None
-    return check.warning(f"rollout {name} cannot take a release: {source.message}", f"beehive rollout describe {name}")
-
-
-async def reboot_policies(cluster: Cluster, check: Check) -> list[Finding]:
-    """Warn of each policy that has stopped, or that has hosts which it cannot reboot."""
-    findings = []
-    for policy in await cluster.items(api.PATH, NodeRebootPolicy):
-        status = policy.status
-        if status.phase in (api.STOPPED, api.INVALID) or status.stuck:
-            text = f"reboot policy {policy.metadata.name} is {status.phase}: {status.waiting}"
-            findings.append(check.warning(text, "beehive reboot-policy list"))
-    return findings
+    cause = f": {source.message}" if source else " yet"
+    return check.unknown(f"the source of rollout {rollout.metadata.name} has not answered{cause}")
 
 
 async def notifier(cluster: Cluster, check: Check) -> list[Finding]:
-    """Check that the file with the URLs is mounted, and that Apprise knows each. Nothing is sent."""
+    """Check that the file with the URLs is mounted, and that each is known and takes messages. Nothing is sent."""
     file = cluster.settings["notifier"].urls_file
     if not file:
         return []
@@ -70,12 +115,25 @@ async def notifier(cluster: Cluster, check: Check) -> list[Finding]:
         return [check.warning(f"no Secret is mounted at {path.parent} for notifier.urlsFile", cluster.helm())]
     edit = cluster.kubectl(f"edit secret {secret}")
     content = at(await cluster.get(cluster.path("secrets", secret)), "data", path.name)
-    urls = receivers.urls_in(base64.b64decode(content or ""))
+    urls = urls_in(base64.b64decode(content or ""))
     if not urls:
         return [check.error(f"the Secret {secret} has no URL under the key {path.name}", edit)]
-    if unknown := [str(number) for number, url in enumerate(urls, 1) if not receivers.is_known(url)]:
-        return [check.error(f"Apprise does not know URL {', '.join(unknown)} in the Secret {secret}", edit)]
-    return [check.ok(f"Apprise knows all URLs in the Secret {secret}")]
+    config_map = await cluster.get(cluster.path("configmaps", record.CONFIG_MAP))
+    records = record.decode(at(config_map, "data") or {})
+    findings = []
+    for number, url in enumerate(urls, 1):
+        subject = f"URL {number} in the Secret {secret}"
+        receiver = records.get(receiver_id(url))
+        if not receivers.is_known(url):
+            findings.append(check.error(f"{subject} {explain_unknown(url)}", edit))
+        elif receiver and receiver.error:
+            findings.append(check.warning(f"{subject} {receiver.error}", "beehive notify test --urls-file FILE"))
+        if risk := find_risk(url):
+            findings.append(check.warning(f"{subject} {risk}", edit))
+    if config_map is None:
+        text = f"the ConfigMap {record.CONFIG_MAP} is missing, so messages may repeat, and failures are not shown here"
+        findings.append(check.warning(text, cluster.helm()))
+    return check.or_ok(findings, f"Apprise knows all URLs in the Secret {secret}, and none has failed")
 
 
 def _find_secret(deployment: Object | None, directory: str) -> str | None:

@@ -1,13 +1,12 @@
 // The fleet: what needs attention, versions by target, and a list of nodes that can be searched, filtered and sorted.
 
-import { badge, card, empty, entryLink, h, link, number, prose, region, searchField, sum, table, time } from "./dom.js";
-import { policyBadge } from "./rollouts.js";
+import { drawAttention } from "./attention.js";
+import { badge, card, empty, entryLink, h, link, number, region, searchField, sum, table, time } from "./dom.js";
 
 const STATES = {
   failed: ["failed", "bad"], offline: ["offline", "bad"], notReady: ["not Ready", "bad"], unhealthy: ["unhealthy", "bad"],
   expiring: ["certificates end within 30 days", "warn"], held: ["held", "skip"],
 };
-const NOUNS = { jobs: "Job ", rollouts: "Rollout ", policies: "Reboot policy ", nodes: "Node " };
 
 export function fleet({ setParameters }) {
   let state = "", sort = "";
@@ -31,17 +30,6 @@ export function fleet({ setParameters }) {
       return { fleet: { parameters: Object.fromEntries(search), update } };
     },
   };
-}
-
-function drawAttention(items) {
-  const drawItem = ({ view, name, state, text }) => {
-    const isPolicy = view === "policies"; // Policies have no view of their own. They are listed below the rollouts.
-    return h("li", {},
-      h("span", {}, isPolicy ? policyBadge(state) : badge(state)),
-      h("b", {}, NOUNS[view], isPolicy ? h("a", { href: "/rollouts" }, name) : link(view, name)),
-      h("span", {}, prose(text)));
-  };
-  return items.length > 0 && card("Needs attention", h("ul", { class: "attention" }, items.map(drawItem)));
 }
 
 function drawCounts(setParameters, counts, chosen) {

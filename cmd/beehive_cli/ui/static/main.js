@@ -8,10 +8,14 @@ import { job } from "./job.js";
 import { jobs } from "./jobs.js";
 import { newRollout } from "./new-rollout.js";
 import { node } from "./node.js";
+import { policy } from "./policy.js";
 import { rollout, rollouts } from "./rollouts.js";
 
-const VIEWS = { "": [fleet], rollouts: [rollouts, rollout], "new-rollout": [newRollout], jobs: [jobs, job], nodes: [fleet, node], etcd: [etcd] };
-const TABS = { nodes: "", "new-rollout": "rollouts" };
+const VIEWS = {
+  "": [fleet], rollouts: [rollouts, rollout], "new-rollout": [newRollout], jobs: [jobs, job], nodes: [fleet, node], etcd: [etcd],
+  policies: [rollouts, policy],
+};
+const TABS = { policies: "rollouts", nodes: "", "new-rollout": "rollouts" };
 const main = document.getElementById("view");
 const banner = region(drawBanner);
 const connection = region(drawConnection);

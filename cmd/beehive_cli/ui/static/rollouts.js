@@ -1,7 +1,8 @@
 // The list of rollouts and reboot policies, and one rollout as a pipeline of stages.
 
 import { actionBar } from "./actions.js";
-import { badge, card, duration, empty, eventList, h, link, localTime, look, number, progress, prose, region, sortedTable, table, time, withPrefix } from "./dom.js";
+import { attentionBadge, drawAttention } from "./attention.js";
+import { badge, card, duration, empty, eventList, h, link, localTime, look, number, progress, prose, region, sortedTable, table, time, withPrefix, words } from "./dom.js";
 import { jobTable } from "./jobs.js";
 
 const OUTCOMES = { Successful: "at the version", Failure: "failed" };
@@ -9,10 +10,22 @@ const release = ({ target, version }) => [target, version].filter(Boolean).join(
 const COLUMNS = {
   Rollout: [(one) => link("rollouts", one.name), (one) => one.name],
   Version: [release, release],
-  Phase: [(one) => badge(one.phase), (one) => one.phase],
+  Follows: [(one) => drawSource(one.follows), (one) => one.follows?.source ?? ""],
+  Phase: [(one) => drawPhase(one, badge), (one) => one.phase],
   Nodes: [(one) => progress(one.counts, OUTCOMES), (one) => one.counts.Failure],
   Status: [(one) => prose(one.waiting || "–"), (one) => one.waiting],
 };
+
+function drawSource(follows) {
+  return follows ? [follows.source, h("small", {}, prose(follows.problem || follows.next || ""))] : "–";
+}
+
+// What needs a person, or a source that does not answer, takes the place of a phase that looks healthy.
+function drawPhase({ phase, problem, follows }, phaseBadge) {
+  const shown = problem ?? (follows?.problem && { state: "SourceUnavailable", severity: "warning" });
+  if (!shown || [phase, "Failed"].includes(shown.state)) return phaseBadge(phase);
+  return [attentionBadge(shown), h("small", {}, words(phase))];
+}
 
 export function rollouts({ setParameters, navigate }) {
   let rows, sort;
@@ -20,9 +33,10 @@ export function rollouts({ setParameters, navigate }) {
     : empty("No rollouts yet", "Start one with New rollout, or with `beehive rollout create north --version v1.23.0 --selector region=north`."));
   const policies = region((all) => drawPolicies(all, navigate));
   const update = (parts) => {
-    rows = withPrefix(parts, "rollout:");
+    const withProblem = (view, row) => ({ ...row, problem: parts.get("attention").find((item) => item.view === view && item.name === row.name) });
+    rows = withPrefix(parts, "rollout:").map((row) => withProblem("rollouts", row));
     list.show(rows, sort);
-    policies.show(parts.get("policies").map((one) => ({ ...one, actions: parts.get(`actions:${one.name}`) })));
+    policies.show(parts.get("policies").map((one) => ({ ...withProblem("policies", one), actions: parts.get(`actions:${one.name}`) })));
   };
   return {
     title: "Rollouts",
@@ -39,11 +53,11 @@ export function rollouts({ setParameters, navigate }) {
 export const policyBadge = (state) => (state === "Stopped" ? badge("Failed", state) : badge(state));
 
 function drawPolicies(policies, navigate) {
-  const row = ({ name, phase, pending, failed, stuck, waiting, actions }) => {
+  const row = ({ name, phase, problem, pending, failed, stuck, waiting, actions }) => {
     const buttons = actionBar("policy", { name, navigate });
     buttons.show(actions);
     const status = h("div", { class: "with-actions" }, h("span", {}, prose(waiting || "–")), buttons);
-    return [h("b", {}, name), policyBadge(phase), number(pending), number(failed), number(stuck), status];
+    return [link("policies", name), drawPhase({ phase, problem }, policyBadge), number(pending), number(failed), number(stuck), status];
   };
   return policies.length > 0 && card("Reboot policies", table(["Policy", "Phase", "Pending", "Failed", "Stuck", "Status"], policies.map(row)));
 }
@@ -54,6 +68,7 @@ export function rollout(context) {
     one && h("p", { class: "muted" }, `Rollout to ${release(one)}, revision ${one.revision}`),
   ]);
   const actions = actionBar("rollout", context);
+  const attention = region(drawAttention);
   const summary = region(drawSummary);
   const stages = region((rows) => rows && h("ol", { class: "pipeline", "aria-label": "Stages" }, rows.map(drawStage)));
   const jobs = region((rows) => rows.length > 0 && card("Jobs", jobTable(rows)));
@@ -66,13 +81,15 @@ export function rollout(context) {
     events.show(parts.get("rollout") && parts.get("events"));
     title.show(parts.get("rollout"));
     actions.show(parts.get("actions"));
+    // The heading and the summary already show a failure and an approval.
+    attention.show(parts.get("attention")?.filter(({ state }) => !["Failed", "Invalid", "AwaitingApproval"].includes(state)));
     summary.show(parts.get("rollout"), parts.get("notes"), parts.get("window"));
     stages.show(parts.get("stages"));
     jobs.show(withPrefix(parts, "job:"));
   };
   return {
     title: `Rollout ${context.name}`,
-    elements: [h("div", { class: "heading" }, title, actions), summary, stages, jobs, spec, events],
+    elements: [h("div", { class: "heading" }, title, actions), attention, summary, stages, jobs, spec, events],
     streams: () => ({ rollout: { parameters: { name: context.name }, update } }),
   };
 }
@@ -86,7 +103,7 @@ function drawSummary(one, notes, window) {
     progress(one.counts, OUTCOMES));
 }
 
-function drawWindow({ open, next, closes }) {
+export function drawWindow({ open, next, closes }) {
   const at = (moment) => [time(moment), ` (${localTime(moment)})`];
   if (open) return ["A maintenance window is open", closes && [" and closes ", at(closes)], "."];
   return next ? ["The next maintenance window opens ", at(next), "."] : "No maintenance window will open.";

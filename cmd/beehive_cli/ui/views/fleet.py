@@ -7,6 +7,7 @@ from typing import Any, NamedTuple
 
 import msgspec
 
+from beehive.api.attention.hosts import find_failures
 from beehive.api.inventory import DEGRADED, DOWN, UNHEALTHY
 from beehive.api.node import Node, version_of
 from beehive.api.nodeupgradejob import LabelSelector
@@ -17,7 +18,7 @@ from beehive_cli.console.job import build
 from beehive_cli.console.node.summary import NodeSummary, entries_by_node, summary
 from beehive_cli.ui.cluster import Snapshot
 from beehive_cli.ui.views import Parts
-from beehive_cli.ui.views.attention import Failures, etcd_nodes_without_a_vote, waiting_objects
+from beehive_cli.ui.views.attention import etcd_nodes_without_a_vote, list_items
 
 PAGE_SIZE = 50
 _MAX_PAGE_DIGITS = 9
@@ -38,7 +39,6 @@ class Fleet:
 
     def __init__(self) -> None:
         self._summaries: dict[str, _SummarizedNode] = {}
-        self._failures = Failures()
 
     def __call__(self, snapshot: Snapshot, parameters: Mapping[str, str], now: float) -> Parts:
         """Return the view's parts.
@@ -54,7 +54,9 @@ class Fleet:
         except ValueError as error:
             selected = []
             problem = f"Labels: {error}."
-        failures = self._failures(snapshot)
+        failures = {
+            result.entry.node_name for result in find_failures(list(snapshot.all_jobs().values()), snapshot.nodes)
+        }
         states = _states([node_summary for _, node_summary in selected], failures, now)
         counts = {
             "all": len(snapshot.nodes),
@@ -71,7 +73,7 @@ class Fleet:
         names = _sorted(selected, parameters.get("sort", ""), snapshot)[(page - 1) * PAGE_SIZE : page * PAGE_SIZE]
         entries = entries_by_node(snapshot.all_jobs().values(), set(names))
         return {
-            "attention": [*waiting_objects(snapshot, failures, now), *etcd_nodes_without_a_vote(snapshot, now)],
+            "attention": [*list_items(snapshot, now), *etcd_nodes_without_a_vote(snapshot, now)],
             "counts": counts,
             "versions": _versions(selected),
             "list": {"names": names, "page": page, "pages": pages, "problem": problem},
@@ -104,7 +106,7 @@ def _requested_page(parameters: Mapping[str, str]) -> int:
     return max(1, int(text)) if text.isdecimal() else 1
 
 
-def _states(nodes: list[NodeSummary], failures: Mapping[str, str], now: float) -> dict[str, set[str]]:
+def _states(nodes: list[NodeSummary], failures: set[str], now: float) -> dict[str, set[str]]:
     """Return the nodes in each state that the view counts and can be filtered by."""
     soon = rfc3339(now + _EXPIRY_WARNING_SECONDS)
     return {

@@ -7,20 +7,21 @@ import msgspec
 from beehive.api import noderollout as api
 from beehive.api.inventory import inventory_of
 from beehive.api.meta import condition
-from beehive.api.noderebootpolicy import NodeRebootPolicy
 from beehive.api.noderollout import Check, NodeRollout, Stage, StageStatus
 from beehive.api.nodeupgradejob import NodeUpgradeJob
 from beehive.api.selection import selected
 from beehive.environment import rfc3339
 from beehive.text import one_line
 from beehive_cli.console.job.plan_rules import WindowPreview, window_preview
-from beehive_cli.console.output import relative, serialized
+from beehive_cli.console.output import serialized
 from beehive_cli.console.rollout import render
 from beehive_cli.console.rollout.actions import advice
 from beehive_cli.console.rollout.releases import describe_releases
 from beehive_cli.ui.cluster import Snapshot
 from beehive_cli.ui.views import Parts
+from beehive_cli.ui.views.attention import items_of, list_items
 from beehive_cli.ui.views.jobs import job_row
+from beehive_cli.ui.views.policies import policy_row
 from modules.rollout.plan.jobs import owned_jobs
 from modules.rollout.plan.model import CHECK_UNAVAILABLE
 
@@ -33,6 +34,7 @@ def _row(rollout: NodeRollout, now: float) -> dict[str, object]:
         "version": api.wanted_version(rollout),
         "target": rollout.spec.template.target,
         "phase": status.phase or "New",
+        "follows": _follows(rollout),
         "stage": status.stage,
         "revision": status.revision,
         "created": rollout.metadata.creation_timestamp,
@@ -45,6 +47,19 @@ def _row(rollout: NodeRollout, now: float) -> dict[str, object]:
             "Skipped": status.skipped,
             _unstarted(rollout): status.pending - returned,
         },
+    }
+
+
+def _follows(rollout: NodeRollout) -> dict[str, object] | None:
+    follow = rollout.spec.follow
+    if follow is None:
+        return None
+    source = condition(rollout.status.conditions or (), api.SOURCE_AVAILABLE)
+    releases = rollout.status.releases
+    return {
+        "source": f"channel {follow.channel}" if follow.channel else f"tags {follow.tags}",
+        "problem": one_line(source.message) if source and source.status != "True" else None,
+        "next": one_line(releases.next) if releases else None,
     }
 
 
@@ -62,29 +77,12 @@ def waiting_sentence(rollout: NodeRollout, now: float) -> str:
     return text[:1].upper() + text[1:]
 
 
-def policy_sentence(policy: NodeRebootPolicy, now: float) -> str:
-    """Return what the reboot policy waits for as a sentence."""
-    text = relative(one_line(policy.status.waiting), now)
-    return text[:1].upper() + text[1:]
-
-
-def _policy_row(policy: NodeRebootPolicy, now: float) -> dict[str, object]:
-    status = policy.status
-    return {
-        "name": policy.metadata.name,
-        "phase": status.phase or "New",
-        "pending": status.pending,
-        "failed": status.failed,
-        "stuck": status.stuck,
-        "waiting": policy_sentence(policy, now),
-    }
-
-
 def rollout_list(snapshot: Snapshot, _parameters: Mapping[str, str], now: float) -> Parts:
     """Return a row for each rollout, and one for each reboot policy."""
     return {
         **{f"rollout:{name}": _row(rollout, now) for name, rollout in snapshot.rollouts.items()},
-        "policies": [_policy_row(policy, now) for _, policy in sorted(snapshot.policies.items())],
+        "attention": [item for item in list_items(snapshot, now) if item["view"] in ("rollouts", "policies")],
+        "policies": [policy_row(policy, now) for _, policy in sorted(snapshot.policies.items())],
     }
 
 
@@ -100,6 +98,7 @@ def rollout_view(snapshot: Snapshot, parameters: Mapping[str, str], now: float) 
     notes = (conflict.message if conflict else "", *render.gaps(rollout), *following, advice(rollout))
     return {
         "rollout": _row(rollout, now),
+        "attention": items_of(list_items(snapshot, now), "rollouts", rollout.metadata.name),
         "notes": list(filter(None, notes)),
         "spec": serialized(msgspec.to_builtins(rollout.spec), "yaml"),
         "window": _window(rollout, snapshot, now),

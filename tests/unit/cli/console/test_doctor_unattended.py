@@ -13,6 +13,8 @@ from beehive_cli.console.doctor import unattended
 from beehive_cli.console.doctor.cluster import Cluster
 from beehive_cli.console.doctor.findings import Check
 from modules.clients.kube.responses import Reply
+from modules.notifier.record import Receiver, encode
+from modules.notifier.urls import receiver_id
 from modules.registry import MODULES
 from tests.support.noderollouts import manifest
 
@@ -20,18 +22,19 @@ ALLOWED = "digests: {hosts: [registry.example]}"
 NOTIFIER = "notifier: {urlsFile: /var/run/notifier/urls}"
 
 
-def examine(check, settings="{}", *, items=(), objects=None):
+def examine(check, settings="{}", *, items=(), objects=None, now=0):
     """Run a check in a cluster whose collections hold `items`, and which has `objects` under the ends of paths."""
 
-    async def list_items(*_):
-        return Reply(200, json.dumps({"metadata": {}, "items": items}).encode())
+    async def list_items(path, *_):
+        listed = [item for item in items if item["kind"].lower()[:-1] in path]
+        return Reply(200, json.dumps({"metadata": {}, "items": listed}).encode())
 
     async def get(path):
         matches = [value for end, value in (objects or {}).items() if path.endswith(end)]
         return Reply(200, json.dumps(matches[0]).encode()) if matches else Reply(404, b"{}")
 
     client = SimpleNamespace(list=list_items, get=get)
-    cluster = Cluster(client, "kubeedge", load(sections(MODULES), Source(text=settings)), "1.0.0", 0)
+    cluster = Cluster(client, "kubeedge", load(sections(MODULES), Source(text=settings)), "1.0.0", now)
     cluster.has_settings = True
     return anyio.run(check, cluster, Check("check"))
 
@@ -66,7 +69,12 @@ def test_rollout_that_follows_nothing_needs_no_registry():
 
 def test_unavailable_source_is_reported_with_its_cause():
     (finding,) = examine(unattended.releases, ALLOWED, items=[following(is_available="False")])
-    assert (finding.level, finding.message) == ("warning", "rollout north cannot take a release: the channel is away")
+    assert finding.message == "the source of rollout north has not answered: the channel is away"
+    finding = examine(unattended.work, items=[following(is_available="False")], now=3600)[-1]
+    assert (finding.level, finding.message) == (
+        "warning",
+        "Rollout north cannot follow its releases: the channel is away",
+    )
 
 
 def test_source_that_has_not_answered_is_unknown():
@@ -84,8 +92,8 @@ def test_source_that_has_not_answered_is_unknown():
     ],
 )
 def test_policy_is_reported_only_if_it_needs_a_person(status, count):
-    policy = {"metadata": {"name": "monthly"}, "spec": {"selector": {}}, "status": status}
-    assert len(examine(unattended.reboot_policies, items=[policy])) == count
+    policy = {"kind": "NodeRebootPolicy", "metadata": {"name": "monthly"}, "spec": {"selector": {}}, "status": status}
+    assert sum(finding.level == "warning" for finding in examine(unattended.work, items=[policy])) == count
 
 
 @pytest.mark.filterwarnings("ignore:'imghdr' is deprecated")  # Apprise does without it on Python 3.13.
@@ -93,7 +101,14 @@ def test_policy_is_reported_only_if_it_needs_a_person(status, count):
     ("directory", "urls", "level", "text"),
     [
         ("/var/run/notifier", "json://hooks.example/s3cret", "ok", "knows all URLs"),
-        ("/var/run/notifier", "json://hooks.example/s3cret\nnonsense://s3cret", "error", "does not know URL 2"),
+        (
+            "/var/run/notifier",
+            "json://hooks.example/s3cret\nnonsense://s3cret",
+            "error",
+            "URL 2 in the Secret chat is not",
+        ),
+        ("/var/run/notifier", "json://down.example/s3cret", "warning", "URL 1 in the Secret chat is down"),
+        ("/var/run/notifier", "gotify://hooks.example/s3cret", "warning", "write gotifys://"),
         ("/var/run/notifier", "", "error", "has no URL"),
         ("/var/run/other", "json://hooks.example/s3cret", "warning", "no Secret is mounted"),
     ],
@@ -105,6 +120,9 @@ def test_urls_in_the_mounted_secret_are_checked_and_not_printed(directory, urls,
     }
     objects = {
         "deployments/beehive": {"metadata": {}, "spec": {"template": {"spec": pod}}},
+        "configmaps/beehive-notifier": {
+            "data": encode({receiver_id("json://down.example/s3cret"): Receiver(0, error="is down")})
+        },
         "secrets/chat": {"data": {"urls": base64.b64encode(urls.encode()).decode()}},
     }
     (finding,) = examine(unattended.notifier, NOTIFIER, objects=objects)

@@ -34,7 +34,10 @@ from tests.support.taskmanager.planning import entry_changed
 
 
 def snapshot_of(nodes, *entries, phase="InProgress"):
-    job = with_status(a_job(*nodes), JobStatus(phase=phase, start_time=rfc3339(START), node_status=entries))
+    failed = sum(entry.phase == "Failure" for entry in entries)
+    job = with_status(
+        a_job(*nodes), JobStatus(phase=phase, start_time=rfc3339(START), node_status=entries, failed=failed)
+    )
     return Snapshot(nodes=nodes, jobs={"north": job})
 
 
@@ -188,10 +191,10 @@ def test_resume_of_a_policy_forgets_only_the_failures_that_were_shown():
 
 
 @pytest.mark.parametrize(
-    ("phase", "stuck", "states"), [("Stopped", 0, ["Stopped"]), ("Idle", 1, ["Stuck"]), ("Rebooting", 0, [])]
+    ("phase", "stuck", "states"), [("Stopped", 0, ["Failed"]), ("Idle", 1, ["HostsStuck"]), ("Rebooting", 0, [])]
 )
 def test_policy_needs_attention_in_place_of_its_failed_job(phase, stuck, states):
-    status = RebootPolicyStatus(phase=phase, stuck=stuck)
+    status = RebootPolicyStatus(phase=phase, stuck=stuck, progress_time=rfc3339(START))
     spec = RebootPolicySpec(selector=LabelSelector())
     policy = NodeRebootPolicy(metadata=ObjectMeta(name="monthly"), spec=spec, status=status)
     snapshot = snapshot_of({"a": a_node("a")}, an_entry("a", "Failure"), phase="Failure")

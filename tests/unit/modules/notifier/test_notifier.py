@@ -1,30 +1,43 @@
-"""The notifier in virtual time, and its messages through the real Apprise."""
+"""The notifier in virtual time."""
 
 import asyncio
-import logging
 import math
+from collections import defaultdict
 from contextlib import asynccontextmanager
 
 import pytest
-from click.testing import CliRunner
 from msgspec.structs import replace
 
+from beehive.api.attention import Objects
 from beehive.api.noderollout import Failure, Revision, RolloutStatus, StageStatus
-from beehive.errors import RejectedError
+from beehive.environment import Environment, rfc3339
+from beehive.errors import UnavailableError
 from beehive.messages.etcd import QuorumEvaluated
-from beehive.messages.kubernetes import GetConfigMap, Jobs, LeadershipChanged, ListJobs, Patched, PatchObject
+from beehive.messages.kubernetes import (
+    GetConfigMap,
+    Jobs,
+    LeadershipChanged,
+    ListJobs,
+    ListNodes,
+    Nodes,
+    NotFound,
+    Patched,
+    PatchObject,
+)
 from beehive.messages.reboot_policies import ListRebootPolicies, RebootPolicies
-from beehive.messages.rollouts import ListRollouts, Rollouts
-from beehive_cli.notify import notify
+from beehive.messages.rollouts import ListRollouts, PutRolloutStatus, Rollouts
 from modules.notifier.config import Config
+from modules.notifier.metrics import FAILING
 from modules.notifier.module import Notifier
-from modules.notifier.notices import about_rollout, as_text
+from modules.notifier.notices import about_news, as_text
+from tests.support.fakes.jobs import START
 from tests.support.fakes.peers import alone
-from tests.support.fakes.virtual_time import VirtualLoop, virtual_environment
-from tests.support.fakes.webhook import webhook
+from tests.support.fakes.virtual_time import VirtualLoop
 from tests.support.noderollouts import decoded, manifest
 
 MINUTE = 60
+DAY = 86400
+FAILURE = Failure(stage="all", reason="TooManyFailures", message="a failed")
 
 
 class Cluster:
@@ -35,34 +48,57 @@ class Cluster:
         self.file.write_text("\n".join(("# Ours", *urls)))
         self.config_map, self.titles, self.attempts = {}, [], 0
         self.is_loading = False
-        self.set_status(revision=1, stage="")
+        self.has_config_map = True
+        self.received, self.types, self.dead = defaultdict(list, chat=self.titles), [], {"dead"}
+        self.now = lambda: START
+        rollout = decoded(manifest())
+        self.rollout = replace(rollout, metadata=replace(rollout.metadata, uid="uid"))
+        self.set_status(revision=1, stage="", age=DAY / 2)
 
     def list_rollouts(self, _request):
         return Rollouts(() if self.is_loading else (self.rollout,), is_loading=self.is_loading)
 
-    def set_status(self, revision, stage="all", **fields):
-        stages = (StageStatus(name="all"),)
+    def set_status(self, revision, stage="all", age=0, **fields):
+        """Store a status. Unless the fields say otherwise, a stage soaks for a year."""
+        now = self.now()
+        at = rfc3339(now - age)
+        stages = (StageStatus(name="all", start_time=at, completion_time=at, soak_end_time=rfc3339(now + 365 * DAY)),)
+        phase = "Failed" if "failure" in fields else "Progressing" if stage else "Completed"
+        fields = {"reason": "Soaking", "phase": phase, "progress_time": at, **fields}
         status = RolloutStatus(revision=revision, version=f"v{revision}", stage=stage, stages=stages, **fields)
-        rollout = decoded(manifest())
-        self.rollout = replace(rollout, metadata=replace(rollout.metadata, uid="uid"), status=status)
+        self.rollout = replace(self.rollout, status=replace(status, conditions=self.rollout.status.conditions))
 
-    def send(self, url, title, _body):
-        self.attempts += url == "dead"
-        if url != "dead":
-            self.titles.append(title.removeprefix("Rollout north to "))
-        return url != "dead"
+    def put_status(self, request):
+        self.rollout = replace(self.rollout, status=request.status)
+        return Patched()
+
+    def send(self, url, title, _body, type_, _subject):
+        if url in self.dead:
+            self.attempts += 1
+            raise UnavailableError("is down")
+        self.received[url].append(title.replace("Rollout north to ", ""))
+        self.types.append(type_)
+        return True
 
     def patch(self, request):
+        if not self.has_config_map:
+            return NotFound()
         self.config_map |= request.patch["data"]
         return Patched()
 
     @asynccontextmanager
-    async def leader(self, until=math.inf):
-        self.notifier = Notifier(Config(urls_file=str(self.file)), virtual_environment(), send=self.send)
+    async def leader(self, until=math.inf, **settings):
+        loop = asyncio.get_running_loop()
+        self.now = lambda: START + loop.time()
+        self.notifier = Notifier(
+            Config(urls_file=str(self.file), **settings), Environment(now=self.now), send=self.send
+        )
         async with alone(self.notifier) as peers:
             peers.answer(ListRollouts, self.list_rollouts)
             peers.answer(ListRebootPolicies, lambda _: RebootPolicies(()))
             peers.answer(ListJobs, lambda _: Jobs(()))
+            peers.answer(ListNodes, lambda _: Nodes(()))
+            peers.answer(PutRolloutStatus, self.put_status)
             peers.answer(GetConfigMap, lambda _: dict(self.config_map))
             peers.answer(PatchObject, self.patch)
             peers.publish(LeadershipChanged(until=until))
@@ -123,32 +159,95 @@ def test_only_lasting_trouble_is_announced(tmp_path):
             for minutes in (3, 30):
                 await asyncio.sleep(2 * MINUTE)
                 assert cluster.titles == []
-                cluster.set_status(1, reason="HealthUnknown")
+                cluster.set_status(1, age=DAY, reason="HealthUnknown", progress_time=rfc3339(cluster.now()))
                 peers.publish(QuorumEvaluated(critical_nodes=("a", "b"), voters=3))
                 await asyncio.sleep(minutes * MINUTE)
-                cluster.set_status(1)
+                cluster.set_status(1, age=DAY)
                 peers.publish(QuorumEvaluated(critical_nodes=(), voters=3))
             await asyncio.sleep(2 * MINUTE)
 
     in_virtual_time(scenario)
     assert set(cluster.titles[:2]) == {"etcd has lost its spare member", "v1 is held up"}
-    assert cluster.titles[2:] == ["etcd has regained its spare member"]
+    assert sorted(cluster.titles[2:]) == ["Resolved: v1 is held up", "etcd has regained its spare member"]
 
 
-def test_dead_receiver_holds_up_nothing_and_is_given_up(tmp_path, caplog):
+def test_dead_receiver_holds_up_nothing_and_gets_a_standing_problem_from_the_next_leader(tmp_path, caplog):
     cluster = Cluster(tmp_path, urls=("dead", "chat"))
 
     async def scenario():
         async with cluster.leader():
-            for revision in (2, 3):
-                cluster.set_status(revision)
-                await asyncio.sleep(2 * MINUTE)
-            assert cluster.titles == ["v2 has begun", "v3 has begun"]
+            cluster.set_status(1, age=2 * DAY, failure=FAILURE)
             await asyncio.sleep(120 * MINUTE)
+            assert cluster.notifier.metrics.numbers(FAILING) == {("1",): 1, ("2",): 0, ("file",): 0}
+        cluster.dead.clear()
+        async with cluster.leader():
+            assert cluster.notifier.metrics.numbers(FAILING) == {("1",): 0, ("2",): 0, ("file",): 0}
 
     in_virtual_time(scenario)
-    assert (cluster.attempts, len(cluster.titles)) == (10, 2)
-    assert caplog.text.count("a receiver did not get") == 2
+    assert cluster.titles == cluster.received["dead"] == ["v1 has failed"]
+    assert 20 < cluster.attempts < 30
+    assert caplog.text.count("URL 1 of notifier.urlsFile is down") == 1
+
+
+def test_corrected_url_gets_the_problem_with_the_clusters_name(tmp_path):
+    cluster = Cluster(tmp_path, urls=("dead",))
+    cluster.set_status(1, age=2 * DAY, failure=FAILURE)
+
+    async def scenario():
+        async with cluster.leader(cluster_name="Oslo"):
+            cluster.file.write_text("chat")
+            await asyncio.sleep(MINUTE)
+
+    in_virtual_time(scenario)
+    assert cluster.titles == ["Oslo: v1 has failed"]
+
+
+@pytest.mark.parametrize("has_config_map", [True, False])
+def test_problem_is_news_at_the_first_start_and_each_time_that_it_begins(tmp_path, has_config_map):
+    cluster = Cluster(tmp_path)
+    cluster.has_config_map = has_config_map
+    cluster.set_status(1, age=2 * DAY, reason="CheckUnavailable")
+
+    async def scenario():
+        async with cluster.leader():
+            for reason, status in (("CheckUnavailable", "True"), ("Soaking", "False")) * 2:
+                cluster.set_status(1, age=2 * DAY, reason=reason)
+                await asyncio.sleep(3 * MINUTE)
+                assert cluster.rollout.status.conditions[0].status == status
+
+    in_virtual_time(scenario)
+    assert cluster.titles == ["v1 is held up", "Resolved: v1 is held up"] * 2
+    assert cluster.types == ["warning", "success"] * 2
+
+
+@pytest.mark.parametrize(("days", "ends"), [(0.1, ["Resolved: v1 has failed"]), (3, [])])
+def test_end_is_told_only_if_it_is_known_and_recent(tmp_path, days, ends):
+    cluster = Cluster(tmp_path)
+    cluster.set_status(1, age=2 * DAY, failure=FAILURE)
+
+    async def scenario():
+        for cluster.is_loading in (False, True):
+            async with cluster.leader():
+                assert cluster.titles == ["v1 has failed"]
+        cluster.is_loading = False
+        cluster.set_status(1, age=2 * DAY)
+        await asyncio.sleep(days * DAY)
+        async with cluster.leader():
+            assert cluster.titles[1:] == ends
+
+    in_virtual_time(scenario)
+
+
+def test_record_of_the_earlier_release_is_taken_over(tmp_path):
+    cluster = Cluster(tmp_path)
+    cluster.set_status(2, stage="")
+    cluster.config_map = {"sent": '{"uid/begun": "2", "uid/completed": "1"}'}
+
+    async def scenario():
+        async with cluster.leader():
+            assert cluster.titles == ["v2 has completed"]
+
+    in_virtual_time(scenario)
 
 
 @pytest.mark.parametrize(("number", "completed", "is_named"), [(2, False, True), (2, True, False), (1, False, False)])
@@ -156,7 +255,7 @@ def test_new_revision_names_the_unfinished_one_that_it_replaces(tmp_path, number
     """A waiting release replaces a failed one at once, so the failure itself may never be seen."""
     cluster = Cluster(tmp_path)
     cluster.set_status(3, abandoned=(Revision(revision=number, release="", version="v2", completed=completed),))
-    (notice,) = about_rollout(cluster.rollout)
+    (notice,) = about_news(Objects(rollouts=[cluster.rollout]), [], START)
     assert ("It replaces v2, which did not complete." in notice.body()) == is_named
 
 
@@ -164,19 +263,3 @@ def test_hosts_text_mentions_nobody_and_formats_nothing():
     text = as_text("@everyone <!channel> <@&123> *a* _b_ `c` [d](e) ~f~\n# g")
     assert not set(text) & set("@<>&*_`[]~#\n")
     assert "everyone" in text
-
-
-@pytest.mark.filterwarnings("ignore:'imghdr' is deprecated")  # Apprise does without it on Python 3.13.
-def test_command_sends_through_apprise_and_prints_no_url(tmp_path, caplog):
-    caplog.set_level(logging.DEBUG)
-    with webhook() as (url, messages):
-        (tmp_path / "urls").write_text(f"\ufeff{url}s3cret\r\nnonsense://s3cret\r\njson://127.0.0.1:1/s3cret")
-        result = CliRunner().invoke(notify, ["test", "--urls-file", str(tmp_path / "urls")])
-    assert [message["title"] for message in messages] == ["Beehive's test message"], result
-    assert result.output.splitlines() == [
-        "URL 1 took the message.",
-        "URL 2 is not a URL that Apprise knows.",
-        "URL 3 did not take the message; check its address and its token.",
-    ]
-    assert isinstance(result.exception, RejectedError)
-    assert "s3cret" not in f"{result.exception}{caplog.text}"

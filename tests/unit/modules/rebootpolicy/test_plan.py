@@ -5,6 +5,7 @@ import pytest
 from msgspec.structs import replace
 
 from beehive.api import noderebootpolicy as api
+from beehive.api.attention import Objects, find_problems
 from beehive.api.installation import Installation
 from beehive.api.inventory import AGENT_CONNECTED, INVENTORY, Inventory, encoded
 from beehive.api.meta import ObjectMeta
@@ -33,8 +34,8 @@ class Cluster:
         self.policy = api.NodeRebootPolicy(metadata=ObjectMeta(name="monthly", uid="uid", generation=1), spec=spec)
         self.run()
 
-    def set_host(self, name, *, is_pending=True, is_up=True, allows=True, annotations=()):
-        inventory = Inventory(reboot_pending=is_pending, allows_reboot=allows)
+    def set_host(self, name, *, is_pending=True, is_up=True, allows=True, annotations=(), is_unknown=False):
+        inventory = Inventory(reboot_pending=is_pending, allows_reboot=allows, reboot_unknown=is_unknown)
         node = a_node(name, ready=is_up, annotations={INVENTORY: encoded(inventory), **dict(annotations)})
         conditions = (*node.status.conditions, NodeCondition(type=AGENT_CONNECTED, status=str(is_up)))
         self.nodes[name] = replace(node, status=replace(node.status, conditions=conditions))
@@ -95,6 +96,10 @@ class Cluster:
     def edit_job(self, **fields):
         self.jobs[self.job.metadata.name] = replace(self.job, spec=replace(self.job.spec, **fields))
         self.run()
+
+    def causes(self):
+        objects = Objects(nodes=self.nodes, jobs=list(self.jobs.values()), policies=[self.policy])
+        return [problem.cause for problem in find_problems(objects, self.now)]
 
     def resume(self):
         annotations = resume_patch(self.policy)["metadata"]["annotations"]
@@ -271,3 +276,33 @@ def test_pause_also_holds_between_jobs():
     assert cluster.status.waiting == f"pausing between nodes until {rfc3339(START + 600)}"
     cluster.run(200)
     assert cluster.created == ["a", "b"]
+
+
+@pytest.mark.parametrize(
+    ("state", "cause"),
+    [
+        ({"allows": False}, "a: it lacks upgrader.allowReboot"),
+        ({"is_pending": False, "is_unknown": True}, "a: it cannot find out whether it needs a reboot"),
+    ],
+)
+def test_host_that_gets_no_job_needs_a_person_until_it_is_repaired(state, cause):
+    cluster = Cluster(pending="")
+    cluster.set_host("a", **state)
+    cluster.run(HOUR)
+    assert cluster.causes() == []
+    cluster.run(601)
+    assert (cluster.causes(), cluster.status.stuck) == ([cause], 1)
+    cluster.set_host("a")
+    cluster.run()
+    assert (cluster.causes(), cluster.status.stuck) == ([], 0)
+
+
+def test_host_that_cannot_be_drained_needs_a_person_through_all_retries():
+    cluster = Cluster(pending="a")
+    for _ in range(3):
+        cluster.report("a", "Failure", "DrainFailed", job_phase="Failure")
+        cluster.run(HOUR)
+        cluster.report("a", "InProgress")
+        assert (cluster.causes(), cluster.status.stuck) == (["a: DrainFailed"], 1)
+    cluster.reboot("a")
+    assert (cluster.causes(), cluster.status.stuck) == ([], 0)

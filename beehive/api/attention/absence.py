@@ -1,0 +1,39 @@
+"""Say for how long a host's absence explains that work waits for it."""
+
+from collections.abc import Iterable
+
+from beehive.api.attention.model import PATIENCE, seconds
+from beehive.api.inventory import connection_of
+from beehive.api.node import Node, is_ready, ready_changed_at
+from beehive.api.warnings import listed
+
+
+def is_away(node: Node) -> bool:
+    """Return whether the agent is not connected. For a host without an agent, the Node's readiness says so."""
+    connection = connection_of(node)
+    return connection.status != "True" if connection else not is_ready(node)
+
+
+def moved_at(node: Node) -> float:
+    """Return when the host last left or returned."""
+    connection = connection_of(node)
+    return seconds(connection.last_transition_time if connection else ready_changed_at(node))
+
+
+def allowance(node: Node) -> float:
+    """Return the seconds for which the host may be away."""
+    return 16 * 3600 + PATIENCE
+
+
+def is_excused(node: Node, now: float) -> bool:
+    """Return whether the host is away for no longer than usual, or has only just returned."""
+    return now < moved_at(node) + (allowance(node) if is_away(node) else PATIENCE)
+
+
+def is_overdue(node: Node, now: float) -> bool:
+    """Return whether the host is away for longer than usual."""
+    return is_away(node) and not is_excused(node, now)
+
+
+def describe_overdue(nodes: Iterable[Node]) -> str:
+    return f"these are away for longer than usual: {listed(sorted(node.metadata.name for node in nodes))}"

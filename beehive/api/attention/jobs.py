@@ -1,0 +1,172 @@
+"""Judge a job of any kind. The jobs of a rollout or a policy are judged as their owner's work."""
+
+import math
+from collections.abc import Iterator, Sequence
+
+from msgspec.structs import replace
+
+from beehive.api import noderebootpolicy, noderollout
+from beehive.api import nodeupgradejob as api
+from beehive.api.attention import absence
+from beehive.api.attention.model import (
+    PATIENCE,
+    Objects,
+    Problem,
+    Topic,
+    Work,
+    changed_at,
+    condition_of,
+    find_reported,
+    problem_of,
+    seconds,
+)
+from beehive.api.kinds import kind_of, reference
+from beehive.api.node import Node
+from beehive.api.nodeupgradejob import NodeEntry, NodeUpgradeJob, NodeUpgradeJobSpec
+from beehive.api.reasons import ReasonCode
+from beehive.api.rollout_records import reason_of
+from beehive.api.windows import window_state
+
+NO_STATUS = "no controller has written its status"
+_OPEN = (api.PENDING, api.IN_PROGRESS)
+_CONFIRMATION_SECONDS = 3600
+
+
+def owner_uid(job: NodeUpgradeJob) -> str | None:
+    labels = job.metadata.labels or {}
+    return labels.get(noderollout.UID_LABEL) or labels.get(noderebootpolicy.UID_LABEL)
+
+
+def has_ended(job: NodeUpgradeJob) -> bool:
+    return job.status.phase in (api.COMPLETED, api.FAILURE)
+
+
+def open_jobs_of(owner: Work, objects: Objects) -> list[NodeUpgradeJob]:
+    """Return the unfinished jobs of a rollout or a policy, without those that only prefetch."""
+    owned = (job for job in objects.jobs if owner_uid(job) == owner.metadata.uid and not has_ended(job))
+    return [job for job in owned if noderollout.PREFETCH_LABEL not in (job.metadata.labels or {})]
+
+
+def describe_end(job: NodeUpgradeJob) -> str:
+    """Return the counts of a finished job, and why its first node failed."""
+    status = job.status
+    text = f"{status.successful:,} {kind_of(job).done}, {status.failed + status.unknown:,} failed"
+    text += f", {status.skipped:,} skipped."
+    failed = next((entry for entry in status.node_status or () if entry.phase in (api.FAILURE, api.UNKNOWN)), None)
+    return f"{text} {failed.node_name}: {reason_of(failed)}" if failed else text
+
+
+def judge(job: NodeUpgradeJob, objects: Objects, now: float, *, has_failed_nodes: bool) -> Iterator[Problem]:
+    """Yield the job's problems. `has_failed_nodes` says whether any of its failed nodes is still not repaired."""
+    suspension = condition_of(job, "Suspended")
+    if job.spec.suspend and suspension.reason == "Held" and not has_ended(job):
+        cause = "it is old or was restored, and starts no node until it is resumed"
+        resume = f"beehive job resume {reference(job)}"
+        yield problem_of(job, Topic.RESTORED, changed_at(job, "Suspended"), cause, resume)
+    elif owner_uid(job):
+        return
+    elif job.status.reason == "Invalid":
+        yield problem_of(job, Topic.INVALID, changed_at(job, "Accepted"), condition_of(job, "Accepted").message)
+    elif job.status.phase == api.FAILURE and has_failed_nodes:
+        failure = problem_of(job, Topic.FAILED, seconds(job.status.completion_time), describe_end(job))
+        yield replace(failure, occurrence=str(job.status.observed_retry))
+    elif not has_ended(job):
+        # These conditions change when a person resumes or retries the job.
+        advanced_at = max(_last_result_at(job), changed_at(job, "Suspended", "Failed", "Complete"))
+        if problem := find_standstill(job, (job,), advanced_at, objects, now):
+            yield problem
+
+
+def find_standstill(
+    work: Work, jobs: Sequence[NodeUpgradeJob], advanced_at: float, objects: Objects, now: float
+) -> Problem | None:
+    """Return the problem of work that consists of these open jobs, or None if its wait is explained."""
+    spec = jobs[0].spec
+    since = advanced_at + (spec.pause_seconds or 0)
+    is_suspended = all(job.spec.suspend and not job.status.in_progress for job in jobs)
+    if now < since + PATIENCE or (is_suspended and not isinstance(work, noderollout.NodeRollout)):
+        return None
+    reported = find_reported(work, Topic.STANDSTILL, advanced_at)
+    entries = [entry for job in jobs for entry in job.status.node_status or () if entry.phase in _OPEN]
+    if any(now < _deadline(entry, spec) for entry in entries):
+        return reported
+    if not entries and now < max(map(changed_at, jobs)) + PATIENCE:  # A job has only just been created.
+        return reported
+
+    nodes = [objects.nodes[entry.node_name] for entry in entries if entry.node_name in objects.nodes]
+    overdue = [node for node in nodes if absence.is_overdue(node, now)]
+    if overdue and len(overdue) == len(entries):
+        return problem_of(work, Topic.HOSTS_AWAY, since, absence.describe_overdue(overdue))
+    if nodes and not _could_start_any(nodes, jobs, since, objects, now):
+        return reported
+    return problem_of(work, Topic.STANDSTILL, since, work.status.waiting or NO_STATUS)
+
+
+def _last_result_at(job: NodeUpgradeJob) -> float:
+    return seconds(max((entry.since for entry in job.status.node_status or () if entry.phase not in _OPEN), default=""))
+
+
+def _deadline(entry: NodeEntry, spec: NodeUpgradeJobSpec) -> float:
+    """Return until when the timeouts explain that a node has no result. They explain nothing for one that waits."""
+    timeout = spec.timeout_seconds or api.DEFAULT_TIMEOUT
+    if entry.phase != api.IN_PROGRESS:
+        is_downloading = spec.prefetch is not None and entry.prefetch is None
+        return seconds(entry.since) + timeout if is_downloading else 0.0
+    is_confirming = entry.reason_code == ReasonCode.WAITING_CONFIRMATION
+    timeout += entry.wait_seconds or (_CONFIRMATION_SECONDS if is_confirming else 0)
+    timeout += (spec.drain or api.Drain()).timeout_seconds  # The target kubernetes drains without `drain`.
+    timeout += spec.verification().timeout_seconds + spec.verification().min_ready_seconds
+    return seconds(entry.since) + timeout
+
+
+def _could_start_any(
+    nodes: Sequence[Node], jobs: Sequence[NodeUpgradeJob], since: float, objects: Objects, now: float
+) -> bool:
+    """Return whether one of these nodes has had the time to start, for all that the spec and the hosts' habits say."""
+    spec = jobs[0].spec
+    present = (node for node in nodes if not absence.is_away(node) and not absence.is_excused(node, now))
+    due = [node for node in present if _has_had_window(node, spec, since, now)]
+    if not due:
+        return False
+    taken = _find_taken(jobs, objects, now)
+    resting = _find_resting_groups(spec, since, objects, now)
+    return any(node.metadata.name not in taken and _group_of(node, spec) not in resting for node in due)
+
+
+def _has_had_window(node: Node, spec: NodeUpgradeJobSpec, since: float, now: float) -> bool:
+    """Return whether the node's window has been open for long enough, or will never open."""
+    labels = node.metadata.labels
+    earlier = window_state(spec.windows, labels, now - PATIENCE)
+    if not earlier.is_open:
+        return earlier.changes_at == math.inf
+    # A window that has closed meanwhile counts only if the work has not advanced in it.
+    return earlier.changes_at > now or not window_state(spec.windows, labels, since).is_open
+
+
+def _find_taken(own: Sequence[NodeUpgradeJob], objects: Objects, now: float) -> set[str]:
+    """Return the nodes that another job, which does advance, may take first."""
+    taken: set[str] = set()
+    for job in objects.jobs:
+        if has_ended(job) or any(job is own_job for own_job in own):
+            continue
+        if job.status.in_progress or now < _last_result_at(job) + (job.spec.pause_seconds or 0) + PATIENCE:
+            taken.update(entry.node_name for entry in job.status.node_status or () if entry.phase in _OPEN)
+    return taken
+
+
+def _find_resting_groups(
+    spec: NodeUpgradeJobSpec, since: float, objects: Objects, now: float
+) -> set[tuple[str | None, ...]]:
+    """Return the groups of the disruption budget in which a host's usual absence uses a place.
+
+    That explains one such absence and no more, because hosts that take turns can use up a budget for ever.
+    """
+    if spec.disruption_budget is None:
+        return set()
+    excused = (node for node in objects.nodes.values() if absence.is_excused(node, now))
+    return {_group_of(node, spec) for node in excused if now < since + absence.allowance(node)}
+
+
+def _group_of(node: Node, spec: NodeUpgradeJobSpec) -> tuple[str | None, ...]:
+    keys = spec.disruption_budget.group_by if spec.disruption_budget else None
+    return tuple((node.metadata.labels or {}).get(key) for key in keys or ())

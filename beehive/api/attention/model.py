@@ -1,0 +1,175 @@
+"""The input and the result of the judgement."""
+
+from collections.abc import Mapping, Sequence
+from enum import StrEnum
+
+from msgspec import Struct
+
+from beehive.api.kinds import reference
+from beehive.api.meta import Condition, condition
+from beehive.api.node import Node
+from beehive.api.noderebootpolicy import NodeRebootPolicy
+from beehive.api.noderollout import NodeRollout
+from beehive.api.nodeupgradejob import NodeUpgradeJob
+from beehive.environment import from_rfc3339
+from beehive.text import one_line
+
+NEEDS_ATTENTION = "NeedsAttention"
+"""The type of the condition, and the reason of the Event."""
+NODE = "Node"
+PATIENCE = 600.0
+"""Seconds for which work may stand still without an explanation."""
+
+Work = NodeUpgradeJob | NodeRollout | NodeRebootPolicy
+
+
+class Severity(StrEnum):
+    """How urgent a problem is."""
+
+    CRITICAL = "critical"
+    WARNING = "warning"
+
+
+class Topic(StrEnum):
+    """What kind of problem it is, the worst first. It is the `reason` of the condition and of the metric."""
+
+    ROLLBACK_FAILED = "RollbackFailed"
+    BROKEN = "Broken"
+    LOST = "Lost"
+    INVALID = "Invalid"
+    FAILED = "Failed"
+    RESTORED = "Restored"
+    STANDSTILL = "Standstill"
+    HOSTS_BEHIND = "HostsBehind"
+    HOSTS_STUCK = "HostsStuck"
+    HOSTS_AWAY = "HostsAway"
+    AWAITING_APPROVAL = "AwaitingApproval"
+    SOURCE_UNAVAILABLE = "SourceUnavailable"
+    RELEASE_BLOCKED = "ReleaseBlocked"
+    CONFLICT = "Conflict"
+
+
+STATED = (Topic.INVALID, Topic.FAILED, Topic.RESTORED, Topic.AWAITING_APPROVAL)
+"""The problems that a controller states in the status, so that no patience applies."""
+_RANKS = {topic: rank for rank, topic in enumerate(Topic)}
+_SUMMARIES = {
+    Topic.ROLLBACK_FAILED: "could not roll back",
+    Topic.BROKEN: "is broken",
+    Topic.LOST: "has not returned",
+    Topic.INVALID: "is invalid",
+    Topic.FAILED: "has failed",
+    Topic.RESTORED: "waits to be resumed",
+    Topic.STANDSTILL: "is held up",
+    Topic.HOSTS_BEHIND: "has left hosts behind",
+    Topic.HOSTS_STUCK: "cannot reboot some hosts",
+    Topic.HOSTS_AWAY: "waits for absent hosts",
+    Topic.AWAITING_APPROVAL: "awaits approval",
+    Topic.SOURCE_UNAVAILABLE: "cannot follow its releases",
+    Topic.RELEASE_BLOCKED: "cannot take a release",
+    Topic.CONFLICT: "overlaps an older rollout",
+}
+
+
+class Objects(Struct, frozen=True, kw_only=True):
+    """The stored objects of a cluster."""
+
+    nodes: Mapping[str, Node] = {}
+    jobs: Sequence[NodeUpgradeJob] = ()
+    """The jobs of all kinds."""
+    rollouts: Sequence[NodeRollout] = ()
+    policies: Sequence[NodeRebootPolicy] = ()
+
+
+class Problem(Struct, frozen=True, kw_only=True):
+    """Something that needs a person. An object has at most one of each topic."""
+
+    kind: str
+    name: str
+    uid: str
+    label: str
+    """The object as a sentence names it, such as `Rollout north to v1.2.0`."""
+    topic: Topic
+    summary: str
+    """The rest of that sentence, such as `is held up`."""
+    since: float
+    """When it began or the work last advanced, in seconds since the epoch, or 0 if no record says so."""
+    cause: str
+    command: str
+    occurrence: str = ""
+    """Changes when one problem follows another of its topic without a gap, as the approvals of two stages may."""
+
+    @property
+    def title(self) -> str:
+        return f"{self.label} {self.summary}"
+
+    @property
+    def severity(self) -> Severity:
+        """A host that is out of service is critical. Work that has stopped harms nothing yet."""
+        return Severity.CRITICAL if self.kind == NODE else Severity.WARNING
+
+    @property
+    def order(self) -> tuple[int, float, str, str]:
+        return _RANKS[self.topic], self.since, self.kind, self.name
+
+
+def problem_of(subject: Work | Node, topic: Topic, since: float, cause: str, command: str | None = None) -> Problem:
+    """Return a problem of this object. The command is by default the one that describes it."""
+    name = subject.metadata.name
+    if isinstance(subject, Node):
+        label = f"Host {name}"
+        describe = f"beehive node describe {name}"
+    elif isinstance(subject, NodeRollout):
+        has_version = subject.status.version and topic not in (Topic.INVALID, *_ABOUT_NO_REVISION)
+        label = f"Rollout {name} to {subject.status.version}" if has_version else f"Rollout {name}"
+        describe = f"beehive rollout describe {name}"
+    elif isinstance(subject, NodeRebootPolicy):
+        label = f"Reboot policy {name}"
+        describe = "beehive reboot-policy list"
+    else:
+        label = f"Job {reference(subject)}"
+        describe = f"beehive job describe {reference(subject)}"
+    return Problem(
+        kind=NODE if isinstance(subject, Node) else subject.kind,
+        name=name,
+        uid=subject.metadata.uid,
+        label=one_line(label),
+        topic=topic,
+        summary=_SUMMARIES[topic],
+        since=since,
+        cause=one_line(cause),
+        command=command or describe,
+    )
+
+
+_ABOUT_NO_REVISION = (Topic.SOURCE_UNAVAILABLE, Topic.RELEASE_BLOCKED, Topic.CONFLICT)
+
+
+def find_reported(work: Work, topic: Topic, advanced_at: float = 0.0) -> Problem | None:
+    """Return the problem that the object's condition reports, unless the work has advanced since it began.
+
+    Such a problem stands through what would only hide it for a while: a retry, a closed window or a host's night.
+    """
+    stored = condition_of(work, NEEDS_ATTENTION)
+    since = seconds(stored.last_transition_time)
+    if stored.status != "True" or stored.reason != topic or advanced_at > since:
+        return None
+    return problem_of(work, topic, since, stored.message)
+
+
+def condition_of(work: Work, type_: str) -> Condition:
+    """Return the condition of this type. One that is missing is Unknown."""
+    return condition(work.status.conditions or (), type_) or Condition(type=type_, status="Unknown")
+
+
+def changed_at(work: Work, *types: str) -> float:
+    """Return when the last of these conditions changed, or else when the object was created."""
+    times = (condition_of(work, type_).last_transition_time for type_ in types)
+    return max(map(seconds, (work.metadata.creation_timestamp, *times)))
+
+
+def seconds(timestamp: str | None) -> float:
+    """Parse a stored time. One that is missing or damaged is 0, so that it explains no wait."""
+    try:
+        return from_rfc3339(timestamp) if timestamp else 0.0
+    except (ValueError, OverflowError):
+        return 0.0

@@ -1,0 +1,88 @@
+"""Judge a reboot policy."""
+
+from collections import defaultdict
+from collections.abc import Iterator, Mapping, Sequence
+
+from msgspec.structs import replace
+
+from beehive.api import noderebootpolicy as api
+from beehive.api.attention import absence, jobs
+from beehive.api.attention.model import PATIENCE, Objects, Problem, Topic, changed_at, problem_of, seconds
+from beehive.api.inventory import inventory_of
+from beehive.api.node import Node, hold_of
+from beehive.api.noderebootpolicy import NodeRebootPolicy, StuckHost
+from beehive.api.noderollout import STALLED
+from beehive.api.selection import selected
+from beehive.api.warnings import listed
+
+
+def share_nodes(
+    policies: Sequence[NodeRebootPolicy], nodes: Mapping[str, Node]
+) -> Iterator[tuple[NodeRebootPolicy, list[str]]]:
+    """Yield each policy with its nodes. A node that several policies select belongs to the oldest."""
+    taken: set[str] = set()
+    for policy in sorted(policies, key=lambda policy: (policy.metadata.creation_timestamp or "", policy.metadata.name)):
+        if policy.metadata.deletion_timestamp:
+            continue
+        if api.policy_problems(policy.spec):
+            yield policy, []
+            continue
+        names = [name for name in selected(api.job_spec(policy.spec), nodes) if name not in taken]
+        taken.update(names)
+        yield policy, names
+
+
+def judge(policy: NodeRebootPolicy, names: Sequence[str], objects: Objects, now: float) -> Iterator[Problem]:
+    """Yield the problems of a policy that has the nodes with these names."""
+    status = policy.status
+    if status.phase in (api.INVALID, api.STOPPED):
+        topic = Topic.INVALID if status.phase == api.INVALID else Topic.FAILED
+        problem = problem_of(policy, topic, changed_at(policy, STALLED), status.waiting)
+        yield replace(problem, summary="has stopped", occurrence=str(status.last_job))
+    elif not policy.spec.suspend:
+        nodes = [objects.nodes[name] for name in names]
+        problems = _find_standstill(policy, objects, now), _find_stuck(policy, now), _find_away(policy, nodes, now)
+        yield from filter(None, problems)
+
+
+def _find_standstill(policy: NodeRebootPolicy, objects: Objects, now: float) -> Problem | None:
+    status = policy.status
+    if status.phase == api.IDLE or api.policy_problems(policy.spec):
+        return None
+    open_jobs = jobs.open_jobs_of(policy, objects)
+    advanced_at = seconds(status.progress_time) or max(map(changed_at, open_jobs), default=changed_at(policy))
+    if open_jobs:
+        problem = jobs.find_standstill(policy, open_jobs, advanced_at, objects, now)
+        return None if problem and problem.topic == Topic.HOSTS_AWAY else problem  # `_find_away` names all of those.
+    since = advanced_at + (api.job_spec(policy.spec).pause_seconds or 0)
+    problem = problem_of(policy, Topic.STANDSTILL, since, status.waiting or jobs.NO_STATUS)
+    return problem if now >= since + PATIENCE else None
+
+
+def _find_stuck(policy: NodeRebootPolicy, now: float) -> Problem | None:
+    status = policy.status
+    if status.stuck and not status.stuck_hosts:  # Release 0.6.0 only counts them.
+        return problem_of(policy, Topic.HOSTS_STUCK, 0.0, status.waiting)
+    stuck = [host for host in status.stuck_hosts or () if now >= seconds(host.since) + PATIENCE]
+    if not stuck:
+        return None
+    return problem_of(policy, Topic.HOSTS_STUCK, min(seconds(host.since) for host in stuck), _describe(stuck))
+
+
+def _describe(stuck: Sequence[StuckHost]) -> str:
+    names_by_cause = defaultdict(list)
+    for host in stuck:
+        names_by_cause[host.message].append(host.name)
+    return "; ".join(f"{listed(names)}: {cause}" for cause, names in names_by_cause.items())
+
+
+def _find_away(policy: NodeRebootPolicy, nodes: Sequence[Node], now: float) -> Problem | None:
+    overdue = [node for node in nodes if absence.is_overdue(node, now) and _awaits_reboot(node)]
+    if not overdue:
+        return None
+    return problem_of(policy, Topic.HOSTS_AWAY, min(map(absence.moved_at, overdue)), absence.describe_overdue(overdue))
+
+
+def _awaits_reboot(node: Node) -> bool:
+    inventory = inventory_of(node)
+    return inventory is not None and inventory.reboot_pending and hold_of(node) is None

@@ -1,0 +1,240 @@
+"""Judge a rollout: its revision, and the releases that it follows."""
+
+from collections.abc import Iterator
+
+from msgspec.structs import replace
+
+from beehive.api import noderollout as api
+from beehive.api import skew
+from beehive.api.attention import absence, jobs
+from beehive.api.attention.model import (
+    PATIENCE,
+    Objects,
+    Problem,
+    Topic,
+    changed_at,
+    condition_of,
+    find_reported,
+    problem_of,
+    seconds,
+)
+from beehive.api.inventory import running_version
+from beehive.api.node import Node, hold_of
+from beehive.api.noderollout import NodeRollout, RolloutStatus
+from beehive.api.rollout_reasons import RolloutReason
+from beehive.api.rollout_records import installation_key, installation_on
+from beehive.api.selection import matches, selected
+from beehive.api.version import same
+from beehive.environment import rfc3339
+
+_SOURCE_PATIENCE = 3600.0
+_WAITS_FOR_UPGRADED = (RolloutReason.NODES_AWAY, RolloutReason.HEALTH_UNKNOWN)
+"""The waits that the usual absence of a host with the version explains."""
+_WAITS_FOR_OTHERS = (RolloutReason.NO_NODE_UPGRADED, RolloutReason.NODES_NOT_RETURNED)
+"""The same for a host without the version."""
+
+
+def with_progress_time(old: RolloutStatus, new: RolloutStatus, now: float) -> RolloutStatus:
+    """Return the new status with the time of the last advance. That never causes a write of its own."""
+    has_advanced = _position(old) != _position(new) or (old.progress_time is None and old != new)
+    return replace(new, progress_time=rfc3339(now) if has_advanced else old.progress_time)
+
+
+def _position(status: RolloutStatus) -> tuple[object, ...]:
+    """Return what changes when work appears or advances, a person acts, or an explained wait begins or ends.
+
+    A retry changes none of it.
+    """
+    is_idle = status.phase == api.COMPLETED and not status.behind
+    explained = (*_WAITS_FOR_UPGRADED, RolloutReason.SOAKING, RolloutReason.WAITING_FOR_SERVERS)
+    return (
+        (status.observed_generation, status.revision, status.attempt, status.held),
+        (status.stage, status.updated, status.failed, status.failure is None, is_idle),
+        (status.phase == api.AWAITING_APPROVAL, status.phase == api.ROLLING_BACK),
+        status.reason if status.reason in explained else None,
+    )
+
+
+def passed_at(rollout: NodeRollout) -> float:
+    """Return when the last stage ended."""
+    return max((seconds(row.completion_time) for row in rollout.status.stages or ()), default=0.0)
+
+
+def has_version(node: Node, rollout: NodeRollout) -> bool:
+    """Return whether the host runs the rollout's version, which its Node may have yet to show."""
+    target = rollout.spec.template.target
+    if same(running_version(node, target), rollout.status.version):
+        return True
+    record = installation_on(node, installation_key(node, target))
+    return record is not None and not record.shown and same(record.runs, rollout.status.version)
+
+
+def judge(rollout: NodeRollout, objects: Objects, now: float) -> Iterator[Problem]:
+    """Yield the rollout's problems."""
+    status = rollout.status
+    if status.phase == api.INVALID:
+        problem = problem_of(rollout, Topic.INVALID, changed_at(rollout, api.STALLED), status.waiting)
+        yield replace(problem, occurrence=str(rollout.metadata.generation))
+        return
+    problems = [_find_stop(rollout)]
+    if not rollout.spec.suspend and not status.held:
+        problems += (_judge_revision(rollout, objects, now), _judge_releases(rollout, objects, now))
+    yield from filter(None, problems)
+    conflict = condition_of(rollout, api.CONFLICT)
+    if conflict.status == "True" and now >= changed_at(rollout, api.CONFLICT) + PATIENCE:
+        yield problem_of(rollout, Topic.CONFLICT, changed_at(rollout, api.CONFLICT), conflict.message)
+
+
+def _find_stop(rollout: NodeRollout) -> Problem | None:
+    """Return the problem of a rollout which says itself that it waits for a person."""
+    status = rollout.status
+    name = rollout.metadata.name
+    attempt = f"{status.revision}/{status.attempt}"
+    if status.held:
+        resume = f"beehive rollout resume {name}"
+        return problem_of(rollout, Topic.RESTORED, changed_at(rollout), status.waiting, resume)
+    if status.failure:
+        cause = status.waiting or status.failure.message
+        problem = problem_of(rollout, Topic.FAILED, changed_at(rollout, api.STALLED), cause)
+        if status.reason == RolloutReason.ROLLBACK_INCOMPLETE:
+            return replace(problem, summary="could not roll back all hosts", occurrence=f"{attempt}/incomplete")
+        if status.failure.reason == RolloutReason.UNDONE:
+            problem = replace(problem, summary="is being undone" if status.phase == api.ROLLING_BACK else "was undone")
+        return replace(problem, occurrence=attempt)
+    if status.phase == api.AWAITING_APPROVAL:
+        approve = f"beehive rollout approve {name} {status.stage} --revision {status.revision}"
+        cause = f"stage {status.stage} has soaked"
+        problem = problem_of(rollout, Topic.AWAITING_APPROVAL, _advanced_at(rollout), cause, approve)
+        return replace(problem, occurrence=f"{attempt}/{status.stage}")
+    return None
+
+
+def _advanced_at(rollout: NodeRollout) -> float:
+    """Return `progressTime`, or the nearest to it in a status that an earlier release has written."""
+    status = rollout.status
+    if status.progress_time:
+        return seconds(status.progress_time)
+    starts = (seconds(row.soak_start_time or row.start_time) for row in status.stages or ())
+    return max(changed_at(rollout, api.READY, api.STALLED), passed_at(rollout), *starts)
+
+
+# ---- the revision ---------------------------------------------------------------------------------------------------
+
+
+def _judge_revision(rollout: NodeRollout, objects: Objects, now: float) -> Problem | None:
+    status = rollout.status
+    if status.phase in (api.FAILED, api.ROLLED_BACK, api.AWAITING_APPROVAL):
+        return None
+    if status.phase not in (api.COMPLETED, api.CATCHING_UP):
+        return _find_standstill(rollout, objects, now)
+
+    # All stages have passed. Hosts that are off hold up nothing, and those that catch up do not help the others.
+    reported = find_reported(rollout, Topic.HOSTS_BEHIND, passed_at(rollout))
+    if status.phase == api.CATCHING_UP:
+        problem = reported or _find_standstill(rollout, objects, now)
+        return None if problem and problem.topic == Topic.HOSTS_AWAY else problem
+    if not status.behind and not status.failed:
+        return None
+    since = reported.since if reported else _advanced_at(rollout)
+    return problem_of(rollout, Topic.HOSTS_BEHIND, since, status.waiting) if now >= since + PATIENCE else None
+
+
+def _find_standstill(rollout: NodeRollout, objects: Objects, now: float) -> Problem | None:
+    """Return the problem of a revision that has work left, or None if its wait is explained."""
+    status = rollout.status
+    advanced_at = _advanced_at(rollout)
+    since = max(advanced_at, _soak_end(rollout))
+    if now < since + PATIENCE:
+        return None
+    if open_jobs := jobs.open_jobs_of(rollout, objects):
+        return jobs.find_standstill(rollout, open_jobs, since, objects, now)
+    if status.reason == RolloutReason.WAITING_FOR_SERVERS and _are_servers_on_their_way(rollout, objects, now):
+        return None
+
+    awaited = _find_awaited(rollout, objects)
+    excused = [node for node in awaited if absence.is_excused(node, now)]
+    overdue = [node for node in awaited if absence.is_overdue(node, now)]
+    # The hosts that return as usual may be enough, so an overdue one counts only after they have had the time.
+    if overdue and all(now >= since + absence.allowance(node) for node in excused):
+        return problem_of(rollout, Topic.HOSTS_AWAY, since, f"{absence.describe_overdue(overdue)}; {status.waiting}")
+    if any(now < since + 2 * absence.allowance(node) for node in excused):
+        return find_reported(rollout, Topic.STANDSTILL, advanced_at)
+    return problem_of(rollout, Topic.STANDSTILL, since, status.waiting or jobs.NO_STATUS)
+
+
+def _soak_end(rollout: NodeRollout) -> float:
+    """Return until when a soak explains the wait, or 0 if the rollout waits for something else."""
+    status = rollout.status
+    soaks = {stage.name: stage.soak_seconds for stage in rollout.spec.all_stages()}
+    if status.reason == RolloutReason.NODES_RECOVERING:
+        return _advanced_at(rollout) + max(soaks.values())
+    row = next((row for row in status.stages or () if row.name == status.stage), None)
+    if row is None or status.reason != RolloutReason.SOAKING:
+        return 0.0
+    return seconds(row.soak_end_time) or _advanced_at(rollout) + soaks.get(row.name, 0)
+
+
+def _find_awaited(rollout: NodeRollout, objects: Objects) -> list[Node]:
+    """Return the hosts whose absence could explain the wait."""
+    status = rollout.status
+    wants_upgraded = status.reason in _WAITS_FOR_UPGRADED or status.phase == api.ROLLING_BACK
+    if not wants_upgraded and status.reason not in _WAITS_FOR_OTHERS:
+        return []
+    stage = next((stage for stage in rollout.spec.all_stages() if stage.name == status.stage), None)
+    awaited = []
+    for name in selected(rollout.spec.job_spec(), objects.nodes):
+        node = objects.nodes[name]
+        is_upgraded = has_version(node, rollout)
+        is_in_scope = stage is None or stage.selector is None or matches(stage.selector, node.metadata.labels or {})
+        if hold_of(node) is None and is_upgraded == wants_upgraded and (is_upgraded or is_in_scope):
+            awaited.append(node)
+    return awaited
+
+
+# ---- the releases ---------------------------------------------------------------------------------------------------
+
+
+def _judge_releases(rollout: NodeRollout, objects: Objects, now: float) -> Problem | None:
+    """Return the problem of a source that is away, or of an offer that is due and is not taken."""
+    status = rollout.status
+    if rollout.spec.follow is None:
+        return None
+    source = condition_of(rollout, api.SOURCE_AVAILABLE)
+    if source.status != "True":
+        since = changed_at(rollout, api.SOURCE_AVAILABLE) if source.status == "False" else _advanced_at(rollout)
+        problem = problem_of(rollout, Topic.SOURCE_UNAVAILABLE, since, source.message or "its source has not answered")
+        return problem if now >= since + _SOURCE_PATIENCE else None
+    due_at = _offer_due_at(rollout)
+    if due_at is None or _is_under_way(rollout):  # A revision that stands in the offer's way is reported itself.
+        return None
+    assert status.releases
+    since = max(due_at, passed_at(rollout))
+    if now < since + PATIENCE or _are_servers_on_their_way(rollout, objects, now):
+        return None
+    return problem_of(rollout, Topic.RELEASE_BLOCKED, since, status.releases.next or "it has not taken an offer")
+
+
+def _offer_due_at(rollout: NodeRollout) -> float | None:
+    """Return when the oldest offer reaches its minimum age, or None if there is no offer."""
+    releases = rollout.status.releases
+    if rollout.spec.follow is None or releases is None or not releases.offered:
+        return None
+    return seconds(releases.offered[0].since) + rollout.spec.follow.min_age_seconds
+
+
+def _is_under_way(rollout: NodeRollout) -> bool:
+    return rollout.status.phase in (api.PROGRESSING, api.AWAITING_APPROVAL, api.SUSPENDED, api.ROLLING_BACK)
+
+
+def _are_servers_on_their_way(rollout: NodeRollout, objects: Objects, now: float) -> bool:
+    """Return whether another rollout is bringing Kubernetes to the servers. If it stands, it is reported itself."""
+    servers = {name: node for name, node in objects.nodes.items() if skew.is_control_plane(node)}
+    for other in objects.rollouts:
+        spec = other.spec.job_spec()
+        if other is rollout or not any(
+            skew.changes_kubernetes(spec, servers[name]) for name in selected(spec, servers)
+        ):
+            continue
+        if _is_under_way(other) or now < max(_offer_due_at(other) or 0.0, passed_at(other)) + PATIENCE:
+            return True
+    return False

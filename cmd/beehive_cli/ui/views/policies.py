@@ -1,0 +1,107 @@
+"""One reboot policy: its windows, its pending hosts and its last reboots."""
+
+from collections.abc import Mapping, Sequence
+
+import msgspec
+
+from beehive.api import noderebootpolicy as api
+from beehive.api.attention.jobs import owner_uid
+from beehive.api.attention.policies import share_nodes
+from beehive.api.inventory import inventory_of, is_connected
+from beehive.api.kinds import reference
+from beehive.api.node import Node, hold_of
+from beehive.api.noderebootpolicy import NodeRebootPolicy
+from beehive.api.nodeupgradejob import PENDING, NodeUpgradeJob, Window
+from beehive.text import one_line
+from beehive_cli.console.job.plan_rules import window_preview
+from beehive_cli.console.output import relative, serialized
+from beehive_cli.ui.cluster import Snapshot
+from beehive_cli.ui.views import Parts
+from beehive_cli.ui.views.attention import items_of, list_items
+
+_MAX_ROWS = 50
+
+
+def _sentence(policy: NodeRebootPolicy, now: float) -> str:
+    """Return what the reboot policy waits for as a sentence."""
+    text = relative(one_line(policy.status.waiting), now)
+    return text[:1].upper() + text[1:]
+
+
+def policy_row(policy: NodeRebootPolicy, now: float) -> dict[str, object]:
+    status = policy.status
+    return {
+        "name": policy.metadata.name,
+        "phase": status.phase or "New",
+        "pending": status.pending,
+        "failed": status.failed,
+        "stuck": status.stuck,
+        "waiting": _sentence(policy, now),
+    }
+
+
+def policy_view(snapshot: Snapshot, parameters: Mapping[str, str], now: float) -> Parts:
+    """Return the view's parts."""
+    policy = snapshot.policies.get(parameters.get("name", ""))
+    if policy is None:
+        return {}
+    shares = share_nodes(list(snapshot.policies.values()), snapshot.nodes)
+    nodes = [snapshot.nodes[name] for owner, names in shares if owner is policy for name in names]
+    pending = _list_pending(policy, nodes)
+    return {
+        "policy": policy_row(policy, now) | {"selected": len(nodes)},
+        "attention": items_of(list_items(snapshot, now), "policies", policy.metadata.name),
+        "windows": _windows(policy, nodes, now),
+        "pending": {"rows": pending[:_MAX_ROWS], "count": len(pending)},
+        "reboots": _list_reboots(policy, snapshot),
+        "spec": serialized(msgspec.to_builtins(policy.spec), "yaml"),
+    }
+
+
+def _windows(policy: NodeRebootPolicy, nodes: Sequence[Node], now: float) -> dict[str, object] | None:
+    if api.policy_problems(policy.spec):
+        return None
+    job = NodeUpgradeJob(metadata=policy.metadata, spec=api.job_spec(policy.spec))
+    return {
+        "rows": [_window_row(window) for window in job.spec.windows or ()],
+        "state": window_preview(job, nodes, now),
+    }
+
+
+def _window_row(window: Window) -> tuple[str, ...]:
+    zone = f"label {window.time_zone_label}" if window.time_zone_label else window.time_zone or "UTC"
+    days = ", ".join(window.days or ("every day",))
+    return days, f"{window.start} to {window.end}", zone, ", ".join(window.except_ or ("none",))
+
+
+def _list_pending(policy: NodeRebootPolicy, nodes: Sequence[Node]) -> list[dict[str, str]]:
+    """Return the hosts that need a reboot or cannot say so, those that are stuck first."""
+    stuck = {host.name: host.message for host in policy.status.stuck_hosts or ()}
+    running = {record.name for record in policy.status.hosts or () if record.state == api.IN_PROGRESS}
+    rows = []
+    for node in nodes:
+        name = node.metadata.name
+        inventory = inventory_of(node)
+        if inventory is None or not (inventory.reboot_pending or inventory.reboot_unknown):
+            continue
+        states = {
+            "Rebooting": name in running,
+            "Stuck": name in stuck,
+            "Held": hold_of(node) is not None,
+            "Offline": not is_connected(node),
+        }
+        state = next((state for state, applies in states.items() if applies), PENDING)
+        rows.append({"name": name, "state": state, "message": one_line(stuck.get(name) or hold_of(node) or "")})
+    return sorted(rows, key=lambda row: row["state"] not in ("Rebooting", "Stuck"))
+
+
+def _list_reboots(policy: NodeRebootPolicy, snapshot: Snapshot) -> list[dict[str, str]]:
+    """Return the newest turns in the jobs that the policy has kept."""
+    rows = [
+        {"name": entry.node_name, "job": reference(job), "phase": entry.phase, "at": entry.since, "text": entry.reason}
+        for job in snapshot.other_jobs.values()
+        if owner_uid(job) == policy.metadata.uid
+        for entry in job.status.node_status or ()
+        if entry.phase != PENDING
+    ]
+    return sorted(rows, key=lambda row: row["at"], reverse=True)[:_MAX_ROWS]

@@ -1,0 +1,190 @@
+"""What needs a person, on stored objects. Each explanation is tested both while it holds and after it has ended."""
+
+import msgspec
+import pytest
+from msgspec.structs import replace
+
+from beehive.api.attention import Objects, find_problems
+from beehive.api.attention.rollouts import with_progress_time
+from beehive.api.installation import Installation
+from beehive.api.inventory import AGENT_CONNECTED, INVENTORY, Health, Inventory, TargetInfo, encoded
+from beehive.api.kinds import REBOOTS, decode_spec
+from beehive.api.meta import Condition
+from beehive.api.node import CONTROL_PLANE_LABEL, NodeCondition
+from beehive.api.noderollout import Offer, Releases, RolloutStatus, StageStatus
+from beehive.api.nodeupgradejob import DisruptionBudget, JobStatus, Window
+from beehive.api.rollout_records import INSTALLATION
+from beehive.environment import rfc3339
+from modules.notifier import marks, notices
+from modules.taskmanager.cloud.rules.summary import counted
+from tests.support.fakes.jobs import NEW, OLD, START, a_job, a_node, an_entry, with_status
+from tests.support.noderollouts import decoded, manifest
+
+MINUTE, HOUR, DAY = 60, 3600, 86400
+THEN = rfc3339(START)
+UP = Health(state="Healthy", host="Up")
+OFF = Health(state="Healthy", host="ShuttingDown")
+CRASHED = Health(state="Down", host="Up", reason="it has exited", failure="exit code 1")
+
+
+def host(name="a", health=UP, *, version=OLD, left=None, record=None, **meta):
+    target = TargetInfo(name="app", version=version, health=health, kubernetes=True)
+    annotations = {INVENTORY: encoded(Inventory(targets=(target,), default_target="app"))}
+    if record:
+        installation = Installation(rollout="north", uid="north", ended=THEN, **record)
+        annotations[INSTALLATION] = msgspec.json.encode(installation).decode()
+    node = a_node(name, annotations=annotations, **meta)
+    moved = rfc3339(START + (-DAY if left is None else left))
+    connection = NodeCondition(type=AGENT_CONNECTED, status=str(left is None), last_transition_time=moved)
+    return replace(node, status=replace(node.status, conditions=(*node.status.conditions, connection)))
+
+
+def job(*entries, phase="InProgress", conditions=None, **spec):
+    status = JobStatus(phase=phase, waiting="a: something new", conditions=conditions)
+    return with_status(a_job("a", **spec), counted(status, entries or (an_entry("a", "Pending"),)))
+
+
+def rollout(name="north", spec=None, **status):
+    stored = decoded(manifest(name, **(spec or {})))
+    fields = {"phase": "Progressing", "stage": "all", "revision": 1, "version": NEW, "progress_time": THEN, **status}
+    return replace(stored, metadata=replace(stored.metadata, uid=name), status=RolloutStatus(**fields))
+
+
+def completed(**status):
+    stages = (StageStatus(name="all", phase="Passed", completion_time=THEN),)
+    return rollout(**{"phase": "Completed", "stage": "", "stages": stages, **status})
+
+
+def following(*, is_available=True, min_age=0, name="north"):
+    source = Condition(type="SourceAvailable", status=str(is_available), last_transition_time=THEN)
+    releases = Releases(start=NEW, goal=NEW, offered=(Offer(version="v1.30.0", since=THEN),), next="out of reach")
+    spec = {"follow": {"channel": "stable", "minAgeSeconds": min_age}}
+    return completed(name=name, spec=spec, conditions=(source,), releases=releases)
+
+
+def objects_of(*works, hosts=None):
+    return Objects(
+        nodes={node.metadata.name: node for node in hosts or [host()]},
+        jobs=[work for work in works if work.kind.endswith("Job")],
+        rollouts=[work for work in works if work.kind == "NodeRollout"],
+    )
+
+
+def topics(after, *works, hosts=None):
+    return [
+        f"{problem.name} {problem.topic}" for problem in find_problems(objects_of(*works, hosts=hosts), START + after)
+    ]
+
+
+def window(opens, closes):
+    return (Window(start=rfc3339(START + opens)[11:16], end=rfc3339(START + closes)[11:16]),)
+
+
+SOAK = (StageStatus(name="all", phase="Soaking", soak_end_time=rfc3339(START + DAY)),)
+CASES = {
+    "a job's unknown cause": (job(), 0, "Standstill"),
+    "a reboot job": (replace(job(), kind=REBOOTS.name, spec=decode_spec(REBOOTS, {})), 0, "Standstill"),
+    "a job without a status": (a_job("a"), 0, "Standstill"),
+    "a pause": (job(pause_seconds=HOUR), HOUR, "Standstill"),
+    "a window": (job(windows=window(5 * HOUR, 6 * HOUR)), 5 * HOUR, "Standstill"),
+    "a short window": (job(windows=window(HOUR, HOUR + 5 * MINUTE)), HOUR, "Standstill"),
+    "a missing zone": (job(windows=(Window(start="01:00", end="02:00", time_zone_label="zone"),)), 0, "Standstill"),
+    "a node's timeouts": (job(an_entry(), timeout_seconds=HOUR), HOUR + 5 * MINUTE, "Standstill"),
+    "a retry": (job(an_entry("a", "Pending", since=rfc3339(START + 9 * MINUTE))), 0, "Standstill"),
+    "a rollout's unknown reason": (rollout(reason="InventedNextYear"), 0, "Standstill"),
+    "a soak": (rollout(reason="Soaking", stages=SOAK), DAY, "Standstill"),
+    "a soak without Prometheus": (rollout(reason="CheckUnavailable", stages=SOAK), 0, "Standstill"),
+    "a connected host behind": (completed(behind=1), 0, "HostsBehind"),
+    "an offer": (following(), 0, "ReleaseBlocked"),
+    "a minimum age": (following(min_age=DAY), DAY, "ReleaseBlocked"),
+    "a source": (following(is_available=False), 50 * MINUTE, "SourceUnavailable"),
+}
+
+
+@pytest.mark.parametrize("case", CASES)
+def test_work_is_reported_ten_minutes_after_its_explanation_has_ended(case):
+    work, explained, topic = CASES[case]
+    assert topics(explained + 8 * MINUTE, work) == []
+    assert topics(explained + 11 * MINUTE, work) == [f"north {topic}"]
+
+
+def test_suspension_explains_any_time():
+    assert topics(100 * DAY, job(suspend=True), rollout(spec={"suspend": True}, phase="Suspended")) == []
+
+
+@pytest.mark.parametrize("work", [job(), rollout(reason="NoNodeUpgraded")])
+def test_host_is_awaited_for_its_usual_absence(work):
+    hosts = [host(health=OFF, left=0)]
+    assert topics(14 * HOUR, work, hosts=hosts) == []
+    assert topics(2 * DAY, work, hosts=hosts) == ["north HostsAway"]
+
+
+def test_night_of_a_neighbour_explains_a_full_budget():
+    work = job(disruption_budget=DisruptionBudget())
+    hosts = [host(), host("b", OFF, left=0)]
+    assert topics(14 * HOUR, work, hosts=hosts) == []
+    assert topics(2 * DAY, work, hosts=hosts) == ["north Standstill"]
+
+
+def test_host_that_is_off_after_the_end_is_only_named_in_that_message():
+    hosts = [host(health=OFF, left=-HOUR), host("b", OFF, version=NEW, left=MINUTE, record={"result": "Succeeded"})]
+    work = completed(total=2, updated=1, pending=1)
+    assert topics(100 * DAY, work, hosts=hosts) == []
+    assert "These lack it: a." in notices.about_news(objects_of(work, hosts=hosts), [], START)[-1].cause
+
+
+def test_reported_problem_outlasts_a_closed_window_and_a_retry_but_not_progress():
+    reported = (Condition(type="NeedsAttention", status="True", reason="Standstill", last_transition_time=THEN),)
+    spec = {"windows": window(0, HOUR), "conditions": reported}
+    later = rfc3339(START + 3 * HOUR)
+    assert topics(3 * HOUR, job(**spec)) == topics(3 * HOUR, job(an_entry(since=later), **spec)) == ["north Standstill"]
+    assert topics(4 * HOUR, job(an_entry("a", "Pending"), an_entry("b", "Successful", since=later), **spec)) == []
+
+
+def test_retry_of_a_rollouts_node_is_no_progress():
+    old = rollout(reason="Retrying").status
+    assert with_progress_time(old, replace(old, reason="Upgrading", last_job=2), START + 9).progress_time == THEN
+    assert with_progress_time(old, replace(old, updated=1), START + 9).progress_time == rfc3339(START + 9)
+
+
+def test_agents_wait_for_servers_only_while_those_advance():
+    hosts = [host(labels={CONTROL_PLANE_LABEL: ""})]
+    assert topics(HOUR, following(), rollout("servers", reason="Soaking", stages=SOAK), hosts=hosts) == []
+    assert topics(HOUR, following(), completed(name="servers"), hosts=hosts) == ["north ReleaseBlocked"]
+
+
+def test_broken_hosts_are_named_worst_first_within_the_tolerance_and_without_their_jobs():
+    hosts = [
+        host("a", CRASHED, version=NEW, record={"result": "Succeeded"}),
+        host("b", CRASHED, record={"result": "Failed", "reason": "RollbackFailed: the disk is full"}),
+        host("repaired", record={"result": "Failed", "reason": "RollbackFailed"}),
+        host("stopped", Health(state="Down", host="Up"), record={"result": "Succeeded"}),
+        host("unchanged", CRASHED),
+    ]
+    assert topics(0, completed(), hosts=hosts) == ["b RollbackFailed", "a Broken"]
+    objects = objects_of(completed(), hosts=hosts)
+    problems = find_problems(objects, START)
+    assert "These are broken: b, a." in notices.about_news(objects, problems, START)[-1].cause
+    (notice,) = notices.about_problems(problems, problems)
+    assert (notice.title, notice.type) == ("2 hosts are broken", "failure")
+    assert "the disk is full" in notice.cause
+
+
+def test_host_stays_repaired_through_its_nights():
+    failed = job(an_entry("a", "Failure", reason_code="RollbackFailed"), phase="Completed")
+    assert topics(0, failed, hosts=[host(health=CRASHED)]) == ["a RollbackFailed"]
+    assert topics(DAY, failed, hosts=[host(health=OFF, left=20 * HOUR)]) == []
+
+
+def test_host_that_a_reboot_has_lost_is_named_with_its_job():
+    failed = job(an_entry("a", "Unknown", reason_code="TimedOut"), phase="Failure")
+    failed = replace(failed, kind=REBOOTS.name, spec=decode_spec(REBOOTS, {}))
+    assert topics(0, failed, hosts=[host(health=OFF, left=-20 * MINUTE)]) == ["a Lost", "north Failed"]
+
+
+@pytest.mark.parametrize(("written", "count"), [(START, 1), (START - DAY, 0)])
+def test_restored_job_gets_no_condition_before_its_controller_has_seen_it(written, count):
+    accepted = Condition(type="Accepted", status="True", observed_generation=1, last_transition_time=rfc3339(written))
+    objects = objects_of(job(conditions=(accepted,)))
+    problems = find_problems(objects, START + HOUR)
+    assert len(list(marks.list_writes(objects, problems, problems, START + HOUR))) == count
