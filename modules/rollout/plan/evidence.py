@@ -197,5 +197,4 @@ def find_patience(snapshot: Snapshot, doubted: Iterable[str]) -> float:
     That is their usual absence, and the two soaks that a host needs after a single unexpected interruption.
     """
     absence = max(proof.usual_absence(snapshot.nodes[name].health) for name in doubted)
-    soak = max(stage.soak_seconds for stage in snapshot.rollout.spec.all_stages())
-    return absence + 2 * soak + WATCH_MARGIN
+    return absence + 2 * snapshot.longest_soak + WATCH_MARGIN

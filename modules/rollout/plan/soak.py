@@ -28,6 +28,8 @@ _CHANGE_DELAY = 30.0
 """Seconds in which a Node and its inventory may not show the result of another job yet."""
 _ANSWER_DELAY = 60.0
 """Seconds for which a stage waits for the answers of connected hosts, even if it could tolerate their failure."""
+_MAX_DELAY = 3650 * proof.DAY
+"""A host can report counts whose soak would end beyond any date."""
 _CHECKPOINTS = 20
 """How often in a soak the status notes that the cloud still observes the hosts that have no counts."""
 _DOUBTS = (Finding.ABSENT, Finding.DOWN, Finding.UNKNOWN, Finding.INTERRUPTED)
@@ -131,7 +133,7 @@ def _record(evidence: Evidence, row: StageStatus, end: float) -> StageStatus:
         unhealthy_nodes=tuple(bad[:_MAX_NAMED]) or None,
         not_observed=_describe_gaps(evidence, ()),
         soaks=tuple(verdict.memory for verdict in evidence.verdicts.values() if verdict.memory) or None,
-        soak_end_time=rfc3339(math.ceil(end)) if end < now + 3650 * proof.DAY else None,
+        soak_end_time=rfc3339(math.ceil(min(end, now + _MAX_DELAY))) if end < math.inf else None,
         asked_time=(row.asked_time or rfc3339(now)) if is_asking else None,
     )
 
@@ -183,9 +185,9 @@ def _hosts_are_as_steady_as_before(soak: _Soak) -> Step | None:
     """Say what was seen on the hosts that must make up for interruptions, once that has taken too long."""
     snapshot = soak.snapshot
     doubted = _find_doubted(soak)
-    interrupted = _find_interrupted(soak, doubted)
+    interrupted = soak.evidence.find(Finding.INTERRUPTED)
     is_late = snapshot.observed.now >= (seconds(snapshot.status.doubt_end_time) or math.inf)
-    if not interrupted or not (is_late or (soak.end < math.inf and not soak.row.soak_end_time)):
+    if not (doubted and interrupted and is_late):
         return None
     waiting = f"these have not proved the release: {listed(doubted)}{_explain_excess(soak)}"
     healths = (snapshot.nodes[name].health for name in interrupted)
@@ -198,19 +200,9 @@ def _hosts_are_as_steady_as_before(soak: _Soak) -> Step | None:
     return Step(reason=model.HEALTH_UNKNOWN, waiting=f"{waiting}; {advice}", row=replace(soak.row, soak_end_time=None))
 
 
-def _find_interrupted(soak: _Soak, names: Sequence[str]) -> dict[str, str]:
-    """Return what was seen on those of the hosts that were interrupted more often than their past predicts."""
-    interrupted = {}
-    for name in names:
-        verdict = soak.evidence.verdicts[name]
-        if verdict.finding is Finding.INTERRUPTED:
-            interrupted[name] = verdict.reason
-    return interrupted
-
-
 def _explain_excess(soak: _Soak) -> str:
-    interrupted = _find_interrupted(soak, soak.evidence.find(Finding.INTERRUPTED))
-    return next((f"; {name} has had {excess}" for name, excess in interrupted.items()), "")
+    interrupted = soak.evidence.find(Finding.INTERRUPTED)
+    return f"; {interrupted[0]} has had {soak.evidence.verdicts[interrupted[0]].reason}" if interrupted else ""
 
 
 def _hosts_are_there(soak: _Soak) -> Step | None:
@@ -245,7 +237,7 @@ def _hosts_have_answered(soak: _Soak) -> Step | None:
     """Wait until a host is proved and the open ones are within the tolerance. Connected hosts get time to answer."""
     evidence = soak.evidence
     unproved = _find_unproved(soak)
-    if not unproved:
+    if not _needs_proof(soak):
         return None
     answers_due = seconds(soak.row.asked_time) + _ANSWER_DELAY
     if soak.snapshot.observed.now < answers_due:
@@ -254,7 +246,7 @@ def _hosts_have_answered(soak: _Soak) -> Step | None:
         return None
     if unanswered := evidence.find(Finding.ASKED):
         return replace(_wait_for_unknown(soak, unanswered, model.HEALTH_UNKNOWN), doubted=unanswered)
-    return _wait_for_unknown(soak, unproved, model.CHECKING)
+    return _wait_for_unknown(soak, unproved or sorted(evidence.verdicts), model.CHECKING)
 
 
 def _wait_for_unknown(soak: _Soak, names: Sequence[str], reason: str) -> Step:
@@ -274,7 +266,7 @@ def _is_approved_if_requested(soak: _Soak) -> Step | None:
     was_requested = (
         soak.snapshot.status.reason == model.AWAITING_APPROVAL and soak.snapshot.status.stage == soak.stage.name
     )
-    is_valid = soak.snapshot.observed.now >= soak.earliest_end and not _find_interrupted(soak, _find_doubted(soak))
+    is_valid = soak.snapshot.observed.now >= soak.earliest_end and not (_explain_excess(soak) and _find_doubted(soak))
     return _is_approved(soak) if was_requested and is_valid else None
 
 

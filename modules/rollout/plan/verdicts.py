@@ -80,35 +80,30 @@ def judge_after_stage(snapshot: Snapshot, name: str, row: StageStatus, stored: N
     health = seen.health
     if verdict is None or verdict.finding is not Finding.BAD or health is None:
         return verdict
+    # Only an answer tells a host that has recovered long ago from one that has just failed again.
+    if health.usual_absence is not None and health.counts is None and seen.can_answer and not health.is_broken:
+        return Verdict(Finding.DOWN, verdict.reason, 0.0, stored)
     now = snapshot.observed.now
-    length = max(stage.soak_seconds for stage in snapshot.rollout.spec.all_stages())
-    memory = stored or NodeSoak(name=name, failed_at=int(now))
-    if health.counts:
-        due = health.asked_at + proof.missing_recovery(health.counts, length)
-        memory = replace(memory, recovered=memory.recovered and due <= health.asked_at)
-    elif health.usual_absence is not None:
-        # Only an answer tells a host that has recovered long ago from one that has just failed again.
-        if seen.can_answer and not health.is_broken:
-            return Verdict(Finding.DOWN, verdict.reason, 0.0, stored)
-        due = 0.0
-    else:
-        memory, due = _time_recovery(memory, seen, health, length, now)
-    if health.is_working and seen.is_soaking and health.asked_at >= due > 0:
-        memory = NodeSoak(name=name, failed_at=memory.failed_at, recovered=True)
-    if memory.recovered:
-        verdict = _judge_availability(seen) or Verdict(Finding.PROVED)
-        return verdict._replace(memory=memory, due=due if seen.can_answer and not due else math.inf)
+    memory, due = _time_recovery(
+        stored or NodeSoak(name=name, failed_at=int(now)), seen, health, snapshot.longest_soak, now
+    )
     is_recovering = seen.can_answer and seen.is_soaking and health.is_working
+    if memory.recovered or (is_recovering and health.asked_at >= due):
+        memory = NodeSoak(name=name, failed_at=memory.failed_at, recovered=True)
+        return (_judge_availability(seen) or Verdict(Finding.PROVED))._replace(memory=memory)
     return verdict._replace(memory=memory, due=due if is_recovering else math.inf)
 
 
 def _time_recovery(
     clock: NodeSoak, seen: ObservedNode, health: Health, length: int, now: float
 ) -> tuple[NodeSoak, float]:
-    """Return the clock of a failed host whose agent has no counts, and when it will have run for one soak."""
+    """Return what to remember of a failed host, and when it will have recovered if it keeps running."""
+    if health.counts:
+        missing = proof.missing_recovery(health.counts, length)
+        return replace(clock, recovered=clock.recovered and missing <= 0), health.asked_at + missing
     if clock.failed_at < health.failed_at and (health.asked_at or health.failed_at <= now):
         clock = NodeSoak(name=clock.name, failed_at=max(int(now), health.failed_at))
-    if clock.recovered:
+    if clock.recovered or health.usual_absence is not None:
         return clock, math.inf
     clock = replace(clock, since=None, seconds=0) if health.is_broken else soak_clock.advance(clock, seen, now, None)
     return clock, seconds(clock.since) + length - clock.seconds if clock.since else math.inf
@@ -178,10 +173,15 @@ class SoakJudge:
         verdict = self._conclude(name, seen, memory, due, is_suspected=is_suspected)
         if verdict.finding is Finding.PROVED and health.host:
             memory = replace(memory or NodeSoak(name=name, since=start), proved=True)
+        rests_on_memory = not seen.is_soaking or (
+            has_clock and verdict.finding in (Finding.RUNNING, Finding.INTERRUPTED)
+        )
+        return self._sample(name, verdict, memory, rests_on_memory=rests_on_memory)
 
+    def _sample(self, name: str, verdict: Verdict, memory: NodeSoak | None, *, rests_on_memory: bool) -> Verdict:
         # The hash of the name selects the same sample in every pass.
         is_timed = self._stride == 1 or zlib.crc32(name.encode()) % self._stride == 0
-        if not seen.is_soaking or (has_clock and verdict.finding in (Finding.RUNNING, Finding.INTERRUPTED)):
+        if rests_on_memory:
             verdict = verdict._replace(weight=self._stride if is_timed else 0)
         return verdict._replace(memory=memory) if memory and is_timed else verdict
 

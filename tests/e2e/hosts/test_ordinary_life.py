@@ -106,10 +106,7 @@ def test_cloud_learns_of_a_shutdown_and_of_repeated_power_cuts(forge, tmp_path):
             wait_for("Up")
             assert health().failure == ""
 
-            machine.run("systemctl", "kill", "--signal=KILL", "edgecore")
-            wait_until(
-                lambda: machine.show("edgecore", "NRestarts") == {"NRestarts": "2"}, "a restart", 60, host.explain
-            )
+            machine.run("sh", "-c", "systemctl kill --signal=KILL edgecore; sleep 0.5")
             machine.shut_down()
             machine.boot()
             wait_for("Recovering")

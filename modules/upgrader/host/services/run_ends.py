@@ -16,7 +16,7 @@ FIELDS = "MESSAGE,INVOCATION_ID"
 """The fields of the journal that are needed. journalctl adds the timestamp by itself."""
 _EXIT = re.compile(r"Main process exited, code=(?P<code>exited|killed|dumped), status=(?P<status>[0-9]{1,3})")
 _RESTART = "Scheduled restart job"
-_AT_ONCE = 0.5
+_AT_ONCE = 0.1
 """If a stop job finishes within so many seconds of a run's end, and no restart lies between, it was queued before."""
 _CAUSES = (
     ("Stopping ", EndCause.REQUESTED),

@@ -1,0 +1,33 @@
+"""A rollout in mid-soak goes to release 0.6.0 and back."""
+
+import msgspec
+import pytest
+from msgspec.structs import replace
+
+from beehive.api.noderollout import RolloutStatus
+from beehive.environment import from_rfc3339
+from tests.compat.released import RELEASES, Released
+from tests.support.rollout_cases import SOAK, soaking
+from tests.support.rollout_hosts import CURRENT, SIXTH
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("agent", [CURRENT, SIXTH])
+def test_interrupted_soak_is_neither_cut_short_nor_lost(agent, tmp_path):
+    sim = soaking(agent=agent)
+    sim.run(SOAK / 2)
+    sim.leave("a", shuts_down=True)
+    sim.run()
+    sim.run(10 * SOAK)
+    sim.come_back("a")
+    sim.run()
+    (tmp_path / "input").write_bytes(msgspec.json.encode((sim.rollout, sim.nodes, sim.reported, sim.now)))
+    old = Released(next(release for release in RELEASES if release.version == SIXTH), tmp_path / "old")
+    status = msgspec.json.decode(old.run("tests.compat.rollout_pass", tmp_path / "input"), type=RolloutStatus)
+    assert from_rfc3339(status.stages[0].soak_end_time) - sim.now == pytest.approx(SOAK / 2, abs=100)
+
+    sim.rollouts["north"] = replace(sim.rollout, status=status)
+    sim.run(SOAK / 2 - 200)
+    assert sim.status.reason == "Soaking"
+    sim.run(200)
+    assert (sim.status.phase, sim.status.revision) == ("Completed", 1)
