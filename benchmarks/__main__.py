@@ -13,7 +13,7 @@ from tests.tiers import TIERS
 
 NAMES = (
     "bus", "controller", "decode", "delivery", "delivery_mirror", "downtime", "downtime_kubelet", "downtime_many_files",
-    "downtime_with_data", "edge", "hub", "nodes", "plan", "rollout", "scale", "ui", "wave", "webhook",
+    "downtime_with_data", "edge", "expressions", "hub", "nodes", "plan", "rollout", "scale", "ui", "wave", "webhook",
 )  # fmt: skip
 BOOTS_HOSTS = ("downtime", "downtime_kubelet", "downtime_with_data")
 _REGISTRY = {"docker-registry": "docker-registry", "skopeo": "skopeo"}

@@ -204,8 +204,8 @@ class WaitCondition(Struct, frozen=True, kw_only=True, rename="camel", omit_defa
     objects: ObjectSelection | None = None
     """The objects for each of which expr must be true."""
     expr: str = ""
-    """A CEL expression with the variables object and node. The latter has the name and the labels of the node whose
-    turn it is."""
+    """A CEL expression with the variables object, now and node. The last has the name and the labels of the node
+    whose turn it is."""
     allow_empty: bool = False
     """Whether the entry passes if it selects no object. Default false."""
 

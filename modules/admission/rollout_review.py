@@ -55,7 +55,7 @@ def evaluate(request: AdmissionRequest) -> Response:
 def _evaluate_policy(request: AdmissionRequest, policy: NodeRebootPolicy) -> Response:
     spec = policy.spec
     problems = [*policy_problems(spec), *_dropped_labels(policy)]
-    if problems:
+    if problems := _without_accepted(request, problems):
         return _denied(request, problems)
     return Response(request.uid, True, warnings=tuple(noderebootpolicy.policy_warnings(spec)))
 
@@ -67,9 +67,17 @@ def _evaluate_rollout(request: AdmissionRequest, rollout: NodeRollout, *, has_ne
     # because an earlier release may have accepted them.
     if has_new_stages:
         problems += stage_problems
-    if problems:
+    if problems := _without_accepted(request, problems):
         return _denied(request, problems)
     return Response(request.uid, True, warnings=(*rollout_warnings(rollout.spec), *stage_problems))
+
+
+def _without_accepted(request: AdmissionRequest, problems: list[str]) -> list[str]:
+    """Leave out the problems of expressions that an earlier release has stored, so that they block no other edit."""
+    old, new = read_templates(request)
+    if not (old and new and old.wait_for == new.wait_for):
+        return problems
+    return [problem for problem in problems if not problem.partition(": ")[0].endswith("].expr")]
 
 
 def read_templates(request: AdmissionRequest) -> tuple[NodeUpgradeJobSpec | None, NodeUpgradeJobSpec | None]:

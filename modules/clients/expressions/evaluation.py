@@ -7,7 +7,9 @@ It therefore runs in a child process, which is this module, and which is killed 
 import resource
 import subprocess
 import sys
-from collections.abc import Sequence
+import time
+from collections.abc import Iterable, Sequence
+from datetime import UTC, datetime
 from typing import Any
 
 import anyio
@@ -16,9 +18,13 @@ from msgspec import Raw, Struct
 
 from beehive.errors import UnavailableError
 from beehive.interpreter import module_command
-from modules.clients.expressions.syntax import NODE, OBJECT, compiled
+from modules.clients.expressions.program import NO_RESULT, Program
+from modules.clients.expressions.syntax import NODE, NOW, OBJECT, compiled
+from modules.clients.expressions.tokens import paths_of, split
 
 TIME_LIMIT = 10.0
+_CPU_SECONDS = 0.7
+"""The time after which no further node is begun."""
 _MEMORY_LIMIT = 512 * 1024 * 1024
 _MODULE = "modules.clients.expressions.evaluation"
 
@@ -47,7 +53,7 @@ class _Task(Struct, frozen=True):
 async def evaluate(
     expression: str, objects: Sequence[Raw], nodes: Sequence[NodeVariable | None], limit: float = TIME_LIMIT
 ) -> list[Objection | None]:
-    """Return for each node the first object that does not pass, or None. Raises UnavailableError if that is unknown."""
+    """Return the result of `find_objections` from a child process. Raises UnavailableError if there is none."""
     task = msgspec.json.encode(_Task(expression, objects, nodes))
     try:
         with anyio.fail_after(limit):
@@ -63,14 +69,49 @@ async def evaluate(
         raise UnavailableError("the expression is invalid, or needs too much memory") from None
 
 
-def _first_objection(program: Any, objects: Sequence[Any], node: NodeVariable | None) -> Objection | None:
-    variables = {NODE: msgspec.structs.asdict(node)} if node else {}
-    for index, item in enumerate(objects):
+def find_objections(
+    expression: str, objects: Sequence[Raw], nodes: Sequence[NodeVariable | None], now: datetime
+) -> list[Objection | None]:
+    """Return for each node the first object that does not pass, or None. If that is slow, later nodes are left out.
+
+    The library copies its variables for each evaluation. It therefore gets only the fields that the expression names,
+    and only the first of the objects that agree in those.
+    """
+    compiled(expression)  # Only a valid expression can be split.
+    tokens = split(expression)
+    program = Program(tokens)
+    deadline = time.process_time() + _CPU_SECONDS
+    paths = set(paths_of(OBJECT, tokens))
+    distinct: dict[bytes, tuple[int, Any]] = {}
+    for index, raw in enumerate(objects):
+        item = _only(paths, _without_managed_fields(raw))
+        distinct.setdefault(msgspec.json.encode(item), (index, item))
+    objections = []
+    for node in nodes:
+        fields = _only(set(paths_of(NODE, tokens)), msgspec.to_builtins(node))
+        objections.append(_first_objection(program, distinct.values(), {NODE: fields, NOW: now}))
+        if time.process_time() > deadline:
+            break
+    return objections
+
+
+def _only(paths: set[tuple[str, ...]], value: Any) -> Any:
+    """Return the value without the fields that are neither on one of the paths nor below its end."""
+    if () in paths or not isinstance(value, dict):
+        return value
+    keys = sorted({path[0] for path in paths} & value.keys())
+    return {key: _only({path[1:] for path in paths if path[0] == key}, value[key]) for key in keys}
+
+
+def _first_objection(
+    program: Program, objects: Iterable[tuple[int, Any]], variables: dict[str, Any]
+) -> Objection | None:
+    for index, item in objects:
         try:
-            result = program.execute({OBJECT: item, **variables})
+            result = program.run({OBJECT: item, **variables})
         except KeyError as error:
             return Objection(index, f"it has no field {error}; test for that with has()")
-        except (ArithmeticError, LookupError, RuntimeError, TypeError, ValueError) as error:
+        except NO_RESULT as error:
             return Objection(index, str(error))
         if result is not True:
             return Objection(index, None if result is False else "the result is neither true nor false")
@@ -78,7 +119,7 @@ def _first_objection(program: Any, objects: Sequence[Any], node: NodeVariable | 
 
 
 def _without_managed_fields(raw: Raw) -> Any:
-    """Drop `managedFields`, which is often half of an object. The library copies the object for each evaluation."""
+    """Drop `managedFields`, which is often half of an object."""
     item = msgspec.json.decode(raw)
     item.get("metadata", {}).pop("managedFields", None)
     return item
@@ -88,9 +129,8 @@ def _main() -> None:
     if sys.platform == "linux":
         resource.setrlimit(resource.RLIMIT_DATA, (_MEMORY_LIMIT, _MEMORY_LIMIT))
     task = msgspec.json.decode(sys.stdin.buffer.read(), type=_Task)
-    program = compiled(task.expression)
-    objects = [_without_managed_fields(raw) for raw in task.objects]
-    sys.stdout.buffer.write(msgspec.json.encode([_first_objection(program, objects, node) for node in task.nodes]))
+    objections = find_objections(task.expression, task.objects, task.nodes, datetime.now(UTC))
+    sys.stdout.buffer.write(msgspec.json.encode(objections))
 
 
 if __name__ == "__main__":

@@ -7,11 +7,27 @@ from types import ModuleType
 from typing import Any
 
 from beehive.api.nodeupgradejob import NodeUpgradeJobSpec
+from beehive.settings import did_you_mean
+from modules.clients.expressions.tokens import Group, groups_in, split
 
 # The variables of an expression.
 OBJECT = "object"
 NODE = "node"
-_MACRO_VARIABLE = re.compile(r"\.(?:all|exists|exists_one|existsOne|map|filter)\(\s*+(\w++)")
+NOW = "now"
+VARIABLES = (OBJECT, NODE, NOW)
+MACROS = {".all": (2,), ".exists": (2,), ".exists_one": (2,), ".existsOne": (2,), ".filter": (2,), ".map": (2, 3)}
+_TIME_PARTS = ("FullYear", "Month", "DayOfYear", "DayOfMonth", "Date", "DayOfWeek", "Hours", "Minutes", "Seconds")
+_FUNCTIONS: dict[str, tuple[int, ...]] = {
+    **MACROS,
+    **dict.fromkeys(("bool", "bytes", "double", "duration", "dyn", "int", "string", "timestamp", "uint"), (1,)),
+    **dict.fromkeys(("has", "size", "type", ".contains", ".endsWith", ".matches", ".startsWith"), (1,)),
+    **dict.fromkeys((".size", ".lowerAscii", ".upperAscii", ".trim"), (0,)),
+    **dict.fromkeys((".indexOf", ".split", ".substring"), (1, 2)),
+    **{f".get{part}": (0,) for part in (*_TIME_PARTS, "Milliseconds")},
+    ".join": (0, 1),
+    ".replace": (2, 3),
+}
+"""The numbers of arguments that each function takes. One with a dot is called on a value."""
 _TYPE_NAMES = ("bool", "bytes", "double", "int", "list", "map", "null_type", "string", "type", "uint")
 
 
@@ -31,6 +47,8 @@ def uses_node(expression: str) -> bool:
 
 def expression_problems(spec: NodeUpgradeJobSpec, path: str = "spec") -> Iterator[str]:
     """Yield what is wrong with each expression in `waitFor`. The spec must be valid, which limits their size."""
+    if spec.is_rollback:  # It never waits, and must not fail on an expression that an earlier release accepted.
+        return
     for index, condition in enumerate(spec.wait_for or ()):
         if condition.expr and (problem := _problem(condition.expr)):
             yield f"{path}.waitFor[{index}].expr: {problem}"
@@ -43,6 +61,20 @@ def _problem(expression: str) -> str | None:
         position = re.search(r"<input>:(?P<line>\d+):(?P<column>\d+)", str(error))
         where = f" at line {position['line']}, column {position['column']}" if position else ""
         return f'not valid CEL{where}; write one like object.status.phase == "Ready"'
-    known = {OBJECT, NODE, *_TYPE_NAMES, *_MACRO_VARIABLE.findall(expression)}
+    calls = [group for group in groups_in(split(expression)) if group.function]
+    if problem := next(filter(None, map(_call_problem, calls)), None):
+        return problem
+    known = {*VARIABLES, *_TYPE_NAMES, *(str(call.parts[0][0]) for call in calls if call.function in MACROS)}
     unknown = sorted(name for name in program.variables() if name not in known and name[0].isalpha())
-    return f"there is no variable {unknown[0]}; use {OBJECT} and {NODE}, as in object.status" if unknown else None
+    return (
+        f"there is no variable {unknown[0]}; use {OBJECT}, {NODE} and {NOW}, as in object.status" if unknown else None
+    )
+
+
+def _call_problem(call: Group) -> str | None:
+    counts = _FUNCTIONS.get(call.function)
+    if counts is None:
+        return f"there is no function {call.function}{did_you_mean(call.function, _FUNCTIONS)}"
+    given = sum(map(bool, call.parts))
+    wanted = " or ".join(map(str, counts))
+    return None if given in counts else f"the number of arguments of {call.function} is {given}; give {wanted}"

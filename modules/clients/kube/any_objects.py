@@ -72,12 +72,18 @@ async def _list(client: Client, selection: ObjectSelection, allowed: Collection[
         if not succeeded(reply):
             raise UnavailableError(error_message(reply))
         page = msgspec.json.decode(reply.body, type=_Page)
-        items += page.items or ()
+        items += (_with_kind(item, selection) for item in page.items or ())
         if len(items) > MAX_OBJECTS:
             raise RejectedError(f"it selects more than {MAX_OBJECTS:,} objects; add a namespace or a labelSelector")
         if not page.metadata.next_page:
             return Objects(tuple(items))
         query["continue"] = page.metadata.next_page
+
+
+def _with_kind(item: Raw, selection: ObjectSelection) -> Raw:
+    """Put `apiVersion` and `kind` before an item's own fields, because the list of a built-in kind leaves them out."""
+    head = msgspec.json.encode({"apiVersion": selection.api_version, "kind": selection.kind})
+    return Raw(head[:-1] + b"," + bytes(item)[1:])
 
 
 async def _find_resource(client: Client, base: str, selection: ObjectSelection) -> _Resource:

@@ -39,10 +39,14 @@ async def try_wait_for(
     for condition in spec.wait_for or ():
         obstacles = await check(condition, tried, sources)
         obstacle = next(filter(None, obstacles), None)
-        if obstacle is None:
+        if obstacle is None and refers_to_node(condition) and len(obstacles) < len(names):
+            sentences.append(
+                f"waitFor {condition.name} passes now for {some(names[: len(obstacles)])}; no more were tried."
+            )
+        elif obstacle is None:
             sentences.append(f"waitFor {condition.name} passes now.")
         elif refers_to_node(condition):
-            waiting = [node.name for node, reason in zip(tried, obstacles, strict=True) if reason]
+            waiting = [node.name for node, reason in zip(tried, obstacles, strict=False) if reason]
             sentences.append(f"{some(waiting)} would wait now for {obstacle}.")
         else:
             sentences.append(f"The nodes would wait now for {obstacle}.")

@@ -35,7 +35,10 @@ def refers_to_node(condition: WaitCondition) -> bool:
 
 
 async def check(condition: WaitCondition, nodes: Sequence[NodeVariable], sources: Sources) -> list[str | None]:
-    """Return why the entry does not pass, or None: for each node if it `refers_to_node`, and otherwise once."""
+    """Return why the entry does not pass, or None: for each node if it `refers_to_node`, and otherwise once.
+
+    A slow expression is evaluated only for the first nodes.
+    """
     subjects: Sequence[NodeVariable | None] = nodes if refers_to_node(condition) else [None]
     try:
         if condition.objects:

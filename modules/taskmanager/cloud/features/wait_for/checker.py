@@ -66,6 +66,7 @@ class WorkloadChecker(Feature):
         for condition in sorted(conditions, key=refers_to_node):
             obstacles = await check(condition, nodes, self._sources)
             if refers_to_node(condition):
+                nodes = nodes[: len(obstacles)]
                 # Each node keeps the first obstacle that any entry has found for it.
                 earlier = by_node or {}
                 by_node = {node.name: earlier.get(node.name) or why for node, why in zip(nodes, obstacles, strict=True)}

@@ -1,12 +1,14 @@
 """The expressions of `waitFor`, with the real library in its child process."""
 
 import json
+from datetime import UTC, datetime, timedelta
 
 import pytest
 from msgspec import Raw
 
 from beehive.api.nodeupgradejob import NodeUpgradeJobSpec, WaitCondition
 from beehive.errors import UnavailableError
+from modules.clients.expressions import evaluation
 from modules.clients.expressions.evaluation import NodeVariable, Objection, evaluate
 from modules.clients.expressions.syntax import expression_problems, uses_node
 
@@ -39,6 +41,9 @@ async def test_endless_expression_is_killed():
     ("expression", "problem"),
     [
         ("object.status.conditions.exists(c, c.type == 'Ready') && type(node.name) == string", None),
+        ("object.a.startswith('b')", "there is no function .startswith; did you mean .startsWith?"),
+        ("object.a.contains()", "the number of arguments of .contains is 0; give 1"),
+        ("now > timestamp(object.a) && object.b != 'f(x)'", None),
         ("object.a ==", "not valid CEL at line 1"),
         ("status.phase == 'Ready'", "there is no variable status"),
     ],
@@ -51,3 +56,14 @@ def test_expression_is_compiled(expression, problem):
 
 def test_field_named_node_is_not_the_variable():
     assert (uses_node("object.node == 'a'"), uses_node("object.a == node['name']")) == (False, True)
+
+
+async def test_expression_can_ask_for_the_age_of_an_answer():
+    checks = objects(*({"at": (datetime.now(UTC) - timedelta(days=days)).isoformat()} for days in (0, 30)))
+    assert await evaluate('now - timestamp(object.at) < duration("1h")', checks, [None]) == [Objection(1)]
+
+
+def test_slow_expression_still_answers_for_the_next_node(monkeypatch):
+    monkeypatch.setattr(evaluation, "_CPU_SECONDS", -1)
+    pods, nodes = objects({"on": "b"}, {"on": "b"}, {"on": "a"}), [NodeVariable(name, {}) for name in "ab"]
+    assert evaluation.find_objections("object.on != node.name", pods, nodes, datetime.now(UTC)) == [Objection(2)]
