@@ -25,6 +25,8 @@ class NodePod(Struct, frozen=True, kw_only=True, gc=False):
     finalizers: tuple[str, ...] = ()
     deleted_at: str | None = None
     """Its `deletionTimestamp`, which is the end of its grace period."""
+    has_strict_budget: bool = False
+    """Whether its PodDisruptionBudgets allow no eviction even when all their Pods are healthy."""
 
 
 class NodePods(Struct, frozen=True, gc=False):

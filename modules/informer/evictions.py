@@ -10,7 +10,7 @@ from beehive.messages.drain import Evicted, EvictPod, ListNodePods, NodePods
 from beehive.messages.kubernetes import Rejected, Unreachable
 from modules.clients.kube.client import Client
 from modules.clients.kube.deadline import LeaderUntil
-from modules.clients.kube.pods import Pod, summary
+from modules.clients.kube.pods import BUDGETS, Budget, Pod, summary
 from modules.clients.kube.responses import budget_cause, error_message, is_missing, succeeded
 
 _NO_ACCESS = Rejected("Beehive may not list and evict Pods; set the chart value allowDrain=true", may_pass=True)
@@ -20,6 +20,10 @@ _PERMISSIONS = ({"verb": "list", "resource": "pods"}, {"verb": "create", "resour
 
 class _PodList(Struct, frozen=True):
     items: tuple[Pod, ...] | None = None
+
+
+class _BudgetList(Struct, frozen=True):
+    items: tuple[Budget, ...] | None = None
 
 
 class _Verdict(Struct, frozen=True):
@@ -54,11 +58,23 @@ async def list_node_pods(client: Client, request: ListNodePods) -> NodePods | Re
         reply = await client.get(f"/api/v1/pods?{urlencode({'fieldSelector': f'spec.nodeName={request.node}'})}")
         if not succeeded(reply):
             return _NO_ACCESS if reply.status == 403 else Unreachable(error_message(reply))
-        return NodePods(tuple(map(summary, msgspec.json.decode(reply.body, type=_PodList).items or ())))
+        pods = msgspec.json.decode(reply.body, type=_PodList).items or ()
+        budgets = await _list_budgets(client) if pods else ()
+        return NodePods(tuple(summary(pod, budgets) for pod in pods))
     except UnavailableError as error:
         return Unreachable(error.reason)
     except msgspec.MsgspecError as error:
         return Unreachable(f"the list of Pods cannot be decoded: {error}")
+
+
+async def _list_budgets(client: Client) -> tuple[Budget, ...]:
+    """Return all PodDisruptionBudgets. They only order the evictions, because the API server enforces them."""
+    reply = await client.get(BUDGETS)
+    if reply.status in (403, 404):  # The role of a release up to 0.6.0 lacks the permission.
+        return ()
+    if not succeeded(reply):
+        raise UnavailableError(error_message(reply))
+    return msgspec.json.decode(reply.body, type=_BudgetList).items or ()
 
 
 async def evict_pod(client: Client, request: EvictPod, leader_until: LeaderUntil) -> Evicted | Rejected | Unreachable:

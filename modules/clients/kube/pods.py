@@ -1,10 +1,15 @@
-"""The parts of a Pod that decide how a drain treats it."""
+"""The parts of a Pod and of its PodDisruptionBudgets that decide how a drain treats it."""
+
+from collections.abc import Iterable
 
 from msgspec import Struct
 
 from beehive.api.meta import ObjectMeta
+from beehive.api.nodeupgradejob import LabelSelector
+from beehive.api.selection import matches
 from beehive.messages.drain import NodePod
 
+BUDGETS = "/apis/policy/v1/poddisruptionbudgets"
 _MIRROR = "kubernetes.io/config.mirror"
 _CORDON_TAINT = "node.kubernetes.io/unschedulable"
 _OWN_LABELS = [
@@ -48,10 +53,38 @@ class Pod(Struct, frozen=True):
     status: _Status = _Status()
 
 
-def summary(pod: Pod) -> NodePod:
+class _BudgetSpec(Struct, frozen=True):
+    selector: LabelSelector | None = None
+
+
+class _BudgetStatus(Struct, frozen=True, rename="camel"):
+    desired_healthy: int = 0
+    expected_pods: int = 0
+
+
+class Budget(Struct, frozen=True):
+    """A PodDisruptionBudget, with the counts of Kubernetes' disruption controller."""
+
+    metadata: ObjectMeta
+    spec: _BudgetSpec = _BudgetSpec()
+    status: _BudgetStatus = _BudgetStatus()
+
+    @property
+    def is_strict(self) -> bool:
+        """Whether it allows no eviction even when all its Pods are healthy, or its Pods have not been counted."""
+        return self.status.expected_pods <= self.status.desired_healthy
+
+    def covers(self, pod: Pod) -> bool:
+        if self.spec.selector is None or self.metadata.namespace != pod.metadata.namespace:
+            return False
+        return matches(self.spec.selector, pod.metadata.labels or {})
+
+
+def summary(pod: Pod, budgets: Iterable[Budget] = ()) -> NodePod:
     """Return what a drain needs to know about the Pod."""
     meta = pod.metadata
     tolerations = pod.spec.tolerations or ()
+    covering = [budget for budget in budgets if budget.covers(pod)]
     return NodePod(
         namespace=meta.namespace,
         name=meta.name,
@@ -64,6 +97,8 @@ def summary(pod: Pod) -> NodePod:
         deleted_at=meta.deletion_timestamp,
         finalizers=tuple(meta.finalizers or ()),
         is_beehive=any(own.items() <= (meta.labels or {}).items() for own in _OWN_LABELS),
+        # The API server refuses to evict a Pod that has two budgets.
+        has_strict_budget=len(covering) > 1 or any(budget.is_strict for budget in covering),
         has_empty_dir=any(volume.empty_dir is not None for volume in pod.spec.volumes or ()),
         tolerates_cordon=any(
             toleration.key in ("", _CORDON_TAINT) and toleration.effect in ("", "NoSchedule")

@@ -225,7 +225,7 @@ kubeedge get,patch configmaps beehive-etcd,beehive-notifier
 """
 OPTIONAL = {
     "allowPodVerification=true": "* list pods",
-    "allowDrain=true": "* list pods\n* create pods/eviction",
+    "allowDrain=true": "* list pods\n* create pods/eviction\n* list poddisruptionbudgets",
     "agent.enabled=true": "* create tokenreviews\nkubeedge get pods\nkubeedge patch configmaps beehive-agent",
     "waitForResources={statefulsets.apps}": "* list statefulsets",
     "pullSecrets.namespaces={shop}": "shop get secrets",

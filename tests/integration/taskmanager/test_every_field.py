@@ -638,6 +638,7 @@ def test_pods_are_evicted_once_the_chart_and_their_budget_allow_it(fleet):
         "logs": {"ownerReferences": [owner]},
         "static": {"annotations": {"kubernetes.io/config.mirror": "1"}},
         "web": {"labels": {"app": "web"}, "finalizers": ["example.org/audit"]},
+        "worker": {},
         "done": {"finalizers": ["example.org/audit"]},
     }
     for name, metadata in kinds.items():  # no kubelet runs them, so only a grace period of 0 lets them disappear
@@ -656,7 +657,7 @@ def test_pods_are_evicted_once_the_chart_and_their_budget_allow_it(fleet):
     assert "default/keep-web needs 1 of 1 Pods, so the drain of edge-2 would fail" in planned
 
     fleet.create("careful", drain={"timeoutSeconds": 1}, **edge_2)
-    assert "Pod default/web has an emptyDir volume" in fleet.wait_for("Failure DrainFailed")[0]["reason"]
+    assert "Pod default/web (and 1 more) has an emptyDir volume" in fleet.wait_for("Failure DrainFailed")[0]["reason"]
     cordon = ("get", "node", "edge-2", "-o", "jsonpath={.spec.unschedulable}")
     wait_until(lambda: not server.kubectl(*cordon), 60, "The uncordon", fleet.cloud)
     fleet.create("thorough", drain={"deleteEmptyDirData": True, "force": True}, **edge_2)
@@ -664,6 +665,7 @@ def test_pods_are_evicted_once_the_chart_and_their_budget_allow_it(fleet):
     fleet.wait_until_waiting(f"edge-2: draining: Pod default/web cannot be evicted: {budget}")
     assert budget in fleet.beehive("job", "describe", "thorough")
     assert fleet.versions() == [OLD, OLD]
+    assert "deletionTimestamp" not in server.get("/api/v1/namespaces/default/pods/worker")["metadata"]
     server.kubectl("delete", "pdb", "keep-web")
     fleet.wait_until_waiting("edge-2: draining: Pod default/web is terminating (finalizers: example.org/audit)")
     server.kubectl("patch", "pod", "web", *succeeded)

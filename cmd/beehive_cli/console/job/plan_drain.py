@@ -3,35 +3,15 @@
 from collections.abc import Collection
 from urllib.parse import quote
 
-from msgspec import Struct
-
-from beehive.api.meta import ObjectMeta
-from beehive.api.nodeupgradejob import LabelSelector
-from beehive.api.selection import matches
 from beehive.errors import RejectedError, UnavailableError
 from beehive.text import some
 from beehive_cli.console.job.errors import error_for
 from beehive_cli.console.resource import Kind, list_items
 from modules.clients.kube.client import Client
-from modules.clients.kube.pods import Pod, summary
+from modules.clients.kube.pods import BUDGETS, Budget, Pod, summary
 from modules.taskmanager.cloud.features.drain.rules import leaves
 
-_BUDGETS = Kind("PodDisruptionBudget", "/apis/policy/v1/poddisruptionbudgets", "", error_for)
-
-
-class _Spec(Struct, frozen=True):
-    selector: LabelSelector | None = None
-
-
-class _Status(Struct, frozen=True, rename="camel"):
-    desired_healthy: int = 0
-    expected_pods: int = 0
-
-
-class _Budget(Struct, frozen=True):
-    metadata: ObjectMeta
-    spec: _Spec = _Spec()
-    status: _Status = _Status()
+_BUDGETS = Kind("PodDisruptionBudget", BUDGETS, "", error_for)
 
 
 async def budget_warnings(client: Client, drained: Collection[str]) -> list[str]:
@@ -40,8 +20,8 @@ async def budget_warnings(client: Client, drained: Collection[str]) -> list[str]
     The counts are those of Kubernetes' disruption controller.
     """
     try:
-        budgets = await list_items(client, _BUDGETS, _Budget) if drained else ()
-        strict = [budget for budget in budgets if 0 < budget.status.expected_pods <= budget.status.desired_healthy]
+        budgets = await list_items(client, _BUDGETS, Budget) if drained else ()
+        strict = [budget for budget in budgets if budget.is_strict and budget.status.expected_pods]
         namespaces = {budget.metadata.namespace for budget in strict}
         pods = {namespace: await _evicted(client, namespace, drained) for namespace in namespaces}
     except (RejectedError, UnavailableError) as error:
@@ -49,9 +29,8 @@ async def budget_warnings(client: Client, drained: Collection[str]) -> list[str]
     warnings = []
     for budget in strict:
         meta = budget.metadata
-        selector = budget.spec.selector
         status = budget.status
-        covered = (pod for pod in pods[meta.namespace] if selector and matches(selector, pod.metadata.labels or {}))
+        covered = filter(budget.covers, pods[meta.namespace])
         if nodes := sorted({pod.spec.node_name for pod in covered}):
             warnings.append(
                 f"Warning: the PodDisruptionBudget {meta.namespace}/{meta.name} needs {status.desired_healthy} of "

@@ -120,15 +120,19 @@ class Drainer(PreparationStep):
     ) -> list[tuple[NodePod, str]]:
         """Evict what is left. Return the Pods that the drain now waits for, each with the reason.
 
-        Like kubectl, it evicts nothing while the job's settings forbid evicting any of the Pods.
+        Like kubectl, it evicts nothing while the job's settings forbid evicting any of the Pods. Those with a strict
+        budget go first, and the others stay until none of those is refused. They are tried all the same, because some
+        operators move a Pod in response to its eviction.
         """
         pods = [pod for pod in to_evict(listed, entry.since) if drain.pods is None or pod.uid in drain.pods]
         pods = [pod for pod in pods if not is_given_up(pod, settings, self._term.environment.now())]
         if forbidden := [(pod, why) for pod in pods if (why := objection(pod, settings))]:
             return forbidden
         drain.pods = {pod.uid for pod in pods}
-        refused = []
-        for pod in pods:
+        refused: list[tuple[NodePod, str]] = []
+        for pod in sorted(pods, key=lambda pod: not pod.has_strict_budget):
+            if not pod.has_strict_budget and any(other.has_strict_budget for other, _ in refused):
+                break
             if not pod.is_terminating and self._is_current(drain) and self._may_evict(drain.node, drain.owner):
                 result = await self._term.requests.response(
                     EvictPod(namespace=pod.namespace, name=pod.name, uid=pod.uid)

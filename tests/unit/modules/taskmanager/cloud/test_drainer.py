@@ -142,3 +142,17 @@ async def test_evictions_stop(cluster, environment, cause):
         await cluster.advance(30)
         expected = "Pending" if cause == "window" else "Skipped/Aborted"
         assert (cluster.state(), cluster.evicted) == ((expected, False, []), ["db"])
+
+
+@pytest.mark.virtual_time
+async def test_neighbours_stay_until_a_pod_with_a_strict_budget_can_leave(cluster):
+    cluster.pods.append(pod("primary", has_strict_budget=True))
+    cluster.protected = {"primary"}
+    async with cluster.run_controller():
+        cluster.serve()
+        cluster.apply("a", drain=Drain(timeout_seconds=300))
+        await cluster.advance(100)
+        assert (cluster.evicted, "Pod shop/primary cannot be evicted" in cluster.status().waiting) == ([], True)
+        cluster.protected.clear()
+        await cluster.advance(10)
+        assert (cluster.evicted, cluster.started()) == (["primary", "db", "web"], ["a#1"])
