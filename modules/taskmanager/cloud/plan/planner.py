@@ -45,6 +45,7 @@ class Planner:
         self._order = sorted(jobs.values(), key=lambda job: (job.metadata.uid in updates.stuck, *age(job)))
         self._updates = updates
         self._context = PlanContext(nodes, fleet, updates, now)
+        self._context.jobs = self._order
         for job in filter(rollout_of, self._order):
             self._context.by_rollout.setdefault(rollout_of(job), []).append(job)
         self._statuses: dict[str, JobStatus] = {}
@@ -68,6 +69,7 @@ class Planner:
             needs_api_server_version=self._context.needs_api_server_version,
             health_requests=tuple(self._context.health_requests),
             workload_questions=self._context.workload_questions,
+            other_jobs=self._context.other_jobs,
         )
 
     def _merge_reports(self, job: NodeUpgradeJob) -> None:

@@ -155,6 +155,17 @@ class WorkloadQuestion(Struct, frozen=True):
     """The nodes that wait for nothing else."""
 
 
+class OtherJobs(Struct, frozen=True):
+    """How the nodes of other jobs limit a job that has `waitFor` or `pauseSeconds`."""
+
+    pause_end: float = 0.0
+    """When the pause after the last of them ends, in seconds since the epoch."""
+    in_progress: str | None = None
+    """Names one of them that is in progress."""
+    max_taken: int = 0
+    """With such a node, the size of `PlanContext.taken` at which the job has no slot left."""
+
+
 class Plan(Struct, frozen=True):
     """The result of planning all jobs."""
 
@@ -169,6 +180,7 @@ class Plan(Struct, frozen=True):
     health_requests: tuple[tuple[str, WatchHealth], ...] = ()
     workload_questions: Mapping[str, WorkloadQuestion] = {}
     """By UID of each job whose `waitFor` must be checked, what to check."""
+    other_jobs: Mapping[str, OtherJobs] = {}
 
 
 class Holder(Struct, frozen=True):
@@ -192,6 +204,7 @@ class PlanContext:
         """By node, the job that has it InProgress: in the stored status, in an unanswered write or in this plan."""
         self.wanted: dict[str, Holder] = {}
         """By node, the oldest job that is waiting to start it."""
+        self.jobs: Sequence[NodeUpgradeJob] = ()
         self.by_rollout: dict[str, list[NodeUpgradeJob]] = {}
         """By UID of a rollout, its jobs, which share their limits."""
         self.merged: dict[str, Sequence[NodeEntry]] = {}
@@ -204,6 +217,8 @@ class PlanContext:
         """The nodes whose health a verification needs, each with its request."""
         self.last_node_ended: dict[str, float] = {}
         """By UID of a job that waits between nodes, when one of its or its rollout's nodes last finished."""
+        self.other_jobs: dict[str, OtherJobs] = {}
+        """By UID of such a job, how other jobs limit it."""
         self.workload_questions: dict[str, WorkloadQuestion] = {}
         self._computed: dict[Hashable, Any] = {type(facts): facts for facts in updates.facts}
 

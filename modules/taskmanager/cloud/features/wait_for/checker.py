@@ -36,16 +36,21 @@ class WorkloadChecker(Feature):
             ok_for=PERIOD_SECONDS,
             max_concurrent=_MAX_CONCURRENT_CHECKS,
         )
+        self._pause_ends: dict[str, float] = {}
         response = self._term.requests.response
         self._sources = Sources(
             lambda selection: response(ListObjects(selection=selection)), lambda query: response(RunQuery(query=query))
         )
 
     def observe(self) -> WorkloadFacts:
-        return WorkloadFacts({uid: result.value for uid, result in self._answers.results() if isinstance(result, Ok)})
+        answers = {uid: result.value for uid, result in self._answers.results() if isinstance(result, Ok)}
+        return WorkloadFacts(answers, self._pause_ends)
 
     async def act(self, plan: Plan) -> None:
         """Begin the checks that are due. A node that has finished makes the next one due at once."""
+        self._pause_ends = {uid: end for uid, end in self._pause_ends.items() if uid in self._cache.unsettled}
+        for uid, others in plan.other_jobs.items():
+            self._pause_ends[uid] = max(others.pause_end, self._pause_ends.get(uid, 0.0))
         for uid, question in plan.workload_questions.items():
             state = self._cache.states.get(uid)
             if state is None:

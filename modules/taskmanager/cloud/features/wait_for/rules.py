@@ -1,16 +1,17 @@
 """Let a node start only after the pause, and only if a recent check has found that every entry of `waitFor` passes."""
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
 
 from msgspec import Struct
 
 from beehive.api.health import health_of
 from beehive.api.kinds import kind_of
-from beehive.api.nodeupgradejob import FAILURE, SUCCESSFUL, UNKNOWN, NodeEntry, NodeUpgradeJob
+from beehive.api.nodeupgradejob import NodeEntry, NodeUpgradeJob
 from beehive.environment import rfc3339
+from modules.taskmanager.cloud.features.wait_for.other_jobs import ENDED, find_other_jobs
 from modules.taskmanager.cloud.rules.entries import entries_of, parse_time, since
 from modules.taskmanager.cloud.rules.jobs import rollout_of
-from modules.taskmanager.cloud.rules.model import ALLOW, Decision, PlanContext, Wait, WorkloadQuestion
+from modules.taskmanager.cloud.rules.model import ALLOW, Decision, OtherJobs, PlanContext, Wait, WorkloadQuestion
 
 MAX_AGE_SECONDS = 30.0
 _CHECKING = Wait("waitFor is being checked")
@@ -32,6 +33,8 @@ class WorkloadFacts(Struct, frozen=True):
     """The latest answer for each job, by its UID."""
 
     workload_answers: Mapping[str, WorkloadAnswer] = {}
+    pause_ends: Mapping[str, float] = {}
+    """The latest `OtherJobs.pause_end` of earlier plans, which holds even if the other job has been deleted."""
 
 
 def workloads_ready(job: NodeUpgradeJob, entry: NodeEntry, context: PlanContext) -> Decision:
@@ -43,13 +46,16 @@ def workloads_ready(job: NodeUpgradeJob, entry: NodeEntry, context: PlanContext)
     spec = job.spec
     if not (spec.wait_for or spec.pause_seconds) or spec.is_rollback or _is_broken(job, entry.node_name, context):
         return ALLOW
+    others = context.other_jobs.get(job.metadata.uid, OtherJobs())
+    if others.in_progress and len(context.taken) >= others.max_taken:
+        return Wait(f"{others.in_progress} is in progress")
     last_end = context.last_node_ended.get(job.metadata.uid, 0.0)
+    remembered = context.facts(WorkloadFacts).pause_ends.get(job.metadata.uid, 0.0)
     # A status has whole seconds, so the node may have ended up to a second later.
-    earliest = last_end + 1 + (spec.pause_seconds or 0)
+    earliest = 1 + max(last_end + (spec.pause_seconds or 0), others.pause_end, remembered)
     if context.now < earliest:
-        return Wait(
-            f"pausing between nodes until {rfc3339(earliest)}" if spec.pause_seconds else _CHECKING.reason, earliest
-        )
+        is_pause = spec.pause_seconds or earliest > context.now + 1
+        return Wait(f"pausing between nodes until {rfc3339(earliest)}" if is_pause else _CHECKING.reason, earliest)
     if not spec.wait_for:
         return ALLOW
 
@@ -93,10 +99,11 @@ def _is_broken(job: NodeUpgradeJob, node: str, context: PlanContext) -> bool:
     return health is not None and health.is_broken
 
 
-def note_last_end(job: NodeUpgradeJob, entries: Iterable[NodeEntry], context: PlanContext) -> None:
-    """Note when a node of this job, or of another job of its rollout, has last finished. `entries` are the newest."""
+def note_last_end(job: NodeUpgradeJob, entries: Sequence[NodeEntry], context: PlanContext) -> None:
+    """Note when a node of this job or its rollout last finished, and what other jobs do. `entries` are the newest."""
     if not (job.spec.wait_for or job.spec.pause_seconds):
         return
+    context.other_jobs[job.metadata.uid] = find_other_jobs(job, entries, context)
     ends = [_last_end(entries)]
     for sibling in context.by_rollout.get(rollout_of(job), ()):
         if sibling is job or not (sibling.status.successful or sibling.status.failed or sibling.status.unknown):
@@ -107,7 +114,7 @@ def note_last_end(job: NodeUpgradeJob, entries: Iterable[NodeEntry], context: Pl
 
 
 def _last_end(entries: Iterable[NodeEntry]) -> float:
-    return max((since(entry) for entry in entries if entry.phase in (SUCCESSFUL, FAILURE, UNKNOWN)), default=0.0)
+    return max((since(entry) for entry in entries if entry.phase in ENDED), default=0.0)
 
 
 def held_up_nodes(job: NodeUpgradeJob, names: Iterable[str], context: PlanContext) -> set[str]:

@@ -2,13 +2,16 @@
 
 import asyncio
 import json
+import random
 
 import pytest
 from msgspec import Raw
+from msgspec.structs import replace
 
 from beehive.api import validate
 from beehive.api.inventory import INVENTORY
-from beehive.api.nodeupgradejob import NodeUpgradeJobSpec, ObjectSelection, Rollback, WaitCondition
+from beehive.api.noderollout import OWNER_SELECTOR
+from beehive.api.nodeupgradejob import LabelSelector, NodeUpgradeJobSpec, ObjectSelection, Rollback, WaitCondition
 from beehive.messages.kubernetes import Rejected, Unreachable
 from beehive.messages.workloads import ListObjects, Objects, QueryResult, RunQuery
 from modules.clients.expressions.evaluation import Objection
@@ -17,7 +20,7 @@ from modules.taskmanager.cloud.features.wait_for.rules import WorkloadAnswer
 from tests.support.fakes.jobs import START, a_job, a_node, phases, success
 from tests.support.health import CRASHED, inventory
 from tests.support.taskmanager.controller import Cluster
-from tests.support.taskmanager.planning import settled
+from tests.support.taskmanager.planning import planned, settled, written
 
 ALERTS = WaitCondition(name="alerts", query="ALERTS")
 PODS = ObjectSelection(api_version="v1", kind="Pod")
@@ -60,6 +63,79 @@ def test_rollback_and_broken_node_do_not_wait():
 def test_job_that_is_held_up_does_not_hold_up_a_newer_one():
     older = settled(a_job("a", wait_for=(ALERTS,), created=START - 60), nodes=NODES, workload_answers=FIRING)
     assert running(settled(a_job("a", name="cure"), older, nodes=NODES, workload_answers=FIRING)) == ["a"]
+
+
+def passing(at):
+    return dict.fromkeys(("uid-north", "uid-south"), WorkloadAnswer(START + at, START + at))
+
+
+def pods(**more):
+    return replace(ELSEWHERE, objects=replace(PODS, **more))
+
+
+def query(text):
+    return WaitCondition(name="other", query=text)
+
+
+@pytest.mark.parametrize(
+    ("first", "second", "is_shared"),
+    [
+        (ALERTS, query('count(ALERTS{severity="critical"}) > 0'), True),
+        (query('sum by (job) (ceph{site="a"}) or x'), query('sum by (job) (backup{site="a"}) or y'), False),
+        (pods(), pods(namespace="a"), True),
+        (pods(namespace="b"), pods(namespace="a"), False),
+        (*(pods(label_selector=LabelSelector(match_labels={"app": app})) for app in "ab"), False),
+        (pods(), ALERTS, False),
+    ],
+)
+def test_gate_that_opens_for_two_jobs_lets_one_node_go(first, second, is_shared):
+    jobs = [a_job("a", wait_for=(first,)), a_job("b", name="south", wait_for=(second,), concurrency=5)]
+    jobs = [settled(job, nodes=NODES) for job in jobs]
+    plan = planned(*jobs, nodes=NODES, workload_answers=passing(0))
+    assert [running(written(job, plan)) for job in jobs] == [["a"], [] if is_shared else ["b"]]
+
+
+def test_other_jobs_node_is_followed_by_its_pause_and_a_new_answer():
+    north = settled(a_job("a", wait_for=(ALERTS,), pause_seconds=10), nodes=NODES, workload_answers=passing(0))
+    south = settled(a_job("b", name="south", wait_for=(ALERTS,)), north, nodes=NODES, workload_answers=passing(0))
+    assert south.status.waiting == "b: a of job north is in progress"
+    north = settled(north, nodes=NODES, node_reports={"a": success()}, at=5)
+    assert running(settled(south, north, nodes=NODES, at=17, workload_answers=passing(12))) == []
+    assert running(settled(south, north, nodes=NODES, at=17, workload_answers=passing(16))) == ["b"]
+
+
+def test_node_of_a_job_without_gates_counts_only_within_the_selector():
+    north = settled(a_job("a"), nodes=NODES)
+    south = a_job("b", name="south", pause_seconds=10)
+    of_policy = replace(south, metadata=replace(south.metadata, annotations={OWNER_SELECTOR: "{}"}))
+    assert running(settled(south, north, nodes=NODES)) == ["b"]
+    assert running(settled(of_policy, north, nodes=NODES)) == []
+    assert running(settled(a_job("a", "b", name="south", pause_seconds=10), north, nodes=NODES)) == []
+    assert running(settled(a_job("a"), settled(of_policy, nodes=NODES), nodes=NODES)) == ["a"]
+
+
+@pytest.mark.parametrize("seed", range(5))
+def test_storage_never_loses_two_nodes_and_all_jobs_end(seed):
+    """The storage looks healthy until a node returns, and then needs time. The jobs have some nodes in common."""
+    chance = random.Random(seed)
+    nodes = {name: a_node(name) for name in "abcde"}
+    jobs = [
+        a_job(*chance.sample(list(nodes), 3), name=name, wait_for=(ALERTS,), pause_seconds=chance.choice((0, 7)))
+        for name in "xyz"
+    ]
+    whole_at, answers = 0, {}
+    for at in range(0, 900, 3):
+        answers[chance.choice(jobs).metadata.uid] = WorkloadAnswer(
+            START + at, START + at, "degraded" if at < whole_at else None
+        )
+        reports = {
+            job.metadata.uid: {name: (success(),)} for job in jobs for name in running(job) if chance.random() < 0.3
+        }
+        whole_at = at + chance.randrange(30) if reports else whole_at
+        plan = planned(*jobs, nodes=nodes, at=at, workload_answers=answers, reports=reports)
+        jobs = [written(job, plan) for job in jobs]
+        assert sum(len(running(job)) for job in jobs) + (at < whole_at) <= 1
+    assert [job.status.successful for job in jobs] == [3, 3, 3]
 
 
 @pytest.mark.parametrize(

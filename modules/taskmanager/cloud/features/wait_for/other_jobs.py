@@ -1,0 +1,106 @@
+"""Find the nodes of other jobs that count for a job with `waitFor` or `pauseSeconds`.
+
+A gate's answer and a pause concern the cluster. Another job's node therefore counts if that job has a gate on the same
+thing, or if this job selects the node too. A job waits only for nodes in progress, which wait for no other job, so two
+jobs cannot wait for each other.
+"""
+
+import contextlib
+import re
+from collections.abc import Callable, Sequence
+
+import msgspec
+
+from beehive.api.kinds import disrupts
+from beehive.api.noderollout import OWNER_SELECTOR
+from beehive.api.nodeupgradejob import (
+    FAILURE,
+    SUCCESSFUL,
+    UNKNOWN,
+    LabelSelector,
+    NodeEntry,
+    NodeUpgradeJob,
+    WaitCondition,
+)
+from beehive.api.selection import matches
+from modules.taskmanager.cloud.rules.entries import entries_of, parse_time, since
+from modules.taskmanager.cloud.rules.jobs import rollout_of
+from modules.taskmanager.cloud.rules.model import OtherJobs, PlanContext
+
+ENDED = (SUCCESSFUL, FAILURE, UNKNOWN)
+_FORGET_SECONDS = 600.0
+"""After its pause and this time, no answer from before a job's end is in use any more."""
+_PROMQL_NAME = re.compile(
+    r"\{[^{}]*+\}|\b(?:by|without|on|ignoring)\s*+\([^()]*+\)|(?<![\w:.])(?P<metric>[a-zA-Z_][\w:]*+)(?!\s*+(?:\(|by\b|without\b))"
+)
+_PROMQL_WORDS = {"", "and", "or", "unless", "bool", "offset", "group_left", "group_right"}
+
+
+def find_other_jobs(job: NodeUpgradeJob, entries: Sequence[NodeEntry], context: PlanContext) -> OtherJobs:
+    """Return how the jobs outside this job's rollout limit it. Of two jobs with the same gate, the stricter decides."""
+    rollout = rollout_of(job)
+    own = {job.metadata.uid, *(sibling.metadata.uid for sibling in context.by_rollout.get(rollout, ()))}
+    is_selected = _selection(job, entries, context)
+    concurrency = job.spec.concurrency
+    pause_end = 0.0
+    busy = []
+    for other in context.jobs:
+        if other.metadata.uid in own:
+            continue
+        is_shared = _share_a_gate(job, other)
+        pause = max(job.spec.pause_seconds or 0, (other.spec.pause_seconds or 0) if is_shared else 0)
+        completed = other.status.completion_time
+        if completed and parse_time(completed) + pause + _FORGET_SECONDS < context.now:
+            continue
+        ends = _disrupted_nodes(other, context)
+        for name in ends if is_shared else filter(is_selected, ends):
+            if (end := ends[name]) is not None:
+                pause_end = max(pause_end, end + pause)
+                continue
+            busy.append(f"{name} of job {other.metadata.name}")
+            concurrency = min(concurrency, other.spec.concurrency) if is_shared else concurrency
+    room = concurrency - len(busy) - sum(holder.uid in own for holder in context.taken.values())
+    return OtherJobs(pause_end, min(busy, default=None), len(context.taken) + room)
+
+
+def _disrupted_nodes(job: NodeUpgradeJob, context: PlanContext) -> dict[str, float | None]:
+    """Return when each node's turn in the job has ended, or None for a node in progress."""
+    ends: dict[str, float | None] = {
+        entry.node_name: since(entry) for entry in entries_of(job.status) if entry.phase in ENDED
+    }
+    ends |= {name: None for name, holder in context.taken.items() if holder.uid == job.metadata.uid}
+    return {name: end for name, end in ends.items() if disrupts(job.spec, context.nodes.get(name))}
+
+
+def _selection(job: NodeUpgradeJob, entries: Sequence[NodeEntry], context: PlanContext) -> Callable[[str], bool]:
+    """Return a test of whether the job, or the policy or rollout that has made it, selects a node."""
+    names = {entry.node_name for entry in entries}
+    selector = job.spec.label_selector
+    with contextlib.suppress(KeyError, msgspec.MsgspecError, RecursionError):
+        selector = msgspec.json.decode((job.metadata.annotations or {})[OWNER_SELECTOR], type=LabelSelector)
+
+    def is_selected(name: str) -> bool:
+        node = context.nodes.get(name)
+        return name in names or bool(selector and node and matches(selector, node.metadata.labels or {}))
+
+    return is_selected
+
+
+def _share_a_gate(job: NodeUpgradeJob, other: NodeUpgradeJob) -> bool:
+    return any(_overlap(ours, theirs) for ours in job.spec.wait_for or () for theirs in other.spec.wait_for or ())
+
+
+def _overlap(first: WaitCondition, second: WaitCondition) -> bool:
+    """Return whether two entries read the same metric, or can select the same object."""
+    ours, theirs = first.objects, second.objects
+    if ours is None or theirs is None:
+        return first.query == second.query or bool(_metrics(first.query) & _metrics(second.query))
+    our_labels, their_labels = ((side.label_selector or LabelSelector()).match_labels or {} for side in (ours, theirs))
+    pairs = [(ours.kind, theirs.kind), (ours.namespace, theirs.namespace), (ours.name, theirs.name)]
+    pairs += [(value, their_labels.get(key, "")) for key, value in our_labels.items()]
+    is_same_group = ours.api_version.rpartition("/")[0] == theirs.api_version.rpartition("/")[0]
+    return is_same_group and all(left == right for left, right in pairs if left and right)
+
+
+def _metrics(query: str) -> set[str]:
+    return set(_PROMQL_NAME.findall(query)) - _PROMQL_WORDS
