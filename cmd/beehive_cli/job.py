@@ -9,6 +9,7 @@ from beehive.api.limits import ON_OFFLINE
 from beehive.api.node import Node
 from beehive.api.warnings import selector_warnings, spec_warnings
 from beehive.errors import EXIT_FAILED, EXIT_OK, EXIT_USAGE
+from beehive_cli.console.installation import READABLE
 from beehive_cli.console.job import actions, build, render
 from beehive_cli.console.job import logs as job_logs
 from beehive_cli.console.job import plan as job_plan
@@ -183,10 +184,13 @@ def watch(name: str, timeout: float | None, require_all: bool, where: Cluster) -
 @output
 @click.option("--at", default="", callback=moment, metavar="TIME", help="Plan for this time: 2027-01-02T22:00+01:00.")
 def plan(output: str | None, at: float | None, where: Cluster, **flags: Any) -> None:
-    """Show what a job would do, without creating it."""
+    """Show what a job would do, without creating it.
+
+    With -f, it also takes a reboot policy, and plans one job for all of its nodes.
+    """
     if output == "name":
         raise click.UsageError("a plan has no name; use -o wide, json or yaml")
-    plans = _previews(where, manifests_of("", flags, where), at)
+    plans = _previews(where, manifests_of("", flags, where, with_policies=True), at)
     if output in ("json", "yaml"):
         plain = [job_plan.plain(expected) for expected in plans]
         show(plain[0] if len(plain) == 1 else {"items": plain}, output)
@@ -204,8 +208,11 @@ def _previews(where: Cluster, manifests: list[build.Manifest], at: float | None 
         settings = await where.installation(client)
         quorum = await jobs.quorum(settings["etcdmanager"], now())
         prometheus = where.settings()["rollout"].prometheus
+        readable = settings["informer"].wait_for_resources if where.file else settings.get(READABLE)
         planned_at = now() if at is None else at
-        return [await actions.preview(jobs, manifest, planned_at, quorum, prometheus) for manifest in manifests]
+        return [
+            await actions.preview(jobs, manifest, planned_at, quorum, prometheus, readable) for manifest in manifests
+        ]
 
     return where.connect(preview)
 

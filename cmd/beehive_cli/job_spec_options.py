@@ -179,7 +179,9 @@ def spec_options(command: Any) -> Any:
     return command
 
 
-def manifests_of(name: str, flags: dict[str, Any], cluster: Cluster | None) -> list[build.Manifest]:
+def manifests_of(
+    name: str, flags: dict[str, Any], cluster: Cluster | None, *, with_policies: bool = False
+) -> list[build.Manifest]:
     """Return the jobs in the files that `-f` names, or the one job that the other options describe.
 
     The cluster, if there is one, is asked for its Nodes only if a nodes file is ambiguous.
@@ -190,7 +192,7 @@ def manifests_of(name: str, flags: dict[str, Any], cluster: Cluster | None) -> l
     if files and (version or given or name):
         raise click.UsageError("give either -f FILE or a name and options, not both")
     if files:
-        return [manifest for file in files for manifest in _manifests_in(file)]
+        return [manifest for file in files for manifest in _manifests_in(file, with_policies)]
     kinds = [
         kind for kind, flag in ((UPGRADES, version), (PULLS, flags["pull"]), (CONFIG_UPDATES, flags["set"])) if flag
     ]
@@ -214,8 +216,8 @@ def given_flags(flags: dict[str, Any], cluster: Cluster | None) -> dict[str, Any
     return {key: value for key, value in flags.items() if value is not None and value is not False and value != ""}
 
 
-def _manifests_in(file: str) -> list[build.Manifest]:
-    manifests, notes = build.from_text(text_of(file), source_of(file))
+def _manifests_in(file: str, with_policies: bool) -> list[build.Manifest]:
+    manifests, notes = build.from_text(text_of(file), source_of(file), with_policies=with_policies)
     lines(notes, err=True)
     return manifests
 

@@ -17,6 +17,8 @@ from modules.etcdmanager.config import Config as EtcdConfig
 
 _SETTINGS = "beehive-config"
 _REFERENCE = re.compile(r"\$\((?P<name>\w++)\)")
+READABLE = "waitForResources"
+"""The key under which `locate` adds what the cloud side may read for `waitFor`. It is None if that is unknown."""
 _FORBIDDEN = 403
 _NOT_FOUND = 404
 
@@ -38,14 +40,16 @@ class _List(Struct):
     items: list[_Object] | None = None
 
 
-class _Section(Struct):
+class _Section(Struct, rename="camel"):
     secrets: Secrets = Secrets()
     report: str = ""
+    wait_for_resources: tuple[str, ...] | str = ()
 
 
 class _Names(Struct):
     """The part of the cloud side's settings that names objects. The rest may be that of another release."""
 
+    informer: _Section = msgspec.field(default_factory=_Section)
     cloudhub: _Section = msgspec.field(default_factory=_Section)
     etcdmanager: _Section = msgspec.field(default_factory=_Section)
 
@@ -94,7 +98,10 @@ async def locate(client: Client, settings: dict[str, Any], *, search: bool) -> d
         report = variables.get("BEEHIVE_ETCDMANAGER_REPORT", names.etcdmanager.report)
         etcd = replace(etcd, report=report or etcd.report)
     informer = replace(settings["informer"], namespace=namespace)
-    return {**settings, "informer": informer, "cloudhub": hub, "etcdmanager": etcd}
+    listed = variables.get("BEEHIVE_INFORMER_WAITFORRESOURCES", names.informer.wait_for_resources)
+    readable = re.findall(r"[\w.-]+", listed) if isinstance(listed, str) else listed
+    found = {"informer": informer, "cloudhub": hub, "etcdmanager": etcd}
+    return {**settings, **found, READABLE: readable if markers[0].data else None}
 
 
 async def _find(client: Client, group: str, plural: str, name: str, namespace: str, search: bool) -> list[_Object]:

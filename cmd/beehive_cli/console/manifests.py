@@ -149,6 +149,18 @@ def read(text: str) -> tuple[Validation, list[dict[str, Any]]]:
     return Validation(len(jobs), (), skipped, warnings), manifests
 
 
+def policy_jobs(text: str) -> list[dict[str, Any]]:
+    """Return, for each reboot policy in a valid text, one job with its template and its selector."""
+    items = (item for document in documents.parse(text) for item in _items(document))
+    jobs = []
+    for policy in (_without_nulls(_plain(item)) for item in items if _other_kind(item) == noderebootpolicy.KIND):
+        template = {"failureTolerate": noderebootpolicy.DEFAULT_TOLERANCE, **policy["spec"].get("template", {})}
+        spec = window_spelling.in_spec(template) | {"labelSelector": policy["spec"]["selector"], "ifRequired": True}
+        metadata = {"name": policy["metadata"]["name"]}
+        jobs.append({"apiVersion": REBOOTS.api_version, "kind": REBOOTS.name, "metadata": metadata, "spec": spec})
+    return jobs
+
+
 def _with_paste_advice(problems: list[Problem], text: str) -> tuple[Problem, ...]:
     """Add advice to each problem whose line has a look-alike character, as pasted text often does."""
     if not problems or text.isascii():

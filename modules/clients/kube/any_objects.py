@@ -37,11 +37,11 @@ class _Page(Struct, frozen=True):
 
 
 async def list_objects(
-    client: Client, selection: ObjectSelection, allowed: Collection[str] | None
+    client: Client, selection: ObjectSelection, allowed: Collection[str] | None, *, as_user: bool = False
 ) -> Objects | Rejected | Unreachable:
     """Return the selected objects. `allowed` has the resources that may be read, such as `pods`, or is None for any."""
     try:
-        return await _list(client, selection, allowed)
+        return await _list(client, selection, allowed, as_user)
     except RejectedError as error:
         return Rejected(error.reason, may_pass=True)
     except UnavailableError as error:
@@ -50,7 +50,7 @@ async def list_objects(
         return Unreachable(f"the API server's answer about {selection.kind} cannot be decoded")
 
 
-async def _list(client: Client, selection: ObjectSelection, allowed: Collection[str] | None) -> Objects:
+async def _list(client: Client, selection: ObjectSelection, allowed: Collection[str] | None, as_user: bool) -> Objects:
     group = selection.api_version.rpartition("/")[0]
     base = f"/{'apis' if group else 'api'}/{quote(selection.api_version)}"
     resource = await _find_resource(client, base, selection)
@@ -68,7 +68,7 @@ async def _list(client: Client, selection: ObjectSelection, allowed: Collection[
     while True:
         reply = await client.get(f"{base}{namespace}/{resource.name}?{urlencode(query)}")
         if reply.status == 403:
-            raise RejectedError(not_allowed if allowed is not None else f"you may not list {full_name}")
+            raise RejectedError(f"you may not list {full_name}" if as_user else not_allowed)
         if not succeeded(reply):
             raise UnavailableError(error_message(reply))
         page = msgspec.json.decode(reply.body, type=_Page)

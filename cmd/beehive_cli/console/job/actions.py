@@ -4,7 +4,7 @@ import asyncio
 import contextlib
 import sys
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Collection
 from typing import Any
 
 import anyio
@@ -160,7 +160,12 @@ def _must_not_be_aborted(job: NodeUpgradeJob) -> None:
 
 
 async def preview(
-    jobs: Jobs, manifest: Manifest, now: float, quorum: QuorumEvaluated, prometheus: Prometheus = _NO_PROMETHEUS
+    jobs: Jobs,
+    manifest: Manifest,
+    now: float,
+    quorum: QuorumEvaluated,
+    prometheus: Prometheus = _NO_PROMETHEUS,
+    readable: Collection[str] | None = None,
 ) -> plan.Preview:
     """Preview what the job would do. Raise RejectedError, listing all problems, if it is invalid."""
     job = job_of(manifest)
@@ -177,7 +182,7 @@ async def preview(
     drained = {
         name for name in existing if disrupts(job.spec, nodes_by_name[name]) and drain_of(job.spec, nodes_by_name[name])
     }
-    waits = await jobs.try_wait_for(prometheus, job.spec, existing, nodes_by_name)
+    waits = await jobs.try_wait_for(prometheus, job.spec, existing, nodes_by_name, readable)
     remarks = (*expected.remarks, *await jobs.budget_warnings(drained), *waits)
     return replace(expected, remarks=remarks, image=await check_image(job.spec))
 

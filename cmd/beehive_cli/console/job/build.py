@@ -14,7 +14,7 @@ from beehive.api.validate import NO_SELECTOR, TWO_SELECTORS
 from beehive.api.version import image_tag
 from beehive.errors import RejectedError
 from beehive_cli.console.job.errors import problems_text
-from beehive_cli.console.manifests import read, with_version_hint
+from beehive_cli.console.manifests import policy_jobs, read, validate_text, with_version_hint
 from modules.admission.validation import job_problems
 
 Manifest = dict[str, Any]
@@ -47,11 +47,14 @@ def manifest(name: str, spec: dict[str, Any], kind: JobKind = UPGRADES) -> Manif
     return {"apiVersion": kind.api_version, "kind": kind.name, "metadata": named, "spec": nest_spec(kind, spec)}
 
 
-def from_text(text: str, source: str) -> tuple[list[Manifest], list[str]]:
+def from_text(text: str, source: str, *, with_policies: bool = False) -> tuple[list[Manifest], list[str]]:
     """Return the jobs in a YAML or JSON text, and notes about what was skipped. Raise RejectedError if any is
-    invalid.
+    invalid. With `with_policies`, each reboot policy counts as one job.
     """
     validation, jobs = read(text)
+    if with_policies and (whole := validate_text(text)).policies:
+        validation = whole
+        jobs += () if whole.problems else policy_jobs(text)
     if validation.problems:
         problems = (f"* {problem.describe()}" for problem in validation.problems)
         raise RejectedError("\n".join((f"{source} is invalid:", *problems)))

@@ -110,14 +110,19 @@ class Jobs:
         return await budget_warnings(self._client, drained)
 
     async def try_wait_for(
-        self, config: Prometheus, spec: NodeUpgradeJobSpec, names: Sequence[str], nodes: Mapping[str, Node]
+        self,
+        config: Prometheus,
+        spec: NodeUpgradeJobSpec,
+        names: Sequence[str],
+        nodes: Mapping[str, Node],
+        readable: Collection[str] | None,
     ) -> list[str]:
         """Say for each entry of `waitFor` whether it passes now for the nodes with these names."""
         if not spec.wait_for or spec.is_rollback:
             return []
         from beehive_cli.console.job.plan_wait_for import try_wait_for  # noqa: PLC0415 - it loads httpx
 
-        return await try_wait_for(self._client, config, spec, names, nodes)
+        return await try_wait_for(self._client, config, spec, names, nodes, readable)
 
     async def server_version(self) -> str | None:
         """Return the API server's version, or None if it cannot be read."""

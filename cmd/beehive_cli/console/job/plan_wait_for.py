@@ -1,6 +1,6 @@
 """`beehive job plan`: try each entry of a job's `waitFor` with this user's permissions."""
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 
 from beehive.api.node import Node
 from beehive.api.nodeupgradejob import NodeUpgradeJobSpec
@@ -19,9 +19,17 @@ _MAX_NODES = 20
 
 
 async def try_wait_for(
-    client: Client, config: Prometheus, spec: NodeUpgradeJobSpec, names: Sequence[str], nodes: Mapping[str, Node]
+    client: Client,
+    config: Prometheus,
+    spec: NodeUpgradeJobSpec,
+    names: Sequence[str],
+    nodes: Mapping[str, Node],
+    readable: Collection[str] | None,
 ) -> list[str]:
-    """Return a sentence for each entry. `names` are the nodes that would start, of which the first few are tried."""
+    """Return a sentence for each entry. `names` are the nodes that would start, of which the first few are tried.
+
+    `readable` has the resources that the cloud side may read, or is None if that is unknown.
+    """
 
     async def run_query(query: str) -> QueryResult | Unreachable:
         if not config.url:
@@ -33,7 +41,9 @@ async def try_wait_for(
         except UnavailableError as error:
             return Unreachable(error.reason)
 
-    sources = Sources(lambda selection: list_objects(client, selection, None), run_query, shows_errors=True)
+    sources = Sources(
+        lambda selection: list_objects(client, selection, readable, as_user=True), run_query, shows_errors=True
+    )
     tried = [NodeVariable(name, dict(nodes[name].metadata.labels or {})) for name in names[:_MAX_NODES]]
     sentences = []
     for condition in spec.wait_for or ():
@@ -50,4 +60,6 @@ async def try_wait_for(
             sentences.append(f"{some(waiting)} would wait now for {obstacle}.")
         else:
             sentences.append(f"The nodes would wait now for {obstacle}.")
+    if readable is None and any(condition.objects for condition in spec.wait_for or ()):
+        sentences.append("That was tried with your permissions; the cloud reads only what waitForResources lists.")
     return sentences
