@@ -78,6 +78,8 @@ class HostRecord(Struct, frozen=True, kw_only=True, rename="camel", omit_default
     """Why it failed or was postponed."""
     was_down: bool = False
     """Whether the host was away or unhealthy after its failure, so that its recovery ends the failure."""
+    is_resting: bool = False
+    """Whether it is Settled, but was rebooted too recently to be rebooted again."""
 
 
 class StuckHost(Struct, frozen=True, kw_only=True, rename="camel"):
@@ -115,7 +117,7 @@ class RebootPolicyStatus(Struct, frozen=True, kw_only=True, rename="camel", omit
     resumed_job: int = 0
     """The number of the newest job at that time. If that job was aborted, it no longer stops the policy."""
     hosts: tuple[HostRecord, ...] | None = None
-    """The hosts that the newest job has started, and earlier ones that have failed or still ask for a reboot."""
+    """The hosts that the newest job has started, and earlier ones that have failed, rest or still ask for a reboot."""
     conditions: tuple[Condition, ...] | None = None
     """Ready and Stalled, for kubectl wait and Flux. NeedsAttention appears once it has needed a person."""
     stuck_hosts: tuple[StuckHost, ...] | None = None

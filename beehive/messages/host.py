@@ -166,6 +166,7 @@ class HostDescribed(Event, frozen=True, kw_only=True, gc=False, tag="host.host-d
     reboot_pending: bool = False
     allows_reboot: bool = False
     reboot_unknown: bool = False
+    reboot_asked_at: int = 0
 
 
 class Waiting(Struct, frozen=True, kw_only=True, gc=False):

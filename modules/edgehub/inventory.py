@@ -38,6 +38,7 @@ def inventory_of(host: HostDescribed, config: Config) -> Inventory:
         kernel=host.kernel,
         reboot_pending=host.reboot_pending,
         reboot_unknown=host.reboot_unknown,
+        reboot_asked_at=host.reboot_asked_at,
         allows_reboot=host.allows_reboot,
         trusted_cas=tuple(distinct_digests)[:_MAX_REPORTED_CAS],
         certificate_ends=rfc3339(ends) if ends else "",

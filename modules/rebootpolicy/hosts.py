@@ -18,6 +18,8 @@ from beehive.environment import rfc3339
 
 RETRY_DELAY = 3600.0
 """Seconds after which a host whose turn has ended without a reboot gets another."""
+_REST_SECONDS = 6 * 3600.0
+"""The least time between two reboots of a host, however often it asks."""
 _SETTLING_SECONDS = 300.0
 """Seconds after a failure in which a Node may still look healthy although its host is gone."""
 _HARMLESS_FAILURES = (ReasonCode.DRAIN_FAILED, ReasonCode.CORDON_FAILED)
@@ -33,6 +35,7 @@ _ORDINARY_SKIPS = (
 # Why a host with a pending reboot gets no job now.
 NOT_ALLOWED = "lack upgrader.allowReboot"
 STILL_PENDING = "ask for a reboot again since their last one"
+RESTING = "were rebooted less than six hours ago"
 HELD = "are held"
 OFFLINE = "are offline"
 SOAKING = "are observed by a rollout's stage"
@@ -56,6 +59,8 @@ def find_obstacle(node: Node, record: HostRecord | None, rollouts: Iterable[Node
     by_state = {api.REBOOTED: STILL_PENDING, api.POSTPONED: POSTPONED, api.FAILED: FAILED}
     if record and record.state in by_state:
         return by_state[record.state]
+    if record and record.is_resting:
+        return RESTING
     if not is_connected(node) or not is_ready(node):
         return OFFLINE
     return SOAKING if any(_is_observed(node, rollout) for rollout in rollouts) else None
@@ -124,7 +129,7 @@ def refresh(record: HostRecord, nodes: Mapping[str, Node], now: float) -> HostRe
     """Return the record, updated for what the host's Node shows now.
 
     A failed host counts as rebooted once it has been seen down, is healthy again, and its failure is at least five
-    minutes old. A rebooted host is settled once it no longer asks for a reboot, or its Node is gone. A postponed host
+    minutes old. A rebooted host is settled once its request has ended or its Node is gone. A postponed host
     is settled after `RETRY_DELAY`, which lets it have another turn.
     """
     node = nodes.get(record.name)
@@ -139,12 +144,20 @@ def refresh(record: HostRecord, nodes: Mapping[str, Node], now: float) -> HostRe
             return record
         # The host has recovered, so the rule for a rebooted host applies to it at once.
         record = replace(record, state=api.REBOOTED, message="", was_down=False)
-    if record.state == api.REBOOTED:
-        has_cleared = inventory is not None and not inventory.reboot_pending and not inventory.reboot_unknown
-        return replace(record, state=api.SETTLED) if has_cleared or node is None else record
+    if record.state == api.REBOOTED and (node is None or (inventory and _has_request_ended(inventory, record.since))):
+        record = replace(record, state=api.SETTLED, is_resting=True)
+    if record.is_resting and record.since <= rfc3339(now - _REST_SECONDS):
+        return replace(record, is_resting=False)
     if record.state == api.POSTPONED and record.since <= rfc3339(now - RETRY_DELAY):
         return replace(record, state=api.SETTLED)
     return record
+
+
+def _has_request_ended(inventory: Inventory, rebooted_at: str) -> bool:
+    """Return whether the host asks for no reboot, or has begun to ask since its last one."""
+    if inventory.reboot_unknown:
+        return False
+    return not inventory.reboot_pending or rfc3339(min(max(0, inventory.reboot_asked_at), 2**32)) > rebooted_at
 
 
 def _is_healthy(node: Node, inventory: Inventory) -> bool:

@@ -27,6 +27,8 @@ from beehive.text import one_line
 from modules.rebootpolicy import hosts
 
 _JOB_SIZE = 500
+_MAX_RESTING = 2000
+"""The most recent reboots that a status remembers, so that it fits into one object."""
 _MAX_REMEMBERED = 1000
 """The most hosts that a status remembers from earlier jobs. With more, the policy stops."""
 _MAX_STUCK = 100
@@ -114,8 +116,11 @@ def _update_records(
         if is_resumed and current.state != api.IN_PROGRESS:
             current = HostRecord(name=name, job=current.job, state=api.SETTLED, since=current.since)
         # A settled record is kept while its job is the newest, because the next pass would read it from that job again.
-        if current.state != api.SETTLED or current.job == last_job:
+        if current.state != api.SETTLED or current.is_resting or current.job == last_job:
             kept.append(current)
+    resting = [record for record in kept if record.is_resting and record.job != last_job]
+    forgotten = set(sorted(resting, key=lambda record: record.since)[:-_MAX_RESTING])
+    kept = [record for record in kept if record not in forgotten]
     resumed_job = last_job if is_resumed else policy.status.resumed_job
     return replace(
         policy.status, last_job=last_job, resumed=resume_request, resumed_job=resumed_job, hosts=tuple(kept) or None

@@ -49,6 +49,7 @@ def inventory_in(message: Other) -> Inventory:
         kernel=_text(reported.kernel),
         reboot_pending=reported.reboot_pending,
         reboot_unknown=reported.reboot_unknown,
+        reboot_asked_at=min(max(0, reported.reboot_asked_at), _MAX_TIME),
         allows_reboot=reported.allows_reboot,
     )
 

@@ -29,6 +29,8 @@ from modules.upgrader.versions.prune import list_versions
 _RETRY_DELAY = 300.0
 """Seconds after which a program that gave no answer is asked again, although nothing has changed."""
 _NOT_OBSERVED = Health(reason="it could not be observed; see journalctl -u beehive-edge", host=HOST_UP)
+_REBOOT_ANSWER_SECONDS = {None: _RETRY_DELAY, True: 900.0, False: 3600.0}
+"""How long each answer to whether a reboot is pending holds. `needs-restarting` also depends on the clock."""
 _REBOOT_CAUSES = (*reboots.FLAGS, *reboots.RPM_DATABASES)
 
 
@@ -56,7 +58,9 @@ class Describer:
         self._reboot_signature: object = None
         """The state of the files in `_REBOOT_CAUSES` when `_reboot_pending` was determined."""
         self._reboot_retry_at = math.inf
-        """When to ask again because `_reboot_pending` could not be determined."""
+        """When `_reboot_pending` expires."""
+        self._reboot_asked_at: int | None = 0
+        """When the request for a reboot began, 0 if its beginning was not seen, or None once it has ended."""
 
     def describe(self, health: Mapping[str, Health] | None = None) -> HostDescribed:
         """Return the current description, with this health of each target. Blocks."""
@@ -80,25 +84,29 @@ class Describer:
             kernel=platform.release(),
             reboot_pending=bool(reboot_pending),
             reboot_unknown=reboot_pending is None,
+            reboot_asked_at=self._reboot_asked_at or 0,
             allows_reboot=self._hosts.config.allow_reboot,
         )
 
     def _is_reboot_pending(self) -> bool | None:
         """Return whether the host needs a reboot, or None if that is unknown.
 
-        Finding out takes seconds, so the answer is cached until the reboot flags or the package database change.
+        Finding out takes seconds, so the answer holds for a while, unless the flags or the package database change.
         """
         layout = self._hosts.layout
         signature = [changed_at(layout.below(path)) for path in _REBOOT_CAUSES]
         if signature != self._reboot_signature or time.monotonic() >= self._reboot_retry_at:
             self._reboot_signature = signature
-            self._reboot_retry_at = math.inf
             try:
                 self._reboot_pending = reboots.is_pending(self._hosts.any())
             except UnavailableError as error:
                 logging.getLogger(__name__).warning("%s", error.reason)
                 self._reboot_pending = None
-                self._reboot_retry_at = time.monotonic() + _RETRY_DELAY
+            self._reboot_retry_at = time.monotonic() + _REBOOT_ANSWER_SECONDS[self._reboot_pending]
+            if self._reboot_pending is False:
+                self._reboot_asked_at = None
+            elif self._reboot_pending and self._reboot_asked_at is None:
+                self._reboot_asked_at = int(time.time())
         return self._reboot_pending
 
     def _owner(self, name: str, host: Host) -> str:

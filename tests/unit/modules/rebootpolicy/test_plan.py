@@ -34,8 +34,8 @@ class Cluster:
         self.policy = api.NodeRebootPolicy(metadata=ObjectMeta(name="monthly", uid="uid", generation=1), spec=spec)
         self.run()
 
-    def set_host(self, name, *, is_pending=True, is_up=True, allows=True, annotations=(), is_unknown=False):
-        inventory = Inventory(reboot_pending=is_pending, allows_reboot=allows, reboot_unknown=is_unknown)
+    def set_host(self, name, *, is_pending=True, is_up=True, allows=True, annotations=(), is_unknown=False, asked_at=0):
+        inventory = Inventory(reboot_pending=is_pending, allows_reboot=allows, reboot_unknown=is_unknown, reboot_asked_at=int(asked_at))
         node = a_node(name, ready=is_up, annotations={INVENTORY: encoded(inventory), **dict(annotations)})
         conditions = (*node.status.conditions, NodeCondition(type=AGENT_CONNECTED, status=str(is_up)))
         self.nodes[name] = replace(node, status=replace(node.status, conditions=conditions))
@@ -209,6 +209,28 @@ def test_hosts_that_a_reboot_cannot_help_are_named_and_left_alone():
     assert cluster.status.waiting == (
         "these ask for a reboot again since their last one: a; these lack upgrader.allowReboot: b"
     )
+
+
+@pytest.mark.parametrize(("asked_after", "reboots"), [(-HOUR, 1), (HOUR, 2)])
+def test_only_a_request_from_after_the_reboot_gets_another(asked_after, reboots):
+    cluster = Cluster(pending="a")
+    cluster.reboot("a", helps=False)
+    cluster.set_host("a", asked_at=cluster.now + asked_after)
+    cluster.run(24 * HOUR)
+    assert cluster.created == ["a"] * reboots
+
+
+def test_host_that_asks_anew_after_each_boot_rests_between_reboots():
+    cluster = Cluster(pending="a")
+    cluster.reboot("a")
+    cluster.set_host("a")
+    cluster.set_host("b")
+    cluster.run(HOUR)
+    cluster.reboot("b")
+    cluster.run(4 * HOUR)
+    assert (cluster.created, cluster.status.waiting) == (["a", "b"], "these were rebooted less than six hours ago: a")
+    cluster.run(HOUR)
+    assert cluster.created == ["a", "b", "a"]
 
 
 def test_waiting_host_holds_up_no_other():

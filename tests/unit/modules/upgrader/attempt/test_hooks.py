@@ -1,5 +1,6 @@
 """keadm runs a target's hooks, which are real commands here, and reboots an in-memory host."""
 
+import time
 from pathlib import Path
 from unittest import mock
 
@@ -196,6 +197,24 @@ def test_needs_restarting_is_asked_and_its_failure_is_never_a_no(tmp_path, name,
     described = Describer(Hosts(host.config, host)).describe()
     assert (described.reboot_pending, described.reboot_unknown) == (pending is True, pending is None)
     assert (run(host).ok, host.memory.reboots) == (True, int(pending is not False))
+
+
+def test_false_request_for_a_reboot_expires_and_the_next_one_has_its_time(tmp_path, monkeypatch):
+    host, program = hooked(tmp_path), tmp_path / "usr/bin/needs-restarting"
+    program.parent.mkdir(parents=True)
+    program.touch(0o755)
+    describer = Describer(Hosts(host.config, host))
+
+    def an_hour_later(script):
+        program.write_text(f"#!/bin/sh\n{script}\n")
+        clock = time.monotonic
+        monkeypatch.setattr(time, "monotonic", lambda: clock() + 3600)
+        described = describer.describe()
+        return described.reboot_pending, described.reboot_asked_at > 0
+
+    yes = "echo Reboot is required; exit 1"
+    answers = [an_hour_later(script) for script in (yes, "exit 2", yes, "exit 0", yes)]
+    assert answers == [(True, False), (False, False), (True, False), (False, False), (True, True)]
 
 
 def test_reboot_job_runs_the_hooks_and_is_no_upgrade(tmp_path):
