@@ -12,7 +12,8 @@ from beehive.api.installation import DECLINED, FAILED, SUCCEEDED, Installation
 from beehive.api.inventory import history_key
 from beehive.api.limits import MAX_LABEL_LENGTH, MAX_VERSION_LENGTH
 from beehive.api.node import HISTORY, Node
-from beehive.api.nodeupgradejob import KIND, Build, NodeEntry, NodeUpgradeJob
+from beehive.api.noderollout import OWNER_SELECTOR
+from beehive.api.nodeupgradejob import KIND, Build, LabelSelector, NodeEntry, NodeUpgradeJob, NodeUpgradeJobSpec
 from beehive.api.reasons import ReasonCode
 from beehive.api.version import canonical
 from beehive.text import shortened
@@ -156,3 +157,8 @@ def is_plausible(record: Installation) -> bool:
 
 
 _DECODER = msgspec.json.Decoder(Installation)
+
+
+def selector_annotation(selector: LabelSelector, spec: NodeUpgradeJobSpec) -> dict[str, str]:
+    """Return the annotation by which a job with a gate or a pause knows all the nodes of its rollout or policy."""
+    return {OWNER_SELECTOR: msgspec.json.encode(selector).decode()} if spec.wait_for or spec.pause_seconds else {}

@@ -20,6 +20,7 @@ from beehive.api.node import Node
 from beehive.api.noderebootpolicy import HostRecord, NodeRebootPolicy, RebootPolicyStatus
 from beehive.api.noderollout import READY, STALLED, NodeRollout
 from beehive.api.nodeupgradejob import NodeEntry, NodeUpgradeJob, NodeUpgradeJobSpec
+from beehive.api.rollout_records import selector_annotation
 from beehive.api.tolerance import tolerance
 from beehive.api.warnings import listed
 from beehive.environment import from_rfc3339, rfc3339
@@ -304,9 +305,10 @@ def _build_job(
         api.UID_LABEL: policy.metadata.uid,
         api.TEMPLATE_LABEL: _template_hash(policy),
     }
+    annotations = selector_annotation(policy.spec.selector, template) or None
     percent = min(100, 100 * spare_failures // len(names))  # Rounding down only makes the job end earlier.
     return NodeUpgradeJob(
-        metadata=ObjectMeta(name=_job_name(policy, number), labels=labels),
+        metadata=ObjectMeta(name=_job_name(policy, number), labels=labels, annotations=annotations),
         spec=replace(template, label_selector=None, node_names=names, failure_tolerate=f"{percent}%"),
         api_version=REBOOTS.api_version,
         kind=REBOOTS.name,

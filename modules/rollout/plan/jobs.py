@@ -24,7 +24,7 @@ from beehive.api.nodeupgradejob import (
     NodeUpgradeJob,
     NodeUpgradeJobSpec,
 )
-from beehive.api.rollout_records import release_of
+from beehive.api.rollout_records import release_of, selector_annotation
 from beehive.environment import from_rfc3339
 from modules.rollout.plan.model import JobChange, Step
 
@@ -152,6 +152,7 @@ def build_job(
         api.MAX_FAILURES_LABEL: str(count_failures(earlier, stage) + tolerated),
         **({api.REACHED_LABEL: str(reached)} if reached else {}),
     }
+    annotations = {**annotations, **selector_annotation(rollout.spec.selector, spec)}
     return NodeUpgradeJob(
         metadata=ObjectMeta(
             name=job_name(rollout, status.revision, stage, sequence), labels=labels, annotations=annotations

@@ -146,7 +146,10 @@ async def test_webhook_refuses_an_invalid_reboot_policy_but_lets_a_stored_one_be
     stored = policy("stored", windows=on_mars)
     wait_until(lambda: server.request("POST", policies, stored).status == 201, 60, "the policy's CRD")
 
+    assert server.request("POST", policies, policy("gated", waitFor=broken_gate)).status == 201
+
     async with webhook(server, token):
+        assert (await call(server, "PATCH", f"{policies}/gated", {"spec": {"suspend": True}}, kind=MERGE)).status == 200
         for item, expected in (
             (policy("new", windows=on_mars), "spec.template.windows[0].timeZone"),
             (policy("new", waitFor=broken_gate), "spec.template.waitFor[0].expr: not valid CEL"),

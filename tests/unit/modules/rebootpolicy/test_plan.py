@@ -10,7 +10,7 @@ from beehive.api.installation import Installation
 from beehive.api.inventory import AGENT_CONNECTED, INVENTORY, Inventory, encoded
 from beehive.api.meta import ObjectMeta
 from beehive.api.node import NodeCondition
-from beehive.api.noderollout import RolloutStatus, StageStatus
+from beehive.api.noderollout import OWNER_SELECTOR, RolloutStatus, StageStatus
 from beehive.api.nodeupgradejob import JobStatus
 from beehive.api.rollout_records import INSTALLATION
 from beehive.environment import rfc3339
@@ -118,6 +118,10 @@ def test_job_takes_one_host_at_a_time_tolerates_nothing_and_asks_each_host_again
     spec = Cluster(pending="ab").job.spec
     assert (spec.node_names, spec.concurrency, spec.failure_tolerate) == (("a", "b"), 1, "0%")
     assert spec.work.if_required
+
+
+def test_job_with_a_pause_knows_the_policys_selector():
+    assert Cluster(pauseSeconds=5).job.metadata.annotations == {OWNER_SELECTOR: "{}"}
 
 
 def test_host_is_rebooted_each_month_and_old_jobs_are_pruned():
