@@ -79,7 +79,7 @@ def _search(test: Program, element: str, deciding: bool, items: Any, variables: 
             result = test.run({**variables, element: item})
         except NO_RESULT:
             result = None
-        if result is deciding:
+        if isinstance(result, bool) and result == deciding:
             return deciding
         is_known = is_known and isinstance(result, bool)
     if not is_known:
