@@ -412,9 +412,9 @@ spec:
                       - apiVersion
                       - kind
                     expr:
-                      description: A CEL expression with the variables object and
-                        node. The latter has the name and the labels of the node whose
-                        turn it is.
+                      description: A CEL expression with the variables object, now
+                        and node. The last has the name and the labels of the node
+                        whose turn it is.
                       type: string
                       maxLength: 1024
                     allowEmpty:
@@ -2854,9 +2854,9 @@ spec:
                       - apiVersion
                       - kind
                     expr:
-                      description: A CEL expression with the variables object and
-                        node. The latter has the name and the labels of the node whose
-                        turn it is.
+                      description: A CEL expression with the variables object, now
+                        and node. The last has the name and the labels of the node
+                        whose turn it is.
                       type: string
                       maxLength: 1024
                     allowEmpty:
@@ -3728,9 +3728,9 @@ spec:
                           - apiVersion
                           - kind
                         expr:
-                          description: A CEL expression with the variables object
-                            and node. The latter has the name and the labels of the
-                            node whose turn it is.
+                          description: A CEL expression with the variables object,
+                            now and node. The last has the name and the labels of
+                            the node whose turn it is.
                           type: string
                           maxLength: 1024
                         allowEmpty:
@@ -3912,7 +3912,7 @@ spec:
                 default: 0
               hosts:
                 description: The hosts that the newest job has started, and earlier
-                  ones that have failed or still ask for a reboot.
+                  ones that have failed, rest or still ask for a reboot.
                 type: array
                 items:
                   type: object
@@ -3936,6 +3936,11 @@ spec:
                     wasDown:
                       description: Whether the host was away or unhealthy after its
                         failure, so that its recovery ends the failure.
+                      type: boolean
+                      default: false
+                    isResting:
+                      description: Whether it is Settled, but was rebooted too recently
+                        to be rebooted again.
                       type: boolean
                       default: false
                   required:
@@ -4660,9 +4665,9 @@ spec:
                           - apiVersion
                           - kind
                         expr:
-                          description: A CEL expression with the variables object
-                            and node. The latter has the name and the labels of the
-                            node whose turn it is.
+                          description: A CEL expression with the variables object,
+                            now and node. The last has the name and the labels of
+                            the node whose turn it is.
                           type: string
                           maxLength: 1024
                         allowEmpty:
@@ -6128,9 +6133,9 @@ spec:
                       - apiVersion
                       - kind
                     expr:
-                      description: A CEL expression with the variables object and
-                        node. The latter has the name and the labels of the node whose
-                        turn it is.
+                      description: A CEL expression with the variables object, now
+                        and node. The last has the name and the labels of the node
+                        whose turn it is.
                       type: string
                       maxLength: 1024
                     allowEmpty:

@@ -359,9 +359,9 @@ spec:
                           - apiVersion
                           - kind
                         expr:
-                          description: A CEL expression with the variables object
-                            and node. The latter has the name and the labels of the
-                            node whose turn it is.
+                          description: A CEL expression with the variables object,
+                            now and node. The last has the name and the labels of
+                            the node whose turn it is.
                           type: string
                           maxLength: 1024
                         allowEmpty:
@@ -543,7 +543,7 @@ spec:
                 default: 0
               hosts:
                 description: The hosts that the newest job has started, and earlier
-                  ones that have failed or still ask for a reboot.
+                  ones that have failed, rest or still ask for a reboot.
                 type: array
                 items:
                   type: object
@@ -567,6 +567,11 @@ spec:
                     wasDown:
                       description: Whether the host was away or unhealthy after its
                         failure, so that its recovery ends the failure.
+                      type: boolean
+                      default: false
+                    isResting:
+                      description: Whether it is Settled, but was rebooted too recently
+                        to be rebooted again.
                       type: boolean
                       default: false
                   required:

@@ -636,9 +636,9 @@ spec:
                           - apiVersion
                           - kind
                         expr:
-                          description: A CEL expression with the variables object
-                            and node. The latter has the name and the labels of the
-                            node whose turn it is.
+                          description: A CEL expression with the variables object,
+                            now and node. The last has the name and the labels of
+                            the node whose turn it is.
                           type: string
                           maxLength: 1024
                         allowEmpty:

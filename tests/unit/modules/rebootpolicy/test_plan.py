@@ -35,7 +35,9 @@ class Cluster:
         self.run()
 
     def set_host(self, name, *, is_pending=True, is_up=True, allows=True, annotations=(), is_unknown=False, asked_at=0):
-        inventory = Inventory(reboot_pending=is_pending, allows_reboot=allows, reboot_unknown=is_unknown, reboot_asked_at=int(asked_at))
+        inventory = Inventory(
+            reboot_pending=is_pending, allows_reboot=allows, reboot_unknown=is_unknown, reboot_asked_at=int(asked_at)
+        )
         node = a_node(name, ready=is_up, annotations={INVENTORY: encoded(inventory), **dict(annotations)})
         conditions = (*node.status.conditions, NodeCondition(type=AGENT_CONNECTED, status=str(is_up)))
         self.nodes[name] = replace(node, status=replace(node.status, conditions=conditions))
