@@ -13,7 +13,7 @@ from modules.upgrader.host.layout import Layout
 from tests.compat import formats
 from tests.compat.released import WITH_KINDS
 
-pytestmark = pytest.mark.parametrize("old", WITH_KINDS[:3], ids=str)
+pytestmark = pytest.mark.parametrize("old", WITH_KINDS, ids=str)
 
 KEADM = {"keadm-request", "keadm-record"}
 STORED = {
