@@ -35,6 +35,7 @@ MOVED: dict[str, str] = {
     "modules.installer.pod.request:Request": "beehive_cli.installer.pod.request:DesiredState",
     "modules.installer.pod.trial:_Saved": "beehive_cli.installer.pod.trial:_Saved",
     "modules.installer.pod.trial:_Refusal": "beehive_cli.installer.pod.trial:_Refusal",
+    "modules.upgrader.agent.boots:_Boot": "modules.upgrader.agent.history:_Stored",
 }
 """`module:name` in a released source -> where it went next. Add a line here when you move or rename an internal."""
 

@@ -43,6 +43,8 @@ class _Stored(Struct):
     connected_at: float | None = None
     """When the host last had a session with the cloud, by its wall clock."""
     targets: dict[str, TargetCounts] = {}
+    unclean: dict[str, int] = {}
+    """The counts of release 0.6.0, which are kept for a rollback to it."""
 
 
 class _Loss(NamedTuple):
@@ -77,7 +79,7 @@ class HostHistory:
         """The boot in which the agent last ran, if the host has booted since."""
         self.is_unclean = bool(saved and self.previous_boot and not saved.has_stopped)
         """Whether this boot followed a panic or a power cut, and not a shutdown."""
-        self._stored = _Stored(boot, False, saved.connected_at, saved.targets) if saved else _Stored(boot)
+        self._stored = msgspec.structs.replace(saved, id=boot, has_stopped=False) if saved else _Stored(boot)
         self.targets = self._stored.targets
         self._has_file = saved is not None
         self._save_at = now if saved else now + _FIRST_SAVE
