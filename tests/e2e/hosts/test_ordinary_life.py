@@ -10,8 +10,10 @@ from tests.support.hosts.edge import PYTHON
 from tests.support.hosts.machine import wait_until
 from tests.support.ordinary_life import CASES
 from tests.support.servers.standins import standin
+from tests.support.servers.toxiproxy import toxiproxy
 
 ADDRESS = "127.0.0.87"
+LINK_PORT = 10001
 FIRST_START_FAILS = """[Service]
 ExecStartPre=/bin/sh -c 'test -e /run/tried || { touch /run/tried; exit 1; }'
 RestartSec=1
@@ -37,11 +39,12 @@ def prepare(host):
     path("/etc/systemd/system/edgecore.service.d").mkdir()
     settings = json.loads(path("/etc/beehive/edge.yaml").read_text())
     settings["upgrader"]["probing"] = {"timeout": "10s"}
-    settings["edgehub"] = {"servers": [f"{ADDRESS}:10000"]}
+    settings["edgehub"] = {"servers": [f"{ADDRESS}:{LINK_PORT}"]}
     path("/etc/beehive/edge.yaml").write_text(json.dumps(settings))
 
 
 @pytest.mark.exhaustive
+@pytest.mark.timeout(900)
 def test_cloud_learns_of_a_shutdown_and_of_repeated_power_cuts(forge, tmp_path):
     """The agent runs in its packaged unit, and the Node is that of a real cloud."""
     host = forge.edge(standin("v1.23.0"), prepare=prepare)
@@ -50,6 +53,12 @@ def test_cloud_learns_of_a_shutdown_and_of_repeated_power_cuts(forge, tmp_path):
     def health():
         return parsed(cluster.node("edge-7")["metadata"]["annotations"][INVENTORY]).target(None).health
 
+    def wait_for_session(number):
+        def has_begun():
+            return machine.run("journalctl", "--unit=beehive-edge").count("connected to wss://") >= number
+
+        wait_until(has_begun, f"session {number}", 120, host.explain)
+
     def counted():
         text = machine.run("find", "/var/lib", "/etc/kubeedge", "-name", "boot.json", "-exec", "cat", "{}", ";")
         return json.loads(text)["targets"]["edgecore"]["since"]
@@ -57,7 +66,9 @@ def test_cloud_learns_of_a_shutdown_and_of_repeated_power_cuts(forge, tmp_path):
     def wait_for(state):
         wait_until(lambda: health().host == state, f"the host is {state}", 120, lambda: f"{health()}\n{host.explain()}")
 
-    with cloud_at(tmp_path, ADDRESS, ADDRESS) as cluster:
+    with cloud_at(tmp_path, ADDRESS, ADDRESS) as cluster, toxiproxy(tmp_path) as proxies:
+        link = {"name": "link", "listen": f"{ADDRESS}:{LINK_PORT}", "upstream": f"{ADDRESS}:10000"}
+        proxies.post("/proxies", json=link).raise_for_status()
         register(cluster, "edge-7")
         machine.boot()
         try:
@@ -74,9 +85,13 @@ def test_cloud_learns_of_a_shutdown_and_of_repeated_power_cuts(forge, tmp_path):
             machine.run("systemctl", "stop", "beehive-edge")
             assert health().host == "Up", "a stop of the agent is no shutdown"
             machine.run("systemctl", "start", "beehive-edge")
-            wait_until(
-                lambda: machine.try_run("beehive", "edge", "status").returncode == 0, "a session", 60, host.explain
-            )
+            wait_for_session(2)
+            for is_enabled in (False, True):
+                proxies.post("/proxies/link", json={"enabled": is_enabled}).raise_for_status()
+            wait_for_session(3)
+            cluster.cloud.process.kill()
+            cluster.cloud.start()
+            wait_for_session(4)
 
             machine.shut_down()
             wait_for("ShuttingDown")
@@ -95,6 +110,7 @@ def test_cloud_learns_of_a_shutdown_and_of_repeated_power_cuts(forge, tmp_path):
                 failures.append(health().failure)
             assert failures == ["", "", ""]
             assert (counted()["shutdowns"], counted()["uncleanBoots"], counted().get("restarts")) == (1, 3, None)
+            assert counted()["lostLinks"] == 1, "the restart of the hub is not counted"
 
             # The service fails during a shutdown, while its own stop still waits for another unit's.
             kill = "ExecStop=/bin/sh -c 'systemctl kill --signal=KILL edgecore; sleep 2'"
