@@ -47,7 +47,7 @@ ROLLING_BACK = "RollingBack"
 ROLLED_BACK = "RolledBack"
 CHECK_FAILED = "CheckFailed"
 PHASES = (PROGRESSING, AWAITING_APPROVAL, SUSPENDED, COMPLETED, CATCHING_UP, FAILED, ROLLING_BACK, ROLLED_BACK, INVALID)
-HELD_UP_REASONS = frozenset(
+OBSTACLE_REASONS = frozenset(
     {
         "HealthUnknown",
         "TargetsDown",
@@ -59,7 +59,9 @@ HELD_UP_REASONS = frozenset(
         "VersionSkew",
     }
 )
-"""The values of `status.reason` that may need an operator, although nothing has failed."""
+"""The values of `status.reason` that get a Warning Event at once. `attention` decides what needs a person."""
+HELD_UP_REASONS = OBSTACLE_REASONS
+"""Its name in release 0.6.0."""
 # The phases of a stage, in addition to AWAITING_APPROVAL and FAILED.
 PENDING = "Pending"
 UPGRADING = "Upgrading"
@@ -439,6 +441,11 @@ class RolloutStatus(Struct, frozen=True, kw_only=True, rename="camel", omit_defa
     """What follow and via have chosen. It stays after follow is removed, until template.version is edited."""
     progress_time: str | None = None
     """When the rollout last advanced, got work or was edited, in RFC 3339, UTC. A retry of a node is no advance."""
+
+    @property
+    def is_auto_suspended(self) -> bool:
+        """Whether it is a restored copy that waits to be resumed. In the code, only a node is held."""
+        return self.held
 
 
 class NodeRollout(Struct, frozen=True, kw_only=True, rename="camel"):

@@ -26,6 +26,8 @@ class RolloutReason(StrEnum):
     RETRYING = "Retrying"
     WAITING_FOR_SERVERS = "WaitingForServers"
     VERSION_SKEW = "VersionSkew"
+    STAGE_PASSED = "StagePassed"
+    """The stage has nothing left to wait for. No status has this reason, because the next stage follows at once."""
     SUSPENDED = "Suspended"
     INVALID = "Invalid"
     # Its revision has stopped.

@@ -366,7 +366,7 @@ def _follow(stored: StoredRollout) -> str:
     """Return the sentence that suggests the next command: `resume` if the rollout is paused, and otherwise `watch`."""
     name = stored.rollout.metadata.name
     # A restored copy is held. With the annotation, it has just been released, and the status has yet to show that.
-    is_held = stored.rollout.status.held and RESUMED not in (stored.rollout.metadata.annotations or {})
+    is_held = stored.rollout.status.is_auto_suspended and RESUMED not in (stored.rollout.metadata.annotations or {})
     if stored.rollout.spec.suspend or is_held:
         return f"It is suspended; to continue, run: beehive rollout resume {name}"
     return f"Follow it with: beehive rollout watch {name}"

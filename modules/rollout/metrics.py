@@ -4,16 +4,16 @@ from collections import Counter
 from collections.abc import Sequence
 
 from beehive.api.meta import condition
-from beehive.api.noderollout import PHASES, SOURCE_AVAILABLE, SOURCE_UNAVAILABLE, NodeRollout
+from beehive.api.noderollout import OBSTACLE_REASONS, PHASES, SOURCE_AVAILABLE, SOURCE_UNAVAILABLE, NodeRollout
+from beehive.api.rollout_reasons import RolloutReason
 from beehive.module_metrics import COUNTER, GAUGE, Labels, Metric
 from modules.rollout.plan.claims import age
-from modules.rollout.plan.model import HELD, NODES_AWAY
 
 ROLLOUTS = Metric("beehive_rollouts", GAUGE, "Rollouts by phase. Only the leader counts them", ("phase",))
-ROLLOUTS_HELD = Metric(
+OBSTRUCTED = Metric(
     "beehive_rollouts_held",
     GAUGE,
-    "Rollouts that have not failed but may need an operator, by reason. Also those with a `Conflict`, and those "
+    "Rollouts that have not failed but meet an obstacle now, by reason. Also those with a `Conflict`, and those "
     "that cannot follow their releases as `SourceUnavailable`",
     ("reason",),
 )
@@ -38,7 +38,7 @@ CHECKS = Metric(
 )
 ERRORS = Metric("beehive_rollout_errors", COUNTER, "Reconciliations of rollouts that failed and were repeated")
 
-ALL = (ROLLOUTS, ROLLOUTS_HELD, NODES, NODES_BEHIND, CHECKS, ERRORS)
+ALL = (ROLLOUTS, OBSTRUCTED, NODES, NODES_BEHIND, CHECKS, ERRORS)
 CHECK_RESULTS = ("passed", "failed", "unavailable")
 _STATES = ("updated", "in_progress", "pending", "failed", "skipped")
 _MAX_ROLLOUTS = 20
@@ -50,13 +50,13 @@ def by_phase(rollouts: Sequence[NodeRollout]) -> dict[Labels, float]:
     return {(phase,): counted[phase] for phase in PHASES}
 
 
-def held(rollouts: Sequence[NodeRollout]) -> dict[Labels, float]:
-    """Count the rollouts that may need an operator, by reason."""
+def obstructed(rollouts: Sequence[NodeRollout]) -> dict[Labels, float]:
+    """Count the rollouts that meet an obstacle, by reason."""
     counted = Counter(rollout.status.reason for rollout in rollouts)
     conflicts = sum(rollout.status.conflicts > 0 for rollout in rollouts)
     sources = (condition(rollout.status.conditions or (), SOURCE_AVAILABLE) for rollout in rollouts)
     counted[SOURCE_UNAVAILABLE] = sum(source is not None and source.status == "False" for source in sources)
-    reasons = sorted((*HELD, NODES_AWAY, SOURCE_UNAVAILABLE))
+    reasons = sorted((*OBSTACLE_REASONS, RolloutReason.NODES_AWAY, SOURCE_UNAVAILABLE))
     return {**{(reason,): counted[reason] for reason in reasons}, ("Conflict",): conflicts}
 
 

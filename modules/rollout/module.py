@@ -144,7 +144,7 @@ class RolloutModule:
             lookups = Lookups(endpoint, self._read_channel, self._config.follow_interval, group, on_result)
             reconciler = self._reconciler = Reconciler(endpoint, self._environment, checks, lookups)
             self.metrics.derived(declared.ROLLOUTS, lambda: declared.by_phase(reconciler.rollouts))
-            self.metrics.derived(declared.ROLLOUTS_HELD, lambda: declared.held(reconciler.rollouts))
+            self.metrics.derived(declared.OBSTRUCTED, lambda: declared.obstructed(reconciler.rollouts))
             self.metrics.derived(declared.NODES, lambda: declared.nodes(reconciler.rollouts))
             self.metrics.derived(declared.NODES_BEHIND, lambda: declared.behind(reconciler.rollouts))
             endpoint.ready()

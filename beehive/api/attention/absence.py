@@ -3,8 +3,9 @@
 from collections.abc import Iterable
 
 from beehive.api.attention.model import PATIENCE, seconds
-from beehive.api.inventory import connection_of
+from beehive.api.inventory import connection_of, inventory_of
 from beehive.api.node import Node, is_ready, ready_changed_at
+from beehive.api.proof import usual_absence
 from beehive.api.warnings import listed
 
 
@@ -22,7 +23,9 @@ def moved_at(node: Node) -> float:
 
 def allowance(node: Node) -> float:
     """Return the seconds for which the host may be away."""
-    return 16 * 3600 + PATIENCE
+    inventory = inventory_of(node)
+    targets = inventory.targets if inventory else ()
+    return max((usual_absence(target.health) for target in targets), default=0) + PATIENCE
 
 
 def is_excused(node: Node, now: float) -> bool:

@@ -21,6 +21,7 @@ from beehive.api.attention.model import (
 from beehive.api.inventory import running_version
 from beehive.api.node import Node, hold_of
 from beehive.api.noderollout import NodeRollout, RolloutStatus
+from beehive.api.proof import DAY
 from beehive.api.rollout_reasons import RolloutReason
 from beehive.api.rollout_records import installation_key, installation_on
 from beehive.api.selection import matches, selected
@@ -48,7 +49,7 @@ def _position(status: RolloutStatus) -> tuple[object, ...]:
     is_idle = status.phase == api.COMPLETED and not status.behind
     explained = (*_WAITS_FOR_UPGRADED, RolloutReason.SOAKING, RolloutReason.WAITING_FOR_SERVERS)
     return (
-        (status.observed_generation, status.revision, status.attempt, status.held),
+        (status.observed_generation, status.revision, status.attempt, status.is_auto_suspended),
         (status.stage, status.updated, status.failed, status.failure is None, is_idle),
         (status.phase == api.AWAITING_APPROVAL, status.phase == api.ROLLING_BACK),
         status.reason if status.reason in explained else None,
@@ -77,7 +78,7 @@ def judge(rollout: NodeRollout, objects: Objects, now: float) -> Iterator[Proble
         yield replace(problem, occurrence=str(rollout.metadata.generation))
         return
     problems = [_find_stop(rollout)]
-    if not rollout.spec.suspend and not status.held:
+    if not rollout.spec.suspend and not status.is_auto_suspended:
         problems += (_judge_revision(rollout, objects, now), _judge_releases(rollout, objects, now))
     yield from filter(None, problems)
     conflict = condition_of(rollout, api.CONFLICT)
@@ -90,7 +91,7 @@ def _find_stop(rollout: NodeRollout) -> Problem | None:
     status = rollout.status
     name = rollout.metadata.name
     attempt = f"{status.revision}/{status.attempt}"
-    if status.held:
+    if status.is_auto_suspended:
         resume = f"beehive rollout resume {name}"
         return problem_of(rollout, Topic.RESTORED, changed_at(rollout), status.waiting, resume)
     if status.failure:
@@ -155,9 +156,12 @@ def _find_standstill(rollout: NodeRollout, objects: Objects, now: float) -> Prob
     excused = [node for node in awaited if absence.is_excused(node, now)]
     overdue = [node for node in awaited if absence.is_overdue(node, now)]
     # The hosts that return as usual may be enough, so an overdue one counts only after they have had the time.
-    if overdue and all(now >= since + absence.allowance(node) for node in excused):
+    is_due = all(now >= since + absence.allowance(node) for node in excused)
+    if overdue and (is_due or find_reported(rollout, Topic.HOSTS_AWAY, advanced_at)):
         return problem_of(rollout, Topic.HOSTS_AWAY, since, f"{absence.describe_overdue(overdue)}; {status.waiting}")
-    if any(now < since + 2 * absence.allowance(node) for node in excused):
+    # Hosts that take turns to be away explain one more day, and not every wait for ever.
+    is_doubt = status.reason == RolloutReason.HEALTH_UNKNOWN and not overdue
+    if not is_doubt and any(now < since + DAY + absence.allowance(node) for node in excused):
         return find_reported(rollout, Topic.STANDSTILL, advanced_at)
     return problem_of(rollout, Topic.STANDSTILL, since, status.waiting or jobs.NO_STATUS)
 

@@ -9,9 +9,9 @@ from collections.abc import Iterable
 from msgspec.structs import replace
 
 from beehive.api.noderollout import CATCH_UP_STAGE, Failure
+from beehive.api.rollout_reasons import RolloutReason
 from beehive.api.version import is_newer
 from beehive.api.warnings import listed
-from modules.rollout.plan import model
 from modules.rollout.plan.classify import (
     AFTER_SERVERS,
     CHANGED,
@@ -61,18 +61,22 @@ def advance(snapshot: Snapshot, evidence: Evidence) -> Step:
     # If people have taken the version off every node that had it, no further node gets it.
     if not (counts[UPDATED] or counts[IN_PROGRESS]) and (changed := snapshot.find(CHANGED)):
         message = f"no node runs {snapshot.status.version} any more; these were changed by hand: {listed(changed)}"
-        failure = Failure(stage=CATCH_UP_STAGE, reason=model.NODES_CHANGED, message=message)
+        failure = Failure(stage=CATCH_UP_STAGE, reason=RolloutReason.NODES_CHANGED, message=message)
         return Step(reason=failure.reason, failure=failure)
     names = snapshot.find(QUEUED, DUE)
     has_work = any(map(snapshot.is_available, names))
     pause = evidence.find_pause() if has_work else None
     if pause:
         names = _find_broken(snapshot, names)  # The version may still repair these.
-    step = _continue(snapshot, names) or pause or Step(reason=model.UP_TO_DATE, waiting=_explain(snapshot, evidence))
+    step = (
+        _continue(snapshot, names)
+        or pause
+        or Step(reason=RolloutReason.UP_TO_DATE, waiting=_explain(snapshot, evidence))
+    )
     step = evidence.with_requests(step, 0.0 if has_work else None)
     if step.failure is None and (unreturned := _explain_unreturned(snapshot)):
-        return replace(step, reason=model.NODES_NOT_RETURNED, waiting=unreturned)
-    return replace(step, reason=model.CATCHING_UP) if step.reason == model.UPGRADING else step
+        return replace(step, reason=RolloutReason.NODES_NOT_RETURNED, waiting=unreturned)
+    return replace(step, reason=RolloutReason.CATCHING_UP) if step.reason == RolloutReason.UPGRADING else step
 
 
 def _find_broken(snapshot: Snapshot, names: Iterable[str]) -> list[str]:

@@ -5,8 +5,8 @@ from collections.abc import Iterator
 from beehive.api import noderollout as api
 from beehive.api.meta import condition
 from beehive.api.noderollout import NodeRollout, RolloutStatus, StageStatus
+from beehive.api.rollout_reasons import RolloutReason
 from beehive.messages.kubernetes import RecordEvent
-from modules.rollout.plan import model
 
 _WARNING_PHASES = (api.FAILED, api.ROLLING_BACK, api.ROLLED_BACK, api.INVALID)
 
@@ -48,13 +48,13 @@ def _version_of(rollout: NodeRollout, status: RolloutStatus) -> str:
 def _interference_events(rollout: NodeRollout, old: RolloutStatus, new: RolloutStatus) -> Iterator[RecordEvent]:
     """Yield a warning for each new obstacle: a stage that cannot continue, changes by hand, or another rollout."""
     version = _version_of(rollout, new)
-    if new.reason != old.reason and new.reason in model.HELD:
+    if new.reason != old.reason and new.reason in api.OBSTACLE_REASONS:
         yield event(rollout, new.reason, new.waiting, warning=True)
     if new.changed_by_hand > old.changed_by_hand:
         note = (
             f"{new.changed_by_hand:,} nodes no longer run {version}, and are left alone until a retry or a new release"
         )
-        yield event(rollout, model.NODES_CHANGED, note, warning=True)
+        yield event(rollout, RolloutReason.NODES_CHANGED, note, warning=True)
     was = condition(old.conditions or (), api.CONFLICT)
     conflict = condition(new.conditions or (), api.CONFLICT)
     if conflict and conflict.status == "True" and (was is None or was.status != "True"):

@@ -11,11 +11,11 @@ from beehive.api import noderollout as api
 from beehive.api import proof
 from beehive.api.node import hold_of
 from beehive.api.noderollout import Failure, StageStatus
+from beehive.api.rollout_reasons import RolloutReason
 from beehive.api.tolerance import tolerance
 from beehive.api.warnings import listed
 from beehive.messages.health_requests import ANSWER_INTERVAL, RENEWAL_INTERVAL, WATCH_MARGIN
 from beehive.messages.tasks import WatchHealth
-from modules.rollout.plan import model
 from modules.rollout.plan.allocation import Share
 from modules.rollout.plan.classify import CHANGED, FAILED, RETURNED, SILENT, UPDATED, Snapshot
 from modules.rollout.plan.model import Step, earliest
@@ -69,7 +69,7 @@ class Evidence:
         why = self._explain_target(bad)
         count = f"{len(bad):,} of {self._upgraded:,} nodes"
         message = f"{count} did not stay {'healthy' if why else 'Ready'} after their upgrade: {listed(bad)}{why}"
-        return Failure(stage=stage, reason=model.NODES_UNHEALTHY, message=message)
+        return Failure(stage=stage, reason=RolloutReason.NODES_UNHEALTHY, message=message)
 
     def find_pause(self) -> Step | None:
         """Return why no further node may start: the hosts that are bad, down or unusually absent are too many."""
@@ -81,7 +81,9 @@ class Evidence:
         else:
             is_recovering = all(self.verdicts[name].due < math.inf for name in names)
             waiting = f"no further node starts until these have recovered: {listed(names)}{self._explain_target(names)}"
-            step = Step(reason=model.NODES_RECOVERING if is_recovering else model.TARGETS_DOWN, waiting=waiting)
+            step = Step(
+                reason=RolloutReason.NODES_RECOVERING if is_recovering else RolloutReason.TARGETS_DOWN, waiting=waiting
+            )
         return replace(step, doubted=names)
 
     def _explain_target(self, names: Iterable[str]) -> str:
@@ -182,11 +184,13 @@ def wait_for_absent(snapshot: Snapshot, names: Iterable[str], heading: str = "wa
         seen = snapshot.nodes[name]
         if seen.presence is Presence.PRESENT and seen.health and seen.health.is_broken:
             by_cause["with a stopped service"].append(name)
-            reasons.add(model.TARGETS_DOWN)
+            reasons.add(RolloutReason.TARGETS_DOWN)
         else:
             by_cause[(Presence.RECOVERING if seen.presence is Presence.PRESENT else seen.presence).value].append(name)
-            reasons.add(model.HEALTH_UNKNOWN if seen.is_overdue else model.NODES_AWAY)
-    reason = min(reasons, key=(model.HEALTH_UNKNOWN, model.TARGETS_DOWN, model.NODES_AWAY).index)
+            reasons.add(RolloutReason.HEALTH_UNKNOWN if seen.is_overdue else RolloutReason.NODES_AWAY)
+    reason = min(
+        reasons, key=(RolloutReason.HEALTH_UNKNOWN, RolloutReason.TARGETS_DOWN, RolloutReason.NODES_AWAY).index
+    )
     details = "; ".join(f"{cause}: {listed(nodes)}" for cause, nodes in sorted(by_cause.items()))
     return Step(reason=reason, waiting=f"{heading}; {details}")
 

@@ -6,43 +6,9 @@ from collections.abc import Set as AbstractSet
 from msgspec import Struct
 
 from beehive.api.node import Node
-from beehive.api.noderollout import HELD_UP_REASONS, Failure, NodeRollout, RolloutStatus, StageStatus
+from beehive.api.noderollout import Failure, NodeRollout, RolloutStatus, StageStatus
 from beehive.api.nodeupgradejob import NodeUpgradeJob
 from beehive.messages.tasks import WatchHealth
-
-# The reasons for which a rollout waits.
-UPGRADING = "Upgrading"
-SOAKING = "Soaking"
-CHECKING = "Checking"
-AWAITING_APPROVAL = "AwaitingApproval"
-FINISHING = "FinishingEarlierJobs"
-CATCHING_UP = "CatchingUp"
-UP_TO_DATE = "AllStagesPassed"
-NO_NODE_UPGRADED = "NoNodeUpgraded"
-CHECK_UNAVAILABLE = "CheckUnavailable"
-JOB_REJECTED = "JobRejected"
-NODES_NOT_RETURNED = "NodesNotReturned"
-RESTORED = "Held"
-HEALTH_UNKNOWN = "HealthUnknown"
-TARGETS_DOWN = "TargetsDown"
-NODES_AWAY = "NodesAway"
-NODES_RECOVERING = "NodesRecovering"
-RETRYING = "Retrying"
-WAITING_FOR_SERVERS = "WaitingForServers"
-VERSION_SKEW = "VersionSkew"
-STAGE_PASSED = "StagePassed"
-"""The stage has nothing left to wait for. No status has this reason, because the next stage follows at once."""
-HELD = HELD_UP_REASONS
-# The reasons for which a revision stops.
-TOO_MANY_FAILURES = "TooManyFailures"
-NODES_UNHEALTHY = "NodesUnhealthy"
-JOB_ABORTED = "JobAborted"
-JOB_INVALID = "JobInvalid"
-UNDONE = "Undone"
-NODES_CHANGED = "NodesChangedByHand"
-# The reasons with which a rollback ends.
-ROLLED_BACK = "RolledBack"
-ROLLBACK_INCOMPLETE = "RollbackIncomplete"
 
 
 class CheckResult(Struct, frozen=True):

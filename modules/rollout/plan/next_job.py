@@ -10,10 +10,11 @@ from beehive.api import noderollout as api
 from beehive.api.meta import condition
 from beehive.api.noderollout import Failure
 from beehive.api.nodeupgradejob import ImageDigests, NodeUpgradeJobSpec
+from beehive.api.rollout_reasons import RolloutReason
 from beehive.api.rollout_records import JobRelease
 from beehive.api.version import is_newer
 from beehive.api.warnings import listed
-from modules.rollout.plan import model, retries
+from modules.rollout.plan import retries
 from modules.rollout.plan.classify import Snapshot
 from modules.rollout.plan.jobs import CLOSE, JOB_SIZE, OwnedJob, build_job, next_job_at
 from modules.rollout.plan.model import Step
@@ -35,7 +36,11 @@ def continue_jobs(
     open_jobs = snapshot.find_open_jobs(stage)
     now = snapshot.observed.now
     step = Step(
-        reason=model.UPGRADING, waiting=describe_jobs(open_jobs), stage=stage, queued=queued, tolerated=tolerated
+        reason=RolloutReason.UPGRADING,
+        waiting=describe_jobs(open_jobs),
+        stage=stage,
+        queued=queued,
+        tolerated=tolerated,
     )
     if build_spec is None or snapshot.is_paused:
         return step
@@ -46,7 +51,9 @@ def continue_jobs(
     annotations = annotate_job(snapshot, spec.node_names or ())
     job = build_job(snapshot.rollout, snapshot.status, snapshot.jobs, stage, spec, tolerated, annotations, reached)
     if rejection := snapshot.observed.rejection:
-        return replace(step, reason=model.JOB_REJECTED, waiting=f"its next job was rejected: {rejection}", create=job)
+        return replace(
+            step, reason=RolloutReason.JOB_REJECTED, waiting=f"its next job was rejected: {rejection}", create=job
+        )
     return replace(step, create=job)
 
 
@@ -118,7 +125,7 @@ def describe_jobs(open_jobs: Sequence[OwnedJob]) -> str:
 
 def wait_for_jobs(open_jobs: Sequence[OwnedJob]) -> Step:
     """Return the step that lets these jobs start no further node, and waits for their nodes in progress."""
-    return Step(reason=model.FINISHING, waiting=f"nodes in progress finish first; {describe_jobs(open_jobs)}")
+    return Step(reason=RolloutReason.FINISHING, waiting=f"nodes in progress finish first; {describe_jobs(open_jobs)}")
 
 
 def find_failure(snapshot: Snapshot, stage: str, failed: Sequence[str], tolerated: int, total: int) -> Failure | None:
@@ -126,15 +133,15 @@ def find_failure(snapshot: Snapshot, stage: str, failed: Sequence[str], tolerate
     if len(failed) > tolerated:
         limit = f"more than the {tolerated:,} tolerated" if tolerated else "and no failure is tolerated"
         message = f"{len(failed):,} of {total:,} nodes failed, {limit}: {describe_nodes(snapshot, failed)}"
-        return Failure(stage=stage, reason=model.TOO_MANY_FAILURES, message=message)
+        return Failure(stage=stage, reason=RolloutReason.TOO_MANY_FAILURES, message=message)
     for owned in (candidate for candidate in snapshot.jobs if candidate.stage == stage):
         job = owned.job
         if job.spec.abort and owned.stopped != CLOSE:
-            return Failure(stage=stage, reason=model.JOB_ABORTED, message=f"job {owned.name} was aborted")
+            return Failure(stage=stage, reason=RolloutReason.JOB_ABORTED, message=f"job {owned.name} was aborted")
         if job.status.reason == "Invalid" and not owned.is_open:
             accepted = condition(job.status.conditions or (), "Accepted")
             message = f"job {owned.name} is invalid: {accepted.message if accepted else 'no reason was given'}"
-            return Failure(stage=stage, reason=model.JOB_INVALID, message=message)
+            return Failure(stage=stage, reason=RolloutReason.JOB_INVALID, message=message)
     return None
 
 

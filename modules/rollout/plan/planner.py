@@ -5,14 +5,16 @@ from collections.abc import Collection, Iterator, Sequence
 from msgspec.structs import replace
 
 from beehive.api import noderollout as api
+from beehive.api.attention.rollouts import with_progress_time
 from beehive.api.node import hold_of
 from beehive.api.noderollout import Failure, NodeRollout, RolloutStatus, StageStatus
 from beehive.api.noderollout_validate import stored_problems, unlimited_stages
 from beehive.api.nodeupgradejob import NodeUpgradeJob
+from beehive.api.rollout_reasons import RolloutReason
 from beehive.api.warnings import listed
 from beehive.environment import rfc3339
 from beehive.text import one_line
-from modules.rollout.plan import catch_up, evidence, model, releases, repairs, retries, rollback, stage, summary
+from modules.rollout.plan import catch_up, evidence, releases, repairs, retries, rollback, stage, summary
 from modules.rollout.plan.allocation import Share, allocate
 from modules.rollout.plan.classify import FAILED, IN_PROGRESS, RETURNED, UPDATED, Indexes, Snapshot
 from modules.rollout.plan.jobs import change_of, is_outdated, owned_jobs, seconds
@@ -23,7 +25,7 @@ from modules.rollout.plan.pruning import find_prunable
 from modules.rollout.plan.revision import find_unrecorded_version, update_status
 from modules.rollout.plan.verdicts import Finding
 
-_ROLLED_BACK_FOR = (model.TOO_MANY_FAILURES, model.NODES_UNHEALTHY, api.CHECK_FAILED)
+_ROLLED_BACK_FOR = (RolloutReason.TOO_MANY_FAILURES, RolloutReason.NODES_UNHEALTHY, api.CHECK_FAILED)
 """The failures that say something about the version, unlike what a person did to a job or to a node."""
 
 
@@ -46,9 +48,10 @@ def decide(
     indexes.valid_spec = rollout.spec
     choice = releases.choose(rollout, claim, observed)
     decision = _decide_revision(take_snapshot(releases.apply(rollout, choice), jobs, claim, observed, indexes))
+    status = releases.record(rollout, decision.status, choice, observed.now)
     return replace(
         decision,
-        status=releases.record(rollout, decision.status, choice, observed.now),
+        status=with_progress_time(rollout.status, status, observed.now),
         lookups=choice.lookups,
         wake_at=earliest(decision.wake_at, choice.wake_at),
     )
@@ -175,7 +178,7 @@ def _time_doubt(snapshot: Snapshot, status: RolloutStatus, step: Step) -> tuple[
     end = None
     if step.doubted:
         end = status.doubt_end_time or rfc3339(now + evidence.find_patience(snapshot, step.doubted))
-    is_idle = step.reason == model.UP_TO_DATE or status.failure is not None
+    is_idle = step.reason == RolloutReason.UP_TO_DATE or status.failure is not None
     wake_at = earliest(
         step.wake_at, seconds(end) if seconds(end) > now else None, None if is_idle else snapshot.facts.expires_at()
     )
@@ -191,7 +194,7 @@ def _find_earlier_undo(snapshot: Snapshot) -> Step | None:
     if not returned:
         return None
     message = f"this release was undone earlier, as these nodes show: {listed(returned)}"
-    failure = Failure(stage=snapshot.status.stage or api.CATCH_UP_STAGE, reason=model.UNDONE, message=message)
+    failure = Failure(stage=snapshot.status.stage or api.CATCH_UP_STAGE, reason=RolloutReason.UNDONE, message=message)
     return Step(reason=failure.reason, failure=failure)
 
 
@@ -226,7 +229,7 @@ def _blames_release(snapshot: Snapshot, row: StageStatus) -> bool:
 def _recount_failure(snapshot: Snapshot, status: RolloutStatus, shares: Sequence[Share]) -> RolloutStatus:
     """Keep the number of failed nodes in the failure's message current. Those in progress may fail after the first."""
     failure = status.failure
-    if failure is None or failure.reason != model.TOO_MANY_FAILURES:
+    if failure is None or failure.reason != RolloutReason.TOO_MANY_FAILURES:
         return status
     for row, share in zip(status.stages or (), shares, strict=True):
         if row.name != failure.stage:
@@ -247,7 +250,7 @@ def _wait_for_other_jobs(snapshot: Snapshot, step: Step) -> Step:
     """Create nothing and conclude nothing while a job of another revision, attempt or stage is open."""
     current = snapshot.find_open_jobs(step.stage)
     others = [owned for owned in snapshot.owned if owned.is_open and owned not in current]
-    if not others or step.reason == model.FINISHING:
+    if not others or step.reason == RolloutReason.FINISHING:
         return step
     waiting = wait_for_jobs(others)
     return replace(step, reason=waiting.reason, waiting=waiting.waiting, create=None)

@@ -56,7 +56,12 @@ def _next_stage(snapshot: Snapshot, status: RolloutStatus) -> int | None:
     """Return the index of the stage to prefetch, if there is one."""
     rows = status.stages or ()
     remaining = [index for index, row in enumerate(rows) if row.phase != api.PASSED]
-    if snapshot.template.prefetch is None or status.failure is not None or status.held or len(remaining) < 2:
+    if (
+        snapshot.template.prefetch is None
+        or status.failure is not None
+        or status.is_auto_suspended
+        or len(remaining) < 2
+    ):
         return None
     current, following = remaining[:2]
     return following if rows[current].phase in (api.SOAKING, api.AWAITING_APPROVAL) else None

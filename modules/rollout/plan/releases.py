@@ -24,12 +24,13 @@ from beehive.api.inventory import running_version
 from beehive.api.meta import Condition, set_condition
 from beehive.api.node import hold_of, is_ready
 from beehive.api.noderollout import NodeRollout, Offer, Releases, RolloutStatus
+from beehive.api.rollout_reasons import RolloutReason
 from beehive.api.rollout_records import installation_key, installation_on
 from beehive.api.version import canonical, is_newer, same
 from beehive.api.version_range import is_later, release_order
 from beehive.environment import rfc3339
 from beehive.text import one_line
-from modules.rollout.plan import model, offers, servers
+from modules.rollout.plan import offers, servers
 from modules.rollout.plan.jobs import seconds
 from modules.rollout.plan.model import Claim, Lookup, Observed
 
@@ -165,13 +166,13 @@ def _list_proved(rollout: NodeRollout, releases: Releases) -> tuple[str, ...] | 
 def _explain_busy(rollout: NodeRollout, *, has_lasting_doubt: bool = False) -> str | None:
     """Say what the rollout must do before another revision may begin, or return None if one may begin now."""
     status = rollout.status
-    if rollout.spec.suspend or status.held:
+    if rollout.spec.suspend or status.is_auto_suspended:
         return "the rollout is resumed"
     is_undoing = status.failure is not None and status.failure.returns_nodes
     if status.phase == api.ROLLING_BACK or api.requested_undo(rollout, status, api.AGAIN if is_undoing else ""):
         return "the rollback has ended"
     is_current = status.uid == rollout.metadata.uid and not api.is_revised(rollout)
-    is_idle = status.phase in _IDLE_PHASES or status.reason == model.NO_NODE_UPGRADED or has_lasting_doubt
+    is_idle = status.phase in _IDLE_PHASES or status.reason == RolloutReason.NO_NODE_UPGRADED or has_lasting_doubt
     if not is_current or not is_idle or api.is_requested(rollout, status, api.RETRY):
         return "the current stages have ended"
     return None

@@ -4,8 +4,8 @@ In a revision that no person began, the hosts that an abandoned release has left
 stays broken says nothing about the new release, as its data may be damaged. It leaves its stage instead of failing it.
 """
 
+from beehive.api.rollout_reasons import RolloutReason
 from beehive.api.warnings import listed
-from modules.rollout.plan import model
 from modules.rollout.plan.classify import FAILED, UPDATED, Snapshot
 from modules.rollout.plan.evidence import max_failures
 from modules.rollout.plan.model import Step
@@ -33,4 +33,4 @@ def find_pause(snapshot: Snapshot) -> Step | None:
         f"no healthy node starts while these are broken or absent after an earlier release: {listed(broken)}; "
         f"repair them, or to go on without one, run: beehive node hold {broken[0]}"
     )
-    return Step(reason=model.TARGETS_DOWN, waiting=waiting, doubted=broken)
+    return Step(reason=RolloutReason.TARGETS_DOWN, waiting=waiting, doubted=broken)

@@ -9,10 +9,10 @@ from beehive.api.copies import ORIGINAL_UID, is_copy
 from beehive.api.installation import SUCCEEDED, Installation
 from beehive.api.noderollout import Failure, NodeRollout, Revision, RolloutStatus, StageStatus
 from beehive.api.nodeupgradejob import NodeUpgradeJobSpec
+from beehive.api.rollout_reasons import RolloutReason
 from beehive.api.rollout_records import release_of
 from beehive.api.version import canonical, same
 from beehive.api.version_range import is_later
-from modules.rollout.plan import model
 from modules.rollout.plan.jobs import OwnedJob
 from modules.rollout.plan.observe import ObservedNode
 
@@ -42,7 +42,7 @@ def update_status(rollout: NodeRollout, owned: Sequence[OwnedJob], nodes: Nodes)
     return replace(
         _learn_from_jobs(status, owned),
         stages=tuple(rows.get(stage.name) or StageStatus(name=stage.name) for stage in rollout.spec.all_stages()),
-        held=status.held and annotations.get(api.RESUMED) != rollout.metadata.uid,
+        held=status.is_auto_suspended and annotations.get(api.RESUMED) != rollout.metadata.uid,
         reinstall=tuple(waiting) or None,
     )
 
@@ -191,7 +191,7 @@ def _begin_revision(
         attempt=1,
         release=api.release_id(template),
         version=canonical(template.version),
-        held=status.held,
+        held=status.is_auto_suspended,
         abandoned=_list_abandoned(status, template.version)[-_MAX_ABANDONED:] or None,
         reinstall=_list_changed(nodes, template.version),
         unrecorded_version=status.unrecorded_version,
@@ -204,7 +204,9 @@ def _list_abandoned(status: RolloutStatus, coming: str) -> tuple[Revision, ...]:
     A version that has passed all stages, with any image, is left out. Undoing a later version returns to it.
     """
     # An undo also takes off the earlier revisions in the list, so none of them counts as completed after it.
-    is_undone = status.failure is not None and (status.failure.returns_nodes or status.failure.reason == model.UNDONE)
+    is_undone = status.failure is not None and (
+        status.failure.returns_nodes or status.failure.reason == RolloutReason.UNDONE
+    )
     earlier = [replace(revision, completed=revision.completed and not is_undone) for revision in status.abandoned or ()]
     last = replace(as_revision(status), completed=bool(status.stages) and not status.stage and not is_undone)
 
@@ -250,7 +252,9 @@ def _apply_requests(
         request = api.requested_undo(rollout, status)
     if request is None:
         return status
-    undone = Failure(stage=status.stage or api.CATCH_UP_STAGE, reason=model.UNDONE, message="an undo was requested")
+    undone = Failure(
+        stage=status.stage or api.CATCH_UP_STAGE, reason=RolloutReason.UNDONE, message="an undo was requested"
+    )
     failure = (failure or undone).with_rollback(keeps_data=request == api.UNDO_KEEPING_DATA)
     return replace(status, failure=replace(failure, undone=True))
 

@@ -18,10 +18,10 @@ from beehive.api.node import hold_of, is_ready
 from beehive.api.noderollout import ROLLBACK_STAGE, Failure, NodeRollout
 from beehive.api.nodeupgradejob import NodeUpgradeJobSpec, Rollback, RollbackKeepingData
 from beehive.api.reasons import ReasonCode
+from beehive.api.rollout_reasons import RolloutReason
 from beehive.api.rollout_records import reason_of
 from beehive.api.version import is_version_for, same
 from beehive.api.warnings import listed
-from modules.rollout.plan import model
 from modules.rollout.plan.classify import UPDATED, Snapshot
 from modules.rollout.plan.jobs import JOB_SIZE, job_name
 from modules.rollout.plan.model import Step
@@ -61,13 +61,13 @@ def advance(snapshot: Snapshot, failure: Failure) -> Step:
     # No job is left. A Node that still shows its agent as connected is probably only reconnecting, as after a change of
     # leader, so the rollback does not count as incomplete yet.
     if reconnecting := [name for name in obstacles.get(_OFFLINE, ()) if is_connected(snapshot.nodes[name].node)]:
-        return Step(reason=model.UPGRADING, waiting=f"waiting for these to connect: {listed(reconnecting)}")
+        return Step(reason=RolloutReason.UPGRADING, waiting=f"waiting for these to connect: {listed(reconnecting)}")
     if silent := [name for name in snapshot.nodes if name not in versions and _is_silent(snapshot, name)]:
         obstacles["offline, and it is not known which version their upgrade left"] = sorted(silent)
     if obstacles:
         waiting = "; ".join(f"{listed(names)}: {why}" for why, names in obstacles.items())
-        return Step(reason=model.ROLLBACK_INCOMPLETE, waiting=waiting)
-    return Step(reason=model.ROLLED_BACK, waiting=_explain_others(snapshot, failure))
+        return Step(reason=RolloutReason.ROLLBACK_INCOMPLETE, waiting=waiting)
+    return Step(reason=RolloutReason.ROLLED_BACK, waiting=_explain_others(snapshot, failure))
 
 
 def find_returning(snapshot: Snapshot, *, is_undo: bool) -> dict[str, str]:

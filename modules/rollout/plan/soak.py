@@ -12,10 +12,10 @@ from beehive.api import nodeupgradejob as job_api
 from beehive.api import proof
 from beehive.api.inventory import DEGRADED, history_key
 from beehive.api.noderollout import Failure, Stage, StageStatus
+from beehive.api.rollout_reasons import RolloutReason
 from beehive.api.version import same
 from beehive.api.warnings import listed
 from beehive.environment import rfc3339
-from modules.rollout.plan import model
 from modules.rollout.plan.allocation import Share
 from modules.rollout.plan.classify import Snapshot
 from modules.rollout.plan.evidence import Evidence, of_stage, wait_for_absent
@@ -71,7 +71,7 @@ def advance(snapshot: Snapshot, share: Share, row: StageStatus, watched: Sequenc
     queries = tuple(check.query for check in stage.checks or ())
     if step is None:
         step = Step(
-            reason=model.STAGE_PASSED,
+            reason=RolloutReason.STAGE_PASSED,
             row=replace(soak.row, not_observed=_describe_gaps(evidence, _find_unproved(soak))),
         )
     step = replace(
@@ -177,7 +177,9 @@ def _checks_work(soak: _Soak) -> Step | None:
     for check in soak.stage.checks or ():
         result = soak.snapshot.observed.checks.get(check.query)
         if result is not None and result.error:
-            return Step(reason=model.CHECK_UNAVAILABLE, waiting=f"check {check.name} has no result: {result.error}")
+            return Step(
+                reason=RolloutReason.CHECK_UNAVAILABLE, waiting=f"check {check.name} has no result: {result.error}"
+            )
     return None
 
 
@@ -197,7 +199,9 @@ def _hosts_are_as_steady_as_before(soak: _Soak) -> Step | None:
         else "the release is not the cause"
     )
     advice = f"if {cause}, run: beehive rollout promote {snapshot.rollout.metadata.name}"
-    return Step(reason=model.HEALTH_UNKNOWN, waiting=f"{waiting}; {advice}", row=replace(soak.row, soak_end_time=None))
+    return Step(
+        reason=RolloutReason.HEALTH_UNKNOWN, waiting=f"{waiting}; {advice}", row=replace(soak.row, soak_end_time=None)
+    )
 
 
 def _explain_excess(soak: _Soak) -> str:
@@ -214,7 +218,7 @@ def _hosts_are_there(soak: _Soak) -> Step | None:
     names = soak.evidence.find(*_OPEN) or [name for name in verdicts if verdicts[name].finding is not Finding.BAD]
     stuck = [name for name in names if verdicts[name].due == math.inf] or names
     if unknown := [name for name in stuck if verdicts[name].finding is Finding.UNKNOWN]:
-        return _wait_for_unknown(soak, unknown, model.HEALTH_UNKNOWN)
+        return _wait_for_unknown(soak, unknown, RolloutReason.HEALTH_UNKNOWN)
     step = wait_for_absent(soak.snapshot, stuck)
     return replace(step, waiting=step.waiting + _explain_excess(soak))
 
@@ -223,14 +227,20 @@ def _time_is_up(soak: _Soak) -> Step | None:
     if soak.snapshot.observed.now >= soak.end or not _needs_proof(soak):
         return None
     return Step(
-        reason=model.SOAKING, waiting=f"soaking until {soak.row.soak_end_time}{_explain_excess(soak)}", wake_at=soak.end
+        reason=RolloutReason.SOAKING,
+        waiting=f"soaking until {soak.row.soak_end_time}{_explain_excess(soak)}",
+        wake_at=soak.end,
     )
 
 
 def _checks_have_run(soak: _Soak) -> Step | None:
     results = ((check.name, soak.snapshot.observed.checks.get(check.query)) for check in soak.stage.checks or ())
     unanswered = [name for name, result in results if result is None or result.asked_at < soak.earliest_end]
-    return Step(reason=model.CHECKING, waiting=f"waiting for the checks {listed(unanswered)}") if unanswered else None
+    return (
+        Step(reason=RolloutReason.CHECKING, waiting=f"waiting for the checks {listed(unanswered)}")
+        if unanswered
+        else None
+    )
 
 
 def _hosts_have_answered(soak: _Soak) -> Step | None:
@@ -241,12 +251,14 @@ def _hosts_have_answered(soak: _Soak) -> Step | None:
         return None
     answers_due = seconds(soak.row.asked_time) + _ANSWER_DELAY
     if soak.snapshot.observed.now < answers_due:
-        return replace(_wait_for_unknown(soak, evidence.find(Finding.ASKED), model.CHECKING), wake_at=answers_due)
+        return replace(
+            _wait_for_unknown(soak, evidence.find(Finding.ASKED), RolloutReason.CHECKING), wake_at=answers_due
+        )
     if evidence.find(Finding.PROVED) and evidence.spare(unproved) >= 0:
         return None
     if unanswered := evidence.find(Finding.ASKED):
-        return replace(_wait_for_unknown(soak, unanswered, model.HEALTH_UNKNOWN), doubted=unanswered)
-    return _wait_for_unknown(soak, unproved or sorted(evidence.verdicts), model.CHECKING)
+        return replace(_wait_for_unknown(soak, unanswered, RolloutReason.HEALTH_UNKNOWN), doubted=unanswered)
+    return _wait_for_unknown(soak, unproved or sorted(evidence.verdicts), RolloutReason.CHECKING)
 
 
 def _wait_for_unknown(soak: _Soak, names: Sequence[str], reason: str) -> Step:
@@ -258,13 +270,15 @@ def _is_approved(soak: _Soak) -> Step | None:
     if not _needs_approval(soak.snapshot, soak.stage):
         return None
     waiting = f"to continue, run: beehive rollout approve {soak.snapshot.rollout.metadata.name} {soak.stage.name}"
-    return Step(reason=model.AWAITING_APPROVAL, waiting=waiting, row=replace(soak.row, phase=api.AWAITING_APPROVAL))
+    return Step(
+        reason=RolloutReason.AWAITING_APPROVAL, waiting=waiting, row=replace(soak.row, phase=api.AWAITING_APPROVAL)
+    )
 
 
 def _is_approved_if_requested(soak: _Soak) -> Step | None:
     """Keep asking for an approval while hosts come and go. They must still have their proof afterwards."""
     was_requested = (
-        soak.snapshot.status.reason == model.AWAITING_APPROVAL and soak.snapshot.status.stage == soak.stage.name
+        soak.snapshot.status.reason == RolloutReason.AWAITING_APPROVAL and soak.snapshot.status.stage == soak.stage.name
     )
     is_valid = soak.snapshot.observed.now >= soak.earliest_end and not (_explain_excess(soak) and _find_doubted(soak))
     return _is_approved(soak) if was_requested and is_valid else None
@@ -273,7 +287,7 @@ def _is_approved_if_requested(soak: _Soak) -> Step | None:
 def _version_stays(soak: _Soak) -> Step | None:
     changing = _find_change(soak.snapshot, soak.evidence.verdicts)
     wake_at = soak.snapshot.observed.now + _CHANGE_DELAY
-    return Step(reason=model.SOAKING, waiting=changing, wake_at=wake_at) if changing else None
+    return Step(reason=RolloutReason.SOAKING, waiting=changing, wake_at=wake_at) if changing else None
 
 
 _WAITS: tuple[Callable[[_Soak], Step | None], ...] = (

@@ -9,9 +9,10 @@ from msgspec.structs import replace
 from beehive.api import noderollout as api
 from beehive.api.node import is_ready, ready_changed_at
 from beehive.api.noderollout import Failure, Stage, StageStatus
+from beehive.api.rollout_reasons import RolloutReason
 from beehive.api.warnings import listed
 from beehive.environment import rfc3339
-from modules.rollout.plan import model, repairs, soak
+from modules.rollout.plan import repairs, soak
 from modules.rollout.plan.allocation import Share, choose, count_vacated
 from modules.rollout.plan.claims import explain_conflict
 from modules.rollout.plan.classify import (
@@ -89,11 +90,11 @@ def advance(snapshot: Snapshot, row: StageStatus, share: Share, pause: Step | No
     row = step.row or row
     if step.failure:
         return replace(step, row=row)
-    if step.reason in (model.STAGE_PASSED, model.NO_NODE_UPGRADED):
+    if step.reason in (RolloutReason.STAGE_PASSED, RolloutReason.NO_NODE_UPGRADED):
         pause = pause or (wait_for_jobs(open_jobs) if open_jobs else _wait_for_repairs(snapshot))
     if pause:
         return replace(step, reason=pause.reason, waiting=pause.waiting, doubted=pause.doubted, row=row)
-    if step.reason == model.STAGE_PASSED:
+    if step.reason == RolloutReason.STAGE_PASSED:
         row = replace(row, phase=api.PASSED, completion_time=rfc3339(snapshot.observed.now))
         row = replace(row, soaks=None, soak_end_time=None, asked_time=None, observed_time=None)
     return replace(step, row=row)
@@ -116,7 +117,7 @@ def _observe(snapshot: Snapshot, row: StageStatus, share: Share, watched: list[s
     step, evidence = soak.advance(
         snapshot, share, replace(row, soak_start_time=start, scope=_hash_scope(stage)), watched
     )
-    is_over = step.failure is not None or step.reason == model.STAGE_PASSED
+    is_over = step.failure is not None or step.reason == RolloutReason.STAGE_PASSED
     jobs = None if pause or is_over else _continue_jobs(snapshot, share, evidence)
     if jobs is None:
         return step
@@ -152,7 +153,9 @@ def _wait_for_repairs(snapshot: Snapshot) -> Step | None:
 def _wait_for_members(snapshot: Snapshot, share: Share) -> Step | None:
     """Return why the soak cannot begin although no node can be started now."""
     if retrying := share.find(RETRYING):
-        return Step(reason=model.RETRYING, waiting=f"these are tried again soon: {describe_nodes(snapshot, retrying)}")
+        return Step(
+            reason=RolloutReason.RETRYING, waiting=f"these are tried again soon: {describe_nodes(snapshot, retrying)}"
+        )
     return wait_for_servers(snapshot)
 
 
@@ -163,8 +166,10 @@ def wait_for_servers(snapshot: Snapshot) -> Step | None:
         return None
     if awaited := snapshot.control_plane.awaited:
         waiting = f"these wait until rollout {awaited} has completed {snapshot.status.version} on the servers"
-        return Step(reason=model.WAITING_FOR_SERVERS, waiting=f"{waiting}: {listed(names)}")
-    return Step(reason=model.VERSION_SKEW, waiting=f"these wait for the servers: {describe_nodes(snapshot, names)}")
+        return Step(reason=RolloutReason.WAITING_FOR_SERVERS, waiting=f"{waiting}: {listed(names)}")
+    return Step(
+        reason=RolloutReason.VERSION_SKEW, waiting=f"these wait for the servers: {describe_nodes(snapshot, names)}"
+    )
 
 
 def _begin_unless_soaking(snapshot: Snapshot, row: StageStatus, share: Share, watched: list[str]) -> StageStatus:
@@ -191,7 +196,7 @@ def fail_by_hand(snapshot: Snapshot, share: Share) -> Failure | None:
     """Return the failure of a stage from whose nodes somebody has taken the version, if there are any."""
     changed = share.find(CHANGED)
     message = f"these no longer run {snapshot.status.version}, because they were changed by hand: {listed(changed)}"
-    return Failure(stage=share.stage.name, reason=model.NODES_CHANGED, message=message) if changed else None
+    return Failure(stage=share.stage.name, reason=RolloutReason.NODES_CHANGED, message=message) if changed else None
 
 
 def _hash_scope(stage: Stage) -> str:
@@ -237,10 +242,10 @@ def _end_without_soak(snapshot: Snapshot, row: StageStatus, share: Share, watche
     failure = fail_by_hand(snapshot, share)
     if failed := share.find(FAILED):
         message = f"no node was upgraded, and these failed: {describe_nodes(snapshot, failed)}"
-        failure = Failure(stage=row.name, reason=model.TOO_MANY_FAILURES, message=message)
+        failure = Failure(stage=row.name, reason=RolloutReason.TOO_MANY_FAILURES, message=message)
     if failure:
         return Step(reason=failure.reason, failure=failure)
-    return Step(reason=model.NO_NODE_UPGRADED, waiting=_explain_no_upgrade(snapshot, share))
+    return Step(reason=RolloutReason.NO_NODE_UPGRADED, waiting=_explain_no_upgrade(snapshot, share))
 
 
 def _end_empty_stage(snapshot: Snapshot) -> Step | None:
@@ -258,8 +263,8 @@ def _end_empty_stage(snapshot: Snapshot) -> Step | None:
     if not newer and not has_begun:
         newer = snapshot.find(NEWER)
     if newer:
-        return Step(reason=model.NO_NODE_UPGRADED, waiting=explain_newer(snapshot, newer))
-    return Step(reason=model.STAGE_PASSED) if snapshot.find(UPDATED) else None
+        return Step(reason=RolloutReason.NO_NODE_UPGRADED, waiting=explain_newer(snapshot, newer))
+    return Step(reason=RolloutReason.STAGE_PASSED) if snapshot.find(UPDATED) else None
 
 
 def find_unreturned(snapshot: Snapshot) -> list[str]:

@@ -7,9 +7,10 @@ import msgspec
 from beehive.api import noderollout as api
 from beehive.api.meta import Condition, set_condition
 from beehive.api.noderollout import Failure, NodeRollout, RolloutStatus
+from beehive.api.rollout_reasons import RolloutReason
 from beehive.environment import rfc3339
 from beehive.text import one_line
-from modules.rollout.plan import classify, model
+from modules.rollout.plan import classify
 from modules.rollout.plan.claims import explain_conflict
 from modules.rollout.plan.classify import Snapshot
 from modules.rollout.plan.model import Claim, Step
@@ -51,7 +52,7 @@ def summarise(snapshot: Snapshot, status: RolloutStatus, step: Step) -> RolloutS
         conflicts=len(claim.lost),
         done=f"{counts[classify.UPDATED]}/{len(snapshot.selected)}",
     )
-    is_ready = not stage and step.reason != model.NODES_NOT_RETURNED and not step.is_reverting
+    is_ready = not stage and step.reason != RolloutReason.NODES_NOT_RETURNED and not step.is_reverting
     is_ready = is_ready and not snapshot.is_on_the_way
     return _set_conditions(snapshot.rollout, status, claim, snapshot.observed.now, is_ready=is_ready)
 
@@ -74,35 +75,35 @@ def _find_phase(rollout: NodeRollout, status: RolloutStatus, step: Step) -> tupl
     suspended.
     """
     resume = f"run: beehive rollout resume {rollout.metadata.name}"
-    if status.held:
+    if status.is_auto_suspended:
         stopped = f"; it had stopped: {status.failure.message}" if status.failure else ""
         held = f"held because it is a restored copy of an earlier rollout, so no node is started{stopped}"
-        return api.SUSPENDED, model.RESTORED, f"{held}; to release it, {resume}"
+        return api.SUSPENDED, RolloutReason.RESTORED, f"{held}; to release it, {resume}"
     if failure := status.failure:
         return _find_stopped_phase(rollout, failure, step)
     if step.reason == api.INVALID:
         return api.INVALID, step.reason, step.waiting
-    if step.reason == model.UP_TO_DATE:
+    if step.reason == RolloutReason.UP_TO_DATE:
         return api.COMPLETED, step.reason, step.waiting
     if rollout.spec.suspend:
         return api.SUSPENDED, api.SUSPENDED, f"suspended; to continue, {resume}"
-    if step.is_reverting or step.reason == model.NODES_NOT_RETURNED:
+    if step.is_reverting or step.reason == RolloutReason.NODES_NOT_RETURNED:
         return api.PROGRESSING, step.reason, step.waiting
     waiting = f"{status.stage or api.CATCH_UP_STAGE}: {step.waiting}"
     if not status.stage:
         return api.CATCHING_UP, step.reason, waiting
-    phase = api.AWAITING_APPROVAL if step.reason == model.AWAITING_APPROVAL else api.PROGRESSING
+    phase = api.AWAITING_APPROVAL if step.reason == RolloutReason.AWAITING_APPROVAL else api.PROGRESSING
     return phase, step.reason, waiting
 
 
 def _find_stopped_phase(rollout: NodeRollout, failure: Failure, step: Step) -> tuple[str, str, str]:
     """Return the phase of a revision that has stopped. `RolledBack` means that no node is left to return."""
-    cause = failure.message if failure.reason == model.UNDONE else f"{failure.stage} failed: {failure.message}"
-    if step.reason == model.ROLLBACK_INCOMPLETE:
+    cause = failure.message if failure.reason == RolloutReason.UNDONE else f"{failure.stage} failed: {failure.message}"
+    if step.reason == RolloutReason.ROLLBACK_INCOMPLETE:
         return api.FAILED, step.reason, f"the rollback is incomplete; {step.waiting}; {cause}"
     if not failure.returns_nodes:
         phase = api.FAILED
-    elif step.reason == model.ROLLED_BACK:
+    elif step.reason == RolloutReason.ROLLED_BACK:
         phase = api.ROLLED_BACK
     else:
         phase = api.ROLLING_BACK

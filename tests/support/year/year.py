@@ -249,7 +249,8 @@ class Year:
         rollouts, nodes = [self.rollout], self.cloud.store.nodes
         stopped = (api.FAILED, api.ROLLING_BACK, api.ROLLED_BACK, api.INVALID)
         yield "beehive_rollouts", {key: value for key, value in metrics.by_phase(rollouts).items() if key[0] in stopped}
-        yield "beehive_rollouts_held", metrics.held(rollouts)
+        obstructed = getattr(metrics, "obstructed", None) or metrics.held  # Its name up to release 0.6.0.
+        yield "beehive_rollouts_held", obstructed(rollouts)
         states = (labels for node in nodes.values() for labels in node_metrics.health_states(node))
         yield "beehive_target_health_nodes", {labels: 1 for labels in states if labels[1] in ("Down", "Unhealthy")}
         if hasattr(metrics, "behind"):  # Release 0.5.0 has neither.

@@ -96,12 +96,14 @@ def _check_registry(cluster: Cluster, check: Check, rollout: NodeRollout) -> Fin
 
 
 def _check_source(check: Check, rollout: NodeRollout) -> Finding | None:
-    """Say if the last lookup has no answer. The check `work` decides when that needs a person."""
+    """Warn if the rollout's last lookup has failed. Somebody who checks a new rollout should not wait for an hour."""
+    name = rollout.metadata.name
     source = condition(rollout.status.conditions or (), SOURCE_AVAILABLE)
-    if source and source.status == "True":
+    if source is None:
+        return check.unknown(f"the source of rollout {name} has not answered yet")
+    if source.status == "True":
         return None
-    cause = f": {source.message}" if source else " yet"
-    return check.unknown(f"the source of rollout {rollout.metadata.name} has not answered{cause}")
+    return check.warning(f"rollout {name} cannot take a release: {source.message}", f"beehive rollout describe {name}")
 
 
 async def notifier(cluster: Cluster, check: Check) -> list[Finding]:

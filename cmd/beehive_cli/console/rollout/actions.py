@@ -15,6 +15,7 @@ from beehive.api import noderollout as api
 from beehive.api.noderollout import NodeRollout
 from beehive.api.noderollout_validate import stored_problems, unlimited_stages
 from beehive.api.nodeupgradejob import NodeUpgradeJobSpec
+from beehive.api.rollout_reasons import RolloutReason
 from beehive.api.validate import printable
 from beehive.api.version import normalised, same
 from beehive.api.version_range import is_later
@@ -24,7 +25,6 @@ from beehive_cli.console.job.rollback import DATA_WARNING, KEPT_DATA_NOTE
 from beehive_cli.console.resource import Patch
 from beehive_cli.console.rollout.client import invalid
 from modules.rollout.plan.classify import IN_PROGRESS, Snapshot
-from modules.rollout.plan.model import NO_NODE_UPGRADED, ROLLBACK_INCOMPLETE
 from modules.rollout.plan.rollback import find_lasting_obstacle, find_returning, undo_command
 from modules.taskmanager.codes import clean_version, nodes, one_line
 
@@ -35,7 +35,7 @@ def suspend(rollout: NodeRollout) -> Patch:
 
 
 def resume(rollout: NodeRollout) -> Patch:
-    """Return the patch that resumes the rollout, and releases it if it is held."""
+    """Return the patch that resumes the rollout, and releases it if it is a restored copy."""
     patch: Patch = {"spec": {"suspend": False}} if rollout.spec.suspend else {}
     return patch | _annotated(rollout, {}, release=True)
 
@@ -142,7 +142,7 @@ def retry(rollout: NodeRollout, revision: int | None = None) -> Patch:
     status = rollout.status
     if status.phase == api.ROLLING_BACK:
         raise RejectedError(f"Rollout {name} is rolling back. Wait for that with: beehive rollout watch {name}")
-    has_nodes_left = status.failed or status.skipped or status.reason == NO_NODE_UPGRADED
+    has_nodes_left = status.failed or status.skipped or status.reason == RolloutReason.NO_NODE_UPGRADED
     if status.failure is None and not has_nodes_left:
         raise RejectedError(f"Rollout {name} has nothing to retry: it has not failed, and neither has any node.")
     return _annotated(rollout, {api.RETRY: api.request_value(status)}, release=True)
@@ -246,7 +246,7 @@ def advice(rollout: NodeRollout) -> str:
     """Say what the operator can do about a rollout that has stopped, or return an empty string."""
     name = rollout.metadata.name
     status = rollout.status
-    if status.reason == ROLLBACK_INCOMPLETE:
+    if status.reason == RolloutReason.ROLLBACK_INCOMPLETE:
         return f"Once the cause is fixed, return the remaining nodes with: {undo_command(rollout, status.failure)}"
     retry_advice = f"Set another version or image, or try this release again with: beehive rollout retry {name}"
     return retry_advice if status.phase in (api.FAILED, api.ROLLED_BACK) else ""
@@ -270,6 +270,6 @@ def _must_be_current(rollout: NodeRollout, revision: int | None, *, may_be_inval
 
 def _annotated(rollout: NodeRollout, annotations: dict[str, str], *, release: bool = False) -> Patch:
     """Return the patch that sets these annotations. With `release`, it also ends the hold of a restored copy."""
-    if release and rollout.status.held:
+    if release and rollout.status.is_auto_suspended:
         annotations = {**annotations, api.RESUMED: rollout.metadata.uid}
     return {"metadata": {"annotations": annotations}} if annotations else {}

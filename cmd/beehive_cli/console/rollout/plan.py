@@ -169,7 +169,7 @@ def warnings(expected: Preview) -> list[str]:
     texts = rollout_warnings(snapshot.rollout.spec)
     if snapshot.claim.lost:
         texts.append(explain_conflict(snapshot.claim))
-    if snapshot.status.held:
+    if snapshot.status.is_auto_suspended:
         texts.append("it is a restored copy, so it is held until it is resumed")
     if snapshot.status.failure is not None:
         texts.append("this revision has stopped; it continues only after a retry")

@@ -31,7 +31,8 @@ export function policy(context) {
 
 function drawSummary(row) {
   if (!row) return empty("There is no such reboot policy", "It may have been deleted. The Rollouts view lists the others.");
-  return row.waiting && card("", h("p", { class: "lead" }, prose(row.waiting)));
+  const isShownAbove = ["Stopped", "Invalid"].includes(row.phase);
+  return row.waiting && !isShownAbove && card("", h("p", { class: "lead" }, prose(row.waiting)));
 }
 
 function drawWindows(windows) {

@@ -9,6 +9,7 @@ from beehive.api.inventory import inventory_of
 from beehive.api.meta import condition
 from beehive.api.noderollout import Check, NodeRollout, Stage, StageStatus
 from beehive.api.nodeupgradejob import NodeUpgradeJob
+from beehive.api.rollout_reasons import RolloutReason
 from beehive.api.selection import selected
 from beehive.environment import rfc3339
 from beehive.text import one_line
@@ -23,7 +24,6 @@ from beehive_cli.ui.views.attention import items_of, list_items
 from beehive_cli.ui.views.jobs import job_row
 from beehive_cli.ui.views.policies import policy_row
 from modules.rollout.plan.jobs import owned_jobs
-from modules.rollout.plan.model import CHECK_UNAVAILABLE
 
 
 def _row(rollout: NodeRollout, now: float) -> dict[str, object]:
@@ -158,5 +158,5 @@ def _check_state(rollout: NodeRollout, row: StageStatus, check: Check) -> str:
     if failure and failure.stage == row.name:
         return "Failed" if (failure.reason, failure.check) == (api.CHECK_FAILED, check.name) else "Stopped"
     if row.phase in (api.SOAKING, api.AWAITING_APPROVAL):
-        return "Unavailable" if rollout.status.reason == CHECK_UNAVAILABLE else "Running"
+        return "Unavailable" if rollout.status.reason == RolloutReason.CHECK_UNAVAILABLE else "Running"
     return "Passed" if row.phase == api.PASSED else "Pending"

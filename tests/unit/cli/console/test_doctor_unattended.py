@@ -69,7 +69,7 @@ def test_rollout_that_follows_nothing_needs_no_registry():
 
 def test_unavailable_source_is_reported_with_its_cause():
     (finding,) = examine(unattended.releases, ALLOWED, items=[following(is_available="False")])
-    assert finding.message == "the source of rollout north has not answered: the channel is away"
+    assert (finding.level, finding.message) == ("warning", "rollout north cannot take a release: the channel is away")
     finding = examine(unattended.work, items=[following(is_available="False")], now=3600)[-1]
     assert (finding.level, finding.message) == (
         "warning",

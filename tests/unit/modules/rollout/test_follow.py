@@ -138,13 +138,13 @@ def test_source_that_is_away_or_offers_another_program_changes_nothing_and_shows
     sim.look_up.error = "it cannot be reached"
     sim.run(2 * DAY)
     assert (sim.status.revision, sim.conditions()) == (1, {"Ready"})
-    assert metrics.held([sim.rollout])["SourceUnavailable",] == 1
+    assert metrics.obstructed([sim.rollout])["SourceUnavailable",] == 1
     sim.look_up.error = None
     offer(sim, K3S_NEW)
     assert sim.status.revision == 1
     assert "not a release of the same program" in source_condition(sim).message
     offer(sim, SECOND, soaks=0)
-    assert (sim.status.version, metrics.held([sim.rollout])["SourceUnavailable",]) == (SECOND, 0)
+    assert (sim.status.version, metrics.obstructed([sim.rollout])["SourceUnavailable",]) == (SECOND, 0)
 
 
 def test_no_revision_begins_during_the_stages_or_while_suspended():

@@ -174,7 +174,7 @@ async def test_rejected_job_is_shown_in_the_status_and_tried_again_with_a_backof
         status = harness.sim.status
         assert (status.reason, "allowDrain" in status.waiting) == ("JobRejected", True)
         assert len(harness.peers.all_of(CreateJob)) < 20
-        assert harness.module.metrics.numbers(metrics.ROLLOUTS_HELD)["JobRejected",] == 1
+        assert harness.module.metrics.numbers(metrics.OBSTRUCTED)["JobRejected",] == 1
         harness.peers.answer(CreateJob, harness.create)
         await asyncio.sleep(60)
         assert (len(harness.sim.jobs), harness.sim.status.reason) == (1, "Upgrading")

@@ -13,8 +13,9 @@ import pytest
 from beehive.api import noderollout as api
 from beehive.api.nodeupgradejob import IN_PROGRESS
 from beehive.api.reasons import ReasonCode
+from beehive.api.rollout_reasons import RolloutReason
 from beehive_cli.console.rollout import actions
-from modules.rollout.plan import classify, model
+from modules.rollout.plan import classify
 from modules.rollout.plan.claims import claims
 from modules.rollout.plan.model import CheckResult, Observed
 from modules.rollout.plan.planner import decide, take_snapshot
@@ -317,38 +318,38 @@ BAD_HOST = NeedsPerson("Repeating it would disturb the host, or hide a fault of 
 OTHER_KIND = NoWait("Only other kinds of job have it.")
 
 REASONS = {
-    model.UPGRADING: slow_host,
-    model.FINISHING: new_release_during_an_upgrade,
-    model.SOAKING: soak,
-    model.CHECKING: _prometheus(CheckResult(0.0)),
-    model.CHECK_UNAVAILABLE: _prometheus(CheckResult(0.0, error="connection refused")),
-    model.CATCHING_UP: late_slow_host,
-    model.NO_NODE_UPGRADED: offline_canary,
-    model.JOB_REJECTED: rejected_job,
-    model.NODES_NOT_RETURNED: revert_with_an_offline_canary,
-    model.HEALTH_UNKNOWN: _absence(shuts_down=False),
-    model.NODES_AWAY: _absence(shuts_down=True),
-    model.TARGETS_DOWN: stopped_service,
-    model.NODES_RECOVERING: crash_in_a_passed_stage,
-    model.RETRYING: _refusal(**REGISTRY_DOWN),
-    model.WAITING_FOR_SERVERS: servers_first,
-    model.VERSION_SKEW: servers_upgraded_by_hand,
-    model.ROLLBACK_INCOMPLETE: undo_with_an_offline_node,
+    RolloutReason.UPGRADING: slow_host,
+    RolloutReason.FINISHING: new_release_during_an_upgrade,
+    RolloutReason.SOAKING: soak,
+    RolloutReason.CHECKING: _prometheus(CheckResult(0.0)),
+    RolloutReason.CHECK_UNAVAILABLE: _prometheus(CheckResult(0.0, error="connection refused")),
+    RolloutReason.CATCHING_UP: late_slow_host,
+    RolloutReason.NO_NODE_UPGRADED: offline_canary,
+    RolloutReason.JOB_REJECTED: rejected_job,
+    RolloutReason.NODES_NOT_RETURNED: revert_with_an_offline_canary,
+    RolloutReason.HEALTH_UNKNOWN: _absence(shuts_down=False),
+    RolloutReason.NODES_AWAY: _absence(shuts_down=True),
+    RolloutReason.TARGETS_DOWN: stopped_service,
+    RolloutReason.NODES_RECOVERING: crash_in_a_passed_stage,
+    RolloutReason.RETRYING: _refusal(**REGISTRY_DOWN),
+    RolloutReason.WAITING_FOR_SERVERS: servers_first,
+    RolloutReason.VERSION_SKEW: servers_upgraded_by_hand,
+    RolloutReason.ROLLBACK_INCOMPLETE: undo_with_an_offline_node,
     api.CONFLICT: conflict,
-    model.AWAITING_APPROVAL: NeedsPerson("The stage asks for one."),
-    model.RESTORED: NeedsPerson("A restored copy may be older than an undo, which only a person knows."),
+    RolloutReason.AWAITING_APPROVAL: NeedsPerson("The stage asks for one."),
+    RolloutReason.RESTORED: NeedsPerson("A restored copy may be older than an undo, which only a person knows."),
     api.SUSPENDED: DECISION,
-    model.JOB_ABORTED: DECISION,
-    model.UNDONE: DECISION,
-    model.NODES_CHANGED: DECISION,
+    RolloutReason.JOB_ABORTED: DECISION,
+    RolloutReason.UNDONE: DECISION,
+    RolloutReason.NODES_CHANGED: DECISION,
     api.INVALID: BAD_SPEC,
-    model.JOB_INVALID: BAD_SPEC,
-    model.TOO_MANY_FAILURES: EVIDENCE,
-    model.NODES_UNHEALTHY: EVIDENCE,
+    RolloutReason.JOB_INVALID: BAD_SPEC,
+    RolloutReason.TOO_MANY_FAILURES: EVIDENCE,
+    RolloutReason.NODES_UNHEALTHY: EVIDENCE,
     api.CHECK_FAILED: EVIDENCE,
-    model.ROLLED_BACK: EVIDENCE,
-    model.STAGE_PASSED: NoWait("The next stage follows in the same pass."),
-    model.UP_TO_DATE: NoWait("All stages have passed."),
+    RolloutReason.ROLLED_BACK: EVIDENCE,
+    RolloutReason.STAGE_PASSED: NoWait("The next stage follows in the same pass."),
+    RolloutReason.UP_TO_DATE: NoWait("All stages have passed."),
 }
 """By `status.reason`, or by condition."""
 
@@ -428,7 +429,7 @@ def _constants(module):
 
 
 def test_every_reason_has_a_row():
-    assert set(REASONS) == _constants(model) | {api.CONFLICT, api.SUSPENDED, api.INVALID, api.CHECK_FAILED}
+    assert set(REASONS) == {*RolloutReason, api.CONFLICT}
     assert set(STATES) == _constants(classify)
     assert set(CODES) == {code for code in ReasonCode if code.phase != IN_PROGRESS}
     for code, row in CODES.items():

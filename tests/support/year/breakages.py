@@ -1,0 +1,254 @@
+"""Break one thing in a generated fleet at a random time, and ask everything that tells a person.
+
+The judge knows no reason code. It sees when hosts are online and what they run, and whether a stage soaks.
+"""
+
+import asyncio
+from itertools import dropwhile
+from types import SimpleNamespace
+from unittest.mock import patch
+
+import msgspec
+from msgspec.structs import replace
+
+from beehive.api import noderollout as api
+from beehive.api.meta import condition
+from beehive.api.node import NodeSpec
+from beehive.api.nodeupgradejob import PLURAL as JOBS
+from beehive.errors import UnavailableError
+from beehive.messages.kubernetes import NodeChanged, RecordEvent, Rejected
+from beehive.messages.workloads import ListObjects, Objects
+from beehive_cli.console.doctor import unattended as doctor
+from beehive_cli.console.doctor.findings import Check
+from beehive_cli.ui.cluster import Snapshot
+from beehive_cli.ui.views.fleet import Fleet as FleetView
+from modules.notifier.config import Config
+from modules.notifier.metrics import ATTENTION, FAILING
+from modules.notifier.module import Notifier
+from modules.rollout.config import Config as RolloutConfig
+from tests.support.noderollouts import REST, decoded, manifest
+from tests.support.year.agent import TARGET
+from tests.support.year.channel import Channel
+from tests.support.year.cloud import _Informer
+from tests.support.year.generated import NEW, OLD, Fleet
+from tests.support.year.host import DAY, HOUR
+from tests.support.year.unattended import Unattended
+from tests.support.year.year import NAME
+
+CAUSES = {
+    "permission": "may not create jobs",
+    "gate": "may not list backups",
+    "source": "cannot be reached",
+    "budget": "bystander",
+    "label": "label zone",
+    "receiver": "may not create jobs",
+    "host": "edge-",
+}
+"""By what is broken, the words that name the cause. A receiver is down while a permission is missing."""
+_TEMPLATES = {
+    "gate": {
+        "waitFor": [
+            {"name": "backup", "objects": {"apiVersion": "v1", "kind": "Pod"}, "expr": "true", "allowEmpty": True}
+        ]
+    },
+    "budget": {"disruptionBudget": {"groupBy": ["zone"], "maxUnavailable": 5}},
+    "label": {"windows": [{"start": "00:00", "end": "24:00", "timeZoneLabel": "zone"}]},
+}
+_STEP = 60
+_DELIVERY = 180
+"""Seconds in which the cloud must have passed its judgement on."""
+
+
+class _Objects(Unattended):
+    """Also answers for the gate."""
+
+    accepts = (*Unattended.accepts, ListObjects)
+
+    def _answer(self, endpoint, request):
+        if isinstance(request, ListObjects):
+            return Rejected(CAUSES["gate"]) if self._year.is_broken else Objects(())
+        return super()._answer(endpoint, request)
+
+
+class BrokenFleet(Fleet):
+    """`run` raises AssertionError if somebody is not told, or is still told after the repair."""
+
+    def __init__(self, seed, directory, thing):
+        super().__init__(f"{seed} {thing}", directory)
+        self.thing = thing
+        self.past = max(self.past, 3 * DAY)  # A new host with habits would need a promotion too.
+        self.is_broken = self._is_chat_down = False
+        self.messages, self._events = [], []
+        self._source = SimpleNamespace(first_version=OLD, is_registry_up=True)
+        self._victim = None
+
+    def run(self):
+        handle, create = _Informer._handle, _Informer._create
+
+        def handle_and_record(informer, endpoint, envelope):
+            if isinstance(envelope.body, RecordEvent):
+                self._events.append(envelope.body)
+            handle(informer, endpoint, envelope)
+
+        def create_if_allowed(informer, job):
+            is_denied = self.is_broken and self.thing in ("permission", "receiver")
+            return Rejected(CAUSES["permission"], may_pass=True) if is_denied else create(informer, job)
+
+        with patch.multiple(_Informer, _handle=handle_and_record, _create=create_if_allowed):
+            return super().run()
+
+    def _modules(self):
+        self._notifier = Notifier(
+            Config(urls_file=str(self.directory / "urls")), self.cloud.environment, send=self._send
+        )
+        return self._objects.modules() | {"notifier": self._notifier}
+
+    def _send(self, _url, title, body, *_):
+        if self._is_chat_down:
+            raise UnavailableError("is down")
+        self.messages.append(f"{title}: {body}")
+        return True
+
+    async def _interrupt_cloud(self, _random):
+        """The leader changes once, while the problem stands."""
+
+    async def _change_leader(self):
+        await self.cloud.kill_leader()
+        await self.cloud.start_leader()
+        await asyncio.sleep(_DELIVERY)
+
+    async def roll_out(self):
+        await self._set_up()
+        await self._release_and_break()
+        await self._await_standstill()
+        if self.thing == "receiver":
+            assert self._notifier.metrics.numbers(FAILING)["1",] == 1
+        else:
+            await self._check_told()
+        self._is_chat_down = False
+        await self._change_leader()
+        await self._check_told()
+        assert not self._ends(), "nothing has been repaired yet"
+        self._set_broken(False)
+        await self._until(lambda: all(host.program.version == NEW for host in self.cloud.hosts.values()), "the end")
+        await asyncio.sleep(2 * _DELIVERY)
+        answers = await self._ask()
+        assert not any(answers.values()), answers
+        assert self._ends()
+
+    def _ends(self):
+        """Return the messages which say that all is well, after the first that has named the cause."""
+        later = dropwhile(lambda message: self._cause() not in message, self.messages)
+        return [message for message in later if message.startswith("Resolved: Rollout") and "no longer" in message]
+
+    def _cause(self):
+        return self._victim.name if self._victim else CAUSES[self.thing]
+
+    async def _set_up(self):
+        cloud = self.cloud
+        self._objects = _Objects(self)
+        cloud.channel = Channel(self._source)
+        cloud.further_modules = self._modules
+        self._bystanders = [f"bystander-{number}" for number in range(5)]
+        for name in self._bystanders:
+            cloud.register_node(name)
+        for name in cloud.store.nodes:
+            self._edit_node(name, zone="UTC", fleet=str(name in cloud.hosts))
+        await self._change_leader()
+
+    async def _release_and_break(self):
+        """Break the thing before the release, or at any time in the first half of its soak."""
+        template = {"version": NEW, "target": TARGET, "concurrency": 4, **_TEMPLATES.get(self.thing, {})}
+        spec = {"selector": {"matchLabels": {"fleet": "True"}}}
+        spec["stages"] = [{"name": "canary", "size": self.canaries, "soakSeconds": self.soak}, REST]
+        self.cloud.channel.version = NEW
+        is_early = self.thing != "host" and self.random.random() < 0.5
+        self._set_broken(is_early)
+        self.cloud.create_rollout(decoded(manifest(NAME, template=template, follow={"channel": "stable"}, **spec)))
+        if not is_early:
+            await self._until(self._is_soaking, "the soak")
+            await asyncio.sleep(self.random.uniform(0, self.soak / 2))
+            self._set_broken(True)
+
+    def _set_broken(self, is_broken):
+        self.is_broken = is_broken
+        self._is_chat_down = is_broken and self.thing == "receiver"
+        self._source.is_registry_up = not (is_broken and self.thing == "source")
+        if self.thing == "label":
+            for name in self.cloud.hosts:
+                self._edit_node(name, zone="Nowhere" if is_broken else "UTC")
+        elif self.thing == "budget":
+            for name in self._bystanders:
+                self._edit_node(name, is_cordoned=is_broken)
+        elif self.thing == "host" and is_broken:
+            self._victim = self.random.choice(self._members["canary"])
+            self._victim._is_stuck_at_boot = True
+            self._victim.pull_the_plug()
+        elif self._victim:
+            self._victim.repair()
+
+    def _edit_node(self, name, *, is_cordoned=False, **labels):
+        store = self.cloud.store
+        node = store.nodes[name]
+        meta = replace(node.metadata, labels=node.metadata.labels | labels, resource_version=store.next())
+        store.nodes[name] = replace(node, metadata=meta, spec=NodeSpec(unschedulable=is_cordoned))
+        self.cloud._publish(NodeChanged(node=store.nodes[name]))
+
+    # ---- the judge --------------------------------------------------------------------------------------------------
+
+    def _is_soaking(self):
+        return any(row.phase == api.SOAKING for row in self.cloud.rollouts[NAME].status.stages or ())
+
+    async def _until(self, holds, what, *, lasting=0):
+        held = -_STEP
+        for _ in range(int(10 * DAY / _STEP)):
+            held = held + _STEP if holds() else -_STEP
+            if held >= lasting:
+                return
+            await asyncio.sleep(_STEP)
+        raise AssertionError(f"{what} has not come: {self.cloud.rollouts[NAME].status.waiting}")
+
+    async def _await_standstill(self):
+        """Wait until nothing but the breakage has kept the work from advancing for as long as the patience lasts."""
+        hosts = self.cloud.hosts.values()
+        if self.thing == "source":
+            await asyncio.sleep(HOUR + RolloutConfig().follow_interval + _DELIVERY)
+        elif self.thing == "host":  # No generated host is away for a whole day.
+            await asyncio.sleep(1.5 * DAY)
+        else:
+            await self._until(
+                lambda: not self._is_soaking() and all(host.epoch for host in hosts if host.program.version == OLD),
+                "the standstill",
+                lasting=600 + _DELIVERY,
+            )
+
+    async def _check_told(self):
+        cause = self._cause()
+        answers = await self._ask()
+        assert answers.pop("metric"), answers
+        answers["chat"] = [message for message in self.messages if message.startswith(f"Rollout {NAME}")]
+        answers["events"] = [
+            event.note for event in self._events if (event.name, event.reason) == (NAME, "NeedsAttention")
+        ]
+        silent = [consumer for consumer, texts in answers.items() if not any(cause in text for text in texts)]
+        assert not silent, (silent, answers)
+
+    async def _ask(self):
+        """Return what each consumer that has a present state says about the rollout."""
+        cloud = self.cloud
+        now = cloud.environment.now()
+        stored = {"nodes": cloud.store.nodes, JOBS: cloud.store.jobs, api.PLURAL: cloud.rollouts}
+
+        async def items(path, type_):
+            objects = stored.get(path.rpartition("/")[2], {}).values()
+            return [msgspec.json.decode(msgspec.json.encode(item), type=type_) for item in objects]
+
+        findings = await doctor.work(SimpleNamespace(items=items, now=now), Check("work"))
+        page = FleetView()(Snapshot(nodes=cloud.store.nodes, jobs=cloud.store.jobs, rollouts=cloud.rollouts), {}, now)
+        marked = condition(cloud.rollouts[NAME].status.conditions, "NeedsAttention")
+        return {
+            "doctor": [finding.message for finding in findings if f"Rollout {NAME}" in finding.message],
+            "page": [item["text"] for item in page["attention"] if item["name"] == NAME],
+            "condition": [marked.message] if marked and marked.status == "True" else [],
+            "metric": [key for key in self._notifier.metrics.numbers(ATTENTION) if key[0] == f"{api.KIND}/{NAME}"],
+        }
