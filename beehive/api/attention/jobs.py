@@ -67,7 +67,7 @@ def judge(job: NodeUpgradeJob, objects: Objects, now: float, *, has_failed_nodes
         return
     elif job.status.reason == "Invalid":
         yield problem_of(job, Topic.INVALID, changed_at(job, "Accepted"), condition_of(job, "Accepted").message)
-    elif job.status.phase == api.FAILURE and has_failed_nodes:
+    elif job.status.phase == api.FAILURE and (has_failed_nodes or _has_found_nothing(job, objects)):
         failure = problem_of(job, Topic.FAILED, seconds(job.status.completion_time), describe_end(job))
         yield replace(failure, occurrence=str(job.status.observed_retry))
     elif not has_ended(job):
@@ -75,6 +75,13 @@ def judge(job: NodeUpgradeJob, objects: Objects, now: float, *, has_failed_nodes
         advanced_at = max(_last_result_at(job), changed_at(job, "Suspended", "Failed", "Complete"))
         if problem := find_standstill(job, (job,), advanced_at, objects, now):
             yield problem
+
+
+def _has_found_nothing(job: NodeUpgradeJob, objects: Objects) -> bool:
+    """Return whether the job has selected no node or named one that does not exist, which no Node can show."""
+    entries = job.status.node_status or ()
+    unknown = (entry.node_name for entry in entries if entry.reason_code == ReasonCode.NOT_FOUND)
+    return not job.spec.abort and (not entries or any(name not in objects.nodes for name in unknown))
 
 
 def find_standstill(
