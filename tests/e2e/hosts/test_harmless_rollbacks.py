@@ -132,6 +132,14 @@ def test_healthy_service_finishes_saving_and_a_kill_is_reported(host):
     assert outcome.startswith("Upgrade True: killed before it had stopped: broker after 2s (TimeoutStopSec)"), outcome
 
 
+def test_service_that_systemd_only_signals_has_stopped_when_its_process_has_gone(host):
+    host.serve(release(V1, saves_for=3), "KillMode=none\nExecStop=/bin/sh -c 'kill $MAINPID'")
+    outcome = host.job(V2, release(V2, crashes=True))
+    assert (outcome.startswith("RollBack True"), host.data()) == (True, f"saved by {V1}"), outcome
+    (copy,) = host.machine.path(f"/etc/kubeedge/targets/broker/backup/{V1}").glob("file-*-data")
+    assert copy.read_text() == f"saved by {V1}"
+
+
 @exhaustive
 def test_starts_that_cancel_the_stop_do_not_shorten_the_wait(host):
     host.serve(release(V1, saves_for=8), "TimeoutStopSec=infinity")

@@ -11,8 +11,10 @@ from msgspec.structs import replace
 
 from beehive.errors import UnavailableError
 from beehive.files import read_text
+
+from modules.upgrader.host.execution.kill import kill_processes
 from modules.upgrader.host.names import checked_name
-from modules.upgrader.host.services import run_ends
+from modules.upgrader.host.services import procfs, run_ends
 from modules.upgrader.host.services.logind import read_blockers
 from modules.upgrader.host.services.service import STOP_TIMEOUT, RunEnd, Service, Status, Unit, stop_limit
 from modules.upgrader.host.services.service_log import without_given_values
@@ -120,7 +122,9 @@ class SystemdServices:
 
     def _stop(self, service: Service, began: float) -> Status:
         """Stop the service, and kill it if systemd has not done so by its limit, which counts from `began`."""
-        was_active = self.status(service).active  # Otherwise a `Result` of timeout is that of an earlier run.
+        before = self.status(service)
+        was_active = before.active  # Otherwise a `Result` of timeout is that of an earlier run.
+        main = procfs.read_process(before.pid) if before.pid and service.may_finish else None
         limit, limit_name = self._stop_limit(service)
         has_stopped = self._request_stop(service, began + limit)
         if not has_stopped:
@@ -131,6 +135,16 @@ class SystemdServices:
         if was_active:
             for description in killed_at_stop([unit_name(service)]):
                 service.on_kill(description)
+
+        # With `KillMode=none`, systemd calls the service stopped as soon as `ExecStop=` has ended.
+        def main_process() -> list[procfs.Process]:
+            now = procfs.read_process(main.pid) if main else None
+            return [now] if main and now and now.started == main.started else []
+
+        while main_process() and time.monotonic() < began + limit:
+            time.sleep(_POLL)
+        if kill_processes(main_process):
+            service.on_kill(f"{service.name} after {time.monotonic() - began:.0f} s ({limit_name})")
         return status
 
     def _request_stop(self, service: Service, deadline: float) -> bool:
