@@ -28,7 +28,18 @@ LEFT_OUT = "in the release, but not in the target, so not installed: "
 EDITS_REPLACED = "changed on this host, and replaced by the release: "
 TAKEN_FOR_OLD_RELEASE = "taken for files of the old release, and removed: "
 KEPT_IN_DIRECTORY = "kept, although no release brought them: "
+EDITS_KEPT = "changed on this host, and kept: "
+EDITS_RESTORED = "restored as this host had them: "
+KEPT_OUT = "left as yours, although the release differs: "
+FOUND_KEPT = "of unknown origin, and kept: "
+FOUND_REPLACED = "of unknown origin, and replaced: "
+ONLY_IN_BACKUP = "missing, and only in the backup of "
+NOT_AS_RELEASED = "no longer as in the release: "
 DATA_WARNINGS = (
+    KEPT_OUT,
+    FOUND_REPLACED,
+    ONLY_IN_BACKUP,
+    NOT_AS_RELEASED,
     LEFT_OUT,
     EDITS_REPLACED,
     KILLED_AT_STOP,

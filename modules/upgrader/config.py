@@ -27,6 +27,7 @@ _ADDED_TO_TARGETS = {
     "targetAdditions0.4": ("ignorePreflightErrors",),
     "targetAdditions0.5": ("versionArgs", "companions", "alsoRestart"),
     "targetAdditions0.6": ("directory", "exclude"),
+    "targetAdditions0.7": ("configFiles",),
 }
 """An earlier release's keadm refuses these keys in `targets`, so a request has them in sections that it ignores."""
 _CHECK_NAME = re.compile(r"[A-Za-z][\w.-]*")
@@ -135,8 +136,8 @@ class Target(Struct, frozen=True, kw_only=True, rename="camel"):
     """Path patterns from which the process may run instead, for programs that unpack themselves, such as
     `/var/lib/rancher/k3s/data/*/bin/k3s`. The running copy is then identified by its `--version`."""
     companions: tuple[str, ...] = ()
-    """Further files and directories of a release, such as a second program. Each is replaced as a whole by the one
-    with its name in the image, and is rolled back with the program."""
+    """Further files and directories of a release, such as a second program. Each is replaced by the one with its
+    name in the image, and is rolled back with the program. Your own files in such a directory stay."""
     version_args: tuple[str, ...] | None = None
     """The arguments with which the program prints its version. If unset, they are `[--version]`. With `[]` the program
     is not run, and its version is the one with which Beehive installed its files."""
@@ -176,6 +177,9 @@ class Target(Struct, frozen=True, kw_only=True, rename="camel"):
     restores it. Empty if there is none."""
     files: tuple[str, ...] = ()
     """Further files and directories that are backed up, and that a rollback restores. `*` matches within a name."""
+    config_files: tuple[str, ...] = ()
+    """Those entries of `files` that are settings and not data. Like `config`, they return with the old program in a
+    rollback that keeps the data."""
     data_dir: str = ""
     """The data directory of K3s or RKE2, which `{dataDir}` stands for in `runsFrom`, `imagesDir` and `snapshot`."""
     server_url: str = ""
@@ -253,6 +257,7 @@ class NamedTarget(Struct, frozen=True, kw_only=True, rename="camel", forbid_unkn
     config_fields: tuple[str, ...] | None = None
     database: str | None = None
     files: tuple[str, ...] | None = None
+    config_files: tuple[str, ...] | None = None
     data_dir: str | None = None
     server_url: str | None = None
     images: tuple[str, ...] | None = None
@@ -314,6 +319,12 @@ def _directory_problems(target: Target | NamedTarget) -> Iterator[tuple[str, str
         yield "directory", f"must hold the program; set `executable` to a file in it, such as {directory}/index.js"
 
 
+def _config_file_problems(target: Target | NamedTarget) -> Iterator[tuple[str, str]]:
+    for path in target.config_files or ():
+        if path not in (target.files or ()):
+            yield "configFiles", f"{path!r} is not in `files`; list it there too"
+
+
 def _image_problems(target: Target | NamedTarget) -> Iterator[tuple[str, str]]:
     for image in target.images or ():
         try:
@@ -353,6 +364,7 @@ def _common_problems(target: Target | NamedTarget) -> Iterator[tuple[str, str]]:
     for path in target.files or ():
         if not path.startswith("/") or path.endswith("/") or "**" in path:
             yield "files", f"{path!r} is not the absolute path of a file; write one like /etc/default/kubelet"
+    yield from _config_file_problems(target)
     yield from _image_problems(target)
     yield from _kubeadm_problems(target)
     if target.server_url and not target.server_url.startswith("https://"):

@@ -18,6 +18,7 @@ from beehive import config as configuration
 from beehive.api.target_names import valid_name
 from beehive.config import Duration, InvalidDropIn
 from beehive.errors import ConfigError, RejectedError
+from beehive.files import read_bytes
 from modules.upgrader import presets
 from modules.upgrader.config import Config, NamedTarget, Target, target_problems
 
@@ -85,6 +86,25 @@ def check_unambiguous(config: Config, own: str, invalid: Iterable[InvalidDropIn]
                 raise RejectedError(f"{problem.path} in {file.name}: {problem.text}, and restart beehive-edge")
 
 
+def config_files_note(config: Config, name: str) -> Path:
+    """Return where `--add` stores a target's `configFiles`. Release 0.6.0 would reject a target with that setting."""
+    return enabled_file(config).parent / "config-files" / f"{name}.json"
+
+
+def _with_config_files(config: Config, name: str, entry: NamedTarget) -> NamedTarget:
+    if entry.config_files is not None or not entry.files:
+        return entry
+    note = config_files_note(config, name)
+    try:
+        noted = msgspec.json.decode(read_bytes(note), type=list[str])
+    except FileNotFoundError:
+        return entry
+    except (OSError, msgspec.MsgspecError) as error:
+        _log.warning("%s is ignored, so all `files` of target %s count as data: %s", note, name, error)
+        return entry
+    return replace(entry, config_files=tuple(path for path in entry.files if path in noted))
+
+
 def as_stored(entries: dict[str, NamedTarget]) -> dict[str, NamedTarget]:
     """Return the entries for the installer's file.
 
@@ -118,6 +138,7 @@ class Targets:
             self._entries = {}
         for name, entry in config.targets.items():
             self._entries[name] = replace(self._entries.get(name, entry), **_given_values(entry))
+            self._entries[name] = _with_config_files(config, name, self._entries[name])
         self.own = name_of(config.target)
         """The name of `upgrader.target`."""
         self.default = config.default_target or self.own

@@ -158,8 +158,9 @@ def _verify_run(
     last = host.services.status(host.service)
     if not host.runs_installed(last):
         raise RejectedError(f"{host.service.name} does not run the program at {host.layout.executable}")
-    if host.layout.control:  # Query the agent again to detect a hang during the soak.
-        host.running(last)
+    # During the soak, the agent may have begun to hang, and any program may have updated itself.
+    if not same(running := host.running(last), version):
+        raise RejectedError(f"{host.service.name} has changed from {version} to {running} during the soak")
 
 
 class _Health:

@@ -79,8 +79,11 @@ class Layout:
         # `data_patterns` are the target's `files`. `file_patterns` adds the companions, which are backed up in the same
         # way.
         self.data_patterns = config.target.files
+        self.config_patterns = config.target.config_files
         self.file_patterns = (*self.data_patterns, *map(self.origin, self.companions))
         self.recorded_versions = self.home / "versions.json"
+        # The records of which files each release has brought, and the renames of an upgrade in progress.
+        self.releases = self.home / "releases"
         self.keadm = self.below("/usr/local/bin/keadm")
         self.link = self._optional(config.target.link)
         # A second symlink beside `link`, through which keadm is started. It moves only after a successful upgrade, so a
@@ -112,6 +115,11 @@ class Layout:
         self.running = self.state / "running"
         self.logs = self.below(config.logs)
 
+    @property
+    def takes_revisions(self) -> bool:
+        """Whether a job for the installed version may install a newer revision of the target's packages."""
+        return self.is_own and bool(self.packages)
+
     def _optional(self, path: str) -> Path | None:
         return self.below(path) if path else None
 
@@ -138,6 +146,10 @@ class Layout:
     def staged_directory(self, version: str) -> Path:
         """Return where a version's files for the target's `directory` are staged."""
         return self.upgrade(version) / RELEASE
+
+    def left_tree(self, name: str) -> Path:
+        """Return the note which says that the user's files were carried out of this directory beside `link`."""
+        return self.releases / "left" / name
 
     def download(self, version: str) -> Path:
         """Return the directory for partial downloads of a version's image."""

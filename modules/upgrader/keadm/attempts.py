@@ -23,7 +23,7 @@ from modules.upgrader.host.host import Host
 from modules.upgrader.host.names import attempt_key, keadm_log
 from modules.upgrader.keadm import logfile
 from modules.upgrader.kinds.table import kind_of, workflow_of
-from modules.upgrader.versions.prune import prune_versions
+from modules.upgrader.versions.prune import drop_installed, prune_versions
 from modules.upgrader.versions.report_file import is_report_written, report_of, write_report
 
 KEPT = 20
@@ -83,6 +83,8 @@ def finish(host: Host, executor: Executor, *, undo: bool = False) -> AttemptResu
     prune_records(host.files, host.layout, KEPT)
     # An earlier attempt does not know which versions are needed now.
     if changes_program and _is_latest(host, executor.record):
+        if result.ok and result.step == "Upgrade":
+            drop_installed(host, executor.record.plan.to_version)
         prune_versions(host, executor.record.plan)
     return result
 

@@ -36,7 +36,7 @@ from modules.upgrader.keadm.attempts import finish_interrupted, run_request
 from modules.upgrader.keadm.reexec import is_called_by_target, run_in_unit
 from modules.upgrader.kinds.table import installer_of, kind_of
 from modules.upgrader.redaction import describe_error, sanitised
-from modules.upgrader.staging import further_images, stager
+from modules.upgrader.staging import further_images, published, stager
 from modules.upgrader.versions import datastore, planning
 from modules.upgrader.versions.prune import prune_staged
 from modules.upgrader.versions.report_file import report, write_report
@@ -228,7 +228,9 @@ def _upgrade_manually(host: Host, arguments: argparse.Namespace, version: str, l
         preflight.check_service(host)
         current = host.current()
         installed = current.version
-        if host.is_at(version, current):
+        installer = installer_of(host.layout)
+        source = arguments.image, arguments.image_digest
+        if host.is_at(version, current) and not installer.is_revision_due(host, version, *source):
             print(f"{host.service.name} is already at {version}; nothing to do.")
             write_report(host.files, host.layout, report("Upgrade", installed, version))
             return EXIT_OK
@@ -236,8 +238,8 @@ def _upgrade_manually(host: Host, arguments: argparse.Namespace, version: str, l
         preflight.check_replaceable(host)
         restorable.check_paths(host)
         prune_staged(host, installed, version)
-        digest = asyncio.run(_stage(host, version, arguments.image, arguments.image_digest))
-        digest = installer_of(host.layout).fetch_by_hand(host, installed, version, digest)
+        digest = asyncio.run(_stage(host, version, *source))
+        digest = installer.fetch_by_hand(host, installed, version, digest)
     except (BeehiveError, OSError) as error:
         write_report(host.files, host.layout, report("Upgrade", installed, version, sanitised(str(error))))
         raise
@@ -251,9 +253,11 @@ async def _stage(host: Host, version: str, image: str, pin: str) -> str:
     access = replace(stager.access_of(host.config), use_hub=False)
     digest = ""
     if stager.uses_image(host, image):
-        staged = await stager.ensure_staged(host, stager.pinned_request(image, version, pin), access)
+        request = stager.pinned_request(image, version, pin)
+        staged = await stager.ensure_staged(host, request, access)
         if isinstance(staged, checks.CheckFailure):
             raise RejectedError(staged.reason)
+        await published.record_installed(host, request, access)
         digest = staged.program
     elif pin:
         raise RejectedError("--image-digest needs the image that has the packages; add --image REPOSITORY")

@@ -46,20 +46,21 @@ def upgrade(host: Host, version: str, image: str, pin: str) -> list[str]:
     preflight.check_service(host)
     current = host.current()
     installed = current.version
-    if host.is_at(version, current) and not open_records(host.layout):
+    installer = installer_of(host.layout)
+    is_at_version = host.is_at(version, current) and not open_records(host.layout)
+    if is_at_version and not installer.is_revision_due(host, version, image, pin):
         return [f"{host.service.name} is already at {version}: nothing to do"]
     preflight.check_replaceable(host)
     restorable.check_paths(host)
     staged, image_size = _describe_staging(host, version, image, pin)
     checks.require_disk_space(stager.disk_space(host, version, image_size))
-    installer = installer_of(host.layout)
     request = stager.pinned_request(image, version, pin) if stager.uses_image(host, image) else None
     stop, change, start = _describe_restart(
         host, installer.describe_upgrade(host, version, request) or f"replace {_place(host)} with {version}"
     )
     return [
         *_warnings(preflight.kubeadm_advice(host), ownership_note(host)),
-        *_warnings(*restorable.path_remarks(host), restorable.check_left_behind(host, version)),
+        *_warnings(*restorable.path_remarks(host), *restorable.check_release(host, version)),
         *_warnings(stager.check_left_out(host, version) or ""),
         *_describe_interrupted(host),
         *staged,

@@ -14,7 +14,7 @@ from beehive.errors import RejectedError
 from modules.clients.oci.registry import RegistryUnavailableError
 from modules.upgrader.host.health.checks import CheckFailure
 from modules.upgrader.host.host import Host
-from modules.upgrader.staging import further_images, stager
+from modules.upgrader.staging import further_images, published, stager
 from modules.upgrader.staging.images import Access, ImageRequest
 from modules.upgrader.staging.images.fetch import PartlyRejectedError
 
@@ -52,7 +52,10 @@ class Download:
 
     async def run(self, request: ImageRequest, builds: Sequence[Build] = ()) -> stager.Extracted | CheckFailure:
         """Stage the image. Raise RejectedError or UnavailableError."""
-        return await self._with_retries(lambda access: stager.ensure_staged(self._host, request, access, builds))
+        staged = await self._with_retries(lambda access: stager.ensure_staged(self._host, request, access, builds))
+        if isinstance(staged, stager.Extracted):
+            await self._with_retries(lambda access: published.record_installed(self._host, request, access))
+        return staged
 
     async def run_further(self, version: str) -> CheckFailure | None:
         """Stage the target's further images. Raise RejectedError or UnavailableError."""

@@ -37,6 +37,7 @@ def wanted_files(host: Host, program: Path) -> tuple[WantedFile, ...]:
             mode=0o755,
             policy=_policy_like(path),
             directory=view.seen(path).is_dir(),
+            is_listed=True,
         )
         for path in layout.companions
     )
@@ -55,11 +56,13 @@ def _program(host: Host, to: Path) -> tuple[WantedFile, ...]:
         relative = layout.executable.relative_to(layout.directory)
         top = to.parents[len(relative.parts) - 1]  # This is `to` without `relative` at its end.
         program = WantedFile(path=f"{release}/{relative}", to=to, mode=0o755, policy=target.format)
-        return program, WantedFile(path=release, to=top, policy="any", directory=True, keeps_symlinks=True)
+        return program, WantedFile(
+            path=release, to=top, policy="any", directory=True, keeps_symlinks=True, is_listed=True
+        )
     if layout.link:
         relative = layout.executable.relative_to(layout.link)
         program = WantedFile(path=f"{release}/{relative}", to=to / relative, mode=0o755, policy=target.format)
-        return program, WantedFile(path=release, to=to, policy="any", directory=True)
+        return program, WantedFile(path=release, to=to, policy="any", directory=True, is_listed=not layout.tool_link)
     alternatives = (*_built_places(path), f"{PROGRAMS_IN_IMAGE}/{layout.target}") if is_default else ()
     return (WantedFile(path=path, alternatives=alternatives, to=to, mode=0o755, policy=target.format),)
 

@@ -5,7 +5,7 @@ from collections.abc import Callable
 
 from msgspec.structs import replace
 
-from beehive.api.remarks import NO_BACKUP
+from beehive.api.remarks import NO_BACKUP, NOT_AS_RELEASED
 from beehive.api.version import is_any_version, same
 from beehive.errors import BeehiveError, RejectedError
 from modules.upgrader.attempt.change import MANUAL_LIMIT, ExtraSteps, Point
@@ -15,6 +15,8 @@ from modules.upgrader.attempt.phases import Observed
 from modules.upgrader.attempt.related_units import RelatedUnits
 from modules.upgrader.attempt.result import rollback_command
 from modules.upgrader.attempt.verify import verify
+from modules.upgrader.host.application import records, remarks
+from modules.upgrader.host.application.trees import places_of, trees_of
 from modules.upgrader.host.backups import covered, restorable
 from modules.upgrader.host.backups.backup import Backup, load_backup, read_manifest
 from modules.upgrader.host.backups.backup_writer import BackupWriter
@@ -58,6 +60,8 @@ class Backups(Part):
             attempt.expendable = self.layout.upgrade(self.plan.to_version)
         self._writer: BackupWriter | None = None
         """The backup that this process is filling, or None. A writer must not be used after a failed update."""
+        self.saves_directory = False
+        """Whether the target's `directory` is saved again after the stop, as the service may write a release's file."""
         self.extra_steps: ExtraSteps = [
             (Point.BEFORE_STOP, self._take_snapshot),
             (Point.BEFORE_STOP, self._catch_up),
@@ -83,9 +87,11 @@ class Backups(Part):
             raise RejectedError(f"{self.layout.executable} changed after the upgrade was requested")
         preflight.check_replaceable(self.host)
         restorable.check_paths(self.host)
+        restorable.check_left_behind(self.host, plan.to_version)
+        if is_builtin(plan):
+            restorable.check_room(self.host, plan.to_version)
         notes = (
             *restorable.path_remarks(self.host),
-            restorable.check_left_behind(self.host, plan.to_version),
             check_left_out(self.host, plan.to_version) if is_builtin(plan) else None,
         )
         self.record = self.record.with_section(VersionSection, unsaved="; ".join(filter(None, notes)))
@@ -203,7 +209,8 @@ class Backups(Part):
                 return
             writer = self._begin(load_backup(self.layout, plan.from_version))
             writer.publish(self.layout.backup(plan.from_version))
-        writer.update({covered.DATABASE} if only_database else _ALL_BUT_PROGRAM, stopped=True)
+        roles = _ALL_BUT_PROGRAM | {covered.DIRECTORY} if self.saves_directory else _ALL_BUT_PROGRAM
+        writer.update({covered.DATABASE} if only_database else roles, stopped=True)
         self.record = self.record.with_section(VersionSection, saved=STOPPED, saved_database="")
         self._writer = writer
 
@@ -226,7 +233,7 @@ class Backups(Part):
             if writer is None:
                 writer = self._begin_replaced()
             if writer:
-                writer.update(_ALL_BUT_PROGRAM, stopped=True)
+                writer.update(_ALL_BUT_PROGRAM | {covered.DIRECTORY}, stopped=True)
                 writer.backup = replace(writer.backup, healthy=self.record.was_healthy)
                 writer.publish(replaced_backup(self.layout, self.plan))
                 self.record = replace(self.record, kept=True)
@@ -275,7 +282,20 @@ class VersionVerifier(Part):
     def verify_new(self, on_active: Callable[[], None]) -> None:
         self._record_version(self.plan.to_version)
         verify(self.host, self.plan.to_version, self.record.probes, on_active, RelatedUnits(self.attempt).sharing())
+        self._check_files(self.plan.to_version)
         self._update_keadm()
+
+    def _check_files(self, version: str) -> None:
+        """Name the release's files that differ from its record at the end of the soak."""
+        record = records.of_version(self.layout, version) if places_of(self.layout) else None
+        if record is None:
+            return
+        trees = [tree for tree in trees_of(self.layout, covered.disk_of(self.layout)) if tree.key in record.trees]
+        named = remarks.describe(
+            (tree, {NOT_AS_RELEASED: [path for path, _ in record.trees[tree.key].differences(tree)]}) for tree in trees
+        )
+        earlier = self.record.section(VersionSection).of_trees
+        self.record = self.record.with_section(VersionSection, of_trees=tuple(dict.fromkeys((*earlier, *named))))
 
     def _record_version(self, version: str) -> None:
         if self.host.config.target.version_args == ():
@@ -305,6 +325,8 @@ class VersionVerifier(Part):
         if self.record.section(VersionSection).restored and not self.record.rollback_error:
             self._record_version(plan.backup)
         verify(self.host, plan.backup, probes, on_active, RelatedUnits(self.attempt).sharing())
+        with contextlib.suppress(OSError):  # A file that cannot be read must not fail a rollback that works.
+            self._check_files(plan.backup)
         self._note_restored()
 
     def _note_restored(self) -> None:

@@ -7,12 +7,14 @@ from pathlib import Path
 from msgspec import Struct
 
 from beehive.api.version import canonical
+from beehive.errors import RejectedError
 from modules.upgrader.attempt.record import Plan, all_records
 from modules.upgrader.host.backups.rollback_points import last_known_good
 from modules.upgrader.host.backups.sequence import sort_key
+from modules.upgrader.host.backups.sharing import share_copies
 from modules.upgrader.host.files import Files, read_json
 from modules.upgrader.host.host import Host
-from modules.upgrader.host.layout import MANIFEST, Layout
+from modules.upgrader.host.layout import KEADM, MANIFEST, Layout
 from modules.upgrader.host.names import checked_version
 from modules.upgrader.staging import further_images
 from modules.upgrader.versions.provenance import find_installation, list_changes
@@ -41,8 +43,26 @@ def prune_versions(host: Host, ended: Plan) -> None:
     _remove_versions(host.files, layout.backups, versions_to_delete(list_versions(layout.backups), needed_backups))
     if layout.last_good.name not in good and layout.last_good.exists():
         _remove_versions(host.files, layout.backups, [layout.last_good.name])
+    with contextlib.suppress(RejectedError, OSError):  # The backups are complete either way.
+        share_copies(host.files, [layout.backups / version for version in list_versions(layout.backups)])
     further_images.prune(host, needed | set(list_versions(layout.backups)))
     host.program.prune_others(KEPT_VERSIONS, _programs_newest_first(host.layout))
+
+
+def drop_installed(host: Host, version: str) -> None:
+    """Delete the staged files of a version that has been installed.
+
+    The manifest stays for the result's message, and the image's keadm as the base of a delta.
+    """
+    with contextlib.suppress(OSError):  # `prune_versions` removes the whole directory later.
+        for path in sorted(host.layout.upgrade(version).iterdir()):
+            if path.name in (MANIFEST, KEADM):
+                continue
+            if path.is_dir() and not path.is_symlink():
+                host.files.remove_tree(path)
+            else:
+                host.files.remove(path)
+            host.files.sync(path.parent)
 
 
 def prune_staged(host: Host, installed: str, version: str) -> None:

@@ -6,6 +6,8 @@ function returns None if keadm is to produce the result.
 """
 
 import contextlib
+from collections.abc import Callable
+from functools import partial
 
 from beehive.api.nodeupgradejob import UPGRADE
 from beehive.api.reasons import ReasonCode
@@ -34,9 +36,9 @@ def needs_image(host: Host, spec: TaskSpec) -> bool:
     return (provider is None or provider.image) and stager.uses_image(host, spec.image)
 
 
-async def upgrade(step: Step) -> Outcome:
-    """Run the step `Upgrade`."""
-    return await KeadmRunner(step, _resume, _has_not_begun, _notes).upgrade(_request_upgrade)
+async def upgrade(changes_revision: Callable[[Step], bool], step: Step) -> Outcome:
+    """Run the step `Upgrade`. `changes_revision` says whether there is work on a host that runs the version."""
+    return await KeadmRunner(step, _resume, _has_not_begun, _notes).upgrade(partial(_request_upgrade, changes_revision))
 
 
 async def roll_back(step: Step) -> Outcome:
@@ -44,13 +46,14 @@ async def roll_back(step: Step) -> Outcome:
     return await KeadmRunner(step, _resume, _has_not_begun, _notes).roll_back(_request_rollback, _request_revert)
 
 
-def _request_upgrade(keadm: KeadmRunner) -> AttemptResult | None:
+def _request_upgrade(changes_revision: Callable[[Step], bool], keadm: KeadmRunner) -> AttemptResult | None:
     """Write the request and start the unit. Return a result instead if the upgrade is unnecessary or impossible."""
     has_resumed = _resume(keadm, undo=False)
     if has_resumed:
         return None
     current = keadm.host.current_or_none()
-    if keadm.host.is_at(keadm.step.version, current) and not open_records(keadm.host.layout):
+    is_at_version = keadm.host.is_at(keadm.step.version, current) and not open_records(keadm.host.layout)
+    if is_at_version and not changes_revision(keadm.step):
         return AttemptResult(step="Upgrade", ok=True, to_version=current.version)
     try:
         from_version, digest = _origin_and_digest(keadm, current.version)

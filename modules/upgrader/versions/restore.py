@@ -18,7 +18,10 @@ from beehive.errors import BeehiveError, RejectedError
 from modules.upgrader.attempt.executor import Attempt, Part
 from modules.upgrader.attempt.manual_rollback import is_reverted, replaced_backup
 from modules.upgrader.attempt.record import Fallback, Plan, Record
-from modules.upgrader.host.application import release_list
+from modules.upgrader.host.application import records
+from modules.upgrader.host.application.carrying import Carrier
+from modules.upgrader.host.application.rollback import Edits, TreeRollback
+from modules.upgrader.host.application.trees import places_of
 from modules.upgrader.host.backups import covered
 from modules.upgrader.host.backups.backup import UNRESTORED, Backup, load_backup, read_manifest
 from modules.upgrader.host.backups.rollback_points import rollback_points
@@ -26,14 +29,14 @@ from modules.upgrader.host.backups.units import enable_as, misplaced_unit
 from modules.upgrader.host.host import Host
 from modules.upgrader.host.layout import Layout
 from modules.upgrader.host.pathset.aside import Aside, next_directory
-from modules.upgrader.host.pathset.model import shown
+from modules.upgrader.host.pathset.model import escaped, shown, unescaped
 from modules.upgrader.host.pathset.restore import Restorer
 from modules.upgrader.host.program.keadm import sweep_keadm
 from modules.upgrader.host.program.target import program_of
 from modules.upgrader.host.services.service import Unit
-from modules.upgrader.versions.providers import is_builtin
-from modules.upgrader.versions.restore_plan import Occasion, RestorePlanner, describe_refusals
+from modules.upgrader.versions.restore_plan import Occasion, RestorePlanner, describe_refusals, outgoing_on_request
 from modules.upgrader.versions.section import RUNNING, VersionSection
+from modules.upgrader.versions.tree_plans import Outgoing
 from modules.upgrader.versions.unrestored import Data, copy_beside, unrestored_data
 
 
@@ -47,6 +50,8 @@ class Restore(Part):
         self._occasion = occasion_of(self.record)
         self._changed_roles: set[str] = set()
         """The roles in which this restore has had a path to write or remove."""
+        self._is_incomplete = False
+        """Whether it has had to leave out a place."""
 
     @functools.cached_property
     def _backup(self) -> Backup:
@@ -54,7 +59,7 @@ class Restore(Part):
 
     @functools.cached_property
     def _planner(self) -> RestorePlanner:
-        return RestorePlanner(self.host, self._path, self._backup, self._occasion, Path("/proc/self"))
+        return RestorePlanner(self.host, self._path, self._backup, self._occasion, Path("/proc/self"), self._outgoing)
 
     def run(self, *, with_program: bool) -> None:
         """Restore the attempt's backup. Raises RejectedError, UnavailableError or OSError.
@@ -65,6 +70,10 @@ class Restore(Part):
         self._begin()
         backup = self._backup
         unit = self.host.services.unit(self.host.service)
+        has_trees = bool(places_of(self.layout) and backup.paths)
+        if has_trees:
+            with contextlib.suppress(RejectedError):  # The program returns even if the backup's index is damaged.
+                self._plan_trees()
         if with_program:
             self._restore_program()
         if backup.file("tool"):
@@ -79,6 +88,8 @@ class Restore(Part):
             with contextlib.suppress(BeehiveError):  # The unit's files may have been restored all the same.
                 self._complete_unit(unit)
             raise
+        if has_trees:
+            self._complete_trees()
         self.record = self.record.with_section(VersionSection, left="; ".join(self._planner.remarks()))
         if problem := misplaced_unit(backup, self.host.service):
             raise RejectedError(problem)
@@ -125,22 +136,89 @@ class Restore(Part):
     def _roles(self) -> frozenset[str]:
         """Return the roles to restore, without those that the failed version cannot have changed."""
         roles = self._planner.roles()
-        if self._is_directory_untouched():
-            roles -= {covered.DIRECTORY}
         section = self.record.section(VersionSection)
         is_first_backup = len(section.restored) == 1 and not self.record.fallback
         if section.saved == RUNNING and is_first_backup:
             return roles - covered.NAMED  # Only the old version has run, and has written more since the copy.
         return roles - {covered.DATABASE} if self.record.data_untouched else roles
 
-    def _is_directory_untouched(self) -> bool:
-        """Return whether the first upgrade of an application's directory has failed before it replaced anything.
+    @functools.cached_property
+    def _outgoing(self) -> Outgoing:
+        plan = self.plan
+        section = self.record.section(VersionSection)
+        if self._occasion.is_requested:
+            outgoing = outgoing_on_request(plan.from_version, plan.backup, is_healthy=bool(self.record.was_healthy))
+        else:
+            outgoing = Outgoing(plan.to_version, Edits.UNDO)
+        if (self.layout.releases / records.NEXT).exists() and not plan.is_rollback:
+            outgoing = Outgoing(plan.from_version, Edits.UNDO, is_unswapped=len(section.restored) <= 1)
+        return outgoing._replace(
+            version=section.restored_version or outgoing.version, linked=unescaped(section.left_tree)
+        )
 
-        The list of the release's files is the first entry that an upgrade moves in, so its absence shows that.
-        """
-        directory = self.layout.directory
-        is_own_change = self._occasion is Occasion.FAILURE and is_builtin(self.plan) and not self.plan.is_rollback
-        return bool(directory and is_own_change and not (directory / release_list.NAME).exists())
+    def _plan_trees(self) -> None:
+        """Decide on the trees before anything in them changes, and record what a repeated restore could not see."""
+        section = self.record.section(VersionSection)
+        trees = self._planner.trees
+        earlier = section.of_trees if section.restored_version == self.plan.backup else ()
+        self.record = self.record.with_section(
+            VersionSection,
+            of_trees=tuple(dict.fromkeys((*earlier, *trees.remarks(self.plan.backup)))),
+            left_tree=escaped(trees.linked.tree.top) if trees.linked else "",
+        )
+        self.attempt.save_if_possible()
+
+    def _carry_back(self, linked: TreeRollback) -> None:
+        """Give the directory to which `link` has returned the user's files as they are now."""
+        assert self.layout.link
+        tree = linked.tree
+        top = tree.disk.real(self.layout.origin(self.layout.link))
+        if top != tree.top:
+            aside = self._aside()
+            for path in (*linked.overwritten, *linked.doubtful):
+                with self.files.pinned(Path(tree.at(path))) as place:
+                    aside.keep(place, f"{tree.top}/{path}", by_copy=True)
+            aside.sync()
+            carrier = Carrier(self.files, tree, top)
+            for path in linked.missing:
+                carrier.remove(path)
+            carrier.carry(linked.staying)
+            if not (linked.overwritten or linked.doubtful):
+                carrier.note_left(self.plan.new_digest)
+        if linked.staying or linked.missing:
+            self.record = replace(self.record, plan=replace(self.plan, old_digest=self.host.program.digest()))
+
+    def _keep_deleted(self) -> None:
+        """Keep the user's files that a failed version has deleted, since the next attempt replaces this backup."""
+        aside = self._aside()
+        for plan in self._planner.trees.plans:
+            for entry in (plan.saved.entries[path] for path in plan.missing):
+                if entry.is_file:
+                    aside.keep(self._path / entry.copy, entry.path)
+        aside.sync()
+
+    def _complete_trees(self) -> None:
+        if self._occasion is Occasion.FAILURE:
+            with contextlib.suppress(OSError):  # The backup still has them.
+                self._keep_deleted()
+        if linked := self._planner.trees.linked:
+            self._carry_back(linked)
+        self.record = self.record.with_section(VersionSection, restored_version=self.plan.backup, left_tree="")
+        self.attempt.save_if_possible()
+        if not self._outgoing.is_unswapped:
+            with contextlib.suppress(OSError):  # On a full disk, the record is found in the backup.
+                records.restore(self.files, self.layout, self._path)
+
+    def _is_linked_tree_back(self) -> bool:
+        """Return whether `link` leads to its saved directory again, in which only the user's files may differ."""
+        link = self.layout.link
+        if link is None or self.layout.tool_link or self._is_incomplete:
+            return False
+        linked = self._planner.trees.linked
+        if linked is None:
+            return self._outgoing.is_unswapped
+        is_back = linked.tree.disk.real(self.layout.origin(link)) == linked.saved.top
+        return is_back and (linked.saved.record is not None or linked.tree.top == linked.saved.top)
 
     def _restore_program(self) -> None:
         """Restore the program. This comes first, so that the old version can start even if the rest fails."""
@@ -150,6 +228,8 @@ class Restore(Part):
             # The symlinks that lead to the program are restored first, so that it is written to its saved place.
             with contextlib.suppress(RejectedError):  # The program's own copy is intact, even if the index is not.
                 self._restore({covered.PROGRAM})
+                if self._is_linked_tree_back():
+                    return
             self.host.program = program_of(self.files, self.layout)
         program = self.host.program
         if program.digest() == backup.executable.sha256:
@@ -212,6 +292,7 @@ class Restore(Part):
     def _restore(self, roles: Set[str], newer: Data | None = None) -> None:
         for differences in self._planner.differences(roles, newer, self._known):
             self._changed_roles |= set(differences.paths().values())
+            self._is_incomplete |= bool(differences.skipped or differences.refused)
             aside = self._aside()
             try:
                 Restorer(self.files, differences, aside, self.attempt.write_making_space).run()
@@ -252,8 +333,9 @@ def notes_on_paths(layout: Layout, record: Record) -> list[str]:
     section = record.section(VersionSection)
     has_kept = section.aside and (layout.aside / section.aside).is_dir()
     kept = f"{REPLACED_FILES}{layout.origin(layout.aside / section.aside)}" if has_kept else ""
+    found = f"{REPLACED_FILES}{layout.origin(layout.aside / section.found)}" if section.found else ""
     lost = NOT_ALL_KEPT if section.aside_incomplete else ""
-    return [note for note in (section.unsaved, section.left, lost, kept) if note]
+    return [note for note in (section.unsaved, *section.of_trees, section.left, lost, kept or found) if note]
 
 
 def backup_to_restore(layout: Layout, record: Record) -> Path:

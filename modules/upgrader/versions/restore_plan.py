@@ -17,11 +17,13 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from beehive.api.remarks import NEW_VOLUME, NO_LONGER_NAMED, NOT_RESTORED, WILL_BE_REFUSED
+from beehive.api.version import same
 from beehive.errors import RejectedError
 from beehive.text import some
 from modules.upgrader import presets
 from modules.upgrader.host import discovery
-from modules.upgrader.host.application import release_list
+from modules.upgrader.host.application.rollback import Edits
+from modules.upgrader.host.application.trees import places_of
 from modules.upgrader.host.backups import covered, restorable
 from modules.upgrader.host.backups.backup import Backup
 from modules.upgrader.host.backups.named_paths import NamedPaths
@@ -33,11 +35,12 @@ from modules.upgrader.host.host import Host
 from modules.upgrader.host.layout import JOBS_DROP_IN
 from modules.upgrader.host.pathset.differences import Differences, Wanted
 from modules.upgrader.host.pathset.disk import Disk, is_within
-from modules.upgrader.host.pathset.model import Listing, Scope, entries_of, shown, verified_copy
+from modules.upgrader.host.pathset.model import Listing, Scope, entries_of, shown
 from modules.upgrader.host.pathset.restore import TEMPORARY
 from modules.upgrader.host.pathset.saved_disk import SavedDisk
 from modules.upgrader.host.program.keadm import may_restore_keadm
 from modules.upgrader.host.services.process import boot_id
+from modules.upgrader.versions.tree_plans import Outgoing, TreePlans
 from modules.upgrader.versions.unrestored import Data, unrestored_data
 
 _OF_RELEASE = frozenset({covered.PROGRAM, covered.COMPANIONS, covered.CONFIG})
@@ -68,13 +71,16 @@ class Occasion(enum.Enum):
 class RestorePlanner:
     """The plan for the backup in `directory`. The methods raise RejectedError if it is damaged, and OSError."""
 
-    def __init__(self, host: Host, directory: Path, backup: Backup, occasion: Occasion, process: Path) -> None:
+    def __init__(
+        self, host: Host, directory: Path, backup: Backup, occasion: Occasion, process: Path, outgoing: Outgoing
+    ) -> None:
         """`process` is the /proc directory of a process that sees the disk as keadm does."""
         self._host = host
         self._directory = directory
         self._backup = backup
         self._occasion = occasion
         self._process = process
+        self._outgoing = outgoing
         self.listing = self._listing()
         self._named = self._named_paths(directory, self.listing)
         self.refusals: list[str] = []
@@ -136,41 +142,26 @@ class RestorePlanner:
             yield self._compare(self._directory, self.listing, self._named, {covered.RELEASE_LIST}, known)
 
     @functools.cached_property
-    def _files_of_releases(self) -> set[str] | None:
-        """The paths in the application's directory that belong to the installed or the saved release, if known."""
-        layout = self._host.layout
-        if layout.directory is None:
-            return None
-        disk = self.disk()
-        top = disk.real(layout.origin(layout.directory))
-        saved = (entry for entry in entries_of(self._directory, self.listing) if entry.role == covered.RELEASE_LIST)
-        copies = [verified_copy(self._directory, entry) for entry in saved if entry.is_file]
-        installed = Path(disk.at(f"{top}/{release_list.NAME}"))
-        releases = list(filter(None, map(release_list.read, (installed, *copies))))
-        if not releases:
-            return None
-        return {top, *(f"{top}/{path}" for release in releases for path in release.paths)}
-
-    def _is_users_own(self, disk: Disk, path: str) -> bool:
-        """Return whether a path exists in the application's directory but belongs to neither release."""
-        of_releases = self._files_of_releases
-        if of_releases is None or path in of_releases or "/__pycache__" in path:
-            return False
-        return disk.stat(path) is not None
+    def trees(self) -> TreePlans:
+        """The plans for the places in which the user's files may lie among those of a release."""
+        return TreePlans(self._host.layout, self.disk(), self._directory, self.listing, self._outgoing)
 
     def _compare(
         self, directory: Path, listing: Listing, named: NamedPaths, roles: Set[str], known: Mapping[int, str]
     ) -> Differences:
         """Compare the disk with those paths of a saved set that the target still names, and record what is refused."""
         disk = self.disk()
+        in_trees = (covered.COMPANIONS, covered.PROGRAM) if self._host.layout.link else (covered.COMPANIONS,)
+        # A release up to 0.6.0 may have saved a database without its logs. Today's logs must still go with it.
+        listing = replace(listing, scopes=tuple(covered.with_logs(disk, scope) for scope in listing.scopes))
 
         def includes(path: str, role: str) -> bool:
             # No setting names the unit's files or KubeEdge's keadm, so they are always included.
             if role in covered.UNITS or role == covered.TOOL:
                 return True
-            if role == covered.DIRECTORY and self._is_users_own(disk, path):
-                return False
             setting = named.setting_of(path)
+            if setting in in_trees and role != covered.RELEASE_LIST and not self.trees.restores(path):
+                return False
             if self._occasion is Occasion.REQUEST_KEEPING_DATA:
                 return setting in _OF_RELEASE
             return setting is not None
@@ -178,6 +169,7 @@ class RestorePlanner:
         # The program is put back wherever its path leads now, so the loss of its saved place refuses nothing.
         wanted = Wanted(roles, includes, self._may_stay, optional_roles={covered.PROGRAM})
         differences = Differences(disk, directory, listing, wanted, known)
+        differences.expendable = self.trees.expendable()
         self.refusals += [problem for problem in differences.refused.values() if problem not in self.refusals]
         self._new_volumes += differences.new_volumes
         return differences
@@ -277,7 +269,14 @@ def preview_rollback(host: Host, backup: Backup, occasion: Occasion) -> Preview:
     A healthy version is not stopped for a rollback that would be incomplete. A failed one is replaced in any case.
     """
     preflight.check_rollback(host, backup.executable.sha256)
-    planner = RestorePlanner(host, host.layout.backup(backup.version), backup, occasion, preflight.viewer(host))
+    has_trees = bool(places_of(host.layout))
+    installed = host.installed_or_none() if has_trees else ""
+    outgoing = outgoing_on_request(installed, backup.version, is_healthy=has_trees and host.is_healthy())
+    directory = host.layout.backup(backup.version)
+    planner = RestorePlanner(host, directory, backup, occasion, preflight.viewer(host), outgoing)
+    for plan in planner.trees.plans:
+        if outgoing.edits is Edits.KEEP and (problem := plan.refusal()):
+            raise RejectedError(problem)
     keeps_data = occasion is Occasion.REQUEST_KEEPING_DATA
     if keeps_data:
         _check_way_back(host, backup)
@@ -287,11 +286,18 @@ def preview_rollback(host: Host, backup: Backup, occasion: Occasion) -> Preview:
         changes |= differences.paths()
     if planner.refusals and host.is_healthy():
         raise RejectedError(describe_refusals(planner.refusals))
-    remarks = planner.remarks()
+    remarks = [*planner.remarks(), *planner.trees.remarks(backup.version)]
     # A refusal has the form "cause; remedy".
     causes = [WILL_BE_REFUSED + refusal.partition("; ")[0] for refusal in planner.refusals]
     databases = [] if keeps_data else planner.databases()
     return Preview(changes, databases, newer, [*causes, *remarks])
+
+
+def outgoing_on_request(installed: str, version: str, *, is_healthy: bool) -> Outgoing:
+    """Describe what a requested rollback to `version` removes."""
+    if same(installed, version):
+        return Outgoing(installed, Edits.UNDO)
+    return Outgoing(installed, Edits.KEEP if is_healthy else Edits.UNDO_IN_CODE)
 
 
 def _check_way_back(host: Host, backup: Backup) -> None:

@@ -14,7 +14,15 @@ class VersionSection(Struct, frozen=True):
     saved: str = ""
     """`RUNNING` or `STOPPED`: the state of the service when an upgrade last updated its backup."""
     companions: tuple[str, ...] = ()
-    """The digests of the target's `companions`, or of its `directory`, before and after the upgrade."""
+    """The digests of the release's files other than the program, before and after the upgrade."""
+    of_trees: tuple[str, ...] = ()
+    """The remarks on those files, and on the user's files among them."""
+    found: str = ""
+    """The name of the directory for the files that the upgrade has overwritten although they may be the user's."""
+    restored_version: str = ""
+    """The version whose files the rollback has last put back completely."""
+    left_tree: str = ""
+    """The `escaped` path to which `link` led, until the rollback has carried the user's files out of it."""
     unsaved: str = ""
     """A note on the paths that the backup lacks."""
     left: str = ""

@@ -8,12 +8,13 @@ import anyio.to_thread
 from msgspec import Struct
 
 from beehive.api.nodeupgradejob import BACK_UP, CHECK, ROLL_BACK, UPGRADE
+from beehive.api.reasons import ReasonCode
 from beehive.errors import RejectedError
 from modules.upgrader.attempt.change import Restorer
 from modules.upgrader.attempt.executor import Attempt, Workflow
 from modules.upgrader.attempt.kind import PREFETCH, Kind, Outcome, Step
 from modules.upgrader.host.backups import restorable
-from modules.upgrader.host.backups.backup import load_backup
+from modules.upgrader.host.backups.backup import load_backup, read_manifest
 from modules.upgrader.host.health import preflight
 from modules.upgrader.host.health.checks import (
     KEADM,
@@ -26,6 +27,7 @@ from modules.upgrader.host.health.checks import (
 from modules.upgrader.host.host import Host
 from modules.upgrader.host.kubernetes import kubeadm
 from modules.upgrader.host.lock import Busy, take_lock
+from modules.upgrader.host.system.package_database import installed_builds
 from modules.upgrader.staging import stager
 from modules.upgrader.staging.download import Download
 from modules.upgrader.staging.images import ImageRequest
@@ -44,6 +46,8 @@ class Installer(Struct, frozen=True, kw_only=True):
     """The same for `keadm upgrade`. Given both versions and the staged digest, it returns the digest to install."""
     check: Callable[[Step, str], float] = lambda _step, _current: 0.0
     """Ends `Check` in a worker thread, and returns for how long the upgrade may keep the host silent."""
+    has_newer_revision: Callable[[Host, str, ImageRequest | None], bool] = lambda _host, _version, _image: False
+    """Returns whether the image, or else the host's repositories, have a newer revision of the running version."""
     describe_preparation: Callable[[Host], list[str]] = lambda _: []
     """Returns the lines of a dry run that precede the stop."""
     describe_upgrade: Callable[[Host, str, ImageRequest | None], str] = lambda _host, _version, _image: ""
@@ -52,6 +56,13 @@ class Installer(Struct, frozen=True, kw_only=True):
     """The same for a return to the version of a backup."""
     prints_log: bool = False
     """Whether keadm prints the log of a failure after its reason."""
+
+    def is_revision_due(self, host: Host, version: str, image: str, pin: str) -> bool:
+        """Return whether `keadm upgrade` has something to install on a host that runs this version."""
+        if not host.layout.takes_revisions:
+            return False
+        request = stager.pinned_request(image, version, pin) if stager.uses_image(host, image) else None
+        return self.has_newer_revision(host, version, request)
 
 
 class VersionKind(Kind, frozen=True, kw_only=True):
@@ -67,7 +78,7 @@ def version_kind(installer: Installer, workflow: Callable[[Attempt, Restorer], W
             PREFETCH: partial(_prefetch, installer),
             CHECK: partial(_check, installer),
             BACK_UP: _back_up,
-            UPGRADE: requests.upgrade,
+            UPGRADE: partial(requests.upgrade, partial(_changes_revision, installer)),
             ROLL_BACK: requests.roll_back,
         },
         workflow=workflow,
@@ -87,7 +98,7 @@ async def _check(installer: Installer, step: Step) -> Outcome:
     if begun := await _already_begun(step):
         return begun
     await step.require_free()
-    current, failure = await anyio.to_thread.run_sync(_check_version, step)
+    current, failure = await _check_build(installer, step)
     failure = failure or check_items(spec.check_items)
     if failure is None:
         await anyio.to_thread.run_sync(_clean_up, step, current or version)
@@ -124,7 +135,7 @@ async def _prefetch(installer: Installer, step: Step) -> Outcome:
     version = step.version
     await anyio.to_thread.run_sync(step.host.refresh)
     await step.require_free()
-    current, failure = await anyio.to_thread.run_sync(_check_version, step)
+    current, failure = await _check_build(installer, step)
     if failure is None:
         await anyio.to_thread.run_sync(_clean_up, step, current or version)
         failure = await _stage(step, version)
@@ -143,6 +154,34 @@ async def _already_begun(step: Step) -> Outcome | None:
         planning.begun_from, step.host, step.task.uid, step.task.attempt, step.task.spec.version
     )
     return Outcome(from_version=origin, to_version=step.version) if origin else None
+
+
+async def _check_build(installer: Installer, step: Step) -> tuple[str, CheckFailure | None]:
+    """Like `_check_version`, but a host at the version goes on if the task changes the revision of its packages."""
+    current, failure = await anyio.to_thread.run_sync(_check_version, step)
+    if failure is None or failure.code != ReasonCode.ALREADY_AT_VERSION or not _may_change_revision(step):
+        return current, failure
+    if not step.task.spec.from_backup and (unstaged := await _stage(step, step.version)):
+        return current, unstaged
+    return current, None if await anyio.to_thread.run_sync(_changes_revision, installer, step) else failure
+
+
+def _may_change_revision(step: Step) -> bool:
+    """A rollout's job never does, because its stages have tried a version and not a revision."""
+    return step.host.layout.takes_revisions and step.task.spec.origin is None
+
+
+def _changes_revision(installer: Installer, step: Step) -> bool:
+    host = step.host
+    spec = step.task.spec
+    if not _may_change_revision(step):
+        return False
+    if spec.from_backup:
+        backup = read_manifest(host.layout.backup(step.version))
+        return bool(backup and backup.builds and backup.builds != installed_builds(host.layout.packages))
+    has_image = stager.uses_image(host, spec.image)
+    request = stager.image_request(spec.image, step.version, spec.digests) if has_image else None
+    return installer.has_newer_revision(host, step.version, request)
 
 
 def _check_version(step: Step) -> tuple[str, CheckFailure | None]:
@@ -183,8 +222,11 @@ def _check_backup(step: Step) -> list[str]:
 def _check_paths(step: Step) -> list[str]:
     """Return the warnings about what the backup or the installation will lack. The version must have been staged."""
     host = step.host
-    left_out = stager.check_left_out(host, step.version) if step.task.spec.upgrade_tool in ("", KEADM) else None
-    return [*restorable.path_remarks(host), restorable.check_left_behind(host, step.version), left_out or ""]
+    if step.task.spec.upgrade_tool not in ("", KEADM):
+        restorable.check_left_behind(host, step.version)
+        return restorable.path_remarks(host)
+    left_out = stager.check_left_out(host, step.version)
+    return [*restorable.path_remarks(host), *restorable.check_release(host, step.version), left_out or ""]
 
 
 def _clean_up(step: Step, installed: str) -> None:

@@ -22,10 +22,13 @@ from modules.upgrader.host.system import reboots
 from modules.upgrader.versions.restore_plan import Occasion, preview_rollback
 from tests.support.decisions.table import LOCAL, lay, row, with_directory
 from tests.support.fakes.memory_host import FILE, NEW, OLD, TREE, MemoryHost
+from tests.support.upgrader.application import Shop
 from tests.support.upgrader.booting import KEY, reboot_job, run
+from tests.support.upgrader.broker import FIRST, SECOND
 from tests.support.upgrader.driver import run_step
 
 QUERY, LOCK, DATA = "usr/bin/needs-restarting", "var/lib/dpkg/lock", "srv/app/data/rows"
+RECORD = "etc/kubeedge/targets/broker/releases/published"
 WITH_DATA = replace(FILE, files=("/srv/app/data",))
 
 
@@ -110,6 +113,17 @@ def leave_tree(root, mode="r", files=None, services=None):
     restorable.check_paths(host)
     with (host.layout.link / "lib/part").open(mode):
         return restorable.check_left_behind(host, NEW)
+
+
+@with_directory
+def compare_release(root, files=None, free_blocks=1 << 20):
+    shop = Shop(root)
+    shop.lay({"old.js": "1"})
+    shop.publish(FIRST, {"old.js": "1"})
+    shop.stage_release(SECOND, {"new.js": "2"})
+    lay(root, files)
+    with mock.patch("os.statvfs", return_value=mock.Mock(f_blocks=1 << 20, f_frsize=4096, f_bavail=free_blocks)):
+        return "; ".join(restorable.check_release(shop, SECOND))
 
 
 def damaged_backup(root, name, content):
@@ -227,6 +241,12 @@ ROWS = [
         "restorable.check_left_behind", "the service's open files", leave_tree, {},
         "a service without a process writes nothing", stale={"mode": "a"}, **unanswered("status"),
     ),
+    row(
+        "restorable.check_release", "the installed version's record", compare_release, {}, LOCAL,
+        missing={"files": {RECORD: None}}, empty={"files": {RECORD: ""}}, stale={"files": {"opt/shop/old.js": "edit"}},
+        refused={"files": {RECORD: Path("published")}},
+    ),
+    row("restorable.check_room", "the volume's free space", compare_release, {}, LOCAL, empty={"free_blocks": 0}),
     row(
         "restore_plan.preview_rollback", "the saved places", trust_backup, {},
         "a rollback creates a place that is missing", stale={"moved_to": "elsewhere"},

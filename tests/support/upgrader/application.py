@@ -7,6 +7,7 @@ import msgspec
 
 from modules.upgrader.host.layout import MANIFEST, RELEASE
 from modules.upgrader.host.program.tree import digest_of_tree
+from modules.upgrader.staging import published
 from modules.upgrader.staging.stager import Extracted
 from tests.support.upgrader.broker import Broker, put
 
@@ -23,7 +24,7 @@ SETTINGS = {
 class Shop(Broker):
     def __init__(self, root, disk=None, **settings):
         super().__init__(root, disk, **SETTINGS | settings)
-        self.top = self.layout.directory
+        self.top = self.layout.directory or self.layout.link
 
     def lay(self, files):
         lay_files(self.top, files)
@@ -31,11 +32,20 @@ class Shop(Broker):
     def stage_release(self, version, files, manner="good"):
         """Return the plan of an upgrade to a release with these files beside the program."""
         plan = self.stage(version, manner)
+        if self.layout.link:
+            lay_files(self.layout.artefact(version), files)
+            return msgspec.structs.replace(plan, new_digest=digest_of_tree(self.layout.artefact(version)))
         directory = self.layout.staged_directory(version)
         lay_files(directory, files)
         extracted = Extracted(version, "", None, plan.new_digest, 0, companions={RELEASE: digest_of_tree(directory)})
         put(self.layout.upgrade(version) / MANIFEST, msgspec.json.encode(extracted))
         return plan
+
+    def publish(self, version, files):
+        """Record the installed version as its image would."""
+        self.stage_release(version, files)
+        published._save(self, version, "")
+        shutil.rmtree(self.layout.upgrade(version))
 
     def contents(self):
         """Return the text of each file in the directory, apart from the program and the list of the release's files."""

@@ -1,6 +1,7 @@
-"""An application that is a directory, and that may hold its own settings and data: the target's `directory`.
+"""The files of a release other than its program: the target's `directory`, what is below `link`, and its `companions`.
 
-The directory itself stays in its place, and so do the paths in it that the target names. `survey.py` works out which
-other entries a release replaces, `replacement.py` replaces them, and `release_list.py` remembers what a release has
-brought. The target's `executable` is replaced like any other program.
+Each of these is a *tree* (`trees.py`), in which the user's files may lie among those of the release. A file belongs to
+a release only if a *record* says so (`records.py`). `survey.py` works out what an upgrade changes in a tree, and
+`rollback.py` what a rollback does. `replacement.py` changes a tree in its place, and `carrying.py` takes the user's
+files along when `link` moves to another directory.
 """

@@ -1,13 +1,12 @@
-"""Replaces the files of an application's directory with those of a staged release.
+"""Replaces the files of a release in a directory that stays in its place.
 
-While the service runs, `prepare` copies the release into a subdirectory. Once it has stopped, `swap` records a list of
-renames and then makes them. After an interruption they are always completed, so that every file of the user is in its
-place again. A rollback then restores the backup as it does for any other paths.
+While the service runs, `prepare` copies the release into a work directory. Once it has stopped, a list
+of renames is stored in root's own directory, and is then carried out. It is completed after an interruption, so every
+file of the user is in its place again. A rollback then restores the backup as it does for any other paths.
 """
 
 import contextlib
 import os
-import re
 import stat
 from collections.abc import Iterator
 from pathlib import Path
@@ -16,23 +15,21 @@ import msgspec
 from msgspec import Struct
 
 from beehive.errors import RejectedError
-from beehive.files import MAX_LARGE_BYTES, read_bytes
 from modules.upgrader.host.application import release_list
-from modules.upgrader.host.application.survey import WORK, Survey
-from modules.upgrader.host.backups.covered import disk_of
-from modules.upgrader.host.files import Files
-from modules.upgrader.host.layout import Layout
+from modules.upgrader.host.application.contents import status_of
+from modules.upgrader.host.application.survey import Survey
+from modules.upgrader.host.application.trees import WORK, Tree
+from modules.upgrader.host.files import Files, read_json
 from modules.upgrader.host.pathset.disk import ancestors, is_within
 from modules.upgrader.host.pathset.model import escaped, unescaped
-from modules.upgrader.host.program.tree import Account, copy_tree, entries_below, give_tree
+from modules.upgrader.host.program.tree import Account, copy_tree, give_tree
 
 _RENAMES = "renames.json"
-_NO_RELEASE, _MIXTURE = "none", "mixture"
-_PYTHON_SHEBANG = re.compile(rb"#!/[^\s]*/bin/(?P<python>python[0-9.]*)(?=\s)")
+"""Release 0.6.0 kept this file in the work directory."""
 
 
 class Renames(Struct, frozen=True):
-    """The renames of one upgrade. The paths are relative to the application's directory, and `escaped`."""
+    """The renames of one upgrade. The paths are relative to the tree, and `escaped`."""
 
     carried: tuple[str, ...]
     """These move from the installed files into the new ones."""
@@ -43,76 +40,43 @@ class Renames(Struct, frozen=True):
 
 
 class Replacement:
-    """The replacement of the target's `directory` by one staged version. The methods raise RejectedError or OSError."""
+    """The replacement of one tree's files. The methods raise RejectedError or OSError.
 
-    def __init__(self, files: Files, layout: Layout, version: str) -> None:
-        assert layout.directory
+    `is_resumed` says that root's journal has an open attempt which has prepared this tree.
+    """
+
+    def __init__(self, files: Files, tree: Tree, *, is_resumed: bool) -> None:
         self._files = files
-        self._layout = layout
-        self._version = version
-        self._top = layout.directory.resolve()
-        """The application's directory."""
-        self._work = self._top / WORK
-        """The directory within it that holds `new` (the prepared release), `old` (what was moved out) and the renames.
-        """
-        self._new = self._work / "new"
-        self._survey: Survey | None = None
-        """What `prepare` has found in the directory. It is None unless a release is prepared."""
-
-    def installed_digest(self) -> str:
-        """Return the digest of the release that is installed, or a word if none is known or the swap is incomplete."""
-        if self._recorded_renames():
-            return _MIXTURE
-        return release_list.read_digest(self._top / release_list.NAME) or _NO_RELEASE
+        self._top = Path(tree.at())
+        self._work = self._top.with_name(f".{self._top.name}{WORK}") if tree.key else self._top / WORK
+        """The directory that holds `new` (the prepared release) and `old` (what was moved out)."""
+        self.new = self._work / "new"
+        self._journal = tree.layout.releases / f"{tree.key}.{_RENAMES}".lstrip(".")
+        self._is_resumed = is_resumed
+        self._moved_out: list[str] = []
+        """The entries that this process has moved to `old`, where each is named by its position."""
 
     # ---- While the service runs -------------------------------------------------------------------------------------
 
-    def prepare(self, digest: str, service: Account | None) -> None:
-        """Copy the staged release, which has this digest, to where `swap` needs only to rename it.
+    def prepare(self, survey: Survey, service: Account | None) -> None:
+        """Copy the staged release to where it needs only to be renamed.
 
         Its private files are given to the account `service`, which must be able to read them.
         """
-        self._clean_up()
-        survey = Survey(self._layout, disk_of(self._layout), self._version)
-        staged = self._layout.staged_directory(self._version)
+        if os.path.lexists(self._work):
+            raise self._foreign()
         self._files.make_directory(self._work)
         with self._in_work() as work:
             new = work / "new"
-            copy_tree(self._files, staged, new)
-            paths = [path for path, _ in entries_below(staged)]
-            self._relocate_environments(new, paths)
+            copy_tree(self._files, survey.staged, new)
+            for path, content in survey.launchers.items():
+                self._files.write(new / path, content, stat.S_IMODE((new / path).stat().st_mode))
             owner = self._top.stat()
             give_tree(self._files, new, (owner.st_uid, owner.st_gid), service)
             self._adopt_directories(new, survey)
-            # The release list is written last, so that any file with a later time has been edited.
-            self._files.remove(new / release_list.NAME)
-            self._files.write(new / release_list.NAME, release_list.encode(digest, paths), 0o644)
-            self._files.sync(new)
             self._files.make_directory(work / "old")
             self._files.sync(work)
-        self._files.sync(self._top)
-        self._survey = survey
-
-    def _relocate_environments(self, new: Path, paths: list[str]) -> None:
-        """Let the launchers of each virtual environment start its Python at the installed path."""
-        environments = [Path(path).parent for path in paths if os.path.basename(path) == "pyvenv.cfg"]
-        for environment in environments:
-            programs = new / environment / "bin"
-            if not programs.is_dir() or programs.is_symlink():
-                continue
-            for launcher in programs.iterdir():
-                self._relocate_launcher(launcher, self._top / environment / "bin")
-
-    def _relocate_launcher(self, launcher: Path, installed_programs: Path) -> None:
-        """Point a script's `#!` line at `installed_programs`, if it names a Python that exists beside the script."""
-        status = launcher.lstat()
-        if not stat.S_ISREG(status.st_mode):
-            return
-        content = read_bytes(launcher, limit=MAX_LARGE_BYTES)
-        shebang = _PYTHON_SHEBANG.match(content)
-        if shebang and os.path.lexists(launcher.parent / shebang["python"].decode()):
-            new_shebang = b"#!%s/%s" % (os.fsencode(installed_programs), shebang["python"])
-            self._files.write(launcher, new_shebang + content[shebang.end() :], stat.S_IMODE(status.st_mode))
+        self._files.sync(self._work.parent)
 
     def _adopt_directories(self, new: Path, survey: Survey) -> None:
         """Give the new release's directories the owners and modes of the installed ones.
@@ -126,118 +90,123 @@ class Replacement:
 
     # ---- While it is stopped ----------------------------------------------------------------------------------------
 
-    @property
-    def is_prepared(self) -> bool:
-        return self._survey is not None
-
-    def swap(self) -> None:
-        """Put the prepared release in place, durably."""
-        assert self._survey
-        survey = self._survey
-        self._survey = None
-        # The service was still running during `prepare`, and may have added or removed files since.
-        if not survey.is_current():
-            survey = Survey(self._layout, disk_of(self._layout), self._version)
-        outgoing = [path for path in survey.replaced if not self._must_stay(path, survey)]
+    def record_renames(self, survey: Survey) -> None:
+        """Record the renames that put the prepared release in place. From now on, they will be made."""
         with self._in_work() as work:
             for path in survey.carried:
-                self._make_parents(work / "new", path)
-            with_successor = [path for path in (release_list.NAME, *outgoing) if os.path.lexists(work / "new" / path)]
-            without_successor = sorted(set(outgoing) - set(with_successor))
-            renames = Renames(
-                carried=tuple(map(escaped, survey.carried)),
-                replaced=tuple(map(escaped, with_successor)),
-                removed=tuple(map(escaped, without_successor)),
-            )
-            self._files.replace(work / _RENAMES, msgspec.json.encode(renames))
-        self.finish_renames()
+                self._make_room(work / "new", path)
+            with_successor = [path for path in survey.replaced if os.path.lexists(work / "new" / path)]
+        without_successor = [*sorted(set(survey.replaced) - set(with_successor)), release_list.NAME]
+        renames = Renames(
+            carried=tuple(map(escaped, survey.carried)),
+            replaced=tuple(map(escaped, with_successor)),
+            removed=tuple(map(escaped, without_successor)),
+        )
+        self._files.replace(self._journal, msgspec.json.encode(renames))
+        self._moved_out = [*with_successor, *without_successor]
 
-    def _must_stay(self, path: str, survey: Survey) -> bool:
-        """Return whether a preserved path exists by now. The release's default must not replace the service's file."""
-        return survey.is_preserved(path) and self._is_installed(path)
-
-    def _make_parents(self, new: Path, path: str) -> None:
-        """Recreate the directories above a carried entry that the new release no longer has."""
+    def _make_room(self, new: Path, path: str) -> None:
+        """Recreate the directories above a carried entry, and remove a directory of the release from its place."""
         for parent in reversed(list(ancestors(path))):
             if not os.path.lexists(new / parent):
                 self._files.make_directory(new / parent)
                 self._files.adopt(new / parent, self._top / parent)
                 self._files.sync((new / parent).parent)
+        if _is_real_directory(new, path):
+            self._files.remove_tree(new / path)
+            self._files.sync((new / path).parent)
+
+    def pending_renames(self) -> Path | None:
+        """Return the file with the renames that have been recorded and not yet completed, if there is one."""
+        if self._journal.exists():
+            return self._journal
+        is_taken_over = self._is_resumed and self._is_own(self._work) and (self._work / _RENAMES).exists()
+        return self._work / _RENAMES if is_taken_over else None
 
     def finish_renames(self) -> None:
-        """Make those of the recorded renames that have not been made yet, if there are any.
+        """Make those of the recorded renames that have not been made yet, if there are any."""
+        journal = self.pending_renames()
+        if journal is None:
+            return
+        if os.path.lexists(self._work):
+            with self._in_work() as work:
+                renames = read_json(journal if journal == self._journal else work / _RENAMES, Renames)
+            lists = [list(map(unescaped, paths)) for paths in msgspec.structs.astuple(renames)] if renames else []
+            if not lists or not all(release_list.is_inner_path(path) for paths in lists for path in paths):
+                raise RejectedError(f"{journal} is damaged; take your own files out of {self._work}, and remove that")
+            self._make_renames(*lists)
+        self._files.discard(journal)
+
+    def _make_renames(self, carried: list[str], replaced: list[str], removed: list[str]) -> None:
+        """Carry the user's files into the new entries, and then put each new entry in the place of the old one.
 
         No progress is recorded. Where each entry is now shows what remains to be done, so this can be repeated after a
-        power cut. First the user's files are carried into the new entries, and then each new entry takes the place of
-        the old one.
+        power cut.
         """
-        renames = self._recorded_renames()
-        if renames is None:
-            return
-        replaced = [unescaped(path) for path in renames.replaced]
         # A new entry that is still in the work directory has not been moved in yet.
-        waiting = {path for path in replaced if os.path.lexists(self._new / path)}
-        carried = [path for path in map(unescaped, renames.carried) if is_within(path, waiting)]
+        waiting = {path for path in replaced if os.path.lexists(self.new / path)}
+        carried = [path for path in carried if is_within(path, waiting)]
         for path in filter(self._is_installed, carried):
-            self._rename(self._top / path, self._new / path)
+            self._rename(self._top / path, self.new / path)
         # The carried files must be durable in the new entries before the old entries are moved out.
-        self._sync_parents(self._new, carried)
+        self._sync_parents(self.new, carried)
         self._sync_parents(self._top, carried)
-        removed = [unescaped(path) for path in renames.removed]
-
-        # In `old`, each entry is named by a serial number.
         for number, path in enumerate(replaced):
             if path in waiting:  # Otherwise both of its renames were made before an interruption.
                 self._move_out(path, number)
-                self._rename(self._new / path, self._top / path)
+                self._rename(self.new / path, self._top / path)
         for number, path in enumerate(removed, start=len(replaced)):
             self._move_out(path, number)
         self._sync_parents(self._top, [*replaced, *removed])
-        with self._in_work() as work:
-            self._files.discard(work / _RENAMES)
 
     def _move_out(self, path: str, number: int) -> None:
         """Move an entry to `old`. It may be absent, because it was never installed or has been moved already."""
         if self._is_installed(path):
             self._rename(self._top / path, self._work / "old" / str(number))
 
-    def release(self) -> None:
-        """Remove what `prepare` and `swap` have left."""
-        self._clean_up()
+    # ---- Afterwards -------------------------------------------------------------------------------------------------
 
-    def _clean_up(self) -> None:
-        """Complete any interrupted swap, and remove the work directory."""
-        self._survey = None
-        self.finish_renames()
-        if os.path.lexists(self._work):
-            if self._work.is_symlink():
-                self._files.remove(self._work)
-            else:
-                self._files.remove_tree(self._work)
-            self._files.sync(self._top)
+    def late_edits(self, survey: Survey) -> Iterator[tuple[str, Path]]:
+        """Yield the path and the present place of each outgoing file that was written after the survey."""
+        places = {path: f"{self._work}/old/{number}" for number, path in enumerate(self._moved_out)}
+        for path in survey.found.stamps if places else ():
+            entry = next(entry for entry in (path, *ancestors(path)) if entry in places)
+            place = places[entry] + path.removeprefix(entry)
+            if (status := status_of(place)) and not survey.found.has(path, survey.found.read(path, place, status)):
+                yield path, Path(place)
+
+    def clean_up(self) -> None:
+        """Remove the work directory, if Beehive has made it and no file of the user can be in it."""
+        if self._is_own(self._work) and not (self._journal.exists() or (self._work / _RENAMES).exists()):
+            with self._in_work() as work:
+                self._files.remove_tree(work / "new")
+                self._files.remove_tree(work / "old")
+                self._files.remove(work / f".{_RENAMES}.new")
+            self._files.remove_directory(self._work)
+            self._files.sync(self._work.parent)
 
     # ---- Files ------------------------------------------------------------------------------------------------------
+
+    def _is_own(self, work: Path | str) -> bool:
+        """Return whether this is a work directory. The service's user may have given that name to any other."""
+        status = status_of(str(work))
+        if status is None or not stat.S_ISDIR(status.st_mode) or status.st_uid != os.geteuid():
+            return False
+        parent = self._work.parent.stat()  # On a file system without modes, such as FAT, no directory is private.
+        is_safe = not status.st_mode & 0o077 or (parent.st_uid == status.st_uid and not parent.st_mode & 0o022)
+        return is_safe and set(os.listdir(work)) <= {"new", "old", _RENAMES, f".{_RENAMES}.new"}
+
+    def _foreign(self) -> RejectedError:
+        return RejectedError(f"{self._work} belongs to no open attempt, and may hold files of yours; move it away")
 
     @contextlib.contextmanager
     def _in_work(self) -> Iterator[Path]:
         """Yield a pinned path to the work directory, since the service's user may be able to swap it for another."""
         # `pinned` holds the parent of its argument open, so the work directory is pinned through a path inside it.
-        with self._files.pinned(self._new) as pinned_child:
-            work = pinned_child.parent
-            if work.stat().st_uid != os.geteuid():
-                raise RejectedError(f"{self._work} belongs to another user; remove it")
-            yield work
-
-    def _recorded_renames(self) -> Renames | None:
-        if self._work.is_symlink() or not (self._work / _RENAMES).is_file():
-            return None
-        with self._in_work() as work:
-            try:
-                return msgspec.json.decode(read_bytes(work / _RENAMES, limit=MAX_LARGE_BYTES), type=Renames)
-            except msgspec.MsgspecError as error:
-                raise RejectedError(
-                    f"{self._work / _RENAMES} is damaged; take your own files out of {self._work}, and remove it"
-                ) from error
+        with self._files.pinned(self.new) as pinned_child:
+            if not self._is_own(f"{pinned_child.parent}/."):
+                raise self._foreign()
+            yield pinned_child.parent
 
     def _is_installed(self, path: str) -> bool:
         return os.path.lexists(self._top / path)

@@ -1,249 +1,311 @@
-"""Compares an application's directory with a staged release, and works out what an upgrade does. It changes nothing.
+"""Compares a tree with its record and with a staged release, and works out what an upgrade does. It changes nothing."""
 
-All paths here are strings that are relative to the directory, because a release can have 200,000 files.
-"""
-
-import glob
+import itertools
 import os
-import re
-import time
-from collections.abc import Collection
-from fnmatch import fnmatchcase
+import stat
+from collections import defaultdict
+from collections.abc import Iterator, Mapping
 from pathlib import Path
 
-from beehive.api.remarks import EDITS_REPLACED, KEPT_IN_DIRECTORY, TAKEN_FOR_OLD_RELEASE
+from beehive.api.remarks import EDITS_KEPT, EDITS_REPLACED, FOUND_KEPT, FOUND_REPLACED, KEPT_IN_DIRECTORY, KEPT_OUT
+from beehive.api.version import same
 from beehive.errors import RejectedError
-from beehive.text import some
-from modules.upgrader.host.application import release_list
+from modules.upgrader.host.application import records
+from modules.upgrader.host.application.contents import CACHE, CODE_SUFFIXES, DIRECTORY, LINK, stamp_of, status_of
+from modules.upgrader.host.application.environments import is_written_by_installer
+from modules.upgrader.host.application.records import TreeRecord
+from modules.upgrader.host.application.remarks import subject
+from modules.upgrader.host.application.trees import Tree, trees_of
 from modules.upgrader.host.layout import Layout
-from modules.upgrader.host.pathset.database import logs_of
+from modules.upgrader.host.pathset.database import is_database, logs_of
 from modules.upgrader.host.pathset.disk import Disk, is_within
-from modules.upgrader.host.pathset.model import shown
+from modules.upgrader.host.program.tree import entries_below
 
-WORK = ".beehive-upgrade"
-"""The subdirectory in which an upgrade prepares the new files, and into which it moves the old ones."""
-_Entry = os.DirEntry[str]
-_PACKAGE = re.compile(r"(?:[^/]++/)*?(?:node_modules/(?:@[^/]++/)?|site-packages/)[^/]++(?=/)")
-"""The directory of the npm or Python package that a path is in."""
-_VERSIONED_SUFFIXES = (".jar", ".war", ".whl", ".dll", ".dist-info", ".egg-info")
-_RECENT_NS = 2_000_000_000
-"""A directory that has changed within this time could change again without getting another modification time."""
+MAX_WATCHED = 256
+"""How many files `is_current` looks at while the service is down."""
+_PUBLISH = "publish {installed} from its maker's archive"
+_KEEP = "list it in {setting}.exclude"
+_BOTH_CHANGED = "changed on this host and in the release; put back the file of {installed}, or to keep yours " + _KEEP
+_PROGRAM_EDITED = "the program was changed on this host; put back the file of {installed}"
+_IN_THE_WAY = "no release brought it, but this one has that path; move it away, or " + _KEEP
+_MAY_BE_OLD_CODE = f"may be code of the old release; {_PUBLISH}, or if it is yours {_KEEP}"
+_MAY_BE_DATA = f"the release has this database too; {_PUBLISH}, or if it is yours {_KEEP}"
+_NAMED_CODE = "code that a named directory or pattern keeps out; name only the data in {setting}, or this file itself"
+_LINKED_CODE = "code that a symlink keeps out; put the directory in the symlink's place, or " + _KEEP
+_HOLDS_NAMED = "holds paths that the target names, but is no directory in the release; move it, or " + _KEEP
+_HOLDS_OWN = "holds files that no release brought, but is no directory in the release; move those, or " + _KEEP
+_MOUNTED = "is a mount point among the files that the release replaces; move it, or " + _KEEP
 
 
 class Survey:
-    """What an upgrade to the release staged for `version` would do. Raises RejectedError or OSError."""
+    """What an upgrade does in one tree. Raises RejectedError with a way past the refusal, or OSError.
 
-    def __init__(self, layout: Layout, disk: Disk, version: str) -> None:
-        assert layout.directory
-        self._layout = layout
-        self._named = layout.origin(layout.directory)
-        top = disk.real(self._named)
-        self._installed = disk.at(top)
-        """The path by which this process reads the installed directory."""
-        self._release = str(layout.staged_directory(version))
-        self._executable = str(layout.executable.relative_to(layout.directory))
-        self._preserved = [pattern.split("/") for pattern in _preserved_patterns(layout, disk, top)]
-        """The patterns of the settings, data and excluded paths that an upgrade leaves, split into components."""
-        self._earlier = release_list.read(f"{self._installed}/{release_list.NAME}")
-        """The list of what the installed release has brought. It is None before the first upgrade."""
+    `record` is that of the installed version. `former` is that of a release which was since overwritten by hand.
+    """
+
+    def __init__(
+        self, tree: Tree, installed: str, version: str, record: TreeRecord | None, former: TreeRecord | None
+    ) -> None:
+        self.tree = tree
+        self._installed = installed
+        self._is_repair = same(installed, version)
+        self.staged: Path = tree.staged(tree.layout.upgrade(version))
+        self.new, self.launchers = tree.release(tree.layout.upgrade(version))
+        self._old = record if record and not record.is_found else TreeRecord(is_found=True)
+        self._former = former if former and not former.is_found else TreeRecord()
+        self.found = self._old
+        """The record of the installed version, with each outgoing entry as it is on this host."""
+        self.run()
+
+    def run(self) -> None:
+        """Look at the tree as it is now."""
+        self._last = self.found
+        self.found = TreeRecord(dict(self._old.contents), is_found=self._old.is_found and not self.tree.only)
         self.replaced: list[str] = []
         """The entries that are replaced as a whole, added or removed."""
         self.carried: list[str] = []
-        """The entries within those that no release has brought. They move into the new ones."""
-        self.directories: dict[str, int | None] = {}
-        """The replaced directories, with their times. None stands for a time too recent to reveal another change."""
-        self._kept: list[str] = []
-        """The entries that no release has brought, and that are outside the replaced ones. They stay where they are."""
-        self._edited: list[str] = []
-        """The files that are replaced or removed although the user has written or edited them."""
-        self._presumed_old: list[str] = []
-        """The entries that `_presume_old` has taken for parts of the old release."""
+        """The user's entries within those. They move into the new ones."""
+        self.staying: list[str] = []
+        """The user's other entries."""
+        self.overwritten: list[str] = []
+        """The outgoing files that may hold something of the user's, and of which a copy must be kept."""
+        self.edited: list[str] = []
+        """The release's files that the user has edited, and that stay."""
+        self.directories: dict[str, int] = {}
+        """The replaced directories, with their stamps."""
+        self._absent: list[str] = []
+        self._listed: list[tuple[str, list[str]]] = []
+        self._own: list[str] = []
+        self._kept_out: list[str] = []
+        self._covering: dict[str, str] = {}
+        """The user's entries that keep a release's out, each with the refusal if that concerns code."""
+        self._problems = defaultdict[str, list[str]](list)
         self._visit("")
-        self._refuse_mounts([mount.removeprefix(f"{top}/") for mount in disk.mounts if mount.startswith(f"{top}/")])
+        self._find_kept_out()
+        self._refuse()
+        # A service is more likely to write any other file than its code.
+        outgoing = sorted(self.found.stamps, key=lambda path: path.endswith(CODE_SUFFIXES))
+        self._watched = outgoing[:MAX_WATCHED]
 
-    def remarks(self) -> list[str]:
-        """Name the files that no release has brought, and those whose content only the backup will have."""
-        groups = {
-            KEPT_IN_DIRECTORY: [*self._kept, *self.carried],
-            EDITS_REPLACED: self._edited,
-            TAKEN_FOR_OLD_RELEASE: self._presumed_old,
+    def findings(self) -> dict[str, list[str]]:
+        """Return the paths that the result must name, by the prefix of their remark."""
+        is_found = self._old.is_found
+        return {
+            FOUND_KEPT if is_found else KEPT_IN_DIRECTORY: self._own,
+            EDITS_KEPT: self.edited,
+            KEPT_OUT: self._kept_out,
+            FOUND_REPLACED if is_found else EDITS_REPLACED: self.overwritten,
         }
-        return [prefix + some(sorted(paths), shown) for prefix, paths in groups.items() if paths]
 
-    def is_current(self) -> bool:
-        """Return whether no entry has appeared or gone since, in any directory that is replaced."""
-        try:
-            return all(os.lstat(f"{self._installed}/{path}").st_mtime_ns == at for path, at in self.directories.items())
-        except OSError:
+    def next_record(self) -> TreeRecord:
+        """Return the tree's record after the upgrade. A file that is kept out still has the old release's entry."""
+        contents = dict(self.new)
+        contents.update({path: self._old.contents[path] for path in self._kept_out if path in self._old.contents})
+        return TreeRecord(contents, kept=[*self.edited, *self._covering])
+
+    def is_current(self, *, quickly: bool) -> bool:
+        """Return whether nothing that goes has changed since. `quickly` leaves out most files of a large tree."""
+        files = ((path, self.found.stamps[path]) for path in (self._watched if quickly else self.found.stamps))
+        for path, stamp in itertools.chain(self.directories.items(), files):
+            status = status_of(self.tree.at(path))
+            if not (stamp and status and stamp_of(status) == stamp):
+                return False
+        if self.tree.is_linked and any(sorted(os.listdir(self.tree.at(path))) != names for path, names in self._listed):
             return False
+        return not any(os.path.lexists(self.tree.at(path)) for path in self._absent)
 
-    def is_preserved(self, path: str) -> bool:
-        """Return whether the target names this path as its settings or its data, or excludes it."""
-        parts = path.split("/")
-        return any(len(parts) == len(pattern) and all(map(fnmatchcase, parts, pattern)) for pattern in self._preserved)
-
-    # ---- Directories that stay --------------------------------------------------------------------------------------
+    # ---- Directories ------------------------------------------------------------------------------------------------
 
     def _visit(self, directory: str) -> None:
-        """Decide on each entry of a directory that stays, because it holds the program or a preserved path.
+        """Decide on each entry of a directory that stays, because it holds the program or a named path.
 
-        `directory` is empty for the top, and otherwise ends in a slash. An entry is left alone if it is preserved, and
-        is visited in turn if it holds something that stays. Otherwise it is replaced if the old or the new release has
-        it, and is kept if neither does.
+        `directory` is empty for the top, and otherwise ends in a slash.
         """
-        installed = _listing(f"{self._installed}/{directory}")
-        release = _listing(f"{self._release}/{directory}")
-        for name in sorted(installed.keys() | release.keys()):
+        tree = self.tree
+        installed = tree.statuses(directory)
+        self._listed.append((directory, list(installed)))
+        is_in_release = not directory or self.new.get(directory[:-1]) == DIRECTORY
+        coming = [tree.only] if tree.only else os.listdir(self.staged / directory) if is_in_release else []
+        for name in sorted({*installed, *coming}):
             path = directory + name
-            old = installed.get(name)
-            new = release.get(name)
-            if self._is_handled_elsewhere(path):
+            status = installed.get(name)
+            if tree.is_beehives(path):
                 continue
-            if old is None:
-                self.replaced.append(path)  # For a preserved path, this is the release's default.
-            elif self.is_preserved(path):
-                continue
-            elif _is_directory(old) and self._holds_what_stays(path):
-                if new and not _is_directory(new):
-                    raise self._conflict(path, "holds paths that the target names, but is no directory in the release")
-                self._visit(f"{path}/")
-            elif new or self._is_of_earlier_release(path, release):
-                self.replaced.append(path)
-                self._examine(path, old, new)
+            if path == tree.program:  # It is replaced like that of any other target.
+                if status:
+                    self._is_file_replaced(path, status, installed)
+                    self.found.stamps.pop(path, None)
+            elif status is None:
+                self.replaced.append(path)  # For a named path, this is the release's default.
+                self._absent.append(path)
             else:
-                self._kept.append(path)
+                self._visit_entry(path, status, installed)
 
-    def _is_handled_elsewhere(self, path: str) -> bool:
-        """Return whether the path is the program, one of its temporary copies, or one of Beehive's own entries."""
-        directory, slash, name = self._executable.rpartition("/")
-        beside_program = (f"{directory}{slash}.{name}.new", f"{directory}{slash}.{name}.previous")
-        return path in (self._executable, *beside_program, release_list.NAME, WORK)
+    def _visit_entry(self, path: str, status: os.stat_result, siblings: Mapping[str, os.stat_result]) -> None:
+        tree = self.tree
+        if tree.is_named(path):
+            self._covering[path] = _NAMED_CODE
+            self.staying.append(path)
+        elif tree.holds_named(path) and stat.S_ISDIR(status.st_mode):
+            if self.new.get(path, DIRECTORY) != DIRECTORY:
+                self._problems[_HOLDS_NAMED].append(path)
+            if path in self.new:
+                self.found.contents[path] = DIRECTORY
+            self._visit(f"{path}/")
+        elif tree.holds_named(path) and os.path.isdir(tree.at(path)) and not self.new.get(path, "").startswith(LINK):
+            self._covering[path] = _LINKED_CODE
+            self.staying.append(path)
+        elif self._is_replaced(path, status, siblings):
+            self.replaced.append(path)
+        else:
+            self.staying.append(path)
 
-    def _holds_what_stays(self, path: str) -> bool:
-        """Return whether the program or a preserved path is below this directory."""
-        if self._executable.startswith(f"{path}/"):
+    def _is_replaced(self, path: str, status: os.stat_result, siblings: Mapping[str, os.stat_result]) -> bool:
+        """Return whether an installed entry goes, and note what of the user's is within it."""
+        if not stat.S_ISDIR(status.st_mode):
+            return self._is_file_replaced(path, status, siblings)
+        if path.rpartition("/")[2] == CACHE:
             return True
-        parts = path.split("/")
-        deeper_patterns = (pattern for pattern in self._preserved if len(pattern) > len(parts))
-        return any(all(map(fnmatchcase, parts, pattern)) for pattern in deeper_patterns)
-
-    # ---- Entries that are replaced ----------------------------------------------------------------------------------
-
-    def _examine(self, path: str, old: _Entry, new: _Entry | None) -> None:
-        """Note the user's files, edits and conflicts within an entry that is replaced or removed.
-
-        `old` is the installed entry. `new` is that of the release, or None if the release has none at this path.
-        """
-        was_brought = self._earlier is not None and path in self._earlier.paths
-        if _is_directory(old):
-            carried_before = len(self.carried)
-            self._examine_directory(path, old, new)
-            holds_user_files = len(self.carried) > carried_before
-            if new and not _is_directory(new) and holds_user_files:
-                raise self._conflict(path, "holds files that no release brought, but is no directory in the release")
-        elif old.is_symlink():
-            if new and _is_directory(new) and not was_brought:
-                raise self._conflict(path, "is a symlink that no release brought, but a directory in the release")
-        elif self._earlier:
-            # The release list was written last, so a file with a later time has been edited.
-            is_users_content = not was_brought or old.stat().st_mtime_ns > self._earlier.written_ns
-            if is_users_content:
-                self._edited.append(path)
-
-    def _examine_directory(self, path: str, old: _Entry, new: _Entry | None) -> None:
-        """Record the directory's time for `is_current`, and examine each entry or mark it as carried."""
-        modified_ns = old.stat().st_mtime_ns
-        is_recent = abs(time.time_ns() - modified_ns) < _RECENT_NS
-        self.directories[path] = None if is_recent else modified_ns
-        release = _listing(new.path) if new and _is_directory(new) else {}
-        for name, entry in _listing(old.path).items():
+        if not (path in self.new or self._old.has(path, DIRECTORY) or self._former.has(path, DIRECTORY)):
+            return self._keep_own(path, status)
+        self.found.contents[path] = DIRECTORY
+        self.directories[path] = stamp_of(status)
+        carried_before = len(self.carried)
+        entries = self.tree.statuses(path)
+        for name, inner_status in entries.items():
             inner = f"{path}/{name}"
-            if name == "__pycache__":
-                continue
-            if name in release or self._is_of_earlier_release(inner, release):
-                self._examine(inner, entry, release.get(name))
-            else:
+            if not self._is_replaced(inner, inner_status, entries):
                 self.carried.append(inner)
-
-    def _is_of_earlier_release(self, path: str, siblings: Collection[str]) -> bool:
-        """Return whether an entry that the new release lacks belongs to the old release, and so is removed.
-
-        `siblings` are the new release's names in the same directory.
-        """
-        name = path.rpartition("/")[2]
-        if name == "__pycache__":
-            return True
-        if self._earlier:
-            return path in self._earlier.paths
-        return self._presume_old(path, name, siblings)
-
-    def _presume_old(self, path: str, name: str, siblings: Collection[str]) -> bool:
-        """Guess whether an entry belongs to the old release, and record it for the remarks if it does.
-
-        Before the first upgrade, no list says which files belong to the old release. An entry then stays unless it
-        could be loaded instead of the new code.
-        """
-        package = _PACKAGE.match(path)
-        is_in_new_package = package is not None and os.path.isdir(f"{self._release}/{package.group()}")
-        # The survey goes depth first, so only the entry that was recorded last can be above this one.
-        if self._presumed_old and path.startswith(f"{self._presumed_old[-1]}/"):
-            return True
-        if is_in_new_package or _is_superseded(name, siblings):
-            self._presumed_old.append(path)
-            return True
-        return False
-
-    # ---- Refusals ---------------------------------------------------------------------------------------------------
-
-    def _refuse_mounts(self, mounts: list[str]) -> None:
-        replaced = set(self.replaced)
-        for mount in sorted(mounts):
-            if is_within(mount, replaced):
-                raise self._conflict(mount, "is a mount point among the files that the release replaces")
-
-    def _conflict(self, path: str, problem: str) -> RejectedError:
-        return RejectedError(
-            f"{self._named}/{shown(path)} {problem}; move it, or list it in {self._layout.setting}.exclude"
-        )
-
-
-def _preserved_patterns(layout: Layout, disk: Disk, top: str) -> set[str]:
-    """Return the patterns of the named paths in the directory `top`, both as they are written and as they resolve."""
-    assert layout.directory
-    single_paths = [layout.origin(path) for path in (layout.config, layout.database, *layout.companions) if path]
-    if layout.database:
-        single_paths += logs_of(layout.origin(layout.database))
-    patterns = set()
-    for pattern in (*map(glob.escape, single_paths), *layout.data_patterns, *layout.excluded):
-        as_written = (pattern, layout.origin(layout.directory))
-        as_resolved = (disk.real(pattern), top)
-        for path, directory in (as_written, as_resolved):
-            if Path(directory) in Path(path).parents:
-                patterns.add(str(Path(path).relative_to(directory)))
-    return patterns
-
-
-def _is_superseded(name: str, siblings: Collection[str]) -> bool:
-    """Return whether a release has this code under another name: `a-1.1.jar` for `a-1.0.jar`, or `a/` for `a.js`."""
-    stem, suffix = os.path.splitext(name)
-    if suffix in release_list.CODE_SUFFIXES and stem in siblings:
+        if self.new.get(path, DIRECTORY) != DIRECTORY and len(self.carried) > carried_before:
+            self._problems[_HOLDS_OWN].append(path)
         return True
-    if suffix not in _VERSIONED_SUFFIXES and ".so." not in name:
+
+    # ---- Files ------------------------------------------------------------------------------------------------------
+
+    def _is_file_replaced(self, path: str, status: os.stat_result, siblings: Mapping[str, os.stat_result]) -> bool:
+        old = self._old
+        is_of_release = path in self.new or path in old.contents or is_written_by_installer(path, old.contents)
+        if not is_of_release and path not in self._former.contents:
+            return self._keep_own(path, status)
+        stamp = stamp_of(status)
+        content = self._last.read(path, self.tree.at(path), status)
+        is_known = old.has(path, content) or self._former.has(path, content) or content == self.new.get(path)
+        if has_rows_in_log(path, siblings) or not (is_known or self._is_link_of_release(path, content)):
+            if not is_of_release:
+                return self._keep_own(path, status)
+            if not self._may_overwrite(path, content):
+                return False
+        if old.contents.get(path) == DIRECTORY:
+            for inner in [inner for inner in self.found.contents if inner.startswith(f"{path}/")]:
+                del self.found.contents[inner]
+        if self.found.contents.get(path) != content:
+            self.found.contents[path] = content
+        self.found.stamps[path] = stamp
+        return True
+
+    def _is_link_of_release(self, path: str, content: str) -> bool:
+        """Return whether a symlink is from the maker's archive. The image has a copy of its destination instead."""
+        if not content.startswith(LINK) or path not in self._old.contents:
+            return False
+        return self._old.has(self.tree.destination(path) or "", self._old.contents[path])
+
+    def _may_overwrite(self, path: str, content: str) -> bool:
+        """Decide on a file at a release's path that has the content of no known release."""
+        tree = self.tree
+        old = self._old.contents.get(path)
+        is_program = path == tree.program
+        if content.startswith(LINK) and not is_program and (old == DIRECTORY or tree.destination(path) is None):
+            self._covering[path] = _LINKED_CODE
+            return False
+        if self._old.is_found:
+            if tree.only or (is_program and not self._may_be_edited(path)):  # The target says whose these are.
+                return True
+            problem = _MAY_BE_DATA if is_database(tree.at(path)) else None
+        elif self._is_repair and (is_program or tree.is_code(path)):
+            problem = None
+        elif old and old != DIRECTORY and old == self.new.get(path) and not is_program:
+            self.edited.append(path)
+            return False
+        else:
+            problem = self._conflict(path)
+        (self._problems[problem] if problem else self.overwritten).append(path)
+        return True
+
+    def _may_be_edited(self, program: str) -> bool:
+        """Return whether the program is a script. Nobody keeps settings in a binary."""
+        with open(os.open(self.tree.at(program), os.O_RDONLY | os.O_NONBLOCK), "rb") as file:
+            return b"\0" not in file.read(1024)
+
+    def _conflict(self, path: str) -> str | None:
+        if is_written_by_installer(path, self._old.contents):
+            return None
+        if path == self.tree.program:
+            return _PROGRAM_EDITED
+        return _BOTH_CHANGED if path in self._old.contents else _IN_THE_WAY
+
+    def _keep_own(self, path: str, status: os.stat_result) -> bool:
+        """Note an entry that no known release has brought, and return False. Without a record, it may be old code."""
+        self._own.append(path)
+        if self._old.is_found and any(map(self._is_own_code, self._files_at(path, status))):
+            self._problems[_MAY_BE_OLD_CODE].append(path)
         return False
-    return _without_version(name) in map(_without_version, siblings)
+
+    def _files_at(self, path: str, status: os.stat_result) -> Iterator[str]:
+        if not stat.S_ISDIR(status.st_mode):
+            return iter((path,))
+        entries = entries_below(self.tree.at(path), CACHE, f"{path}/")
+        return (inner for inner, entry in entries if not entry.is_dir(follow_symlinks=False))
+
+    def _is_own_code(self, path: str) -> bool:
+        return self.tree.is_code(path) and self.tree.destination(path) is not None
+
+    # ---- What the user's entries keep out ---------------------------------------------------------------------------
+
+    def _find_kept_out(self) -> None:
+        """Note each file that the release would add, change or remove at or below a named path or a user's symlink."""
+        tree = self.tree
+        prefixes = tuple(f"{path}/" for path in self._covering)
+        both = itertools.chain(self.new, self._old.contents) if prefixes else ()
+        for path in sorted({path for path in both if f"{path}/".startswith(prefixes)}):
+            new = self.new.get(path)
+            old = self._old.contents.get(path)
+            if (new or old) == DIRECTORY:
+                continue
+            status = status_of(tree.at(path))
+            content = self._old.read(path, tree.at(path), status) if status else None
+            if content == new or (new is None and content != old):
+                continue
+            self._kept_out.append(path)
+            cover = next(prefix[:-1] for prefix in prefixes if f"{path}/".startswith(prefix))
+            is_users = tree.is_named_itself(path) or self._covering.get(path) == _LINKED_CODE
+            if new != old and not is_users and tree.is_code(path, f"{self.staged}/{path}" if new else ""):
+                self._problems[self._covering[cover]].append(path)
+
+    def _refuse(self) -> None:
+        tree = self.tree
+        replaced = set(self.replaced)
+        for mount in sorted(tree.disk.mounts):
+            if mount.startswith(f"{tree.top}/") and is_within(path := mount[len(tree.top) + 1 :], replaced):
+                self._problems[_MOUNTED].append(path)
+        for problem, paths in self._problems.items():
+            advice = problem.format(installed=self._installed, setting=tree.layout.setting)
+            raise RejectedError(f"{subject(tree, paths)}: {advice}")
 
 
-def _without_version(name: str) -> str:
-    return re.sub(r"[0-9][0-9.]*+", "", name)
+def has_rows_in_log(path: str, siblings: Mapping[str, os.stat_result]) -> bool:
+    """Return whether a file is a database that has been written to, although its own bytes may be unchanged."""
+    write_ahead, _, journal = logs_of(path.rpartition("/")[2])
+    return any(log in siblings and siblings[log].st_size for log in (write_ahead, journal))
 
 
-def _listing(directory: str) -> dict[str, _Entry]:
-    try:
-        with os.scandir(directory) as entries:
-            return {entry.name: entry for entry in entries}
-    except (FileNotFoundError, NotADirectoryError):
-        return {}
-
-
-def _is_directory(entry: _Entry) -> bool:
-    return entry.is_dir(follow_symlinks=False)
+def survey_all(layout: Layout, disk: Disk, installed: str, version: str) -> list[Survey]:
+    """Survey each of the target's trees for which `version` is staged."""
+    trees = [tree for tree in trees_of(layout, disk) if tree.staged(layout.upgrade(version)).exists()]
+    if not trees:
+        return []
+    record = records.of_version(layout, installed)
+    former = None if record and record.digest else records.load(layout.releases / records.INSTALLED)
+    return [
+        Survey(tree, installed, version, records.of_tree(record, tree), former.trees.get(tree.key) if former else None)
+        for tree in trees
+    ]

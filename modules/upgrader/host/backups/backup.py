@@ -74,6 +74,8 @@ class Backup(Struct, frozen=True):
     """Everything that was saved. None in backups of releases up to 0.4.0, which have only `files` and `further`."""
     boot: str = ""
     """The ID of the boot in which it was made."""
+    builds: dict[str, str] = {}
+    """The `installed_builds` of the target's packages. They tell two revisions of one version apart."""
 
     @property
     def is_rollback_point(self) -> bool:

@@ -18,6 +18,8 @@ from typing import NamedTuple
 from msgspec.structs import replace
 
 from beehive.errors import BeehiveError, RejectedError
+from modules.upgrader.host.application import records
+from modules.upgrader.host.application.trees import places_of
 from modules.upgrader.host.backups import covered
 from modules.upgrader.host.backups.backup import (
     NEEDS_NEWER,
@@ -40,6 +42,7 @@ from modules.upgrader.host.pathset.save import Saver, Selection
 from modules.upgrader.host.program.tree import copy_tree, digest_of_tree, size_of_tree, walk
 from modules.upgrader.host.services.process import boot_id
 from modules.upgrader.host.services.service import Unit
+from modules.upgrader.host.system.package_database import installed_builds
 
 MAX_NAMED_FILES = 100
 """How many of the target's `files` are also listed for earlier releases."""
@@ -96,11 +99,14 @@ class BackupWriter:
         files.directory(layout.backups)
         files.remove_tree(layout.draft)
         files.make_directory(layout.draft)
+        backup = replace(backup, builds=installed_builds(layout.packages))
         writer = cls(files, layout, layout.draft, backup, unit)
         with writer._dropping_draft():
             if layout.link:
                 copy_tree(files, layout.link.resolve(), layout.draft / layout.program)
             writer.update(covered.ROLES, stopped=False, source=source)
+            if places_of(layout) and (record := records.of_version(layout, backup.version)):
+                records.save(files, layout.draft / records.IN_BACKUP, record)
         return writer
 
     @classmethod

@@ -3,20 +3,21 @@
 Each saved path has a *role*, which says why it is saved. A `Scope` holds the paths and patterns of one role.
 """
 
+import contextlib
 import glob
 import os
 import stat
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from pathlib import Path
 
 from modules.upgrader import presets
 from modules.upgrader.config import Target
 from modules.upgrader.host.application import release_list
-from modules.upgrader.host.application.survey import WORK
+from modules.upgrader.host.application.trees import WORK
 from modules.upgrader.host.kubernetes import kubeadm
 from modules.upgrader.host.kubernetes.rancher import flag
 from modules.upgrader.host.layout import Layout
-from modules.upgrader.host.pathset.database import logs_of
+from modules.upgrader.host.pathset.database import is_database, logs_of, may_be_log
 from modules.upgrader.host.pathset.disk import Disk
 from modules.upgrader.host.pathset.model import Scope
 from modules.upgrader.host.services.service import Unit
@@ -36,7 +37,7 @@ COMPANIONS = "companions"
 """A setting whose paths are saved with the role `FILES`."""
 DIRECTORY = "directory"
 RELEASE_LIST = "release-list"
-"""The roles of an application's directory without the paths that other roles have, and of its list of files."""
+"""The roles of an application's directory without the paths that other roles have, and of release 0.6.0's list."""
 OF_RELEASE = frozenset({PROGRAM, DIRECTORY, RELEASE_LIST})
 """The roles that the service does not write, so that they need not be saved again once it has stopped."""
 NAMED = frozenset({DATABASE, CONFIG, FILES})
@@ -61,15 +62,40 @@ def disk_of(layout: Layout, process: Path = Path("/proc/self")) -> Disk:
     own_in_etc = (layout.etc / name for name in ("backup", "upgrade", "targets"))
     temporary = (f"{path.parent}/.{path.name}.{suffix}" for path in replaced for suffix in ("new", "previous"))
     work = [layout.origin(layout.directory / WORK)] if layout.directory else []
+    work += [f"{path.parent}/.{path.name}{WORK}" for path in replaced[1:]]
     excluded = (*map(layout.origin, (*own, *own_in_etc)), *temporary, *work, *_cluster_data(layout))
     return Disk(layout.root, (*excluded, *excluded_paths(layout, unfiltered_disk)), process)
 
 
 def excluded_paths(layout: Layout, disk: Disk) -> Iterator[str]:
-    """Yield what the target's `exclude` names. A pattern stands for the paths that match it now."""
+    """Yield what the target's `exclude` names. A pattern stands for the paths that match it now.
+
+    The logs of an SQLite file are excluded if and only if that file is.
+    """
     for named in layout.excluded:
         paths = disk.matches(named) if glob.has_magic(named) else [named]
-        yield from (path for path in paths if not disk.untrusted_link(path))
+        for path in paths:
+            if not disk.untrusted_link(path) and not may_be_log(disk.at(disk.real(path))):
+                yield from (path, *_logs_beside(disk, [path]))
+
+
+def _logs_beside(disk: Disk, paths: Iterable[str]) -> Iterator[str]:
+    """Yield the paths of the logs of those of these files that are SQLite databases."""
+    for path in paths:
+        with contextlib.suppress(OSError):  # A loop of symlinks is no database.
+            if is_database(disk.at(disk.real(path))) and not disk.untrusted_link(path):
+                yield from logs_of(disk.real(path))
+
+
+def with_logs(disk: Disk, scope: Scope) -> Scope:
+    """Return the scope with the logs of the SQLite files that it names."""
+    if scope.role not in (CONFIG, FILES):
+        return scope
+    paths = (
+        *scope.paths,
+        *(path for pattern in scope.patterns if pattern[-1] != "*" for path in disk.matches(pattern)),
+    )
+    return Scope(scope.role, tuple(dict.fromkeys((*scope.paths, *_logs_beside(disk, paths)))), scope.patterns)
 
 
 def _cluster_data(layout: Layout) -> Iterator[str]:
@@ -92,7 +118,7 @@ def scopes_of(layout: Layout, disk: Disk, unit: Unit) -> tuple[Scope, ...]:
         Scope(RELEASE_LIST, (layout.origin(layout.directory / release_list.NAME),) if layout.directory else ()),
         Scope(DIRECTORY, (layout.origin(layout.directory),) if layout.directory else ()),
     )
-    return tuple(scope for scope in scopes if scope.paths or scope.patterns)
+    return tuple(with_logs(disk, scope) for scope in scopes if scope.paths or scope.patterns)
 
 
 def _database_paths(layout: Layout, disk: Disk) -> tuple[str, ...]:

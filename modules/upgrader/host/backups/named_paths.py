@@ -10,7 +10,7 @@ from pathlib import Path
 from modules.upgrader.host.backups.covered import COMPANIONS, CONFIG, DATABASE, FILES, PROGRAM
 from modules.upgrader.host.kubernetes import kubeadm
 from modules.upgrader.host.layout import Layout
-from modules.upgrader.host.pathset.database import logs_of
+from modules.upgrader.host.pathset.database import database_of, is_database, logs_of, may_be_log
 from modules.upgrader.host.pathset.disk import Disk
 from modules.upgrader.host.pathset.model import Scope
 
@@ -18,11 +18,12 @@ from modules.upgrader.host.pathset.model import Scope
 class NamedPaths:
     """The paths that the target names now.
 
-    A release may have changed a symlink. Each name is therefore resolved on all `disks`: the present and the saved one.
+    A release may have changed a symlink. Each name is therefore resolved on all `disks`: the saved and the present one.
     `also_named` has resolved scopes that count as well.
     """
 
     def __init__(self, layout: Layout, disks: Sequence[Disk], also_named: Iterable[Scope] = ()) -> None:
+        self._disk = disks[-1]
         self._paths: dict[str, str] = {}
         self._patterns: dict[tuple[str, ...], str] = {}
         self._setting_of_directory = functools.cache(self.setting_of)
@@ -44,6 +45,10 @@ class NamedPaths:
 
     def setting_of(self, path: str) -> str | None:
         """Return the setting that names the path, or else the nearest directory above it. Return None if none does."""
+        if (database := database_of(path)) and may_be_log(self._disk.at(path)):
+            setting = self.setting_of(database)
+            if setting or is_database(self._disk.at(database)):
+                return setting
         if path in self._paths:
             return self._paths[path]
         parts = path.split("/")
@@ -68,7 +73,9 @@ def _scopes_by_priority(layout: Layout) -> list[Scope]:
         Scope(PROGRAM, origins(layout.link or layout.executable)),
         Scope(COMPANIONS, origins(*layout.companions, *programs, layout.directory)),
         Scope(DATABASE, origins(layout.database)),
+        Scope(CONFIG, tuple(path for path in layout.config_patterns if path not in patterns)),
         Scope(FILES, tuple(path for path in layout.file_patterns if path not in patterns)),
         Scope(CONFIG, origins(layout.config)),
+        Scope(CONFIG, patterns=tuple(path for path in layout.config_patterns if path in patterns)),
         Scope(FILES, patterns=patterns),
     ]

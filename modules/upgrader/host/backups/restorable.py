@@ -9,32 +9,39 @@ import contextlib
 import fcntl
 import functools
 import glob
+import math
 import os
 import stat
 import sys
 import time
+from collections import Counter
 from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import NamedTuple
 
-from beehive.api.remarks import COPIED_FROM_MEMORY, LEFT_BEHIND, NOT_BACKED_UP, NOT_FOLLOWED
+from beehive.api.remarks import COPIED_FROM_MEMORY, NOT_BACKED_UP, NOT_FOLLOWED
 from beehive.errors import RejectedError
 from beehive.files import read_text
 from beehive.text import some
 from modules.upgrader.host import view
-from modules.upgrader.host.application.survey import Survey
+from modules.upgrader.host.application import remarks
+from modules.upgrader.host.application.survey import survey_all
+from modules.upgrader.host.application.trees import places_of
 from modules.upgrader.host.backups import covered
 from modules.upgrader.host.backups.backup_writer import MAX_NAMED_FILES
+from modules.upgrader.host.health.checks import DiskSpace, require_disk_space
 from modules.upgrader.host.health.command_owners import ownership_warning
 from modules.upgrader.host.health.preflight import viewer
 from modules.upgrader.host.host import Host
 from modules.upgrader.host.pathset.disk import Disk, is_within
-from modules.upgrader.host.pathset.model import Scope, shown
+from modules.upgrader.host.pathset.model import shown
 from modules.upgrader.host.pathset.mounts import IN_MEMORY, is_remote
 from modules.upgrader.host.pathset.places import SYSTEM_DIRECTORIES
+from modules.upgrader.host.program.tree import entries_below
 from modules.upgrader.host.services.service import Unit
 
 _PRIVATE = ("/tmp", "/var/tmp")  # noqa: S108 - the unit that recovers at boot has its own
+_BLOCK = 4096
 _GET_FLAGS = 0x80086601
 _IMMUTABLE = 0x10
 _APPEND_ONLY = 0x20
@@ -141,29 +148,18 @@ def _check_symlinks(host: Host, disk: Disk) -> None:
 
 
 def _check_companion(host: Host, disk: Disk, named: str) -> None:
-    """Raise RejectedError if a companion contains a mount, or other files or data of the service.
-
-    An upgrade replaces a companion as a whole, so it must hold nothing else of the service.
-    """
+    """Raise RejectedError if a companion is a mount point, or holds the program or another companion."""
     layout = host.layout
     real = disk.real(named)
-    all_named = [(covered.PROGRAM, layout.origin(layout.executable)), *covered.named_paths(host.config.target)]
-    must_stay = []
-    for role, path in all_named:
-        is_this_companion = role == covered.COMPANIONS and Path(path) == Path(named)
-        if not is_this_companion:
-            must_stay.append(disk.real(path))
-    # A file that the service has open for writing is its data, even if the target does not name it.
-    written = set(_open_for_writing(host.services.status(host.service).pid))
-    contents = disk.walk([Scope(covered.FILES, (real,))])
-    must_stay += [path for path, _, file_status in contents if (file_status.st_dev, file_status.st_ino) in written]
-    must_stay += sorted(disk.mounts)
-    for path in must_stay:
-        if is_within(path, (real,)):
-            raise RejectedError(
-                f"{named} in {layout.setting}.companions is replaced as a whole, but holds {shown(path)}; list only "
-                "the other files of a release"
-            )
+    where = f"{named} in {layout.setting}.companions"
+    if real in disk.mounts:
+        raise RejectedError(f"{where} is a mount point; list what it holds")
+    for path in map(layout.origin, (layout.executable, *layout.companions)):
+        if path != named and is_within(disk.real(path), (real,)):
+            raise RejectedError(f"{where} holds {path}; list only the other files of a release, or use `directory`")
+    for setting, path in covered.named_paths(host.config.target):
+        if setting != covered.COMPANIONS and disk.real(path) == real:
+            raise RejectedError(f"{where} is also in `{setting}`; remove one of the two")
 
 
 def _problem_of_named(host: Host, disk: Disk, named: str) -> str | None:
@@ -177,7 +173,7 @@ def _problem_of_named(host: Host, disk: Disk, named: str) -> str | None:
         link_chain = disk.chain(layout.origin(layout.link), set())
         link = link_chain[0]
         if link in passed or is_within(real, link_chain):
-            return f"is below {link}, which an upgrade replaces; move it out, or do not name it if releases bring it"
+            return f"is below {link}, which an upgrade replaces; move it out, or list it in `exclude` to keep it"
         if is_within(link, {named_place, *disk.matches(real)}):
             return f"holds {link} and the installed versions; name only the data"
     if named_place in SYSTEM_DIRECTORIES:
@@ -354,32 +350,53 @@ def _paths_in_memory(host: Host, disk: Disk) -> list[str]:
     return list(dict.fromkeys(in_memory))
 
 
-def check_left_behind(host: Host, version: str) -> str:
+def check_release(host: Host, version: str) -> list[str]:
+    """Make the checks of the staged version that keadm makes before the stop, and return their remarks."""
+    check_left_behind(host, version)
+    check_room(host, version)
+    if not places_of(host.layout):
+        return []
+    surveys = survey_all(host.layout, _disk(host), host.current().version, version)
+    return remarks.describe((survey.tree, survey.findings()) for survey in surveys)
+
+
+def check_room(host: Host, version: str) -> None:
+    """Require that the copy of a staged release leaves the running service room on each volume that it goes to."""
+    layout = host.layout
+    if layout.packages or not layout.is_own:
+        return
+    disk = _disk(host)
+    copies = [(layout.link.parent if layout.link else layout.executable, layout.artefact(version))]
+    copies += [(path, layout.upgrade(version) / path.name) for path in layout.companions]
+    copies += [(layout.directory, layout.staged_directory(version))] if layout.directory else []
+    needed = Counter[int]()
+    for place, staged in copies:
+        real = disk.real(layout.origin(place))
+        directory = real if disk.type_of(real) == stat.S_IFDIR else str(Path(real).parent)
+        status = disk.stat(directory)
+        if status is None or not staged.exists():
+            continue
+        volume = os.statvfs(disk.at(directory))
+        entries = (entry.path for _, entry in entries_below(staged)) if staged.is_dir() else (str(staged),)
+        needed[status.st_dev] += sum(math.ceil(os.lstat(path).st_size / _BLOCK) * _BLOCK for path in entries)
+        reserve = min(host.config.limits.reserve_bytes, volume.f_blocks * volume.f_frsize // 10)
+        needs = {"copy of the release": needed[status.st_dev], "reserve": reserve}
+        require_disk_space([DiskSpace(shown(directory), volume.f_bavail * volume.f_frsize, needs)])
+
+
+def check_left_behind(host: Host, version: str) -> None:
     """Require that the service keeps no data in the directory that `link` is about to leave. Raises RejectedError.
 
-    Returns a warning about whatever else that directory has and the staged version lacks. For a target with
-    `directory`, it returns the remarks of its survey. Raises UnavailableError if the service's process is unknown.
-    """
-    layout = host.layout
-    if layout.directory and layout.staged_directory(version).is_dir():
-        return "; ".join(Survey(layout, _disk(host), version).remarks())
-    if not layout.link or layout.tool_link or not layout.artefact(version).is_dir():
-        return ""
-    return _left_behind_by_link(host, layout.link, version)
-
-
-def _left_behind_by_link(host: Host, link_path: Path, version: str) -> str:
-    """Do the work of `check_left_behind` for a target with `link`.
-
     A file counts as data if the service has it open for writing, or if the new release lacks it and it has changed
-    since the service started.
+    since the service started. Raises UnavailableError if the service's process is unknown.
     """
     layout = host.layout
+    if not layout.link or layout.tool_link or not layout.artefact(version).is_dir():
+        return
     disk = _disk(host)
     status = host.services.status(host.service)
     now = time.time()
-    left_behind = []
-    link = layout.origin(link_path)
+    link = layout.origin(layout.link)
     tree = disk.real(link)
     written = set(_open_for_writing(status.pid))
     started = now - host.age(status) + 1  # The start time is rounded, and may closely follow the installation.
@@ -397,14 +414,9 @@ def _left_behind_by_link(host: Host, link_path: Path, version: str) -> str:
         is_data = is_open_for_writing or (is_missing_from_release and has_changed_since_start)
         if is_data and stat.S_ISREG(file_status.st_mode):
             raise RejectedError(
-                f"{link}/{shown(name)} is written while {host.service.name} runs, and an upgrade would leave it "
-                f"behind; move the data out of {link}"
+                f"{link}/{shown(name)} is written while {host.service.name} runs; move the data out of {link}, or "
+                "restart the service if you have written it yourself"
             )
-        if is_missing_from_release and os.path.lexists(in_release.parent):  # Of a directory, only the top is named.
-            left_behind.append(shown(name))
-    if not left_behind:
-        return ""
-    return f"{LEFT_BEHIND}{version}, so left in {shown(tree)}: {some(sorted(left_behind))}"
 
 
 def _open_for_writing(pid: int) -> Iterator[tuple[int, int]]:

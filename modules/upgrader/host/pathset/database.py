@@ -13,6 +13,8 @@ if TYPE_CHECKING:
     from sqlite3 import Connection
 
 _MAGIC = b"SQLite format 3\0"
+_LOG_MAGICS = (b"\x37\x7f\x06", b"\x18\xe2\x2d\x00", b"\xd9\xd5\x05\xf9")
+"""How a write-ahead log, its index and a rollback journal begin."""
 _BUSY = 5.0
 _SIBLINGS = ("-wal", "-shm", "-journal")
 _PRIMARY_CODE = 0xFF
@@ -88,6 +90,33 @@ def write_copy(files: Files, source: Path, target: Path) -> None:
 def logs_of(path: str) -> tuple[str, ...]:
     """Return the paths of the files that SQLite keeps beside a database."""
     return tuple(path + sibling for sibling in _SIBLINGS)
+
+
+def database_of(path: str) -> str | None:
+    """Return the database of which a file with this name would be a log, or None."""
+    return path.rpartition("-")[0] if path.endswith(_SIBLINGS) else None
+
+
+def is_database(place: str) -> bool:
+    """Like `is_sqlite`, but for a path that may be missing or of any type."""
+    return _first_bytes(place) == _MAGIC
+
+
+def may_be_log(place: str) -> bool:
+    """Return whether a path is, or would be, a log of SQLite. Its database may have been deleted or damaged."""
+    database = database_of(place)
+    if database is None or os.path.isdir(place):
+        return False
+    start = _first_bytes(place)
+    return not start or start.startswith(_LOG_MAGICS) or is_database(database)
+
+
+def _first_bytes(place: str) -> bytes:
+    with contextlib.suppress(FileNotFoundError):
+        if os.path.isfile(place):
+            with open(os.open(place, os.O_RDONLY | os.O_NONBLOCK), "rb") as file:
+                return file.read(len(_MAGIC))
+    return b""
 
 
 def has_log(path: str) -> bool:

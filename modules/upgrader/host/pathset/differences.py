@@ -56,6 +56,8 @@ class Differences:
         """For each file with several names, one that is right."""
         self.refused: dict[str, str] = {}
         """By place, why the wanted paths there cannot be restored. They are in none of the lists above."""
+        self.expendable: Collection[str] = ()
+        """The places whose present content is not worth keeping. The caller may set them."""
         self.new_volumes: list[str] = []
         """The volumes among the wanted paths that have been mounted since, and are left as they are."""
         self._owners: dict[tuple[int, int], object] = {}

@@ -117,7 +117,7 @@ class Restorer:
         # The program's symlink only selects one of the installed versions, so it is not worth keeping.
         replaced = [entry.path for entry in differences.wrong if not (entry.role == "executable" and entry.link)]
         for path in (*differences.added, *replaced):
-            if not path.endswith(f"/{TEMPORARY}"):
+            if not path.endswith(f"/{TEMPORARY}") and not is_within(path, differences.expendable):
                 self._attempt(path, partial(self._keep, path))
         self._aside.sync()
         # In reverse order, a directory is removed after its content.

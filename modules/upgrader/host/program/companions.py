@@ -1,4 +1,4 @@
-"""Installs the further files and directories of a release. The backup has the old ones among the target's `files`."""
+"""Installs those of the target's `companions` that are single files."""
 
 import os
 import stat
@@ -6,7 +6,6 @@ from pathlib import Path
 
 from modules.upgrader.host.files import Files
 from modules.upgrader.host.layout import Layout
-from modules.upgrader.host.program.tree import Account, copy_tree, digest_of_all, give_tree
 
 
 class Companions:
@@ -17,50 +16,22 @@ class Companions:
         self._layout = layout
         self._version = version
         self._places = {path.name: path.resolve() for path in layout.companions}
-        self.is_prepared = False
 
-    def installed_digest(self) -> str:
-        """Return one digest for all that are installed."""
-        return digest_of_all(self._places.values())
-
-    def staged_digest(self) -> str:
-        """Return what `installed_digest` will be after `swap`."""
-        return digest_of_all(self._layout.upgrade(self._version) / name for name in self._places)
-
-    def prepare(self, service: Account | None) -> None:
-        """Copy each one next to its place, with the owner and the mode of what it replaces.
-
-        The private files in a directory are given to the account `service`, which must be able to read them.
-        """
-        self.release()
+    def prepare(self) -> None:
+        """Copy each file next to its place, with the owner and the mode of what it replaces."""
         for name, place in self._places.items():
-            source = self._layout.upgrade(self._version) / name
-            copy = _beside(place, "new")
-            if source.is_dir():
-                self._copy_directory(source, copy, place, service)
-            else:
-                self._files.copy(source, copy, place if place.exists() else self._layout.executable)
-        self.is_prepared = True
+            if not place.is_dir():
+                like = place if place.exists() else self._layout.executable
+                self._files.copy(self._layout.upgrade(self._version) / name, _beside(place, "new"), like)
 
-    def _copy_directory(self, source: Path, copy: Path, place: Path, service: Account | None) -> None:
-        copy_tree(self._files, source, copy)
-        owner = place.stat()
-        give_tree(self._files, copy, (owner.st_uid, owner.st_gid), service)
-        self._files.adopt(copy, place)
-        self._files.sync(copy)
-
-    def swap(self) -> None:
-        """Replace them one by one with the prepared copies, durably. The service must be stopped."""
-        self.is_prepared = False
-        for place in self._places.values():
-            if place.is_dir():
-                self._files.rename(place, _beside(place, "previous"))
-            self._files.rename(_beside(place, "new"), place)
-            self._files.sync(place.parent)
+    def swap(self, name: str) -> None:
+        """Replace one with its prepared copy, durably. The service must be stopped."""
+        place = self._places[name]
+        self._files.rename(_beside(place, "new"), place)
+        self._files.sync(place.parent)
 
     def release(self) -> None:
-        """Remove what `prepare` and `swap` have left."""
-        self.is_prepared = False
+        """Remove the copies. Releases up to 0.6.0 also kept directories under these names."""
         for place in self._places.values():
             self._remove(_beside(place, "new"))
             self._remove(_beside(place, "previous"))

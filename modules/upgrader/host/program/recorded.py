@@ -6,7 +6,7 @@ import msgspec
 
 from beehive.errors import RejectedError
 from modules.upgrader.host import view
-from modules.upgrader.host.application.release_list import digest_of_code
+from modules.upgrader.host.application.records import digest_of_code
 from modules.upgrader.host.files import Files, read_json
 from modules.upgrader.host.layout import Layout
 from modules.upgrader.host.program.tree import combined, digest_of_all
@@ -59,7 +59,7 @@ def _digest(layout: Layout, program: Path) -> str:
     companions = [view.real(companion) for companion in sorted(layout.companions)]
     digest = digest_of_all(view.seen(path) for path in (main, *companions))
     if layout.directory:
-        return combined((digest, digest_of_code(view.seen(layout.directory))))
+        return combined((digest, digest_of_code(layout, view.seen(layout.directory))))
     return digest
 
 

@@ -10,6 +10,7 @@ from typing import Protocol
 
 from beehive.api.version import is_version
 from beehive.errors import RejectedError
+from beehive.files import read_text
 from modules.upgrader.host import view
 from modules.upgrader.host.files import Files, digest_of
 from modules.upgrader.host.layout import Layout
@@ -158,6 +159,7 @@ class TreeProgram:
         self._executable = layout.executable.relative_to(layout.link)
         self._tool = layout.tool_link
         """The symlink through which keadm is started, if the target has one."""
+        self._note_of = layout.left_tree
         self._staging = layout.upgrades
         self._is_agent = self._trees == layout.below(_INSTALLERS_TREES).resolve()
         """Whether the program is Beehive itself, whose installer names a tree without a digest."""
@@ -224,6 +226,7 @@ class TreeProgram:
         for tree in others[budget:]:
             with contextlib.suppress(OSError):  # The next attempt retries the removal.
                 self._files.discard_tree(tree)
+                self._files.remove(self._note_of(tree.name))
 
     def _installed(self) -> Path | None:
         """Return the directory that the symlink points to, or None if it does not exist."""
@@ -293,11 +296,16 @@ class TreeProgram:
                 yield tree
 
     def _is_unchanged(self, tree: Path) -> bool:
-        """Return whether a directory matches the digest in its name. Python's caches do not count as a change."""
+        """Return whether a directory matches the digest in its name. Python's caches do not count as a change.
+
+        Nor do the user's files, if they have been carried into another directory.
+        """
         name = _TREE.fullmatch(tree.name)
         if name is None or not (tree / self._executable).is_file():
             return False
-        return any(_short(digest_of_tree(tree, without)) == name["digest"] for without in ("", "__pycache__"))
+        note = self._note_of(tree.name)
+        known = (name["digest"], _short(read_text(note))) if note.exists() else (name["digest"],)
+        return any(_short(digest_of_tree(tree, without)) in known for without in ("", "__pycache__"))
 
 
 def _short(digest: str) -> str:

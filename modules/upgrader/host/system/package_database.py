@@ -59,6 +59,12 @@ def installed_packages(*names: str) -> dict[str, InstalledPackage]:
     return packages
 
 
+def installed_builds(names: tuple[str, ...]) -> dict[str, str]:
+    """Return the versions of those of these packages that are installed, with their revisions and without epochs."""
+    packages = installed_packages(*names) if names else {}
+    return {name: package.version.split(":", 1)[-1] for name, package in packages.items()}
+
+
 def release_of(package_version: str) -> str | None:
     """Return the version by which a job names this package: `v2.1.0-rc.1` for `1:2.1.0~rc.1-3`, or None if none can."""
     without_epoch = package_version.split(":", 1)[-1]

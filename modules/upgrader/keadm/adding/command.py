@@ -33,7 +33,8 @@ from modules.upgrader.host.system.ownership import owner_of
 from modules.upgrader.keadm.adding import proposal
 from modules.upgrader.keadm.adding.findings import Report
 from modules.upgrader.keadm.adding.running import RunningService, observe
-from modules.upgrader.targets import Targets
+from modules.upgrader.staging.images import host_architecture
+from modules.upgrader.targets import Targets, config_files_note
 
 _AGENT = Service("beehive-edge")
 _ORDER = (
@@ -72,16 +73,21 @@ def add(arguments: argparse.Namespace, config: Config, settings: Path) -> int:
     entry = _with_packages(_host_for(config, name, entry), entry, report)
     entry = _completed(_host_for(config, name, entry), service, entry, report)
     entry = _with_data(_host_for(config, name, entry), service, entry, arguments, report)
-    text = _as_yaml(name, entry)
-    print(text, end="", flush=True)
-    _print_verdict(_check(_host_for(config, name, entry)), report)
+    print(_as_yaml(name, entry), end="", flush=True)
+    version = _check(_host_for(config, name, entry))
+    _print_verdict(version, report)
+    _advise_publishing(name, entry, version)
     if arguments.dry_run:
         return EXIT_OK
     if not (arguments.yes or _ask(f"Save it as {file}, and restart the agent?")):
         _say("Nothing was saved. To save it without a question, add --yes.")
         return EXIT_FAILED
+    note = config_files_note(config, name)
+    if entry.config_files or note.exists():
+        machine.files.directory(note.parent)
+        machine.files.replace(note, msgspec.json.encode(entry.config_files or ()))
     machine.files.directory(file.parent)
-    machine.files.replace(file, text.encode())
+    machine.files.replace(file, _as_yaml(name, replace(entry, config_files=None)).encode())
     _say(f"Saved {file}.")
     if machine.services.status(_AGENT).active:
         machine.services.restart(_AGENT)
@@ -218,6 +224,17 @@ def _print_verdict(version: str, report: Report) -> None:
     _say(f"The target is not ready until you have settled the following. Its version is {version}.")
     for doubt in dict.fromkeys(report.doubts):
         _say(f"* {doubt}")
+
+
+def _advise_publishing(name: str, entry: NamedTarget, version: str) -> None:
+    if not (entry.allow and (entry.directory or entry.link or entry.companions)):
+        return
+    flags = f"--image {entry.allow[0]} --target {name} --version {version} --arch {host_architecture()}"
+    if entry.version_args == ():
+        flags += " --unversioned"
+    _say("Before the first upgrade, publish the installed version, so that its files can be told from yours.")
+    _say("Use its maker's archive, and never the installed directory, which has your files too:")
+    _say(f"  beehive image build {flags} ARCHIVE")
 
 
 def _check(host: Host) -> str:

@@ -9,7 +9,9 @@ from pathlib import Path
 
 from beehive.files import MAX_LARGE_BYTES, read_text
 from modules.upgrader.config import NamedTarget
-from modules.upgrader.host.application.release_list import CODE_SUFFIXES, PROJECT_FILES
+from modules.upgrader.host.application.contents import CODE_SUFFIXES
+from modules.upgrader.host.application.release_list import PROJECT_FILES
+from modules.upgrader.host.pathset.database import database_of, is_database, may_be_log
 from modules.upgrader.host.system.shared_files import is_common_directory, why_shared
 from modules.upgrader.keadm.adding.application import CONFIG_SUFFIXES
 from modules.upgrader.keadm.adding.findings import Finding, Report, outermost
@@ -22,7 +24,6 @@ _NOT_DATA = (
 )
 _TRANSIENT_SUFFIXES = (".log", ".pid", ".lock", ".out")
 _TRANSIENT_DIRECTORIES = ("log", "logs", "cache", "tmp", "temp")
-_SQLITE_SUFFIXES = ("-wal", "-shm", "-journal")
 _SETTINGS_NAME = re.compile(r"\.env|.*\.env|(?:local_)?(?:conf|config|settings|etc)(?:\..*)?")
 _STORE_SETTING = re.compile(
     r"""^[^#\n]{0,200}?(?:data|stor|persist|state|db|\bdir)[\w.-]{0,30}["']?[:= \t]{1,40}+["']?(/[^\s"',;}]+)""",
@@ -92,8 +93,8 @@ class OwnPaths:
             files = itertools.islice(path.rglob("*"), _MAX_CONFIG_FILES) if path.is_dir() else (path,)
             if any(file.suffix in CODE_SUFFIXES for file in files):
                 self._report.doubts.append(
-                    f"{path} may be your settings or the application's code. If it is yours, list it in `files`, or "
-                    "else a release replaces it."
+                    f"{path} may be your settings or the application's code. If it is yours, list it in `files` "
+                    "and `configFiles`, or else it counts as a file of the release."
                 )
             else:
                 yield Finding(path, "it is in the application's directory, and is named like settings")
@@ -128,7 +129,8 @@ class OwnPaths:
 
     def written_in_application(self) -> list[Finding]:
         """Return the entries of the application's directory in which the service has a file open for writing."""
-        entries = filter(None, map(self._entry_of_application, self._service.written))
+        written = (file for file in self._service.written if not may_be_log(str(file)))  # It goes with its database.
+        entries = filter(None, map(self._entry_of_application, written))
         return outermost(Finding(entry, "the service writes there") for entry in entries if self._is_apart(entry))
 
     def _declared_stores(self) -> Iterator[Finding]:
@@ -165,7 +167,7 @@ class OwnPaths:
         for file in self._service.written:
             entry = self._entry_of_application(file)
             is_transient = file.suffix in _TRANSIENT_SUFFIXES or (entry and entry.name in _TRANSIENT_DIRECTORIES)
-            is_sqlite_log = file.name.endswith(_SQLITE_SUFFIXES)
+            is_sqlite_log = database_of(file.name)
             if not (is_transient or is_sqlite_log or _is_in_place_without_data(file, configuration)):
                 yield file
 
@@ -183,7 +185,7 @@ class OwnPaths:
         own = [path for path in directories if path.parent == Path("/var/lib") or self._is_named_or_owned(path)]
         if own:
             return own[-1]
-        return file if _is_sqlite(file) else None
+        return file if is_database(str(file)) else None
 
     def _is_named_or_owned(self, directory: Path) -> bool:
         if directory.name.lstrip(".") in self._names:
@@ -267,9 +269,3 @@ def _has_name_of_settings(path: Path) -> bool:
     """Return whether the name is like that of settings, and not that of a project's own file, such as a lock file."""
     is_of_project = path.name in PROJECT_FILES or re.search(r"lock|tsconfig|^\.(?!env)|compose", path.name)
     return not is_of_project and bool(_SETTINGS_NAME.fullmatch(path.name) or path.suffix in CONFIG_SUFFIXES)
-
-
-def _is_sqlite(file: Path) -> bool:
-    with contextlib.suppress(OSError), file.open("rb") as opened:
-        return opened.read(16) == b"SQLite format 3\0"
-    return False

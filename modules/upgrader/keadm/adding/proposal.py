@@ -24,7 +24,8 @@ def propose(service: RunningService, report: Report) -> NamedTarget:
     if not paths:
         return replace(entry, config=None, files=None)
     main_path, *further_paths = paths
-    return replace(entry, config=main_path, files=tuple(further_paths) or None)
+    further = tuple(further_paths) or None
+    return replace(entry, config=main_path, files=further, config_files=further)
 
 
 def find_data(services: Sequence[RunningService], entry: NamedTarget, report: Report) -> list[Path]:

@@ -7,12 +7,10 @@ from modules.upgrader.attempt.change import ExtraSteps, Point
 from modules.upgrader.attempt.executor import Attempt, Part
 from modules.upgrader.attempt.phases import Observed, Phase
 from modules.upgrader.config import Target
-from modules.upgrader.host.application.replacement import Replacement
 from modules.upgrader.host.backups.covered import FILES, chosen_paths
-from modules.upgrader.host.layout import RELEASE
-from modules.upgrader.host.program.companions import Companions
+from modules.upgrader.host.names import keadm_log
+from modules.upgrader.kinds.program.release_files import ReleaseFiles
 from modules.upgrader.presets import preset_of
-from modules.upgrader.staging.stager import load_extracted
 from modules.upgrader.versions.backups import Backups
 from modules.upgrader.versions.providers import check_provider, is_builtin, kill_provider, replace_program
 from modules.upgrader.versions.restore import is_program_redirected
@@ -37,8 +35,7 @@ class ProgramChange(Part):
     def __init__(self, attempt: Attempt) -> None:
         super().__init__(attempt)
         self.backups = Backups(attempt)
-        self._companions = Companions(self.files, self.layout, self.plan.to_version)
-        self._directory = Replacement(self.files, self.layout, self.plan.to_version) if self.layout.directory else None
+        self._release = ReleaseFiles(attempt)
         self.applies_while_running = _is_replaceable_while_running(self.host.config.target) and is_builtin(self.plan)
         self.applies_at_boot = is_builtin(self.plan)  # A provider may need other services, so the old binary boots.
         self.extra_steps: ExtraSteps = [
@@ -46,28 +43,23 @@ class ProgramChange(Part):
             (Point.INTERRUPTED, self._kill_provider),
             (Point.STOPPED, self._note_untouched_data),
             (Point.BEFORE_APPLY, self._check_staged),
-            (Point.BEFORE_END, self._further_files.release),
+            (Point.BEFORE_STOP, self._catch_up),
+            (Point.BEFORE_START, self._release.note_work_of_hooks),
+            (Point.BEFORE_END, self._release_files),
         ]
-
-    @property
-    def _further_files(self) -> Companions | Replacement:
-        """What replaces the files of a release other than the program."""
-        return self._directory or self._companions
 
     def observe(self) -> Observed:
         observed = self.backups.observe()
         digests = self.record.section(VersionSection).companions
         if not digests or self.record.phase is not Phase.SWAP:
             return observed
-        digest = self._further_files.installed_digest()  # A mixture is neither version, and is rolled back.
-        old_digest, new_digest = digests
-        return Observed(old=observed.old and digest == old_digest, new=observed.new and digest == new_digest)
+        others = self._release.observe()
+        return Observed(old=observed.old and others.old, new=observed.new and others.new)
 
     def prepare(self) -> None:
         plan = self.plan
         program = self.host.program
-        if self._directory:
-            self._directory.release()  # An attempt whose record was lost may have left its renames half done.
+        self._release.release()  # An attempt whose record was lost may have left its renames half done.
         if plan.is_rollback:
             backup = self.backups.check_rollback()
             saved = backup.executable
@@ -80,46 +72,32 @@ class ProgramChange(Part):
             self.backups.check_upgrade()
             self._check_staged()
             check_provider(self.host, plan.tool, plan.to_version)
+            if is_builtin(plan):
+                self._release.check()
             self.backups.prepare_upgrade()
             if is_builtin(plan):
                 program.prepare(self.layout.artefact(plan.to_version), plan.to_version, like_installed=True)
-                self._prepare_companions()
+                self._release.prepare()
 
-    def _prepare_companions(self) -> None:
-        """Record the old and the new digest of the release's further files, and copy those files ahead of the stop."""
-        if not (self.layout.companions or self._directory):
-            return
-        staged = load_extracted(self.layout, self.plan.to_version)
-        if staged is None:
-            raise RejectedError("the staged companions are not those that were checked; start the upgrade again")
-        new_digest = staged.companions[RELEASE] if self._directory else self._companions.staged_digest()
-        digests = self._further_files.installed_digest(), new_digest
-        self.record = self.record.with_section(VersionSection, companions=digests)
-        self._copy_companions(new_digest)
-
-    def _copy_companions(self, digest: str) -> None:
-        if self._directory:
-            self._directory.prepare(digest, self.host.service_account())
-        else:
-            self._companions.prepare(self.host.service_account())
+    def _catch_up(self) -> None:
+        self._release.catch_up()
+        self.backups.saves_directory = self._release.has_edits
 
     def apply(self) -> None:
-        digests = self.record.section(VersionSection).companions
-        new_digest = digests[1] if digests else ""  # That of the release's further files, if it has any.
-        if digests and not self._further_files.is_prepared:  # keadm has been restarted since.
-            if self._directory and load_extracted(self.layout, self.plan.to_version) is None:
-                raise RejectedError("the staged files are not those that were checked")
-            self._copy_companions(new_digest)
+        if is_builtin(self.plan):
+            self._release.make_ready()
         plan = replace_program(self.host, self.plan)
         self.record = replace(self.record, plan=plan)
-        if digests:
-            self._further_files.swap()
-            if self._further_files.installed_digest() != new_digest:
-                raise RejectedError("the installed companions are not those that were checked")
+        self._release.swap()
+
+    def _release_files(self) -> None:
+        try:
+            self._release.release()
+        except RejectedError as error:  # The result stands, and the next attempt tries again.
+            keadm_log.warning("%s", error.reason)
 
     def restore(self) -> None:
-        if self._directory:
-            self._directory.finish_renames()
+        self._release.finish_renames()
         self.backups.restore(with_program=True)
 
     def _kill_provider(self) -> None:

@@ -4,11 +4,13 @@ A release can have 200,000 files, so paths are strings here, and no file is sync
 """
 
 import hashlib
+import json
 import os
 import posixpath
 import shutil
 from pathlib import Path
 
+from modules.upgrader.host.application import contents
 from modules.upgrader.host.execution import syscalls
 from modules.upgrader.host.program import tree
 from modules.upgrader.staging.images.install import make_directories
@@ -56,6 +58,10 @@ class StagedDirectory:
     def commit(self) -> PlacedFile:
         """Make everything durable, and put the directory in the place of any earlier one."""
         self.beside.chmod(0o755)
+        if self.wanted.is_listed:
+            prefixes = {tree.DIRECTORY: contents.DIRECTORY, tree.LINK: contents.LINK}
+            listed = {name: prefixes.get(kind, "") + content for name, (kind, content) in self._entries.items()}
+            contents.listing_of(self.wanted.to).write_text(json.dumps(listed), encoding="ascii")
         syscalls.sync_file_system(self.beside)
         if self.wanted.to.is_dir() and not self.wanted.to.is_symlink():
             shutil.rmtree(self.wanted.to)

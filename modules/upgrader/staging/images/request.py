@@ -36,6 +36,8 @@ class WantedFile(msgspec.Struct, frozen=True, kw_only=True):
     """
     keeps_symlinks: bool = False
     """Whether the symlinks below a directory stay symlinks. They may then lead anywhere."""
+    is_listed: bool = False
+    """Whether the digests of a directory's files are noted beside it, so that they need not be read again."""
 
 
 class Limits(msgspec.Struct, frozen=True, kw_only=True):

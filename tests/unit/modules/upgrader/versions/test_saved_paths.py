@@ -119,7 +119,8 @@ def test_other_installations_and_what_a_release_lacks_stay(tmp_path, tree):
     put(tmp_path / "opt/broker-test/broker", f"{FIRST} good")
     before, host = read(tmp_path / "opt"), Broker(tmp_path, **LINKED)
     assert host.upgrade().step == "Upgrade"
-    assert notes(host) == [f"not part of {SECOND}, so left in /opt/broker-1: plugins"]
+    assert notes(host)[0] == "of unknown origin, and kept: plugins"
+    assert (tmp_path / "opt/broker/plugins/mine").exists()
     assert [host.upgrade(f"v2.{minor}.0").step for minor in range(3)] == ["Upgrade"] * 3
     assert before.keys() <= read(tmp_path / "opt").keys()
 

@@ -8,7 +8,6 @@ import pytest
 from beehive.errors import RejectedError
 from modules.upgrader.attempt.record import Record, load_record
 from modules.upgrader.config import NamedTarget, target_problems
-from modules.upgrader.host.application import survey
 from modules.upgrader.host.backups import restorable
 from modules.upgrader.host.names import attempt_key
 from modules.upgrader.host.pathset.disk import Disk
@@ -35,6 +34,7 @@ DEFAULTS = {"settings.json": "default", "var/db/seed": "default"}
 def shop(tmp_path):
     host = Shop(tmp_path)
     host.lay(USERS | OLD)
+    host.publish(FIRST, OLD)
     return host
 
 
@@ -47,7 +47,7 @@ def test_release_replaces_the_code_and_nothing_of_the_user(shop):
     assert (shop.memory.running, shop.contents()) == (SECOND, USERS | NEW)
     assert last_notes(shop) == [
         "kept, although no release brought them: lib/plugin.js, notes",
-        "taken for files of the old release, and removed: lib/a-1.0.jar",
+        "left as yours, although the release differs: settings.json, var/db/seed",
     ]
 
 
@@ -72,6 +72,7 @@ def test_old_packages_cannot_shadow_new_ones_after_the_first_upgrade(shop):
     }
     own = {"node_modules/extension/index.js": "own"}
     shop.lay(stale | own)
+    shop.publish(FIRST, OLD | stale)
     release = NEW | {
         "node_modules/a/index.js": "2",
         "venv/site-packages/c-1.1.dist-info/RECORD": "2",
@@ -81,8 +82,8 @@ def test_old_packages_cannot_shadow_new_ones_after_the_first_upgrade(shop):
     assert shop.contents() == USERS | own | release
 
 
-def test_file_that_the_service_writes_as_it_stops_is_kept(shop, monkeypatch):
-    monkeypatch.setattr(survey, "_RECENT_NS", 0)
+def test_file_that_the_service_writes_as_it_stops_is_kept(shop):
+    time.sleep(0.03)
     shop.memory.on_stop = lambda: (time.sleep(0.02), shop.lay({"lib/state": "late"}))
     assert upgrade(shop).ok
     assert shop.contents() == USERS | NEW | {"lib/state": "late"}
@@ -93,7 +94,8 @@ def test_edit_of_a_releases_file_is_named(shop):
     time.sleep(0.02)
     shop.lay({"lib/app.js": "patched"})
     assert upgrade(shop, THIRD).ok
-    assert "changed on this host, and replaced by the release: lib/app.js" in last_notes(shop)
+    assert "changed on this host, and kept: lib/app.js" in last_notes(shop)
+    assert shop.contents()["lib/app.js"] == "patched"
 
 
 def test_bad_release_is_rolled_back_with_its_data_but_not_its_logs(shop):
@@ -131,9 +133,13 @@ def test_launchers_of_a_virtual_environment_start_its_installed_python(shop):
 @pytest.mark.parametrize(
     ("installed", "release", "problem"),
     [
-        ({}, {"lib": "a file"}, "lib holds files that no release brought"),
-        ({}, {"var": "a file"}, "var holds paths that the target names"),
-        ({"web": "-> /srv"}, NEW, "web is a symlink that no release brought"),
+        ({}, {"lib": "a file"}, "lib: holds files that no release brought"),
+        ({}, {"var": "a file"}, "var: holds paths that the target names"),
+        ({"web": "-> /srv"}, {"web/app.js": "2"}, "web/app.js: code that a symlink keeps out"),
+        ({"lib/app.js": "patched"}, NEW, "lib/app.js: changed on this host and in the release"),
+        ({"lib/a-1.0.jar": "patched"}, NEW, "lib/a-1.0.jar: changed on this host and in the release"),
+        ({}, {"notes": "theirs"}, "notes: no release brought it"),
+        ({}, {"var/db/model.js": "2"}, "var/db/model.js: code that a named directory or pattern keeps out"),
     ],
 )
 def test_release_that_would_displace_the_users_files_is_refused_before_the_stop(shop, installed, release, problem):
@@ -150,9 +156,9 @@ def test_mount_point_is_refused_only_if_it_is_in_the_way(shop, monkeypatch, moun
     monkeypatch.setattr(Disk, "mounts", {TOP + mount})
     if is_refused:
         with pytest.raises(RejectedError, match="is a mount point among the files that the release replaces"):
-            restorable.check_left_behind(shop, SECOND)
+            restorable.check_release(shop, SECOND)
     else:
-        assert "kept" in restorable.check_left_behind(shop, SECOND)
+        assert "kept" in restorable.check_release(shop, SECOND)[0]
 
 
 def test_recorded_version_follows_the_code_and_not_the_data(shop):
@@ -208,6 +214,7 @@ def test_excluded_paths_of_any_target_are_neither_saved_nor_rewound(tmp_path):
 def test_no_power_cut_leaves_a_mixture_or_loses_a_file(tmp_path, manner, most, only_the_swap):
     first = Shop(tmp_path / "host")
     first.lay(USERS | OLD)
+    first.publish(FIRST, OLD)
     plan = first.stage_release(SECOND, NEW | DEFAULTS, manner)
     key = attempt_key(plan.uid, plan.attempt)
     disk = cut_disk.RecordingFiles(first.layout.root)
@@ -219,7 +226,7 @@ def test_no_power_cut_leaves_a_mixture_or_loses_a_file(tmp_path, manner, most, o
     ends = set()
     for cut in disk.cuts(most):
         state = same_but_for_times(cut.tree, 0)
-        if state in seen or (only_the_swap and "opt/shop/.beehive-upgrade/renames.json" not in cut.tree):
+        if state in seen or (only_the_swap and "etc/kubeedge/targets/broker/releases/renames.json" not in cut.tree):
             continue
         seen.add(state)
         cut_disk.lay(cut.tree, tmp_path / "cut")

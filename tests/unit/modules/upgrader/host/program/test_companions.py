@@ -15,6 +15,7 @@ from modules.upgrader.host.layout import MANIFEST
 from modules.upgrader.host.program.recorded import record_version, recorded_version
 from modules.upgrader.host.program.tree import digest_of_tree
 from modules.upgrader.keadm.attempts import run_attempt
+from modules.upgrader.staging import published
 from modules.upgrader.staging.stager import Extracted
 from tests.support.fakes.memory_host import KillableFiles, Killed
 from tests.support.upgrader.broker import FIRST, SECOND, Broker, put
@@ -29,6 +30,8 @@ def staged(root, manner="good", **settings):
     host = Broker(root, KillableFiles(), companions=("/opt/a/tool", "/opt/a/lib"), **settings)
     plan, directory = host.stage(SECOND, manner), host.layout.upgrade(SECOND)
     lay(root / "opt/a", FIRST)
+    lay(host.layout.upgrade(FIRST), FIRST)
+    published._save(host, FIRST, "")
     lay(directory, SECOND)
     digests = {"tool": digest_of(directory / "tool"), "lib": digest_of_tree(directory / "lib")}
     put(directory / MANIFEST, msgspec.json.encode(Extracted(SECOND, "", None, plan.new_digest, 0, companions=digests)))
@@ -54,7 +57,7 @@ def test_upgrade_and_requested_rollback(tmp_path):
 @pytest.mark.parametrize(
     ("manner", "steps"),
     [
-        ("good", "rename (tool|lib|broker)$"),
+        ("good", "rename (tool|v1.1.0|installed|broker)$"),
         *(pytest.param(one, "", marks=pytest.mark.exhaustive) for one in ("good", "crash")),
     ],
 )
@@ -81,11 +84,25 @@ def test_changed_staged_companion_is_not_installed(tmp_path):
     assert_only(host, FIRST)
 
 
-@pytest.mark.parametrize("setting", ["database", "config", "executable"])
-def test_companion_must_not_hold_other_files_of_the_service(tmp_path, setting):
-    host, _ = staged(tmp_path, **{setting: "/opt/a/lib/x"})
-    with pytest.raises(RejectedError, match="is replaced as a whole, but holds /opt/a/lib/x"):
+def test_companion_must_not_hold_the_program(tmp_path):
+    host, _ = staged(tmp_path, executable="/opt/a/lib/x")
+    with pytest.raises(RejectedError, match="holds /opt/a/lib/x"):
         restorable.check_paths(host)
+
+
+@pytest.mark.parametrize(("setting", "rolled_back"), [("database", "old"), ("config", "old"), ("data_dir", "new")])
+def test_named_path_in_a_companion_is_treated_as_anywhere_else(tmp_path, setting, rolled_back):
+    host, plan = staged(tmp_path, **{setting: "/opt/a/lib/x"})
+    file = put(tmp_path / "opt/a/lib/x", "old")
+    assert (run_attempt(host, plan).step, file.read_text()) == ("Upgrade", "old")
+    put(file, "new")
+    assert (host.roll_back().to_version, file.read_text()) == (FIRST, rolled_back)
+
+
+def test_edited_file_that_the_release_changes_too_is_refused(tmp_path):
+    host, plan = staged(tmp_path)
+    put(tmp_path / "opt/a/tool", "edited")
+    assert "/opt/a/tool: changed on this host and in the release" in run_attempt(host, plan).reason
 
 
 @pytest.mark.parametrize("path", ["tool", "/", "/opt/*", "/opt/a/..", "/opt/broker", "/opt/manifest.json"])

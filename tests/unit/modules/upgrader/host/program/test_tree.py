@@ -60,8 +60,9 @@ def assert_good(host: MemoryHost, result: AttemptResult) -> None:
 def test_upgrade_copies_the_tree_then_switches_the_link(tmp_path: Path) -> None:
     host = tree_host(tmp_path)
     assert host.layout.link
-    assert_good(host, run(host))
     digest = digest_of_tree(host.layout.artefact(NEW)).partition(":")[2]
+    assert_good(host, run(host))
+    assert not host.layout.artefact(NEW).exists()
     assert os.readlink(host.layout.link) == f"{NEW}-{digest[:12]}"
     assert host.disk.steps.count("rename current") == 1
     assert host.disk.steps.index("stop edgecore") > host.disk.steps.index(f"rename {NEW}-{digest[:12]}"), (

@@ -1,0 +1,282 @@
+"""Works out which entries of a tree a rollback restores or removes. It changes nothing.
+
+Each path has up to four contents: the one on the disk, the one in the backup, and those in the records of the
+*outgoing* and the *returning* release. Either record may be missing, as after an update by hand.
+"""
+
+import enum
+import os
+import stat
+from collections import defaultdict
+from collections.abc import Iterable, Mapping
+from pathlib import Path
+
+from beehive.api.remarks import EDITS_KEPT, EDITS_REPLACED, EDITS_RESTORED, FOUND_KEPT, FOUND_REPLACED, ONLY_IN_BACKUP
+from modules.upgrader.host.application import records, release_list
+from modules.upgrader.host.application.contents import CACHE, DIRECTORY, LINK, UNKNOWN
+from modules.upgrader.host.application.records import TreeRecord
+from modules.upgrader.host.application.remarks import subject
+from modules.upgrader.host.application.survey import has_rows_in_log
+from modules.upgrader.host.application.trees import Tree
+from modules.upgrader.host.pathset.database import database_of, is_database, logs_of
+from modules.upgrader.host.pathset.disk import is_within
+from modules.upgrader.host.pathset.model import Entry, verified_copy
+from modules.upgrader.host.pathset.restore import TEMPORARY
+
+
+class Edits(enum.Enum):
+    """What becomes of a file that both releases have alike, and that has been changed since the backup."""
+
+    KEEP = enum.auto()
+    """The service works with it."""
+    UNDO_IN_CODE = enum.auto()
+    """The service is not healthy, so its code may be damaged."""
+    UNDO = enum.auto()
+    """The version that has just failed has made the change, or the installed version itself is being restored."""
+
+
+class SavedTree:
+    """A tree as a backup has it. `top` is where it was."""
+
+    def __init__(self, tree: Tree, top: str, backup: Path, entries: Iterable[Entry]) -> None:
+        self.top = top
+        self.backup = backup
+        self.entries = {entry.path[len(top) + 1 :]: entry for entry in entries if entry.path.startswith(f"{top}/")}
+        self.names = defaultdict[str, list[str]](list)
+        """The names in each directory, whose path is empty or ends in a slash."""
+        for path in self.entries.keys() & {tree.only} if tree.only else self.entries:
+            directory, slash, name = path.rpartition("/")
+            self.names[directory + slash].append(name)
+        stored = records.load(backup / records.IN_BACKUP)
+        self.record = stored.trees.get(tree.key) if stored else self._taken_over()
+
+    def content(self, path: str) -> str | None:
+        entry = self.entries.get(path)
+        if entry is None:
+            return None
+        return DIRECTORY if entry.is_directory else LINK + entry.link if entry.link else entry.sha256 or "other"
+
+    def _taken_over(self) -> TreeRecord | None:
+        """Return what the list of release 0.6.0 in the backup shows."""
+        entry = self.entries.get(release_list.NAME)
+        if entry is None or not entry.is_file or entry.user != os.geteuid() or entry.mode & 0o022:
+            return None
+        listed = release_list.read(verified_copy(self.backup, entry))
+        return TreeRecord({path: self.content(path) or UNKNOWN for path in listed.paths}) if listed else None
+
+
+class TreeRollback:
+    """What a rollback does in one tree, apart from the paths that the target names. Raises OSError."""
+
+    def __init__(self, tree: Tree, saved: SavedTree, outgoing: TreeRecord | None, edits: Edits) -> None:
+        self.tree = tree
+        self.saved = saved
+        self._edits = edits
+        self.knows_outgoing = outgoing is not None
+        self._outgoing = outgoing or TreeRecord()
+        self._returning = saved.record or TreeRecord()
+        self._restored: set[str] = set()
+        self._whole: set[str] = set()
+        """The entries that are restored with all that is below them."""
+        self._changed: set[str] = set()
+        self.expendable: set[str] = set()
+        """The outgoing entries that hold nothing of the user's."""
+        self.staying: list[str] = []
+        """The user's entries on the disk."""
+        self.missing: list[str] = []
+        """The user's files that only the backup has."""
+        self.overwritten: list[str] = []
+        """The files that are replaced or removed although they were changed on this host."""
+        self.doubtful: list[str] = []
+        """The files that are replaced or removed although no record says whose they are."""
+        self._conflicts: list[str] = []
+        self._maybe_new_code: list[str] = []
+        self._edited: list[str] = []
+        self._returned: list[str] = []
+        self._unknown: list[str] = []
+        self._visit("", is_on_disk=True)
+        # Unless Beehive has carried the user's files along, their absence from the newer directory is no deletion.
+        was_carried = outgoing is not None and saved.record is not None
+        if tree.top != saved.top and (edits is Edits.UNDO or not was_carried):
+            self._returned += self.missing
+            self.missing = []
+
+    def restores(self, path: str) -> bool:
+        """Return whether the entry is made as it is in the backup."""
+        return path in self._restored or is_within(path, self._whole)
+
+    def findings(self, version: str) -> dict[str, list[str]]:
+        """Return the paths that the result must name, by the prefix of their remark."""
+        return {
+            FOUND_KEPT: self._unknown,
+            EDITS_KEPT: self._edited,
+            EDITS_RESTORED: self._returned,
+            f"{ONLY_IN_BACKUP}{version}: ": self.missing,
+            FOUND_REPLACED: self.doubtful,
+            EDITS_REPLACED: self.overwritten,
+        }
+
+    def refusal(self) -> str | None:
+        """Return why a healthy service should not be stopped for this rollback, with a way past that."""
+        keep = f"list it in {self.tree.layout.setting}.exclude"
+        if self.tree.program in self._conflicts:
+            return f"{subject(self.tree, [self.tree.program])}: the program was changed on this host; undo that"
+        if self._conflicts:
+            problem = "changed on this host, and differs between the two releases"
+            return f"{subject(self.tree, self._conflicts)}: {problem}; undo that, or to keep yours {keep}"
+        if self._maybe_new_code and self.tree.top == self.saved.top:
+            problem = "may be code of the release that was installed by hand"
+            return f"{subject(self.tree, self._maybe_new_code)}: {problem}; move it away, or if it is yours {keep}"
+        return None
+
+    def _visit(self, directory: str, *, is_on_disk: bool) -> None:
+        tree = self.tree
+        installed = tree.statuses(directory) if is_on_disk else {}
+        for name in sorted({*installed, *self.saved.names.get(directory, ())}):
+            path = directory + name
+            status = installed.get(name)
+            if tree.is_beehives(path):
+                continue
+            if database_of(path) in self._changed:
+                self._restored.add(path)
+            elif tree.is_named(path) or f"{tree.top}/{path}" in tree.disk.excluded:
+                self._leave_named(path, is_on_disk=status is not None)
+            elif name in (CACHE, TEMPORARY):
+                if name == TEMPORARY or self._may_hold_release(directory[:-1]):
+                    self._whole.add(path)
+                    self.expendable.add(path)
+            elif stat.S_ISDIR(status.st_mode) if status else self.saved.content(path) == DIRECTORY:
+                self._visit_directory(path, is_on_disk=status is not None)
+            else:
+                self._visit_file(path, status, installed)
+
+    def _leave_named(self, path: str, *, is_on_disk: bool) -> None:
+        if is_on_disk:
+            self.staying.append(path)
+        if self.tree.is_linked:  # What has been deleted since must not return with the old directory.
+            saved = (inner for inner in self.saved.entries if f"{inner}/".startswith(f"{path}/"))
+            self.missing += [inner for inner in saved if not os.path.lexists(self.tree.at(inner))]
+
+    def _is_recorded(self, path: str) -> bool:
+        return path in self._outgoing.contents or path in self._returning.contents
+
+    def _may_hold_release(self, directory: str) -> bool:
+        return not (directory and self.knows_outgoing and self.saved.record) or self._is_recorded(directory)
+
+    def _visit_directory(self, path: str, *, is_on_disk: bool) -> None:
+        staying_before = len(self.staying)
+        changed_before = len(self._changed)
+        self._visit(f"{path}/", is_on_disk=is_on_disk)
+        was_file = self.saved.content(path) not in (None, DIRECTORY)
+        if self._is_recorded(path) or len(self._changed) > changed_before:
+            self._restored.add(path)
+            if was_file and len(self.staying) > staying_before:
+                self._conflicts += self.staying[staying_before:]
+                self.overwritten += self.staying[staying_before:]
+                del self.staying[staying_before:]
+                self._whole.add(path)
+        elif is_on_disk:
+            self.staying[staying_before:] = [path]
+            self.missing += [path] if was_file else []
+
+    def _visit_file(self, path: str, status: os.stat_result | None, siblings: Mapping[str, os.stat_result]) -> None:
+        saved = self.saved.content(path)
+        if status is None:
+            is_restored = self._is_put_back(path)
+        elif self.knows_outgoing and not self._is_recorded(path):
+            self._leave_unrecorded(path)
+            return
+        else:
+            content = self._outgoing.read(path, self.tree.at(path), status)
+            has_log = has_rows_in_log(path, siblings)
+            if content == saved:
+                if self._returning.has(path, content) and not has_log:
+                    self._restored.add(path)  # Its owner or its mode may differ.
+                else:
+                    self.staying.append(path)
+                return
+            if self.knows_outgoing:
+                is_restored = self._is_replaced(path, content, has_log=has_log)
+            else:
+                is_restored = self._is_replaced_without_record(path, content)
+        if not is_restored:
+            (self.staying if status else self.missing).append(path)
+            return
+        self._restored.add(path)
+        self._changed.add(path)
+        if saved == DIRECTORY:
+            self._visit(f"{path}/", is_on_disk=False)
+        elif saved and self._may_be_users(path, saved) and not (status and self._edits is Edits.UNDO):
+            self._returned.append(path)
+
+    def _leave_unrecorded(self, path: str) -> None:
+        self.staying.append(path)
+        if self._edits is Edits.UNDO and path not in self.saved.entries and self.tree.is_code(path):
+            self._unknown.append(path)  # The failed version may have downloaded it.
+
+    def _may_be_users(self, path: str, saved: str) -> bool:
+        is_named_as_code = self.tree.only or path == self.tree.program
+        return not is_named_as_code and (self._returning.is_found or not self._returning.has(path, saved))
+
+    def _is_put_back(self, path: str) -> bool:
+        """Decide on a file that only the backup has. A database that was in use is no release's."""
+        if any(log in self.saved.entries for log in logs_of(path)):
+            return False
+        if self.saved.record:
+            return path in self._returning.contents
+        if self.tree.only or path == self.tree.program or path in self._outgoing.contents:
+            return True
+        return self.tree.is_code(path, str(self.saved.backup / self.saved.entries[path].copy))
+
+    def _is_replaced(self, path: str, content: str, *, has_log: bool) -> bool:
+        """Decide on a file at a path of either release that differs from the backup."""
+        tree = self.tree
+        returning = self._returning.contents.get(path) if self.saved.record else self.saved.content(path)
+        is_alike = self._outgoing.contents.get(path) == returning and path != tree.program
+        if self._outgoing.has(path, content) and not has_log:
+            if is_alike and self._edits is not Edits.UNDO:  # The user has taken back an edit that the backup has.
+                return False
+            if self._outgoing.is_found:
+                self.doubtful.append(path)
+            else:
+                self.expendable.add(path)
+            return True
+        if self._is_edit_kept(path, content, is_alike=is_alike):
+            self._edited.append(path)
+            return False
+        self.overwritten.append(path)
+        self._conflicts.append(path)
+        return True
+
+    def _is_edit_kept(self, path: str, content: str, *, is_alike: bool) -> bool:
+        tree = self.tree
+        if is_alike and is_database(tree.at(path)):
+            return True
+        if self._edits is Edits.UNDO:
+            return False
+        if self.saved.content(path) == DIRECTORY:
+            differing = (inner for inner, _ in self._outgoing.contents.items() ^ self._returning.contents.items())
+            hides_code = any(inner.startswith(f"{path}/") and tree.is_code(inner) for inner in differing)
+            return content.startswith(LINK) and not hides_code
+        if content.startswith(LINK) and tree.destination(path) is None:
+            return True
+        return is_alike and (self._edits is Edits.KEEP or not tree.is_code(path))
+
+    def _is_replaced_without_record(self, path: str, content: str) -> bool:
+        """Decide on a file that differs from the backup, if nothing says what the installed release has brought."""
+        tree = self.tree
+        if tree.only or path == tree.program:
+            return True
+        is_store = is_database(tree.at(database_of(path) or path))
+        if is_store or (content.startswith(LINK) and tree.destination(path) is None):
+            return False
+        if path in self.saved.entries:
+            if self.saved.record and path not in self._returning.contents:
+                return False
+        elif tree.is_code(path):
+            self._maybe_new_code.append(path)
+        else:
+            self._unknown.append(path)
+            return False
+        self.doubtful.append(path)
+        return True

@@ -1,0 +1,70 @@
+"""Makes the record of a version that Beehive has not installed from its image. Nothing of it is installed."""
+
+import logging
+
+import anyio.to_thread
+from msgspec.structs import replace
+
+from beehive.api.version import is_any_version, same
+from beehive.errors import RejectedError, UnavailableError
+from modules.upgrader.host.application import records
+from modules.upgrader.host.application.trees import Tree, places_of, trees_of
+from modules.upgrader.host.backups.covered import disk_of
+from modules.upgrader.host.health.preflight import viewer
+from modules.upgrader.host.host import Host
+from modules.upgrader.staging import stager
+from modules.upgrader.staging.images import Access, ImageRequest
+
+_log = logging.getLogger(__name__)
+
+
+async def record_installed(host: Host, request: ImageRequest, access: Access) -> None:
+    """Look for the installed version in the repository of `request`. Raises UnavailableError if its download fails.
+
+    If no source offers it, the upgrade goes on without a record, and so keeps or refuses whatever is in doubt.
+    """
+    lacking = await anyio.to_thread.run_sync(_unrecorded, host)
+    if lacking is None:
+        return
+    installed, known_image = lacking
+    is_repair = same(installed, request.version)
+    wanted = request if is_repair else stager.pinned_request(request.image, installed, "")
+    try:
+        release = await stager.find(host, wanted, replace(access, attempts=1))
+    except (RejectedError, UnavailableError) as error:
+        _log.info("the installed %s has no image: %s", installed, error)
+        return
+    if known_image and known_image == release.manifest_digest:
+        return
+    if not isinstance(release, stager.Extracted):
+        try:
+            release = await stager.stage(host, wanted, access)
+        except RejectedError as error:
+            _log.warning("the image of the installed %s does not fit the target: %s", installed, error)
+            return
+    await anyio.to_thread.run_sync(_save, host, installed, release.manifest_digest or "")
+    if not is_repair:
+        await anyio.to_thread.run_sync(host.files.discard_tree, host.layout.upgrade(installed))
+
+
+def _trees(host: Host) -> list[Tree]:
+    return trees_of(host.layout, disk_of(host.layout, viewer(host))) if places_of(host.layout) else []
+
+
+def _unrecorded(host: Host) -> tuple[str, str] | None:
+    """Return the installed version and the digest of the image that was last read for it, unless it needs none."""
+    if all(tree.only for tree in _trees(host)):
+        return None
+    installed = host.current_or_none().version
+    if not is_any_version(installed):
+        return None
+    record = records.of_version(host.layout, installed)
+    if record and same(record.version, installed) and records.is_complete(host.layout, record):
+        return (installed, record.image) if record.image else None  # It may have been published again.
+    return installed, ""
+
+
+def _save(host: Host, version: str, image: str) -> None:
+    layout = host.layout
+    trees = {tree.key: records.TreeRecord(tree.release(layout.upgrade(version))[0]) for tree in _trees(host)}
+    records.save(host.files, layout.releases / records.PUBLISHED, records.ReleaseRecord(version, trees, image=image))
