@@ -134,6 +134,8 @@ class TargetInfo(Struct, frozen=True, kw_only=True, rename="camel", omit_default
     """Whether an upgrade of this target may reboot the host."""
     package: str = ""
     """The package that owns a file which an upgrade would replace, unless the target is installed from packages."""
+    revisions: bool = False
+    """Whether a job for the running version may install a newer revision of the target's packages."""
     runs_kubeadm: bool = False
     """Whether an upgrade of this target runs `kubeadm upgrade`."""
     under_kubeadm: bool = False

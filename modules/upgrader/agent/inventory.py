@@ -176,6 +176,7 @@ def _info(name: str, host: Host, version: str, package: str, health: Health) -> 
         agent=kind == presets.BEEHIVE,
         reboots=host.config.target.reboot != "Never",
         package=package,
+        revisions=layout.takes_revisions,
         backups=tuple(list_versions(host.layout.backups)),
         installation=find_installation(changes),
         withdrawn=find_withdrawn(changes, version),

@@ -38,5 +38,7 @@ def find_withdrawn(changes: list[Plan], running: str) -> str:
     last = changes[-1]
     if not same(running, last.to_version):  # The program was replaced without keadm.
         return last.to_version if is_newer(last.to_version, running) else ""
+    if last.packages and same(last.from_version, last.to_version):  # Only the revision has changed.
+        return find_withdrawn(changes[:-1], running)
     went_back = last.is_rollback or is_newer(last.from_version, last.to_version)
     return last.from_version if went_back and last.origin is None else ""

@@ -61,6 +61,8 @@ def eligible(job: NodeUpgradeJob, entry: NodeEntry, context: PlanContext) -> Dec
     if target and target.health and target.health.state == DOWN:
         return ALLOW
     version = running_version(node, job.spec.target)
+    if target and target.revisions and same(version, job.spec.version) and not release_of(job).id:
+        return ALLOW  # Only the host knows whether its packages have a newer revision.
     return _by_version(version[:_MAX_COMPARED_LENGTH], job.spec.version, job.spec.allow_downgrade)
 
 

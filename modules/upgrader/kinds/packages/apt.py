@@ -69,6 +69,9 @@ class Apt(Dpkg):
         version = package.version.replace(":", "%3a")
         return list(self._host_directory("Dir::Cache::Archives").glob(f"{name}_{version}_*.deb"))
 
+    def is_newer(self, package: Package, other: Package) -> bool:
+        return not self._commands.run("dpkg", "--compare-versions", package.version, "gt", other.version).code
+
     def _host_directory(self, name: str) -> Path:
         text = require_success(self._commands.run("apt-config", "shell", "PLACE", f"{name}/d"))
         return Path("".join(shlex.split(text)).removeprefix("PLACE="))

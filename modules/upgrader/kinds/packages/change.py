@@ -43,7 +43,8 @@ class PackageChange(Part):
 
     @property
     def _name(self) -> str:
-        return target.transaction_name(self.host, self.plan.from_version, self.plan.to_version)
+        name_of = target.rollback_name if self.plan.is_rollback else target.transaction_name
+        return name_of(self.host, self.plan.from_version, self.plan.to_version)
 
     @property
     def _transaction(self) -> Transaction:

@@ -63,6 +63,14 @@ def _describe_upgrade(host: Host, version: str, image: ImageRequest | None) -> s
         return _describe(host, version, packages.preview(version, files))
 
 
+def _has_newer_revision(host: Host, version: str, image: ImageRequest | None) -> bool:
+    if image:
+        stager.check_policy(host.config.images, image, host.layout.target)
+    with _previewing(host) as (packages, scratch):
+        files = asyncio.run(stager.unstaged_packages(host, image, scratch)) if image else None
+        return packages.has_newer_revision(version, files)
+
+
 def _describe_rollback(host: Host, version: str) -> str:
     with _previewing(host) as (packages, _):
         return _describe(host, version, packages.preview_earlier(version))
@@ -86,6 +94,7 @@ KIND = version_kind(
     Installer(
         fetch=_fetch,
         fetch_by_hand=_fetch_by_hand,
+        has_newer_revision=_has_newer_revision,
         describe_upgrade=_describe_upgrade,
         describe_rollback=_describe_rollback,
     ),

@@ -80,6 +80,9 @@ class Manager(Protocol):
         Raises RejectedError if that would remove a package, or if the host's policy forbids it.
         """
 
+    def is_newer(self, package: Package, other: Package) -> bool:
+        """Return whether a package has a higher full version than another."""
+
     def download(self, package: Package) -> Path:
         """Download a package from the repositories into the work directory, and return its file."""
 

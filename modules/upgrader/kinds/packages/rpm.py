@@ -85,6 +85,9 @@ class Rpm:
         match = re.search(r"^compatible archs\s*:(.*)", self._commands.run("rpm", "--showrc").text, re.MULTILINE)
         return match[1].split() if match else ["noarch", platform.machine()]
 
+    def is_newer(self, package: Package, other: Package) -> bool:
+        return package != other and self._newest_first([other, package])[:1] == [package]
+
     def _newest_first(self, packages: Iterable[Package]) -> list[Package]:
         def compare(left: Package, right: Package) -> int:
             script = f'%{{lua:print(rpm.vercmp("{right.version}", "{left.version}"))}}'

@@ -4,9 +4,10 @@ import contextlib
 from collections.abc import Callable
 from pathlib import Path
 
-from beehive.api.version import canonical
+from beehive.api.version import canonical, same
 from beehive.errors import RejectedError, UnavailableError
 from modules.upgrader.attempt.record import open_records
+from modules.upgrader.host.backups.backup import read_manifest
 from modules.upgrader.host.health import checks
 from modules.upgrader.host.host import Host
 from modules.upgrader.host.names import checked_name
@@ -22,6 +23,12 @@ from modules.upgrader.versions.prune import list_versions
 def transaction_name(host: Host, old: str, new: str) -> str:
     """Return the name under which the change between two of the target's versions is stored."""
     return "@".join((host.layout.target, *(checked_name(canonical(version)) for version in (old, new))))
+
+
+def rollback_name(host: Host, old: str, new: str) -> str:
+    """The same for a rollback. One to an earlier revision must not take the name of the upgrade that it reverses."""
+    backup = read_manifest(host.layout.backup(new))
+    return transaction_name(host, old, new) + ("@back" if same(old, new) and backup and backup.builds else "")
 
 
 def image_files(host: Host, version: str) -> list[Path]:
@@ -59,7 +66,7 @@ def fetch_upgrade(host: Host, packages: Packages, old: str, new: str, *, from_im
 def fetch_rollback(host: Host, packages: Packages, old: str, new: str) -> Transaction:
     """Find or download the packages of the backup `new`. Those of `old` are optional, as it may be broken."""
     try:
-        return packages.fetch_earlier(transaction_name(host, old, new), new, require_previous=False)
+        return packages.fetch_earlier(rollback_name(host, old, new), new, require_previous=False)
     except UnavailableError as error:
         raise RejectedError(f"The packages of {new} are no longer on this host. {error.reason}") from None
 

@@ -14,6 +14,7 @@ from msgspec.structs import replace
 
 from beehive.api.version import canonical
 from beehive.errors import BeehiveError, RejectedError, UnavailableError
+from modules.upgrader.host.backups.backup import read_manifest
 from modules.upgrader.host.host import Host
 from modules.upgrader.host.services.service import COMMAND_ENVIRONMENT
 from modules.upgrader.kinds.packages.apt import Apt
@@ -79,6 +80,15 @@ class Packages:
         if offered:
             self._check_plan({package: offered[package] for package in packages if package in offered}, ())
         return self._describe_changes(packages, ())
+
+    def has_newer_revision(self, version: str, files: Sequence[Path] | None) -> bool:
+        """Return whether `fetch` would upgrade one of the target's packages, although they have this version."""
+        installed = {name: state.version for name, state in self._manager.installed().items() if name in self._names}
+        if not any(is_of_version(build, version) for build in installed.values()):
+            return False
+        planned = self._manager.resolve(self._names, version, None if files is None else self._describe(files))
+        own = (package for package in planned if package.name in installed)
+        return any(self._manager.is_newer(package, Package(package.name, installed[package.name])) for package in own)
 
     def preview_earlier(self, version: str) -> list[str]:
         """Like `preview`, for `fetch_earlier`."""
@@ -146,6 +156,13 @@ class Packages:
 
         If the target's packages had different versions, the transaction's name tells that of the program.
         """
+        backup = read_manifest(self._host.layout.backup(version))
+        _, *old_and_new = earlier.name.split("@")
+        if old_and_new[:2] == [canonical(version)] * 2:  # It may have changed only the revision.
+            before = {name: build.split(":", 1)[-1] for name, build in earlier.before.items()}
+            saved = backup.builds if backup else {}
+            if earlier.reverses or any(before.get(name, build) != build for name, build in saved.items()):
+                return False
         matches = [
             is_of_version(former, version) for package, former in earlier.before.items() if package in self._names
         ]

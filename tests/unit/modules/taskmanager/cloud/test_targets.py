@@ -43,6 +43,13 @@ MIXED = by_name(
 )
 
 
+def test_host_whose_packages_may_have_a_newer_revision_is_asked():
+    nodes = by_name(host("current", EDGECORE, replace(AGENT, version="v0.2.0", revisions=True)))
+    job = a_job(label_selector=LabelSelector(), target="beehive", version="v0.2.0")
+    status = begun(job, nodes, online=fleet(*nodes, features={"current": FEATURES})).status
+    assert phases(status) == {"current": "InProgress"}
+
+
 def test_selector_covers_edge_nodes_and_those_that_report_the_target():
     job = a_job(label_selector=LabelSelector(), target="beehive", version="v0.2.0", concurrency=9)
     features = {name: FEATURES for name in MIXED if name != "released"}
