@@ -17,7 +17,9 @@ from modules.upgrader.host.backups import restorable
 from modules.upgrader.host.pathset import save
 from modules.upgrader.host.pathset.disk import Disk
 from modules.upgrader.keadm import dry_run
+from modules.upgrader.keadm.attempts import run_attempt
 from tests import TOP
+from tests.support.upgrader.application import Shop
 from tests.support.upgrader.broker import FIRST, SECOND, Broker, last_notes, put
 from tests.support.upgrader.generated_hosts import ACL, CAPABILITY, differences, run
 
@@ -26,7 +28,7 @@ NOBODY = 65534
 pytestmark = pytest.mark.timeout(3600)
 
 
-@pytest.mark.parametrize("generator", ["generated_hosts", "changing_hosts"])
+@pytest.mark.parametrize("generator", ["generated_hosts", "changing_hosts", "generated_applications"])
 @pytest.mark.parametrize(("first", "count"), [(0, 5), pytest.param(5, 295, marks=pytest.mark.exhaustive)])
 def test_generated_hosts(tmp_path, generator, first, count):
     seeds = os.environ.get("BEEHIVE_SEED", str(first)), os.environ.get("BEEHIVE_CASES", str(count))
@@ -272,3 +274,11 @@ def test_capability_returns_from_a_backup_directory_without_attributes(tmp_path)
         os.removexattr(path, "security.capability")
     assert host.roll_back().ok
     assert os.getxattr(host.layout.executable, "security.capability") == CAPABILITY
+
+
+@pytest.mark.parametrize(("megabytes", "fits"), [(7.5, False), (5, True)])
+def test_copy_of_a_release_leaves_room_on_a_small_volume(tmp_path, mount, megabytes, fits):
+    mount(tmp_path / "opt/shop", "tmpfs", 8)
+    shop = Shop(tmp_path)
+    result = run_attempt(shop, shop.stage_release(SECOND, {"lib/large": "x" * int(megabytes * MB)}))
+    assert (shop.memory.starts[-1] == SECOND, "free on /opt/shop" in result.reason) == (fits, not fits)
