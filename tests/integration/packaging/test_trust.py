@@ -171,7 +171,8 @@ CLAIMS = {
         f"{ADMISSION}/validatingadmissionpolicybindings/beehive-pods",
     ),
     "With `allowPodVerification`, list all Pods, whose specs may contain secrets": get("/api/v1/pods"),
-    "With `allowDrain`, list and evict all Pods, for anyone who may create a job": [
+    "With `allowDrain`, list PodDisruptionBudgets, and list and evict all Pods, for anyone who may create a job": [
+        *get("/apis/policy/v1/poddisruptionbudgets"),
         *get("/api/v1/pods"),
         *create(f"{SHOP}/pods/one/eviction", "one", apiVersion="policy/v1", kind="Eviction"),
     ],
