@@ -11,7 +11,6 @@ from msgspec.structs import replace
 
 from beehive.errors import UnavailableError
 from beehive.files import read_text
-
 from modules.upgrader.host.execution.kill import kill_processes
 from modules.upgrader.host.names import checked_name
 from modules.upgrader.host.services import procfs, run_ends
