@@ -37,6 +37,7 @@ def edited(request, cluster):
         write(before)
 
 
+@pytest.mark.exhaustive
 def test_setting_takes_effect_and_a_bad_one_is_rolled_back(cluster, workstation, edited, record_property):
     def run(name, setting):
         create = f"beehive job create {name} --target kubelet --set {setting} --nodes {NODE} --on-offline Wait --yes"
