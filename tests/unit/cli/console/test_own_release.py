@@ -62,9 +62,9 @@ def test_archive_gives_one_image_for_every_kind_of_target(tmp_path, capsys, form
     assert build(tmp_path, tmp_path / "exporter-2.90") == 0
     assert len(set(capsys.readouterr().out.split())) == 1
     put(tmp_path / "host/opt/a/web/old.html")
-    assert stage(tmp_path, companions=("/opt/a/web",)) == {"node_exporter", "web/index.html"}
+    assert stage(tmp_path, companions=("/opt/a/web",)) == {"node_exporter", "web/index.html", ".web.contents"}
     whole = stage(tmp_path, "/opt/b/current/bin/exporter-linux", link="/opt/b/current")
-    assert whole == {"b/bin/exporter-linux", "b/web/index.html"}
+    assert whole == {"b/bin/exporter-linux", "b/web/index.html", ".b.contents"}
 
 
 def modes_in_image(top):
