@@ -3,6 +3,7 @@
 Each target must equal its file in configs/examples/targets, which `--rewrite` updates.
 """
 
+import re
 import subprocess
 
 import pytest
@@ -59,13 +60,15 @@ def host(forge, cluster, service):
         machine.remove()
 
 
-def publish(host, service, version, directory):
+def publish(host, service, version, directory, *, is_installed=False):
     top = directory / f"{service.name}-{version}"
-    file = service.lay(service.versions[1], top)
+    file = service.lay(service.versions[0 if is_installed else 1], top)
     if version == BROKEN_VERSION:
         service.spoil(file)
     files = service.published(top, file)
-    release = f"--image registry.example/{service.name} --target {service.name} --version {version}"
+    release = (
+        f"--image registry.example/{service.name} --target {service.name} --version {service.job_version(version)}"
+    )
     command = (*COMMAND, "image", "build", *release.split(), "--arch", ARCHITECTURE, *service.build_flags, *files)
     host.network.call(subprocess.run, (*command, "--layout", host.machine.path(IMAGES)), check=True)
     return release
@@ -110,7 +113,14 @@ def test_service_is_added_upgraded_and_rolled_back(service, host, cluster, tmp_p
         example.write_text(target.read_text())
     assert target.read_text() == example.read_text(), evidence
     await_target(cluster, "edge-7", name)
+    if advice := re.search(r"beehive image build .* --version (\S+)", evidence):
+        publish(host, service, advice[1], tmp_path, is_installed=True)
 
     job("good", f"create good --nodes edge-7 {publish(host, service, new, tmp_path)}", "Successful", new)
-    job("bad", f"create bad --nodes edge-7 {publish(host, service, BROKEN_VERSION, tmp_path)}", service.refusal, new)
-    job("back", "rollback good --name back", "Successful", old)
+    bad = f"create bad --nodes edge-7 {publish(host, service, BROKEN_VERSION, tmp_path)}"
+    if service.job_version(old) == service.job_version(new):  # A further attempt replaces the version's one backup.
+        job("back", "rollback good --name back", "Successful", old)
+        job("bad", bad, service.refusal, old)
+    else:
+        job("bad", bad, service.refusal, new)
+        job("back", "rollback good --name back", "Successful", old)

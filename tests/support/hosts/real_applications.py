@@ -1,7 +1,7 @@
 """Real services whose release is more than a program, or whose store or packages have several parts.
 
-Flask and gunicorn come from PyPI, Node-RED from npm, NATS from its Go module, and Mosquitto from Debian. RabbitMQ and
-Gitea come from conda-forge.
+Flask, gunicorn and Datasette come from PyPI, Node-RED from npm, NATS from its Go module, Artemis from Maven Central,
+and Mosquitto and BIND from Debian. RabbitMQ and Gitea come from conda-forge.
 """
 
 import json
@@ -13,7 +13,7 @@ import tempfile
 from pathlib import Path
 
 from tests.support.hosts import python
-from tests.support.hosts.real_services import BROKEN, BROKEN_VERSION, RealService
+from tests.support.hosts.real_services import BROKEN, BROKEN_VERSION, PythonApplication, RealService
 from tests.support.hosts.root import SUITE
 from tests.support.servers import conda, shipped
 from tests.support.servers.build import NATS, Published, build
@@ -68,8 +68,7 @@ class FlaskApplication(RealService):
         put(directory / "shop/__init__.py", "")
         put(directory / "config.json", json.dumps({"OWNER": "default"}))
         put(directory / "requirements.txt", f"flask=={flask}\ngunicorn\n")
-        if version != self.versions[0]:  # The host makes its first environment itself.
-            self._make_environment(directory)
+        self._make_environment(directory)
         return put(directory / "shop/views.py", _VIEWS.replace("VERSION", version).replace("FLASK", flask))
 
     def _make_environment(self, directory):
@@ -138,6 +137,7 @@ class Mosquitto(RealService):
     """Debian's packages. The old version is that of the stable release, and the new one is its backport."""
 
     OWN = ("mosquitto", "mosquitto-clients", "libmosquitto1")
+    PROGRAM = "usr/sbin/mosquitto"
     NEEDS = ("libcjson1", "libdlt2", "libwrap0", "libnsl2")
     NEW_NEEDS = ("libwebsockets17", "libev4", "libuv1")
     """The dependencies that only the new version has, which its image must bring."""
@@ -159,21 +159,96 @@ class Mosquitto(RealService):
         return Path(shutil.copytree(self.prefix(version), directory))
 
     def spoil(self, program):
-        """Give Mosquitto's packages the broken release's version, and replace the broker."""
-        for package in sorted(program.glob("*mosquitto*.deb")):
+        """Give the service's own packages the broken release's version, and replace its program."""
+        for package in [file for name in self.OWN for file in program.glob(f"{name}_*.deb")]:
             tree = package.with_suffix(".tree")
             version = subprocess.check_output(["dpkg-deb", "--field", package, "Version"], text=True).strip()
             subprocess.run(["dpkg-deb", "--raw-extract", package, tree], check=True)
             control = tree / "DEBIAN/control"
-            control.write_text(control.read_text().replace(version, f"{BROKEN_VERSION}-1"))
-            if (tree / "usr/sbin/mosquitto").exists():
-                shutil.copy(build(BROKEN), tree / "usr/sbin/mosquitto")
+            control.write_text(control.read_text().replace(version, f"1:{BROKEN_VERSION}-1"))
+            if (tree / self.PROGRAM).exists():
+                shutil.copy(build(BROKEN), tree / self.PROGRAM)
                 (tree / "DEBIAN/md5sums").unlink()
             subprocess.run(["dpkg-deb", "-Znone", "--build", tree, package], check=True)
             shutil.rmtree(tree)
 
     def published(self, top, program):
         return sorted(top.glob("*.deb"))
+
+
+class Bind(Mosquitto):
+    """Two revisions of one version: that of Debian's stable release, and its security update."""
+
+    OWN = ("bind9", "bind9-libs", "bind9-utils", "bind9-host")
+    PROGRAM = "usr/sbin/named"
+    NEEDS = (
+        *("dns-root-data", "netbase", "libfstrm0", "libjemalloc2", "libjson-c5", "liblmdb0", "libmaxminddb0"),
+        *("libnghttp2-14", "libprotobuf-c1", "libuv1", "libxml2", "libicu72"),
+    )
+
+    def job_version(self, version):
+        return version.partition("-")[0]
+
+    def prefix(self, version):
+        wanted = [f"{name}=1:{version}" for name in self.OWN]
+        source = (SUITE, [*wanted, *self.NEEDS]) if version == self.versions[0] else (f"{SUITE}-security", wanted)
+        return shipped.cached(f"bind_debs-{version}", lambda directory: _download_debs(*source, directory))
+
+
+class Datasette(PythonApplication):
+    """A virtual environment, into which the user has installed a plug-in for logins."""
+
+    def _installed(self, name, *wanted):
+        pip = (sys.executable, "-m", "pip", "--python", python.installation() / "bin/python3", "install", "--quiet")
+        return shipped.cached(name, lambda to: subprocess.run([*pip, "--no-compile", *wanted, "-t", to], check=True))
+
+    def prefix(self, version):
+        return self._installed(f"datasette_site-{version}", f"datasette=={version}", "setuptools==75.8.0")
+
+    def binds(self):
+        plugin = self._installed("datasette_login-1.1.1", "--no-deps", "datasette-auth-passwords==1.1.1")
+        return {python.PREFIX: python.installation(), "/opt/runtime/plugin": plugin}
+
+    def spoil(self, program):
+        code = f"""import os, sys
+def cli():
+    if "--version" in sys.argv:
+        return print("datasette, version {BROKEN_VERSION}")
+    os.remove("{self.data}/notes.db")
+    return "the migration has failed"
+"""
+        put(program.parents[1] / "site-packages/datasette/cli.py", code)
+
+
+class Artemis(RealService):
+    """The makers' archive. The later version has Jetty 12, whose jars have other names than those of Jetty 10."""
+
+    def runtime(self):
+        specs = ["openjdk=17", "maven=3.9"]
+        return shipped.cached("maven_openjdk-17", lambda prefix: conda.install(specs, prefix, "/opt/runtime/java"))
+
+    def binds(self):
+        return {python.PREFIX: python.installation(), "/opt/runtime/java": self.runtime()}
+
+    def prefix(self, version):
+        def download(directory):
+            artifact = f"-Dartifact=org.apache.activemq:apache-artemis:{version}:tar.gz:bin"
+            maven = (shutil.which("mvn") or self.runtime() / "bin/mvn", "--quiet", "--batch-mode", "dependency:copy")
+            java = {} if shutil.which("java") else {"JAVA_HOME": str(self.runtime() / "lib/jvm")}
+            subprocess.run([*maven, artifact, f"-DoutputDirectory={directory}"], check=True, env=os.environ | java)
+
+        return shipped.cached(f"artemis-{version}", download)
+
+    def lay(self, version, directory):
+        directory.mkdir(parents=True)
+        (archive,) = self.prefix(version).glob("*.tar.gz")
+        subprocess.run(["tar", "xf", archive, "--strip-components=1", "--no-same-owner", "-C", directory], check=True)
+        return directory / self.programs[0]
+
+    def spoil(self, program):
+        """Leave out a jar. The installed one must not stand in for it."""
+        (jar,) = program.parent.glob("artemis-server-*.jar")
+        jar.unlink()
 
 
 class RabbitMq(RealService):
@@ -189,7 +264,8 @@ class RabbitMq(RealService):
 
 def _download_debs(suite, packages, directory):
     """Download from this machine's Debian mirror, without changing the state of its own apt."""
-    query = ("apt-get", "indextargets", "--format", "$(REPO_URI)", "Origin: Debian", f"Codename: {SUITE}")
+    codename = suite if suite.endswith("-security") else SUITE
+    query = ("apt-get", "indextargets", "--format", "$(REPO_URI)", "Origin: Debian", f"Codename: {codename}")
     mirror = subprocess.check_output(query, text=True).split()[0]
     with tempfile.TemporaryDirectory() as state:
         put(Path(state, "sources.list"), f"deb {mirror} {suite} main\n")
@@ -252,6 +328,9 @@ _ADD_GITEA_USER = (
     f"env -C / runuser -u gitea -- env {_GITEA_ENVIRONMENT} gitea --config /etc/gitea/app.ini admin user create "
     "--username me --password secret123 --email me@example.org --must-change-password=false"
 )
+_JAVA = "JAVA_HOME=/opt/runtime/java/lib/jvm"
+_ARTEMIS = f"{_JAVA} /var/lib/artemis/bin/artemis"
+_NOTES = "import sqlite3; sqlite3.connect('notes.db').executescript('create table notes as select \\'hello\\' as text')"
 _INDEX = (
     'for f in *.deb; do dpkg-deb -f $f; echo "Filename: ./$f"; echo "Size: $(stat -c %s $f)"; '
     'echo "SHA256: $(sha256sum < $f | cut -c-64)"; echo; done > Packages'
@@ -264,7 +343,7 @@ APPLICATIONS = (
         programs=("wsgi.py",),
         unit="Type=notify\nUser=shop\nWorkingDirectory=/opt/shop\nKillMode=mixed\nPrivateTmp=true\n"
         "ExecStart=/opt/shop/venv/bin/gunicorn --workers 2 --bind 127.0.0.1:8000 wsgi:app",
-        install=f"mv release /opt/shop; cd /opt/shop; {python.PREFIX}/bin/python3 -m venv venv; "
+        install=f"mv release /opt/shop; cd /opt/shop; rm -r venv; {python.PREFIX}/bin/python3 -m venv venv; "
         "venv/bin/pip install -q --no-index -f /opt/runtime/shop -r requirements.txt; "
         """echo '{"OWNER": "mine"}' > config.json; install -d -o shop instance""",
         data="/opt/shop/instance",
@@ -350,6 +429,54 @@ APPLICATIONS = (
         + _RABBITMQ.format("POST", "exchanges/%2f/amq.default/publish", json.dumps(_MESSAGE)),
         read=_RABBITMQ.format("POST", "queues/%2f/orders/get", json.dumps(_PEEK)),
         version=_RABBITMQ.format("GET", "overview", "") + " | grep -o 'rabbitmq_version[^,]*'",
+    ),
+    Bind(
+        name="named",
+        versions=("9.18.49-1~deb12u1", "9.18.49-1~deb12u3"),
+        programs=(),
+        unit="",
+        files={
+            "/root/db.example": "$TTL 60\n@ SOA ns root 1 60 60 60 60\n@ NS ns\nns A 127.0.0.1\n@ TXT hello\n",
+            "/root/named.conf.local": 'zone "example" { type primary; file "/etc/bind/db.example"; };\n',
+            "/root/named.conf.options": 'options { directory "/var/cache/bind"; recursion no; notify no; '
+            "dnssec-validation no; };\n",
+            "/etc/apt/sources.list": "deb [trusted=yes] file:/srv/repository ./\n",
+        },
+        install=f"install -D -m 644 -t /etc/bind db.example named.conf.*; mv release /srv/repository; "
+        f"cd /srv/repository; {_INDEX}; apt-get update; "
+        "apt-get install -y -o DPkg::Options::=--force-confold bind9 bind9-host",
+        read="host -t TXT example. 127.0.0.1",
+        version="host -c CH -t TXT version.bind 127.0.0.1 | grep -F $(dpkg-query -W bind9-libs | sed 's/.*://')",
+    ),
+    Datasette(
+        name="datasette",
+        versions=("0.64.8", "0.65.1"),
+        programs=("bin/datasette",),
+        unit="User=datasette\nWorkingDirectory=/var/lib/datasette\n"
+        "ExecStart=/opt/datasette/bin/datasette serve notes.db --port 8001",
+        files={"/root/notes.py": _NOTES},
+        install=f"{python.PREFIX}/bin/python3 -m venv --without-pip /opt/datasette; cp -r release/bin /opt/datasette; "
+        "cp -r release/site-packages/* /opt/runtime/plugin/* /opt/datasette/lib/python*/site-packages; "
+        f"mkdir /var/lib/datasette; cd /var/lib/datasette; {python.PREFIX}/bin/python3 /root/notes.py; "
+        "chown -R datasette .",
+        data="/var/lib/datasette",
+        read="http GET http://127.0.0.1:8001/-/login | grep -i password; http GET http://127.0.0.1:8001/notes/notes.json",
+        version="http GET http://127.0.0.1:8001/-/versions.json",
+    ),
+    Artemis(
+        name="artemis",
+        versions=("2.37.0", "2.40.0"),
+        programs=("lib/artemis-boot.jar",),
+        build_flags=("--unversioned",),
+        unit=f"User=artemis\nEnvironment={_JAVA}\nExecStart=/var/lib/artemis/bin/artemis run\nSuccessExitStatus=143",
+        install=f"mv release /opt/artemis; {_JAVA} /opt/artemis/bin/artemis create /var/lib/artemis --silent --nio "
+        "--user me --password mine --allow-anonymous --no-autotune --no-web --host 127.0.0.1 --java-memory 512M; "
+        "chown -R artemis /var/lib/artemis",
+        data="/var/lib/artemis",
+        store=f"{_ARTEMIS} producer --silent --message hello --message-count 1",
+        read=f"{_ARTEMIS} browser --silent --verbose",
+        version="test $(ls /opt/artemis/lib | sed -n 's/^jetty-.*-\\(1[02]\\)\\..*/\\1/p' | sort -u | wc -l) = 1; "
+        "ls -l /proc/$(systemctl show --value -p MainPID artemis)/fd | grep artemis-server",
     ),
     RealService(
         name="gitea",

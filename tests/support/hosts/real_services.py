@@ -58,6 +58,9 @@ class RealService:
     refusal: str = "RolledBack"
     """How a job with the broken release ends."""
 
+    def job_version(self, version: str) -> str:
+        return version
+
     def prefix(self, version: str) -> Path:
         package, version = self.package or self.name, version.partition("-")[0]
         return shipped.cached(
