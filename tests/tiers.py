@@ -139,6 +139,7 @@ TIERS = {
         },
         exhaustive_programs={
             "qemu-aarch64-static": "qemu-user-static",
+            "semver": "node-semver",
             "dockerd": "docker.io",
             "pass": "pass",
             "gcc": "build-essential",

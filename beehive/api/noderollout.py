@@ -165,7 +165,7 @@ class Follow(Struct, frozen=True, kw_only=True, rename="camel", omit_defaults=Tr
     channel: str = ""
     """The name of a channel in the cloud's setting rollout.channels, such as k3s/v1.33."""
     tags: str = ""
-    """A range of versions such as ">=2.1.0 <3.0.0". The highest one among the image's tags is offered."""
+    """A range of versions such as ">=2.1.0 <3.0.0" or "^2.1". The highest one among the image's tags is offered."""
     min_age_seconds: int = 0
     """Seconds for which a release must have been offered before it begins. Default 0."""
 
@@ -324,15 +324,32 @@ class Revision(Struct, frozen=True, kw_only=True, rename="camel", omit_defaults=
     """Whether it includes the nodes to which an earlier rollout of this name gave the release."""
     completed: bool = False
     """Whether it passed all stages. It is then listed only while the template has the same version."""
+    withdrawn: bool = False
+    """Whether it was replaced only because its source had withdrawn it, so that it may be offered again."""
 
 
-class Offer(Struct, frozen=True, kw_only=True, rename="camel"):
+class Offer(Struct, frozen=True, kw_only=True, rename="camel", omit_defaults=True):
     """A release that the rollout has not taken yet."""
 
     version: str
     """Its version."""
     since: str
-    """When the rollout first saw it offered, in RFC 3339, UTC."""
+    """When the rollout first saw it offered with these digests, in RFC 3339, UTC."""
+    tag: str = ""
+    """The tag of its image, if that lacks the version's leading v."""
+    digests: dict[str, str] | None = None
+    """The digests of its image by architecture, once that has been found."""
+
+
+class ProvedImage(Struct, frozen=True, kw_only=True, rename="camel", omit_defaults=True):
+    """The content with which an entry of via has passed all stages."""
+
+    release: str
+    """The ID of its release."""
+    digests: dict[str, str] | None = None
+    """Its digests by architecture."""
+    builds: tuple[Build, ...] | None = None
+    """Without digests, the builds that its first nodes have resolved."""
 
 
 class Releases(Struct, frozen=True, kw_only=True, rename="camel", omit_defaults=True):
@@ -354,6 +371,14 @@ class Releases(Struct, frozen=True, kw_only=True, rename="camel", omit_defaults=
     """A message that says what each of those waits for."""
     proved: tuple[str, ...] | None = None
     """The entries of via and the last 50 versions that have passed all stages, oldest first."""
+    taken: Offer | None = None
+    """The offer that has become the goal. Its revision is pinned to those digests."""
+    withdrawn: bool = False
+    """Whether the source has withdrawn the goal, so that no further node gets it."""
+    former_offers: tuple[Offer, ...] | None = None
+    """Up to 10 offers that the source has withdrawn. One that returns with the same digests keeps its age."""
+    via_images: tuple[ProvedImage, ...] | None = None
+    """What a node that comes late gets for each entry of via."""
 
 
 class RolloutStatus(Struct, frozen=True, kw_only=True, rename="camel", omit_defaults=True):

@@ -13,9 +13,9 @@ from beehive.api import limits
 from beehive.api import noderollout as api
 from beehive.api.noderollout import Follow, NodeRolloutSpec, Stage
 from beehive.api.nodeupgradejob import LabelSelector, NodeUpgradeJobSpec
+from beehive.api.tag_range import explain_difference, read_range
 from beehive.api.validate import is_text, kubeedge_problems, printable, problems, range_problem
 from beehive.api.version import is_version_for
-from beehive.api.version_range import parse_range
 from beehive.api.warnings import spec_warnings
 
 MAX_NAME_LENGTH = limits.MAX_LABEL_LENGTH
@@ -45,7 +45,15 @@ _ADVICE = {
 
 def rollout_problems(name: str, spec: NodeRolloutSpec) -> list[str]:
     """Return all validation errors, each with its field. The list is empty for a valid rollout."""
-    return [*stored_problems(name, spec), *unlimited_stages(spec)]
+    return [*stored_problems(name, spec), *unlimited_stages(spec), *empty_range(spec)]
+
+
+def empty_range(spec: NodeRolloutSpec) -> list[str]:
+    """Return an error if no version can be in the range of `follow.tags`. Release 0.6.0 accepted that."""
+    tags = read_range(spec.follow.tags) if spec.follow else None
+    if tags is None or any(map(tags.has, tags.list_edges())):
+        return []
+    return ['spec.follow.tags: no version meets all of its parts; write "||" between alternatives']
 
 
 def unlimited_stages(spec: NodeRolloutSpec) -> list[str]:
@@ -86,6 +94,8 @@ def rollout_warnings(spec: NodeRolloutSpec) -> list[str]:
     warnings = [warning.replace("spec.", "spec.template.") for warning in spec_warnings(spec.template)]
     if not spec.selector.match_labels and not spec.selector.match_expressions:
         warnings.append("spec.selector: it is empty, so it selects every node that the template can upgrade")
+    if spec.follow and (difference := explain_difference(spec.follow.tags)):
+        warnings.append(f"spec.follow.tags: {difference}; write all three numbers of each version")
     return warnings
 
 
@@ -134,7 +144,7 @@ def _follow(follow: Follow) -> Iterator[str]:
         yield 'spec.follow: give either a channel such as k3s/v1.33, or tags such as ">=2.1.0 <3.0.0"'
     elif follow.channel and not is_text(follow.channel, CHANNEL_NAME, MAX_CHANNEL_LENGTH):
         yield "spec.follow.channel: this is not a name; write one like k3s/v1.33. Only rollout.channels has URLs"
-    elif follow.tags and parse_range(follow.tags) is None:
+    elif follow.tags and read_range(follow.tags) is None:
         yield f'spec.follow.tags: "{printable(follow.tags)}" is not a range; write one like ">=2.1.0 <3.0.0"'
     if not 0 <= follow.min_age_seconds <= limits.MAX_SECONDS:
         yield range_problem("follow.minAgeSeconds", follow.min_age_seconds, 0, limits.MAX_SECONDS)

@@ -28,6 +28,7 @@ class RolloutReason(StrEnum):
     VERSION_SKEW = "VersionSkew"
     STAGE_PASSED = "StagePassed"
     """The stage has nothing left to wait for. No status has this reason, because the next stage follows at once."""
+    RELEASE_WITHDRAWN = "ReleaseWithdrawn"
     SUSPENDED = "Suspended"
     INVALID = "Invalid"
     # Its revision has stopped.

@@ -50,6 +50,10 @@ class JobRelease(Struct, frozen=True, kw_only=True, rename="camel", omit_default
     """The builds to which earlier jobs have bound the revision."""
     retries: dict[str, int] = {}
     """By node, how many of its earlier attempts have met a temporary fault."""
+    has_offered_digests: bool = False
+    """As in `TaskSpec`."""
+    minimum: str = ""
+    """The entry of `via` that a node must have reached before it gets the job's version."""
 
 
 def release_of(job: NodeUpgradeJob) -> JobRelease:

@@ -10,6 +10,7 @@ _ANY_VERSION = re.compile(ANY_VERSION)
 _ALL_NUMBERS = re.compile(r"v?(?P<numbers>[0-9]{1,18}(?:\.[0-9]{1,18}){1,3})(?!\.?[0-9])")
 _DISTRIBUTION = re.compile(r"[-+](k3s[0-9]+|rke2r[0-9]+)\Z")
 _STANDARD_SUFFIX = re.compile(r"(?:-(?P<pre_release>(?:alpha|beta|rc)[0-9]*(?:\.[0-9A-Za-z]{1,18})*))?(?:\+.*)?")
+_PRE_RELEASE = re.compile(r"\A-(?:alpha|beta|rc)[0-9.]*+(?=\Z|\+)")
 
 
 def normalised(version: str) -> str:
@@ -65,7 +66,8 @@ def agent_version(whole: str) -> str:
 def is_newer(one: str, other: str) -> bool:
     """Return whether `one` is newer than `other`.
 
-    Alpha, beta and rc releases are ordered as in semantic versioning. Other suffixes and build metadata have no order.
+    Alpha, beta and rc releases are ordered as in semantic versioning. So are the builds of K3s and RKE2 by their
+    numbers. Other suffixes and build metadata have no order.
     """
     own = all_numbers(one)
     others = all_numbers(other)
@@ -75,7 +77,30 @@ def is_newer(one: str, other: str) -> bool:
         return own > others
     own_rank = pre_release_rank(one)
     other_rank = pre_release_rank(other)
+    if own_rank == other_rank and build_number(one) and build_number(other):
+        return build_number(one) > build_number(other)
     return own_rank is not None and other_rank is not None and own_rank > other_rank
+
+
+def build_number(version: str) -> int:
+    """Return the 2 of `+k3s2` or `+rke2r2`, and 0 for a version of any other program."""
+    build = _DISTRIBUTION.search(version)
+    return int(build[1].removeprefix("k3s").removeprefix("rke2r")[:9]) if build else 0
+
+
+def shape_of(version: str) -> tuple[int, str]:
+    """Return how many numbers the version has, and its variant, such as `-alpine` or `+k3s`.
+
+    Neither a pre-release nor the number of a build is a part of the variant.
+    """
+    text = canonical(version)
+    match = _ALL_NUMBERS.match(text)
+    if not match:
+        return 0, text
+    variant = _PRE_RELEASE.sub("", text[match.end() :])
+    return match["numbers"].count(".") + 1, variant.rstrip("0123456789") if is_distribution(
+        text
+    ) else variant.partition("+")[0]
 
 
 def pre_release_rank(version: str) -> tuple[bool, list[tuple[bool, int, str]]] | None:

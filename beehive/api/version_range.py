@@ -5,7 +5,7 @@ import re
 from collections.abc import Callable
 from typing import NamedTuple
 
-from beehive.api.version import all_numbers, canonical, image_tag, is_any_version, pre_release_rank
+from beehive.api.version import all_numbers, build_number, canonical, image_tag, is_any_version, pre_release_rank
 
 MAX_RANGE_LENGTH = 200
 _BOUND = re.compile(r"(?P<comparison>>=|<=|>|<|=)(?P<version>\S+)")
@@ -29,12 +29,10 @@ class Bound(NamedTuple):
 
 
 def release_order(version: str) -> ReleaseOrder:
-    """Return the sort key that puts later releases last. Unlike `is_newer`, it puts `+k3s2` after `+k3s1`."""
-    build = _BUILD.search(canonical(version))
-    build_number = int(build["number"]) if build else 0
+    """Return the sort key that puts later releases last. It agrees with `is_newer` wherever that has an order."""
     # A version with a vendor's suffix has no rank, and sorts like the final release.
     rank = pre_release_rank(version) or (True, [])
-    return all_numbers(version) or (), rank, build_number
+    return all_numbers(version) or (), rank, build_number(version)
 
 
 def is_later(version: str, other: str) -> bool:
@@ -71,14 +69,14 @@ def parse_range(text: str) -> tuple[Bound, ...] | None:
 
 def is_in_range(version: str, bounds: tuple[Bound, ...]) -> bool:
     """Return whether the version meets every bound. A pre-release counts only if a bound is one."""
-    if _is_pre_release(version) and not any(_is_pre_release(bound.version) for bound in bounds):
+    if is_pre_release(version) and not any(is_pre_release(bound.version) for bound in bounds):
         return False
     return all(_meets(version, bound) for bound in bounds)
 
 
 def _meets(version: str, bound: Bound) -> bool:
     has_build_number = distribution_of(bound.version) is not None
-    if bound.comparison == "<" and not _is_pre_release(bound.version) and not has_build_number:
+    if bound.comparison == "<" and not is_pre_release(bound.version) and not has_build_number:
         # Only the numbers are compared, so that `<3.0.0` also excludes 3.0.0-rc1.
         return (all_numbers(version) or ()) < (all_numbers(bound.version) or ())
     # A build number such as `+k3s2` counts only if the bound has one too.
@@ -86,7 +84,7 @@ def _meets(version: str, bound: Bound) -> bool:
     return _COMPARISONS[bound.comparison](release_order(compared), release_order(bound.version))
 
 
-def _is_pre_release(version: str) -> bool:
+def is_pre_release(version: str) -> bool:
     rank = pre_release_rank(version)
     if rank is None:
         return False

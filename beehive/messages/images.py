@@ -21,6 +21,8 @@ class NoDigests(Struct, frozen=True, gc=False):
     """The error message. It never contains the token."""
     may_pass: bool = False
     """Whether the error is transient, so that a retry may succeed."""
+    retry_after: float | None = None
+    """If the registry limits its requests, the seconds for which it wants none, or 0 if it does not say."""
 
 
 DigestsResult: TypeAlias = Digests | NoDigests
@@ -36,6 +38,8 @@ class LookUpDigests(Request[DigestsResult], frozen=True, kw_only=True, gc=False,
     image: str
     """The job's image. Any registry host in it is ignored."""
     version: str
+    polled_tag: str = ""
+    """The tag, if rollout asks for it regularly. Its manifest is then fetched only when it has changed."""
 
 
 class Tags(Struct, frozen=True, gc=False):
@@ -49,6 +53,8 @@ class NoTags(Struct, frozen=True, gc=False):
 
     reason: str
     """The error message. It never contains the token."""
+    retry_after: float | None = None
+    """As in `NoDigests`."""
 
 
 class ListTags(Request[Tags | NoTags], frozen=True, kw_only=True, gc=False, tag="images.list-tags"):

@@ -68,6 +68,10 @@ class TaskSpec(Struct, frozen=True, kw_only=True, gc=False, omit_defaults=True):
     rollback_keeping_data: bool = False
     """Like `rollback`, but the host keeps its data. `rollback` is then false, so that whoever drops this field sees a
     downgrade, which keeps the data too."""
+    has_offered_digests: bool = False
+    """Whether `digests` are those of a followed release, and not a user's. A host that needs no image ignores them."""
+    minimum_version: str = ""
+    """The version that the host must have reached, because a rollout lets no node skip it."""
 
     @property
     def from_backup(self) -> bool:

@@ -842,8 +842,8 @@ spec:
                     type: string
                     maxLength: 100
                   tags:
-                    description: A range of versions such as ">=2.1.0 <3.0.0". The
-                      highest one among the image's tags is offered.
+                    description: A range of versions such as ">=2.1.0 <3.0.0" or "^2.1".
+                      The highest one among the image's tags is offered.
                     type: string
                     maxLength: 200
                   minAgeSeconds:
@@ -1259,6 +1259,11 @@ spec:
                         only while the template has the same version.
                       type: boolean
                       default: false
+                    withdrawn:
+                      description: Whether it was replaced only because its source
+                        had withdrawn it, so that it may be offered again.
+                      type: boolean
+                      default: false
                   required:
                   - revision
                   - release
@@ -1352,9 +1357,19 @@ spec:
                           description: Its version.
                           type: string
                         since:
-                          description: When the rollout first saw it offered, in RFC
-                            3339, UTC.
+                          description: When the rollout first saw it offered with
+                            these digests, in RFC 3339, UTC.
                           type: string
+                        tag:
+                          description: The tag of its image, if that lacks the version's
+                            leading v.
+                          type: string
+                        digests:
+                          description: The digests of its image by architecture, once
+                            that has been found.
+                          type: object
+                          additionalProperties:
+                            type: string
                       required:
                       - version
                       - since
@@ -1367,6 +1382,105 @@ spec:
                     type: array
                     items:
                       type: string
+                  taken:
+                    description: The offer that has become the goal. Its revision
+                      is pinned to those digests.
+                    type: object
+                    properties:
+                      version:
+                        description: Its version.
+                        type: string
+                      since:
+                        description: When the rollout first saw it offered with these
+                          digests, in RFC 3339, UTC.
+                        type: string
+                      tag:
+                        description: The tag of its image, if that lacks the version's
+                          leading v.
+                        type: string
+                      digests:
+                        description: The digests of its image by architecture, once
+                          that has been found.
+                        type: object
+                        additionalProperties:
+                          type: string
+                    required:
+                    - version
+                    - since
+                  withdrawn:
+                    description: Whether the source has withdrawn the goal, so that
+                      no further node gets it.
+                    type: boolean
+                    default: false
+                  formerOffers:
+                    description: Up to 10 offers that the source has withdrawn. One
+                      that returns with the same digests keeps its age.
+                    type: array
+                    items:
+                      type: object
+                      properties:
+                        version:
+                          description: Its version.
+                          type: string
+                        since:
+                          description: When the rollout first saw it offered with
+                            these digests, in RFC 3339, UTC.
+                          type: string
+                        tag:
+                          description: The tag of its image, if that lacks the version's
+                            leading v.
+                          type: string
+                        digests:
+                          description: The digests of its image by architecture, once
+                            that has been found.
+                          type: object
+                          additionalProperties:
+                            type: string
+                      required:
+                      - version
+                      - since
+                  viaImages:
+                    description: What a node that comes late gets for each entry of
+                      via.
+                    type: array
+                    items:
+                      type: object
+                      properties:
+                        release:
+                          description: The ID of its release.
+                          type: string
+                        digests:
+                          description: Its digests by architecture.
+                          type: object
+                          additionalProperties:
+                            type: string
+                        builds:
+                          description: Without digests, the builds that its first
+                            nodes have resolved.
+                          type: array
+                          items:
+                            type: object
+                            properties:
+                              architecture:
+                                description: The architecture as images name it, such
+                                  as amd64.
+                                type: string
+                              program:
+                                description: The digest of the program in the image.
+                                type: string
+                              manifest:
+                                description: The digest of the image's manifest, if
+                                  the node's source has one.
+                                type: string
+                              index:
+                                description: The digest of the image index, if the
+                                  node's source has one.
+                                type: string
+                            required:
+                            - architecture
+                            - program
+                      required:
+                      - release
                 required:
                 - start
                 - goal

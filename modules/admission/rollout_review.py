@@ -11,7 +11,7 @@ import msgspec
 from beehive.api import noderebootpolicy
 from beehive.api.noderebootpolicy import NodeRebootPolicy, RebootPolicySpec
 from beehive.api.noderollout import APPROVAL_PREFIX, APPROVER_PREFIX, GROUP, PLURAL, PROMOTE, PROMOTED_BY, NodeRollout
-from beehive.api.noderollout_validate import rollout_warnings, unlimited_stages
+from beehive.api.noderollout_validate import empty_range, rollout_warnings, unlimited_stages
 from beehive.api.nodeupgradejob import LabelSelector, NodeUpgradeJobSpec
 from beehive.api.validate import printable
 from modules.admission.review_types import AdmissionRequest, Response, Status
@@ -48,6 +48,8 @@ def evaluate(request: AdmissionRequest) -> Response:
         return _denied(request, [f"{path.rstrip('`') or 'spec'}: {text}"])
     except RecursionError:
         return _denied(request, ["the object is nested too deeply"])
+    if _at(new, "spec", "follow") != _at(old, "spec", "follow") and (problems := empty_range(rollout.spec)):
+        return _denied(request, problems)
     has_new_stages = _at(new, "spec", "stages") != _at(old, "spec", "stages")
     return _evaluate_rollout(request, rollout, has_new_stages=has_new_stages)
 

@@ -32,7 +32,7 @@ class Config(Struct, frozen=True, kw_only=True, rename="camel"):
     `cloudhub.mirror.layout`.
     """
     timeout: Duration = Duration(20)
-    """Timeout for one complete lookup."""
+    """Timeout for one manifest, or for one page of tags."""
 
     def allows(self, host: str) -> bool:
         """Return whether a registry is on the allowlist."""

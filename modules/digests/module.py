@@ -13,13 +13,14 @@ from beehive.messages.images import DigestsResult, ListTags, LookUpDigests, NoDi
 from beehive.module import Endpoint
 from beehive.router import Kinds
 from modules.clients.oci.layout import Layout
-from modules.clients.oci.reference import parse_repository
-from modules.clients.oci.registry import ImageNotFoundError
+from modules.clients.oci.reference import content_digest, parse_repository
+from modules.clients.oci.registry import ImageNotFoundError, RateLimitedError
 from modules.digests.config import Config, checked
 from modules.digests.manifest import RegistryResponse, address, parse_response, repository
 from modules.digests.registry import fetch_manifest, fetch_tags
 
 _MAX_CONCURRENT_LOOKUPS = 8
+_MAX_POLLED = 64
 
 
 class DigestsModule:
@@ -32,6 +33,8 @@ class DigestsModule:
     def __init__(self, config: Config) -> None:
         self._config = checked(config)
         self._slots = anyio.Semaphore(_MAX_CONCURRENT_LOOKUPS)
+        self._polled: dict[tuple[str, str, str], RegistryResponse] = {}
+        """By registry, repository and tag, the last manifests that rollouts have asked for."""
 
     async def run(self, endpoint: Endpoint) -> None:
         """Serve until the inbox is closed, then fail the requests that are still pending."""
@@ -66,7 +69,7 @@ class DigestsModule:
             elif not tags:
                 return NoTags(_explain_not_allowed(host))
         except (RejectedError, UnavailableError) as error:
-            return NoTags(str(error))
+            return NoTags(str(error), _retry_after(error))
         return Tags(tuple(sorted(set(tags))))
 
     async def _look_up(self, request: LookUpDigests) -> DigestsResult:
@@ -78,7 +81,7 @@ class DigestsModule:
         except ImageNotFoundError as error:
             in_registry = await self._in_registry(request)
             return (
-                NoDigests(f"{error} Also, {in_registry.reason}", in_registry.may_pass)
+                NoDigests(f"{error} Also, {in_registry.reason}", in_registry.may_pass, in_registry.retry_after)
                 if isinstance(in_registry, NoDigests)
                 else in_registry
             )
@@ -88,7 +91,7 @@ class DigestsModule:
     def _in_layout(self, request: LookUpDigests) -> DigestsResult:
         """Look up the digests in the OCI layout. The hub's mirror prefers it too, so nodes get the pinned image."""
         image = parse_repository(request.image)
-        tag = image_tag(request.version)
+        tag = request.polled_tag or image_tag(request.version)
         body = Layout(Path(self._config.layout)).manifest(image, tag)
         return parse_response(RegistryResponse(body=body), f"layout {self._config.layout}", f"{image.name}:{tag}")
 
@@ -98,12 +101,22 @@ class DigestsModule:
         if not config.allows(host):
             return NoDigests(_explain_not_allowed(host))
         name = repository(request.image)
-        tag = image_tag(request.version)
+        tag = request.polled_tag or image_tag(request.version)
         try:
-            response = await fetch_manifest(host, name, tag, request.token, config)
+            response = await fetch_manifest(host, name, tag, request.token, config, self._polled.get((host, name, tag)))
         except (RejectedError, UnavailableError) as error:
-            return NoDigests(str(error), may_pass=isinstance(error, UnavailableError))
+            return NoDigests(str(error), isinstance(error, UnavailableError), _retry_after(error))
+        if request.polled_tag and response.digest == content_digest(response.body):
+            self._polled[host, name, tag] = response
+            if len(self._polled) > _MAX_POLLED:
+                del self._polled[next(iter(self._polled))]
         return parse_response(response, f"registry {host}", f"{name}:{tag}")
+
+
+def _retry_after(error: RejectedError | UnavailableError) -> float | None:
+    if isinstance(error, RateLimitedError):
+        return error.retry_after or 0.0
+    return error.retry_after if isinstance(error, UnavailableError) else None
 
 
 def _explain_not_allowed(host: str) -> str:

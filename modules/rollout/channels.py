@@ -25,7 +25,11 @@ async def read(config: Config, name: str) -> str:
     if url is None:
         raise UnavailableError(f"there is no channel {name}; correct it, or add it to the setting rollout.channels")
     through = proxy.choose(url)
-    context = await anyio.to_thread.run_sync(lambda: trust.client_context(system=True))
+    ca_files = filter(None, [config.channels_ca_file])
+    try:
+        context = await anyio.to_thread.run_sync(lambda: trust.client_context(ca_files, system=True))
+    except OSError as error:
+        raise UnavailableError(f"rollout.channelsCaFile cannot be read as certificates: {error}") from None
     limits = httpx.Timeout(_TIMEOUT, connect=_CONNECT_TIMEOUT)
     try:
         with anyio.fail_after(_TIMEOUT):
@@ -33,11 +37,18 @@ async def read(config: Config, name: str) -> str:
                 httpx.AsyncClient(**http.options(context, through), timeout=limits) as client,
                 client.stream("GET", url) as response,
             ):
+                if response.status_code == httpx.codes.TOO_MANY_REQUESTS:
+                    wait = response.headers.get("retry-after", "")[:5]
+                    raise UnavailableError(
+                        f"channel {name} answered with HTTP status 429", float(wait) if wait.isdecimal() else 0.0
+                    )
                 return interpret(name, response.status_code, response.headers.get("location", ""))
     except (TimeoutError, httpx.TimeoutException):
         raise UnavailableError(f"channel {name} did not respond in time") from None
     except (httpx.HTTPError, httpx.InvalidURL, OSError) as error:
-        raise UnavailableError(f"channel {name} cannot be reached: {http.explain(error, through)}") from None
+        cause = http.explain(error, through)
+        advice = "; if it has a private CA, set rollout.channelsCaFile" if "CERTIFICATE_VERIFY_FAILED" in cause else ""
+        raise UnavailableError(f"channel {name} cannot be reached: {cause}{advice}") from None
 
 
 def interpret(name: str, status: int, location: str) -> str:

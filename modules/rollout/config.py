@@ -69,6 +69,8 @@ class Config(Struct, frozen=True, kw_only=True, rename="camel"):
     """The URLs of the channels that rollouts may follow, by name. A rollout that follows `NAME/stable` appends
     `/stable` to the URL. `k3s` and `rke2` are known, unless they are set here.
     """
+    channels_ca_file: str = ""
+    """PEM file with further CAs to trust for the channels. It is read for each request."""
     follow_interval: Duration = Duration(900)
     """Interval at which a channel or an image's tags are read while a rollout follows them."""
 

@@ -7,7 +7,7 @@ import anyio
 from anyio.abc import TaskGroup
 from anyio.lowlevel import checkpoint_if_cancelled
 
-from beehive.api.version_range import version_of_tag
+from beehive.api.version import image_tag
 from beehive.errors import BeehiveError, UnavailableError
 from beehive.messages.images import ListTags, LookUpDigests, NoDigests, NoTags
 from beehive.module import Endpoint
@@ -19,8 +19,8 @@ ReadChannel = Callable[[str], Awaitable[str]]
 """Returns the version that the named channel offers, as `channels.read` does."""
 _RETRY_SHARE = 0.2
 """The share of the interval after which a lookup that has failed is repeated."""
-_TIMEOUT = 120.0
-"""Seconds to wait for the digests module, whose own timeout is shorter."""
+_TIMEOUT = 1800.0
+"""Seconds to wait for the digests module, which limits the time for each page of tags."""
 
 
 class Lookups:
@@ -56,29 +56,38 @@ class Lookups:
 
     async def _poll(self, lookup: Lookup) -> None:
         while True:
+            delay = self._interval
             try:
-                result = LookupResult(versions=await self._ask(lookup))
+                result = await self._ask(lookup)
             except BeehiveError as error:
                 result = LookupResult(error=str(error))
+                retry_after = error.retry_after if isinstance(error, UnavailableError) else None
+                delay = delay * _RETRY_SHARE if retry_after is None else max(delay, retry_after)
             await checkpoint_if_cancelled()  # The result of a forgotten lookup must not be stored.
             if self._results.get(lookup) != result:
                 self._results[lookup] = result
                 self._on_change()
-            await asyncio.sleep(self._interval * (_RETRY_SHARE if result.error else 1))
+            await asyncio.sleep(delay)
 
-    async def _ask(self, lookup: Lookup) -> tuple[str, ...]:
-        """Return the versions that the source has. Raise a BeehiveError if that is not known."""
+    async def _ask(self, lookup: Lookup) -> LookupResult:
+        """Return what the source has. Raise a BeehiveError if that is not known."""
         if isinstance(lookup, ChannelLookup):
-            return (await self._read_channel(lookup.name),)
+            return LookupResult(versions=(await self._read_channel(lookup.name),))
         host = registry_of(lookup)
         if isinstance(lookup, TagsLookup):
             tags = await self._endpoint.ask(ListTags(host=host, token=lookup.token, image=lookup.image), _TIMEOUT)
             if isinstance(tags, NoTags):
-                raise UnavailableError(tags.reason)
-            return tuple(filter(None, map(version_of_tag, tags.names)))
+                raise UnavailableError(tags.reason, tags.retry_after)
+            return LookupResult(versions=tags.names)
         image = lookup.image or parse_repository(lookup.image).name
-        request = LookUpDigests(host=host, token=lookup.token, image=image, version=lookup.version)
+        request = LookUpDigests(
+            host=host,
+            token=lookup.token,
+            image=image,
+            version=lookup.version,
+            polled_tag=lookup.tag or image_tag(lookup.version),
+        )
         digests = await self._endpoint.ask(request, _TIMEOUT)
         if isinstance(digests, NoDigests):
-            raise UnavailableError(digests.reason)
-        return (lookup.version,)
+            raise UnavailableError(digests.reason, digests.retry_after)
+        return LookupResult(digests=digests.by_architecture or None)

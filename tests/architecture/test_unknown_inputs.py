@@ -306,6 +306,12 @@ ROWS = [
         late={"a": node(creation_timestamp="2999-01-01T00:00:00Z")},
     ),
     row(
+        "has_passed_via", "the host's version", start,
+        {"annotations": {RELEASE_ANNOTATION: f'{{"minimum":"{OLD}"}}'}, "online": session(inventory())},
+        "the host checks again", empty={"online": session(inventory(version=""))},
+        stale={"online": session(inventory(version="v1.0.0"))}, late={"online": session("")},
+    ),
+    row(
         "keeps_version_skew", "the API server's version", start, {"a": node(KUBELET), "api_server_version": NEW},
         "a late answer is a missing one", missing={"api_server_version": None}, empty={"api_server_version": ""},
         stale={"api_server_version": OLD}, refused={"api_server_version": "unknown"},

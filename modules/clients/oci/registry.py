@@ -45,6 +45,10 @@ class RegistryUnavailableError(UnavailableError):
     """The registry or the way to it failed, and may recover without anyone's help."""
 
 
+class RateLimitedError(RegistryUnavailableError):
+    """The registry has answered with 429."""
+
+
 class RegistryUnreachableError(RegistryUnavailableError):
     """No connection to the registry could be made, as from a host that has no route to it."""
 
@@ -125,17 +129,17 @@ class RegistryHttp:
         return self._name
 
     @asynccontextmanager
-    async def get(self, path: str, headers: Mapping[str, str]) -> AsyncIterator["httpx.Response"]:
+    async def get(self, path: str, headers: Mapping[str, str], method: str = "GET") -> AsyncIterator["httpx.Response"]:
         """Yield the 200 or 206 response for a path of the repository or from `next_page`, with its body unread."""
         with self._translated():
-            response = await self._get(path, headers)
+            response = await self._get(path, headers, method)
             try:
                 yield response
             finally:
                 with anyio.CancelScope(shield=True):
                     await response.aclose()
 
-    async def _get(self, path: str, headers: Mapping[str, str]) -> "httpx.Response":
+    async def _get(self, path: str, headers: Mapping[str, str], method: str) -> "httpx.Response":
         """Request a path. With `http_fallback`, switch to plain HTTP permanently if the server has no TLS."""
         import httpx  # noqa: PLC0415
 
@@ -145,13 +149,13 @@ class RegistryHttp:
         if endpoint.namespace and "ns" not in httpx.URL(path).params:
             path += f"{'&' if '?' in path else '?'}{urlencode({'ns': endpoint.namespace})}"
         try:
-            return await self._authorized(self._base + path, headers)
+            return await self._authorized(self._base + path, headers, method)
         except httpx.ConnectError as error:
             if not (endpoint.http_fallback and any(reason in str(error) for reason in _NOT_TLS)):
                 raise
         self._endpoint = replace(endpoint, http_fallback=False, plain_http=(*endpoint.plain_http, self._address))
         self._base = f"http://{self._address}"
-        return await self._authorized(self._base + path, headers)
+        return await self._authorized(self._base + path, headers, method)
 
     def next_page(self, response: "httpx.Response") -> str:
         """Return the path in a list's `Link` header, or an empty string on its last page.
@@ -190,24 +194,29 @@ class RegistryHttp:
                 raise self._status_error(response, self._name)
             return str(url.join(response.headers.get("location", "")))
 
-    async def _authorized(self, url: str, headers: Mapping[str, str]) -> "httpx.Response":
+    async def _authorized(self, url: str, headers: Mapping[str, str], method: str) -> "httpx.Response":
         """Request a URL, and log in and repeat the request once if the registry itself answers with 401."""
 
         def private() -> dict[str, str]:
             return {**self._endpoint.headers, **({"Authorization": self._authorization} if self._authorization else {})}
 
-        response = await self._follow(url, headers, private())
+        response = await self._follow(url, headers, private(), method=method)
         asks_for_login = response.status_code == 401 and not self._endpoint.is_hub
         # The challenge of a redirect's target is not answered, because that server could then obtain the login.
         if asks_for_login and _origin(response.url) == _origin(self._checked(url)):
             self._authorization = await self._authorize(response)
-            response = await self._follow(url, headers, private())
+            response = await self._follow(url, headers, private(), method=method)
         if response.status_code not in (200, 206):
             raise self._status_error(response, self._name)
         return response
 
     async def _follow(
-        self, address: str, headers: Mapping[str, str], private: Mapping[str, str], form: dict[str, str] | None = None
+        self,
+        address: str,
+        headers: Mapping[str, str],
+        private: Mapping[str, str],
+        form: dict[str, str] | None = None,
+        method: str = "GET",
     ) -> "httpx.Response":
         """Send a request and follow its redirects.
 
@@ -225,7 +234,7 @@ class RegistryHttp:
             }
             client = await self._client(url)
             data = form if is_same_server else None
-            request = client.build_request("POST" if data else "GET", url, headers=sent, data=data)
+            request = client.build_request("POST" if data else method, url, headers=sent, data=data)
             response = await client.send(request, stream=True)
             if response.status_code not in (200, 206):
                 await self._close(response)
@@ -341,7 +350,7 @@ class RegistryHttp:
         if status in (401, 403):
             return RejectedError(f"{name} denied the pull ({self._status(response)}); {self._endpoint.denied_login}.")
         if status in _TRANSIENT:
-            return RegistryUnavailableError(
+            return (RateLimitedError if status == 429 else RegistryUnavailableError)(
                 f"{name} is temporarily unavailable ({self._status(response)}).", retry_after
             )
         return RejectedError(f"{name} returned {self._status(response)}.")

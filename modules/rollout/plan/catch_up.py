@@ -34,7 +34,7 @@ from modules.rollout.plan.classify import (
 from modules.rollout.plan.evidence import Evidence, max_failures
 from modules.rollout.plan.model import Step
 from modules.rollout.plan.next_job import build_upgrade_spec, continue_jobs, describe_nodes, find_failure
-from modules.rollout.plan.stage import explain_newer, find_unreturned, wait_for_servers
+from modules.rollout.plan.stage import explain_newer, find_unreturned, wait_for_servers, wait_for_source
 from modules.rollout.plan.verdicts import Finding
 
 
@@ -65,6 +65,8 @@ def advance(snapshot: Snapshot, evidence: Evidence) -> Step:
         return Step(reason=failure.reason, failure=failure)
     names = snapshot.find(QUEUED, DUE)
     has_work = any(map(snapshot.is_available, names))
+    if names and (withdrawal := wait_for_source(snapshot)):
+        return withdrawal
     pause = evidence.find_pause() if has_work else None
     if pause:
         names = _find_broken(snapshot, names)  # The version may still repair these.

@@ -455,7 +455,7 @@ class Snapshot:
         # If this rollout upgrades the servers itself, its jobs put them first.
         if control_plane.is_selected:
             return None
-        waits = servers.awaits_rollout(template, seen, control_plane)
+        waits = template is self.template and servers.awaits_rollout(template, seen, control_plane)
         return AFTER_SERVERS if waits or servers.explain_lead(template, seen.node, control_plane) else None
 
     def _classify_unstarted(self, name: str, seen: ObservedNode) -> tuple[str, str | None]:
@@ -496,6 +496,7 @@ class Snapshot:
             ReasonCode.ALREADY_AT_VERSION: same(shown, self.status.version),
             ReasonCode.NEWER: is_newer(shown, self.status.version) and not is_allowed,
             ReasonCode.NO_SUCH_TARGET: False,
+            ReasonCode.TEMPORARY_FAILURE: seen.is_skip_recent,
             ReasonCode.VERSION_SKEW: self._has_skew(seen),
             ReasonCode.AGENT_TOO_OLD: seen.is_skip_recent or self._lacks_features(seen),
         }

@@ -38,22 +38,25 @@ class TagsLookup(Struct, frozen=True):
 
 
 class ImageLookup(Struct, frozen=True):
-    """The question whether the image of one version exists."""
+    """The question which digests the image of one version has."""
 
     image: str
     host: str | None
     token: str
     version: str
+    tag: str = ""
+    """As in `Offer`."""
 
 
 Lookup = ChannelLookup | TagsLookup | ImageLookup
 
 
 class LookupResult(Struct, frozen=True):
-    """The versions that a lookup has found, or why they are not known."""
+    """The versions, tags or digests that a lookup has found, or why they are not known."""
 
     versions: tuple[str, ...] = ()
     error: str | None = None
+    digests: dict[str, str] | None = None
 
 
 class Observed(Struct, frozen=True, kw_only=True):

@@ -2,6 +2,7 @@
 
 from collections import defaultdict
 from collections.abc import Callable, Collection, Sequence
+from typing import NamedTuple
 
 import msgspec
 from msgspec.structs import replace
@@ -18,6 +19,8 @@ from modules.rollout.plan import retries
 from modules.rollout.plan.classify import Snapshot
 from modules.rollout.plan.jobs import CLOSE, JOB_SIZE, OwnedJob, build_job, next_job_at
 from modules.rollout.plan.model import Step
+
+_ARCHITECTURES = {"386", "amd64", "arm", "arm64", "loong64", "ppc64le", "riscv64", "s390x"}
 
 
 def continue_jobs(
@@ -48,7 +51,9 @@ def continue_jobs(
     if due_at is None or due_at > now:
         return replace(step, wake_at=due_at)
     spec = build_spec()
-    annotations = annotate_job(snapshot, spec.node_names or ())
+    annotations = annotate_job(
+        snapshot, spec.node_names or (), "" if spec.is_rollback else snapshot.via.last_before(spec.version)
+    )
     job = build_job(snapshot.rollout, snapshot.status, snapshot.jobs, stage, spec, tolerated, annotations, reached)
     if rejection := snapshot.observed.rejection:
         return replace(
@@ -60,36 +65,62 @@ def continue_jobs(
 def build_upgrade_spec(snapshot: Snapshot, names: Sequence[str]) -> NodeUpgradeJobSpec:
     """Return the spec of one job for the first of these nodes, and for those others that can share a job with it.
 
-    Nodes share a job only if they get the same version next, which may be an entry of `via`, and if either all or
-    none of them may be downgraded. Digests that an earlier job looked up apply to the whole revision, so that later
+    Nodes share a job only if they get the same version next, which may be an entry of `via`, and have the
+    same `_Needs`. Digests that an earlier job looked up apply to the whole revision, so that later
     nodes get the same image as the canary.
     """
     template = snapshot.template_for(snapshot.nodes[names[0]])
-    status = snapshot.status
-    is_pinned = status.digests is not None and template.version == snapshot.template.version
-    pins = ImageDigests(digests=status.digests) if is_pinned else template.image_digest_gatter
-
-    def is_downgrade(name: str) -> bool:
-        return template.allow_downgrade or is_newer(snapshot.nodes[name].version, status.version)
-
-    def is_down_for_repair(name: str) -> bool:
-        return not snapshot.nodes[name].is_ready and snapshot.needs_repair(snapshot.nodes[name])
-
-    is_down = is_down_for_repair(names[0])
-    downgrades = is_downgrade(names[0])
+    needs = _find_needs(snapshot, names[0])
     same_step = (name for name in names[:JOB_SIZE] if snapshot.template_for(snapshot.nodes[name]) == template)
-    alike = tuple(name for name in same_step if (is_downgrade(name), is_down_for_repair(name)) == (downgrades, is_down))
-    if is_down:  # No kubelet would end their Pods.
+    alike = tuple(name for name in same_step if _find_needs(snapshot, name) == needs)
+    digests = _image_of(snapshot, template).digests if needs.takes_digests else None
+    if digests and _has_offered_digests(snapshot):
+        # A single manifest names no architecture, so each host decides whether it fits.
+        architectures = {snapshot.nodes[name].node.status.node_info.architecture for name in alike}
+        digests = dict.fromkeys(sorted(architectures & _ARCHITECTURES), min(digests.values())) | digests
+    pins = ImageDigests(digests=digests) if digests else template.image_digest_gatter
+    if needs.is_down_for_repair:  # No kubelet would end their Pods.
         template = replace(template, allow_not_ready=True, drain=None)
-    return replace(template, node_names=alike, image_digest_gatter=pins, allow_downgrade=downgrades)
+    return replace(template, node_names=alike, image_digest_gatter=pins, allow_downgrade=needs.is_downgrade)
 
 
-def annotate_job(snapshot: Snapshot, names: Sequence[str]) -> dict[str, str]:
+class _Needs(NamedTuple):
+    """What the nodes of one job must have in common, apart from their next version."""
+
+    is_downgrade: bool
+    is_down_for_repair: bool
+    takes_digests: bool
+
+
+def _find_needs(snapshot: Snapshot, name: str) -> _Needs:
+    seen = snapshot.nodes[name]
+    # An agent older than 0.7.0 refuses any digest for packages from a repository, and does not say that it has those.
+    is_old = seen.health is None or seen.health.usual_absence is None
+    return _Needs(
+        is_downgrade=snapshot.template.allow_downgrade or is_newer(seen.version, snapshot.status.version),
+        is_down_for_repair=not seen.is_ready and snapshot.needs_repair(seen),
+        takes_digests=not (is_old and _has_offered_digests(snapshot)),
+    )
+
+
+def _has_offered_digests(snapshot: Snapshot) -> bool:
+    """Return whether any digests of the revision are those of an offer, because the template asks for none."""
+    return snapshot.rollout.status.releases is not None and snapshot.template.image_digest_gatter is None
+
+
+def _image_of(snapshot: Snapshot, template: NodeUpgradeJobSpec) -> api.ProvedImage:
+    """Return the content of the template's version, which is the revision's own or an entry of `via`."""
+    status = snapshot.status
+    if template.version != snapshot.template.version:
+        return snapshot.via.image_of(template)
+    return api.ProvedImage(release=status.release, digests=status.digests, builds=status.builds)
+
+
+def annotate_job(snapshot: Snapshot, names: Sequence[str], minimum: str = "") -> dict[str, str]:
     """Return the annotations of a job for these nodes.
 
     They hold what the task manager needs for the nodes' records: the release, the version to which an undo returns each
-    node, and the number of its retries. The revision's builds are left out if the job installs an entry of `via`, which
-    has another image.
+    node, and the number of its retries. `minimum` is the entry of `via` that the nodes must have reached.
     """
     status = snapshot.status
     previous = defaultdict(list)
@@ -102,14 +133,16 @@ def annotate_job(snapshot: Snapshot, names: Sequence[str]) -> dict[str, str]:
         for name, record in records.items()
         if record and snapshot.is_of_attempt(record) and retries.is_temporary(record)
     }
-    is_on_the_way = any(snapshot.via.next_entry(snapshot.nodes[name].version) for name in names)
+    template = snapshot.template_for(snapshot.nodes[names[0]]) if names else snapshot.template
     release = JobRelease(
         id=status.release,
         version=status.version,
         template=status.revision_hash,
         previous={version: tuple(nodes) for version, nodes in previous.items()},
         reinstall=tuple(sorted(set(names).intersection(status.reinstall or ()))),
-        builds=() if is_on_the_way else status.builds or (),
+        builds=_image_of(snapshot, template).builds or (),
+        minimum=minimum,
+        has_offered_digests=_has_offered_digests(snapshot),
         retries=retried,
     )
     return {api.RELEASE_ANNOTATION: msgspec.json.encode(release).decode()}

@@ -1,11 +1,15 @@
 """Keep the list of the releases that a rollout's source offers, each with the time since when."""
 
+from collections.abc import Container, Mapping
+from functools import lru_cache
 from typing import NamedTuple
 
 from msgspec.structs import replace
 
-from beehive.api.noderollout import Follow, NodeRollout, Offer, Releases
-from beehive.api.version_range import distribution_of, is_in_range, is_later, parse_range, release_order
+from beehive.api.noderollout import NodeRollout, Offer, Releases
+from beehive.api.tag_range import read_range
+from beehive.api.version import canonical, is_any_version, same, shape_of
+from beehive.api.version_range import distribution_of, is_later, release_order
 from beehive.environment import rfc3339
 from modules.clients.oci.reference import parse_repository
 from modules.rollout.plan.model import ChannelLookup, ImageLookup, Lookup, Observed, TagsLookup
@@ -27,9 +31,9 @@ def source_of(rollout: NodeRollout) -> Lookup:
     return TagsLookup(rollout.spec.template.image, *_registry_api(rollout))
 
 
-def image_of(rollout: NodeRollout, version: str) -> ImageLookup:
-    """Return the lookup that answers whether the image of a version exists."""
-    return ImageLookup(rollout.spec.template.image, *_registry_api(rollout), version)
+def image_of(rollout: NodeRollout, version: str, tag: str = "") -> ImageLookup:
+    """Return the lookup that answers which digests the image of a version has."""
+    return ImageLookup(rollout.spec.template.image, *_registry_api(rollout), version, tag)
 
 
 def registry_of(lookup: TagsLookup | ImageLookup) -> str:
@@ -43,45 +47,93 @@ def _registry_api(rollout: NodeRollout) -> tuple[str | None, str]:
     return (pins.registry_api.host, pins.registry_api.token) if pins and pins.registry_api else (None, "")
 
 
-def update(rollout: NodeRollout, releases: Releases, observed: Observed) -> tuple[Releases, SourceState | None]:
+def update(
+    rollout: NodeRollout, releases: Releases, observed: Observed, floor: str, refused: Container[str]
+) -> tuple[Releases, SourceState | None]:
     """Return the releases with the source's last answer, and the source's state, which is None before any answer.
 
     An offer stays when a later one appears, or frequent releases would keep each other from reaching their minimum
-    age. It is removed when its tag is deleted, or when the channel moves back.
+    age. It is removed when its tag is deleted, when the channel moves back, or for a later build of its version. Only
+    releases after the `floor` are offered, and a `refused` tag does not hide the one before it.
     """
     follow = rollout.spec.follow
     assert follow
     source = follow.channel or follow.tags
     if releases.source != source:
-        releases = replace(releases, source=source, offered=None, next="")
+        releases = replace(releases, source=source, offered=None, former_offers=None, withdrawn=False, next="")
     answer = observed.lookups.get(source_of(rollout))
     if answer is None:
         return releases, None
     if answer.error:
         return releases, SourceState(answer.error)
-    versions = _select_versions(follow, releases, answer.versions)
-    if not versions:
-        return releases, SourceState(_explain_nothing(rollout, answer.versions))
-    latest = max(versions, key=release_order)
     if follow.tags:
-        kept = [offer for offer in releases.offered or () if offer.version in versions]
+        existing, tags = _select_tags(answer.versions, rollout.spec.template.version, follow.tags)
     else:
-        kept = [offer for offer in releases.offered or () if not is_later(offer.version, latest)]
-    if all(offer.version != latest for offer in kept):
-        kept = [*kept[: _MAX_OFFERS - 1], Offer(version=latest, since=rfc3339(observed.now))]
+        existing = tags = {
+            version: "" for version in answer.versions if distribution_of(version) == distribution_of(releases.start)
+        }
+    if not existing:  # An answer without any release is no proof that one was withdrawn.
+        return releases, SourceState(_explain_nothing(rollout, answer.versions))
+    goal = releases.goal
+    is_gone = goal not in existing if follow.tags else is_later(goal, next(iter(existing)))
+    releases = replace(releases, withdrawn=is_gone and not same(goal, releases.start))
+    if not tags:
+        return releases, SourceState(_explain_nothing(rollout, answer.versions))
+    usable = [version for version in tags if version not in refused] if follow.tags else list(tags)
+    return _renew_offers(
+        rollout, releases, observed, floor, {version: tags[version] for version in usable}
+    ), SourceState(None)
 
-    # Only the releases after the goal, which the rollout has already taken, are still on offer.
-    offered = tuple(offer for offer in kept if is_later(offer.version, releases.goal))
-    return replace(releases, offered=offered or None), SourceState(None)
+
+def _renew_offers(
+    rollout: NodeRollout, releases: Releases, observed: Observed, floor: str, tags: Mapping[str, str]
+) -> Releases:
+    """Return the releases with today's offers. `tags` has the `Offer.tag` of each version in the source's answer."""
+    assert rollout.spec.follow
+    now = rfc3339(observed.now)
+    latest = max(tags, key=release_order, default=floor)
+    known = {offer.version: offer for offer in (*(releases.former_offers or ()), *(releases.offered or ()))}
+    kept = [
+        offer
+        for offer in releases.offered or ()
+        # The order without its last part is equal for the builds of one version.
+        if release_order(offer.version)[:-1] < release_order(latest)[:-1]
+        and (offer.version in tags or rollout.spec.follow.channel)
+    ]
+    offered = {}
+    for offer in (
+        *kept[: _MAX_OFFERS - 1],
+        known.get(latest) or Offer(version=latest, since=now, tag=tags.get(latest, "")),
+    ):
+        if is_later(offer.version, floor) and offer.version != releases.goal:
+            offered[offer.version] = _with_digests(rollout, offer, observed)
+    former = [offer for version, offer in known.items() if version not in offered and is_later(version, floor)]
+    return replace(
+        releases, offered=tuple(offered.values()) or None, former_offers=tuple(former[-_MAX_OFFERS:]) or None
+    )
 
 
-def _select_versions(follow: Follow, releases: Releases, answered: tuple[str, ...]) -> list[str]:
-    """Return the versions that are of the template's program, and in the range if there is one."""
-    distribution = distribution_of(releases.start)
-    versions = [version for version in answered if distribution_of(version) == distribution]
-    if bounds := parse_range(follow.tags):
-        return [version for version in versions if is_in_range(version, bounds)]
-    return versions
+def _with_digests(rollout: NodeRollout, offer: Offer, observed: Observed) -> Offer:
+    """Return the offer with the digests of its image. Its age counts from when those last changed."""
+    image = observed.lookups.get(image_of(rollout, offer.version, offer.tag))
+    if image is None or image.digests in (None, offer.digests):
+        return offer
+    return replace(offer, since=rfc3339(observed.now), digests=image.digests)
+
+
+@lru_cache(maxsize=16)  # An image may have thousands of tags, and each pass needs them.
+def _select_tags(names: tuple[str, ...], example: str, range_text: str) -> tuple[dict[str, str], dict[str, str]]:
+    """Return the `Offer.tag` of each release by its version: of all, and of those in the range.
+
+    A release has the shape of the `example`. If that lacks the leading v and no such tag does, the v is added to it.
+    """
+    shape = shape_of(example)
+    alike = [name for name in names if is_any_version(name) and shape_of(name) == shape]
+    existing = {canonical(name): name for name in alike if not name.startswith("v")}
+    if example.startswith("v") or not existing:
+        existing = {canonical(name): "" for name in alike if name.startswith("v")}
+    wanted = read_range(range_text)
+    return existing, {version: tag for version, tag in existing.items() if wanted and wanted.has(version)}
 
 
 def _explain_nothing(rollout: NodeRollout, answered: tuple[str, ...]) -> str:
@@ -93,4 +145,9 @@ def _explain_nothing(rollout: NodeRollout, answered: tuple[str, ...]) -> str:
             f"channel {follow.channel} offers {answered[0]}, which is not a release of the same program as "
             f"{template.version}; correct spec.follow.channel"
         )
+    existing, _ = _select_tags(answered, template.version, follow.tags)
+    if not existing:
+        example = max(filter(is_any_version, answered), key=release_order, default=None)
+        advice = f"write spec.template.version like its tag {example}" if example else "check spec.template.image"
+        return f"the image has no tag of the same form as {template.version}; {advice}"
     return f"the image has no tag like {template.version} in the range {follow.tags}; correct spec.follow.tags"

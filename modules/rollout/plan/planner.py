@@ -127,7 +127,7 @@ def _advance_stages(snapshot: Snapshot, rows: list[StageStatus], shares: Sequenc
     passed = evidence.of_passed_stages(snapshot, rows, shares)
     if failure := _check_passed_stages(snapshot, rows, shares, passed):
         return Step(reason=failure.reason, failure=failure)
-    pause = passed.find_pause()
+    pause = stage.wait_for_source(snapshot) or passed.find_pause()
     for index, share in enumerate(shares):
         row = rows[index]
         if row.phase == api.PASSED:

@@ -23,18 +23,19 @@ from beehive.api.installation import Installation
 from beehive.api.inventory import running_version
 from beehive.api.meta import Condition, set_condition
 from beehive.api.node import hold_of, is_ready
-from beehive.api.noderollout import NodeRollout, Offer, Releases, RolloutStatus
+from beehive.api.noderollout import NodeRollout, Offer, ProvedImage, Releases, RolloutStatus
 from beehive.api.rollout_reasons import RolloutReason
 from beehive.api.rollout_records import installation_key, installation_on
-from beehive.api.version import canonical, is_newer, same
+from beehive.api.version import canonical, image_tag, is_newer, same
 from beehive.api.version_range import is_later, release_order
 from beehive.environment import rfc3339
 from beehive.text import one_line
 from modules.rollout.plan import offers, servers
 from modules.rollout.plan.jobs import seconds
-from modules.rollout.plan.model import Claim, Lookup, Observed
+from modules.rollout.plan.model import Claim, Lookup, LookupResult, Observed, earliest
 
 _MAX_PROVED = 50
+_IDLE_REASONS = (RolloutReason.NO_NODE_UPGRADED, RolloutReason.RELEASE_WITHDRAWN)
 _IDLE_PHASES = (api.COMPLETED, api.CATCHING_UP, api.FAILED, api.ROLLED_BACK)
 
 
@@ -53,7 +54,7 @@ def choose(rollout: NodeRollout, claim: Claim, observed: Observed) -> Choice:
     releases = _carry_over(rollout, claim)
     if releases is None:
         return Choice(None)
-    choice = Choice(replace(releases, offered=None, next=""))
+    choice = Choice(replace(releases, offered=None, former_offers=None, withdrawn=False, next=""))
     if rollout.spec.follow:
         choice = _follow(rollout, releases, claim, observed)
     assert choice.releases
@@ -106,18 +107,34 @@ def _carry_over(rollout: NodeRollout, claim: Claim) -> Releases | None:
 
     # The status proves a version only if it is about this target, and not about one from before an edit.
     is_own = stored is not None or _is_release(rollout, status.version, status.release)
-    return replace(releases, start=start, goal=goal, proved=_list_proved(rollout, releases) if is_own else None)
+    proved = _list_proved(rollout, releases) if is_own else None
+    # The digests are those of the template's image, which may have been edited.
+    keeps_offer = goal == releases.goal and _is_release(rollout, status.version, status.release)
+    releases = releases if keeps_offer else replace(releases, taken=None, withdrawn=False)
+    return replace(releases, start=start, goal=goal, proved=proved, via_images=_list_via_images(rollout, releases))
+
+
+def _list_via_images(rollout: NodeRollout, releases: Releases) -> tuple[ProvedImage, ...] | None:
+    status = rollout.status
+    images = {image.release: image for image in releases.via_images or ()}
+    if not status.stage and (status.digests or status.builds):
+        images[status.release] = ProvedImage(release=status.release, digests=status.digests, builds=status.builds)
+    ids = {api.release_id(replace(rollout.spec.template, version=entry)) for entry in rollout.spec.via or ()}
+    return tuple(image for release, image in images.items() if release in ids) or None
 
 
 def _list_taken(rollout: NodeRollout, stored: Releases | None, claim: Claim) -> list[str]:
     """Return the versions that the rollout has already chosen, according to its status or its Nodes.
 
-    The goal never falls below these, unless the template's version is edited while `follow` is not set.
+    The goal never falls below these, unless the template's version is edited, and either `follow` is not set or
+    the goal has failed.
     """
     spec = rollout.spec
     status = rollout.status
-    goals = []
-    if stored and (spec.follow or same(stored.start, spec.template.version)):
+    goals: list[str] = []
+    if stored and spec.follow and status.failure and not same(stored.start, spec.template.version):
+        goals += stored.proved or ()
+    elif stored and (spec.follow or same(stored.start, spec.template.version)):
         goals.append(stored.goal)
     elif spec.follow and _is_release(rollout, status.version, status.release):
         goals.append(status.version)
@@ -163,7 +180,7 @@ def _list_proved(rollout: NodeRollout, releases: Releases) -> tuple[str, ...] | 
     return tuple(version for version in ordered if version in required or version in ordered[-_MAX_PROVED:]) or None
 
 
-def _explain_busy(rollout: NodeRollout, *, has_lasting_doubt: bool = False) -> str | None:
+def _explain_busy(rollout: NodeRollout, *, is_stuck: bool = False) -> str | None:
     """Say what the rollout must do before another revision may begin, or return None if one may begin now."""
     status = rollout.status
     if rollout.spec.suspend or status.is_auto_suspended:
@@ -172,7 +189,7 @@ def _explain_busy(rollout: NodeRollout, *, has_lasting_doubt: bool = False) -> s
     if status.phase == api.ROLLING_BACK or api.requested_undo(rollout, status, api.AGAIN if is_undoing else ""):
         return "the rollback has ended"
     is_current = status.uid == rollout.metadata.uid and not api.is_revised(rollout)
-    is_idle = status.phase in _IDLE_PHASES or status.reason == RolloutReason.NO_NODE_UPGRADED or has_lasting_doubt
+    is_idle = status.phase in _IDLE_PHASES or status.reason in _IDLE_REASONS or is_stuck
     if not is_current or not is_idle or api.is_requested(rollout, status, api.RETRY):
         return "the current stages have ended"
     return None
@@ -184,26 +201,26 @@ def _explain_busy(rollout: NodeRollout, *, has_lasting_doubt: bool = False) -> s
 def _follow(rollout: NodeRollout, releases: Releases, claim: Claim, observed: Observed) -> Choice:
     """Update the offers from the source, and make the newest offer that may begin now the rollout's goal."""
     assert rollout.spec.follow
-    min_age = rollout.spec.follow.min_age_seconds
-    releases, source = offers.update(rollout, releases, observed)
+    refused = _list_refused(rollout)
+    releases, source = offers.update(rollout, releases, observed, _find_floor(rollout, releases), refused)
     lookups = [offers.source_of(rollout)]
     if source is None or source.problem:
         return Choice(releases, tuple(lookups), source)
-    explanations = []
-    wake_times = []
+    offered = releases.offered or ()
+    lookups += (offers.image_of(rollout, offer.version, offer.tag) for offer in offered if offer.version not in refused)
+    explanations = [f"{releases.goal} is withdrawn, and no further node gets it"] if releases.withdrawn else []
+    wake_at = None
 
-    # Try the newest offer first. It may begin if it is not refused, has reached its minimum age, has an image, and has
-    # its turn. For each offer that may not, the first obstacle goes into the status.
-    for offer in reversed(releases.offered or ()):
-        obstacle = _explain_refusal(rollout, offer, releases, claim)
-        due_at = seconds(offer.since) + min_age
+    # Try the newest offer first. It may begin if it is not refused, has reached its minimum age, has an image for the
+    # nodes, and has its turn. For each offer that may not, the first obstacle goes into the status.
+    for index, offer in reversed(list(enumerate(offered))):
+        obstacle = _explain_refusal(rollout, offer, releases, claim, observed)
+        due_at = seconds(offer.since) + rollout.spec.follow.min_age_seconds
         if obstacle is None and observed.now < due_at:
             obstacle = f"begins at {rfc3339(due_at)} at the earliest"
-            wake_times.append(due_at)
+            wake_at = earliest(wake_at, due_at)
         if obstacle is None:
-            image = offers.image_of(rollout, offer.version)
-            lookups.append(image)
-            answer = observed.lookups.get(image)
+            answer = observed.lookups.get(offers.image_of(rollout, offer.version, offer.tag))
             # An older offer must not be taken while it is unknown whether this one is available.
             if answer is None:
                 return Choice(releases, tuple(lookups))
@@ -211,31 +228,86 @@ def _follow(rollout: NodeRollout, releases: Releases, claim: Claim, observed: Ob
                 source = offers.SourceState(answer.error)
                 obstacle = "begins once its image is available"
         obstacle = obstacle or _explain_turn(rollout, offer, claim, observed.now)
+        obstacle = obstacle or _explain_uncovered(rollout, offer, releases, claim, observed, lookups)
         if obstacle is None:
-            later = tuple(offered for offered in releases.offered or () if is_later(offered.version, offer.version))
-            return Choice(replace(releases, goal=offer.version, offered=later or None, next=""), tuple(lookups), source)
+            releases = replace(
+                releases,
+                goal=offer.version,
+                taken=offer,
+                withdrawn=False,
+                offered=offered[index + 1 :] or None,
+                next="",
+            )
+            return Choice(releases, tuple(lookups), source)
         explanations.append(f"{offer.version} {obstacle}")
-    releases = replace(releases, next=one_line("; ".join(explanations)))
-    return Choice(releases, tuple(lookups), source, min(wake_times, default=None))
+    return Choice(replace(releases, next=one_line("; ".join(explanations))), tuple(lookups), source, wake_at)
 
 
-def _explain_refusal(rollout: NodeRollout, offer: Offer, releases: Releases, claim: Claim) -> str | None:
+def _list_refused(rollout: NodeRollout) -> set[str]:
+    status = rollout.status
+    given_up = {
+        revision.version for revision in status.abandoned or () if not (revision.completed or revision.withdrawn)
+    }
+    return given_up | {status.version} if status.failure else given_up
+
+
+def _last_good(releases: Releases) -> str:
+    return max((releases.start, *(releases.proved or ())), key=release_order)
+
+
+def _find_floor(rollout: NodeRollout, releases: Releases) -> str:
+    """Return the version after which a release is later. A goal that has failed or was withdrawn is no floor."""
+    return _last_good(releases) if rollout.status.failure or releases.withdrawn else releases.goal
+
+
+def _explain_uncovered(
+    rollout: NodeRollout, offer: Offer, releases: Releases, claim: Claim, observed: Observed, lookups: list[Lookup]
+) -> str | None:
+    """Name the nodes' architectures that the offer lacks although the running release has them, and add its lookup."""
+    if not offer.digests:
+        return None
+    missing = {node.status.node_info.architecture for node in claim.nodes.values()} - {
+        "",
+        *_architectures(offer.digests),
+    }
+    if missing:
+        version = _last_good(releases)
+        running = offers.image_of(rollout, version, image_tag(version).removeprefix("v") if offer.tag else "")
+        lookups.append(running)
+        if digests := observed.lookups.get(running, LookupResult()).digests:
+            missing &= _architectures(digests)
+    return f"begins once its image is built for {', '.join(sorted(missing))}" if missing else None
+
+
+def _architectures(digests: dict[str, str]) -> set[str]:
+    """Return the architectures as Nodes name them, which is without a variant."""
+    return {platform.partition("/")[0] for platform in digests}
+
+
+def _explain_refusal(
+    rollout: NodeRollout, offer: Offer, releases: Releases, claim: Claim, observed: Observed
+) -> str | None:
     """Say why waiting would not help this release, or return None."""
-    given_up = [revision.version for revision in rollout.status.abandoned or () if not revision.completed]
-    if any(same(offer.version, version) for version in given_up):
+    refused = _list_refused(rollout)
+    if offer.version in refused:
         return "is not taken, because it has failed or was undone"
-    if missing := _find_missing_minor(rollout, offer, releases, claim):
-        return f"is out of reach; add a version of Kubernetes {missing} to spec.via"
-    return None
-
-
-def _find_missing_minor(rollout: NodeRollout, offer: Offer, releases: Releases, claim: Claim) -> str | None:
-    """Return the first minor version of Kubernetes that the way to the release would skip."""
     base = releases.proved[-1] if releases.proved else releases.start
+    if not _find_missing_minor(rollout, offer, base) or not _obeys_skew(rollout, offer, claim):
+        return None
+
+    # The nodes may be further than this rollout has taken them.
+    running = _list_present_versions(rollout, claim, observed) - refused
+    base = max((base, *(version for version in running if not is_later(version, offer.version))), key=release_order)
+    missing = _find_missing_minor(rollout, offer, base)
+    return f"is out of reach; add a version of Kubernetes {missing} to spec.via" if missing else None
+
+
+def _find_missing_minor(rollout: NodeRollout, offer: Offer, base: str) -> str | None:
+    """Return the first minor version of Kubernetes that the way from `base` to the release would skip."""
     between = (entry for entry in rollout.spec.via or () if is_later(entry, base) and is_later(offer.version, entry))
     minors = sorted(filter(None, map(skew.minor_of, (base, *between, offer.version))))
     for old, new in pairwise(minors):
-        if skew.explain_gap(skew.MinorStep(old, new)) and _obeys_skew(rollout, offer, claim):
+        if skew.explain_gap(skew.MinorStep(old, new)):
             major, minor = old
             return f"{major}.{minor + 1}"
     return None
@@ -251,7 +323,9 @@ def _obeys_skew(rollout: NodeRollout, offer: Offer, claim: Claim) -> bool:
 
 def _explain_turn(rollout: NodeRollout, offer: Offer, claim: Claim, now: float) -> str | None:
     """Say what must happen before an available release may begin, or return None if it may begin now."""
-    if busy := _explain_busy(rollout, has_lasting_doubt=0 < seconds(rollout.status.doubt_end_time) <= now):
+    status = rollout.status
+    is_stuck = 0 < seconds(status.doubt_end_time) <= now or status.reason == RolloutReason.WAITING_FOR_SERVERS
+    if busy := _explain_busy(rollout, is_stuck=is_stuck):
         return f"begins once {busy}"
     if not servers.have_taken(offer.version, rollout, claim) and _obeys_skew(rollout, offer, claim):
         return "begins once the servers have taken it"

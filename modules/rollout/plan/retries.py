@@ -33,7 +33,11 @@ _UNDECIDED = (ReasonCode.TIMED_OUT, ReasonCode.NODE_UNHEALTHY)
 """The failures that a job also records for a host that has only lost its power or its link."""
 _FIRST_DELAY = 60.0
 _MAX_DELAY = 3600.0
-_SKIP_DELAYS: dict[str, float] = {ReasonCode.VERSION_SKEW: 600.0, ReasonCode.AGENT_TOO_OLD: 60.0}
+_SKIP_DELAYS: dict[str, float] = {
+    ReasonCode.VERSION_SKEW: 600.0,
+    ReasonCode.AGENT_TOO_OLD: 60.0,
+    ReasonCode.TEMPORARY_FAILURE: 60.0,
+}
 _REPORT_DELAY = 600.0
 """Seconds in which a host that has returned reports how its attempt has ended."""
 

@@ -185,8 +185,10 @@ def _begin_revision(
     """Return the first status of a new revision. Its number is above any that the jobs or the nodes have seen."""
     template = rollout.spec.template
     seen_revisions = (revision for revision, _, _ in _list_attempts(rollout, owned, nodes))
+    taken = rollout.status.releases.taken if rollout.status.releases else None
     return RolloutStatus(
         uid=status.uid,
+        digests=taken.digests if taken and same(taken.version, template.version) else None,
         revision=max((status.revision, *seen_revisions)) + 1,
         attempt=1,
         release=api.release_id(template),
@@ -209,6 +211,7 @@ def _list_abandoned(status: RolloutStatus, coming: str) -> tuple[Revision, ...]:
     )
     earlier = [replace(revision, completed=revision.completed and not is_undone) for revision in status.abandoned or ()]
     last = replace(as_revision(status), completed=bool(status.stages) and not status.stage and not is_undone)
+    last = replace(last, withdrawn=status.reason == RolloutReason.RELEASE_WITHDRAWN)
 
     # A completed revision of the `coming` version itself stays listed, because an undo must take that version off.
     proven = {

@@ -42,19 +42,28 @@ def observe_control_plane(rollout: NodeRollout, claim: Claim) -> ControlPlane:
 
 
 def have_taken(version: str, rollout: NodeRollout, claim: Claim) -> bool:
-    """Return whether the servers have completed this version or a later one, or are this rollout's own nodes."""
+    """Return whether the servers have proved this version, or are this rollout's own nodes.
+
+    Servers without a rollout prove nothing, so they need only run it or a later one.
+    """
     if rollout.metadata.name in claim.server_rollouts:
         return True
-    if any(_has_yet_to_prove(server_rollout, version) for server_rollout in claim.server_rollouts.values()):
+    if not all(_has_proved(server_rollout, version) for server_rollout in claim.server_rollouts.values()):
         return False
     running = skew.server_versions(claim.control_plane).values()
     return not any(is_later(version, server) for server in running)
 
 
+def _has_proved(rollout: NodeRollout, version: str) -> bool:
+    releases = rollout.status.releases
+    versions = (api.wanted_version(rollout), *((releases.proved if releases else None) or ()))
+    return any(same(version, known) for known in versions) and not _has_yet_to_prove(rollout, version)
+
+
 def _has_yet_to_prove(rollout: NodeRollout, version: str) -> bool:
     """Return whether a rollout of servers has yet to show that this version works.
 
-    That is so while it rolls the version out, and after it has abandoned it, until it completes a later one.
+    That is so while it rolls the version out, and after it has abandoned it.
     """
     status = rollout.status
     template = api.as_followed(rollout).spec.template
@@ -65,8 +74,7 @@ def _has_yet_to_prove(rollout: NodeRollout, version: str) -> bool:
     given_up = [revision.version for revision in status.abandoned or () if not revision.completed]
     if not is_current and (status.stage or status.failure):  # The status has yet to list it as abandoned.
         given_up.append(status.version)
-    has_moved_on = is_complete and is_newer(template.version, version)
-    return any(same(version, abandoned) for abandoned in given_up) and not has_moved_on
+    return any(same(version, abandoned) for abandoned in given_up)
 
 
 def explain_gap(template: NodeUpgradeJobSpec, node: Node) -> str | None:

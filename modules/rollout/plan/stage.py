@@ -70,7 +70,7 @@ def count_nodes(snapshot: Snapshot, row: StageStatus, share: Share) -> StageStat
 def advance(snapshot: Snapshot, row: StageStatus, share: Share, pause: Step | None) -> Step:
     """Return the stage's next step, whose `row` is always set.
 
-    With a `pause` of the passed stages, its soak and its checks go on, but it neither starts a node nor passes. A stage
+    With a `pause`, its soak and its checks go on, but it neither starts a node nor passes. A stage
     that soaks still takes the nodes that join it, but they do not restart its soak.
     """
     open_jobs = snapshot.find_open_jobs(share.stage.name)
@@ -157,6 +157,16 @@ def _wait_for_members(snapshot: Snapshot, share: Share) -> Step | None:
             reason=RolloutReason.RETRYING, waiting=f"these are tried again soon: {describe_nodes(snapshot, retrying)}"
         )
     return wait_for_servers(snapshot)
+
+
+def wait_for_source(snapshot: Snapshot) -> Step | None:
+    """Return the step of a revision whose source has withdrawn its release."""
+    releases = snapshot.rollout.status.releases
+    if releases is None or not releases.withdrawn:
+        return None
+    undo = f"beehive rollout undo {snapshot.rollout.metadata.name}"
+    waiting = f"its source has withdrawn {releases.goal}, so no further node starts; to take it off, run: {undo}"
+    return Step(reason=RolloutReason.RELEASE_WITHDRAWN, waiting=waiting)
 
 
 def wait_for_servers(snapshot: Snapshot) -> Step | None:

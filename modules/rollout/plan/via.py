@@ -1,7 +1,8 @@
 """Find the version that a node must get before the rollout's own, because `spec.via` lets no node skip it."""
 
 from beehive.api import skew
-from beehive.api.noderollout import NodeRollout
+from beehive.api.noderollout import NodeRollout, ProvedImage, release_id
+from beehive.api.nodeupgradejob import NodeUpgradeJobSpec
 from beehive.api.version import canonical, is_newer
 from beehive.api.version_range import release_order
 
@@ -14,6 +15,16 @@ class Via:
         earlier = (entry for entry in rollout.spec.via or () if is_newer(rollout.spec.template.version, entry))
         self.entries = tuple(sorted(map(canonical, earlier), key=release_order))
         self.proved = (releases.proved if releases else None) or ()
+        self._images = (releases.via_images if releases else None) or ()
+
+    def last_before(self, version: str) -> str:
+        """Return the entry that a node must have reached before it gets this version, or an empty string."""
+        return next((entry for entry in reversed(self.entries) if is_newer(version, entry)), "")
+
+    def image_of(self, template: NodeUpgradeJobSpec) -> ProvedImage:
+        """Return the content with which the entry in this template was proved, as far as that is known."""
+        release = release_id(template)
+        return next((image for image in self._images if image.release == release), ProvedImage(release=release))
 
     def next_entry(self, version: str) -> str | None:
         """Return the first entry that a node with this version has yet to get, or None if it has passed them all."""

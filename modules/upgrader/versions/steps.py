@@ -9,7 +9,8 @@ from msgspec import Struct
 
 from beehive.api.nodeupgradejob import BACK_UP, CHECK, ROLL_BACK, UPGRADE
 from beehive.api.reasons import ReasonCode
-from beehive.errors import RejectedError
+from beehive.api.version import is_newer
+from beehive.errors import RejectedError, UnavailableError
 from modules.upgrader.attempt.change import Restorer
 from modules.upgrader.attempt.executor import Attempt, Workflow
 from modules.upgrader.attempt.kind import PREFETCH, Kind, Outcome, Step
@@ -200,6 +201,10 @@ def _check_version(step: Step) -> tuple[str, CheckFailure | None]:
         preflight.check_service(host)
         current = host.current()
         failure = check_tool(spec.upgrade_tool, host.config.providers)
+    if spec.minimum_version and (not current.version or is_newer(spec.minimum_version, current.version)):
+        raise UnavailableError(
+            f"it runs {current.version or 'an unknown version'}, and must get {spec.minimum_version} first"
+        )
     if failure or not current.version:
         return current.version, failure
     downgrade = spec.allow_downgrade or spec.from_backup

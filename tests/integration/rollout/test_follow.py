@@ -103,13 +103,37 @@ def test_releases_arrive_without_a_command(own_apiserver, registry, secure_regis
             operator.wait(phase="Completed", version=NEWEST, done="1/1")
             assert_runs(edge, NEWEST, [OLD, NEW, NEWEST])
             assert "no later release is offered" in operator.run("describe", "north")
+            assert operator.status().digests == operator.status().releases.taken.digests is not None
         finally:
             fleet.end()
 
 
 @pytest.mark.system
+def test_late_host_gets_the_image_of_each_entry_of_via(own_apiserver, registry, standin, tmp_path):
+    fleet, operator = Fleet(own_apiserver, registry, standin, tmp_path), Operator(own_apiserver)
+    for version in (NEW, NEWEST):
+        registry.push(REPOSITORY, version, installation_package(standin(version)))
+    settings = json.loads(fleet.cloud.config.read_text())
+    settings["informer"]["lease"] = {}
+    fleet.cloud.config.write_text(json.dumps(settings))
+    install(own_apiserver)
+    try:
+        fleet.cloud.start()
+        fleet.cloud.wait_until_ready(TIMEOUT)
+        fleet.add_host("edge-1", schema=0)
+        wanted = manifest(template={"version": NEWEST, "image": f"{registry.address}/{REPOSITORY}"}, via=[NEW])
+        operator.run("create", "-f", "-", "--yes", stdin=json.dumps(wanted))
+        operator.wait(phase="Completed", version=NEWEST, done="1/1")
+        late = fleet.add_host("edge-2", schema=0)
+        operator.wait(phase="Completed", done="2/2")
+        assert_runs(late, NEWEST, [OLD, NEW, NEWEST])
+    finally:
+        fleet.end()
+
+
+@pytest.mark.system
 def test_guide_for_users_of_system_upgrade_controller(own_apiserver, registry, standin, tmp_path, pytestconfig):
-    """The channel is on loopback. The release stays too young, so the cloud asks no registry for its image."""
+    """The channel is on loopback. The release stays too young, and the cloud may ask no registry for its image."""
     fleet = Fleet(own_apiserver, registry, standin, tmp_path)
     with channel_server({"/v1.33": "v1.33.5%2Bk3s1"}) as url:
         settings = json.loads(fleet.cloud.config.read_text())

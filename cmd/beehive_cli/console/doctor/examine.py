@@ -39,6 +39,7 @@ _CHECKS: tuple[tuple[str, Examination, bool], ...] = (
     ("agents", fleet.agents, False),
     ("work", unattended.work, True),
     ("releases", unattended.releases, True),
+    ("coverage", unattended.coverage, True),
     ("notifier", unattended.notifier, True),
     ("etcd", fleet.etcd, True),
 )

@@ -10,11 +10,15 @@ from beehive.api import noderebootpolicy as api
 from beehive.api.attention import Objects, Topic, find_problems
 from beehive.api.attention.jobs import has_ended, owner_uid
 from beehive.api.attention.model import NODE, changed_at
+from beehive.api.inventory import target_of
 from beehive.api.kinds import KINDS, decode_job, reference
 from beehive.api.meta import condition
 from beehive.api.node import Node
 from beehive.api.noderebootpolicy import NodeRebootPolicy
 from beehive.api.noderollout import SOURCE_AVAILABLE, NodeRollout
+from beehive.api.nodeupgradejob import NodeUpgradeJobSpec
+from beehive.api.selection import selected
+from beehive.text import some
 from beehive_cli.console.attention import sentence
 from beehive_cli.console.doctor.cluster import Cluster, Object, at, helm_list
 from beehive_cli.console.doctor.findings import Check, Finding
@@ -79,6 +83,24 @@ async def releases(cluster: Cluster, check: Check) -> list[Finding]:
         return []
     findings = (_check_registry(cluster, check, rollout) or _check_source(check, rollout) for rollout in rollouts)
     return check.or_ok(filter(None, findings), "no rollout reports a problem with the source that it follows")
+
+
+async def coverage(cluster: Cluster, check: Check) -> list[Finding]:
+    """Name the Kubernetes nodes that no rollout upgrades although one upgrades others, such as an etcd-only server."""
+    specs = [rollout.spec.job_spec() for rollout in await cluster.items(ROLLOUTS, NodeRollout)]
+    nodes = {node.metadata.name: node for node in await cluster.items(NODES, Node)} if specs else {}
+    uncovered = find_uncovered(specs, nodes)
+    text = f"rollouts upgrade Kubernetes on other nodes, but not on {some(uncovered)}"
+    return [check.warning(text, f"beehive node describe {uncovered[0]}")] if uncovered else []
+
+
+def find_uncovered(specs: list[NodeUpgradeJobSpec], nodes: dict[str, Node]) -> list[str]:
+    covered = set()
+    for spec in specs:
+        targets = {name: target_of(nodes[name], spec.target) for name in selected(spec, nodes)}
+        covered |= {name for name, target in targets.items() if target and target.kubernetes}
+    others = (name for name in sorted(nodes) if name not in covered)
+    return [name for name in others if covered and "-kubeedge-" not in nodes[name].status.node_info.kubelet_version]
 
 
 def _check_registry(cluster: Cluster, check: Check, rollout: NodeRollout) -> Finding | None:

@@ -44,9 +44,12 @@ def set_release(rollout: NodeRollout, version: str, image: str | None, *, allow_
     """Return the patch that sets the template's version. Raise RejectedError if its digests are another release's."""
     template = rollout.spec.template
     name = rollout.metadata.name
-    if rollout.spec.follow and is_later(api.wanted_version(rollout), version):
+    reached = api.wanted_version(rollout)
+    if rollout.status.failure and rollout.status.releases:  # A release that has failed is no floor.
+        reached = (rollout.status.releases.proved or (version,))[-1]
+    if rollout.spec.follow and is_later(reached, version):
         raise RejectedError(
-            f"Rollout {name} follows releases, and has reached {api.wanted_version(rollout)}. "
+            f"Rollout {name} follows releases, and has reached {reached}. "
             f"To go back, run `beehive rollout undo {name}`, or remove spec.follow first."
         )
     changes: Patch = {} if same(version, template.version) else {"version": normalised(version)}

@@ -30,7 +30,13 @@ from modules.taskmanager.cloud.features.skew.rules import keeps_version_skew
 from modules.taskmanager.cloud.features.wait_for.rules import workloads_ready
 from modules.taskmanager.cloud.plan.control_plane import control_plane_in_order
 from modules.taskmanager.cloud.plan.disruption import within_disruption_budget
-from modules.taskmanager.cloud.rules.eligibility import eligible, not_withdrawn, one_host, still_selected
+from modules.taskmanager.cloud.rules.eligibility import (
+    eligible,
+    has_passed_via,
+    not_withdrawn,
+    one_host,
+    still_selected,
+)
 from modules.taskmanager.cloud.rules.entries import moved, since
 from modules.taskmanager.cloud.rules.model import ALLOW, Decision, End, Gate, PlanContext, Wait
 from modules.taskmanager.cloud.rules.ownership import is_cordoned_by_others
@@ -122,6 +128,7 @@ GATES: tuple[Gate, ...] = (
     has_logins,
     may_reboot,
     not_withdrawn,
+    has_passed_via,
     not_wanted_by_older_job,
     keeps_version_skew,
     prefetched,
@@ -133,7 +140,7 @@ GATES: tuple[Gate, ...] = (
 """The gates in the order in which they run. Those after `eligible` may assume that the Node exists."""
 _FOR_RESTARTS = (one_etcd_node_at_a_time, keeps_etcd_quorum)
 """The gates that do not apply to an upgrade of the agent, which leaves the node's etcd member running."""
-_FOR_UPGRADES = (control_plane_in_order, not_withdrawn, keeps_version_skew, prefetched)
+_FOR_UPGRADES = (control_plane_in_order, not_withdrawn, has_passed_via, keeps_version_skew, prefetched)
 _FOR_DISRUPTIONS = (not_wanted_by_older_job, within_disruption_budget, *_FOR_RESTARTS)
 
 

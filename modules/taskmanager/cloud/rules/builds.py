@@ -1,7 +1,7 @@
 """Bind a job without digests to the first build that a node of each architecture reports.
 
 A moved tag or a stale mirror then cannot give its nodes different programs. A node that is not bound yet waits before
-it stops its service. The jobs of a rollout's attempt share their builds.
+it stops its service. The jobs of a rollout's attempt share their builds if they install the same version.
 """
 
 import re
@@ -11,6 +11,7 @@ from beehive.api import limits
 from beehive.api.noderollout import ATTEMPT_LABEL, REVISION_LABEL, UID_LABEL
 from beehive.api.nodeupgradejob import IN_PROGRESS, KIND, SUCCESSFUL, Build, NodeEntry, NodeUpgradeJob
 from beehive.api.rollout_records import release_of
+from beehive.api.version import canonical
 from modules.taskmanager.cloud.rules.entries import entries_of
 from modules.taskmanager.cloud.rules.jobs import rollout_of
 from modules.taskmanager.cloud.rules.model import PlanContext
@@ -44,11 +45,11 @@ def has_users(entries: Sequence[NodeEntry]) -> bool:
 
 
 def _attempt_of(job: NodeUpgradeJob) -> tuple[str | None, ...]:
-    """Return a key that is equal for the jobs that share their builds: those of one attempt of a rollout's revision."""
+    """Return a key that is equal for the jobs that share their builds."""
+    if not rollout_of(job):
+        return (job.metadata.uid,)
     labels = job.metadata.labels or {}
-    return (
-        tuple(map(labels.get, (UID_LABEL, REVISION_LABEL, ATTEMPT_LABEL))) if rollout_of(job) else (job.metadata.uid,)
-    )
+    return *map(labels.get, (UID_LABEL, REVISION_LABEL, ATTEMPT_LABEL)), job.spec.image, canonical(job.spec.version)
 
 
 def _find_stored(job: NodeUpgradeJob, context: PlanContext) -> dict[str, Build]:

@@ -6,7 +6,7 @@ from msgspec.structs import replace
 
 from beehive.api.node import Node
 from beehive.api.nodeupgradejob import NodeEntry, NodeUpgradeJob
-from beehive.api.rollout_records import origin_of
+from beehive.api.rollout_records import origin_of, release_of
 from beehive.messages.tasks import CancelTask, RollBackTask, StartTask
 from modules.taskmanager.cloud.rules.builds import needs_binding
 from modules.taskmanager.cloud.rules.entries import deadline
@@ -23,6 +23,8 @@ def start_task(job: NodeUpgradeJob, entry: NodeEntry, now: float, node: Node | N
     spec = replace(
         task_spec(job.spec, job.status.digests, entry.node_name),
         origin=origin_of(job, entry.node_name),
+        has_offered_digests=release_of(job).has_offered_digests,
+        minimum_version=release_of(job).minimum,
         needs_build=needs_binding(job),
         builds=job.status.builds or (),
     )

@@ -7,9 +7,10 @@ from beehive.api.inventory import DOWN, inventory_of, is_connected, running_vers
 from beehive.api.limits import MAX_VERSION_LENGTH
 from beehive.api.node import is_ready
 from beehive.api.nodeupgradejob import FAILURE, SKIPPED, NodeEntry, NodeUpgradeJob
+from beehive.api.reasons import ReasonCode
 from beehive.api.rollout_records import release_of
 from beehive.api.selection import is_candidate, matches
-from beehive.api.version import is_newer, same
+from beehive.api.version import all_numbers, is_newer, same
 from beehive.api.work import work_of
 from beehive.messages.tasks import TARGETS_FEATURE
 from modules.taskmanager import codes
@@ -81,6 +82,26 @@ def one_host(_job: NodeUpgradeJob, entry: NodeEntry, context: PlanContext) -> De
     if entry.node_name in context.fleet.duplicates:
         return End(FAILURE, codes.DUPLICATE_IDENTITY, "two hosts are connected as this node; neither was started")
     return ALLOW
+
+
+def has_passed_via(job: NodeUpgradeJob, entry: NodeEntry, context: PlanContext) -> Decision:
+    """Skip a node that would jump over an entry of its rollout's `via`. It may have lost that since the job began."""
+    minimum = release_of(job).minimum
+    name = entry.node_name
+    if not minimum:
+        return ALLOW
+    session = context.fleet.sessions.get(name)
+    if session and TARGETS_FEATURE in session.features and not session.inventory:
+        return Wait("its agent has yet to say which version it runs", context.now + _INVENTORY_DELAY)
+    inventory = latest_inventory(context.nodes[name], context.fleet.reported(name))
+    target = inventory.target(job.spec.target) if inventory else None
+    version = (target.version if target else running_version(context.nodes[name], job.spec.target))[
+        :_MAX_COMPARED_LENGTH
+    ]
+    if all_numbers(version) and not is_newer(minimum, version):
+        return ALLOW
+    runs = codes.clean_version(version) or "an unknown version"
+    return End(SKIPPED, ReasonCode.TEMPORARY_FAILURE, f"it runs {runs}, and must get {minimum} first")
 
 
 def not_withdrawn(job: NodeUpgradeJob, entry: NodeEntry, context: PlanContext) -> Decision:

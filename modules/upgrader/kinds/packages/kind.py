@@ -33,7 +33,7 @@ async def _fetch(step: Step, current: str) -> str:
     from_image = stager.uses_image(host, spec.image)
     if spec.upgrade_tool != KEADM and not spec.from_backup:
         raise RejectedError(f"upgradeTool {spec.upgrade_tool} cannot be used for a target with install: package")
-    if spec.digests and not from_image:
+    if spec.digests and not from_image and not spec.has_offered_digests:
         raise RejectedError("The job pins an image's digest but names no image with packages; set spec.image")
 
     def download() -> str:

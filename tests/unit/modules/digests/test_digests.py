@@ -14,12 +14,14 @@ import trustme
 
 from beehive.config import Duration
 from beehive.environment import Environment
-from beehive.errors import ConfigError
-from beehive.messages.images import Digests, DigestsResult, LookUpDigests, NoDigests
+from beehive.errors import ConfigError, UnavailableError
+from beehive.messages.images import Digests, DigestsResult, ListTags, LookUpDigests, NoDigests
 from modules.clients.oci import INDEX_TYPES, MANIFEST_TYPES, MAX_MANIFEST_BYTES
 from modules.digests.config import Config
 from modules.digests.manifest import address, repository
 from modules.digests.module import DigestsModule
+from modules.rollout import channels
+from modules.rollout.config import Config as RolloutConfig
 from tests.support.fakes.listener import listening
 from tests.support.fakes.peers import alone
 from tests.vectors import vector
@@ -328,3 +330,46 @@ def test_hosts_are_compared_exactly(listed: str, asked: str, allowed: bool) -> N
 def test_invalid_host_is_a_config_error(host: str) -> None:
     with pytest.raises(ConfigError, match="hosts"):
         DigestsModule(Config(hosts=(host,)))
+
+
+@asynccontextmanager
+async def serving(registry, tmp_path):
+    CA.cert_pem.write_to_path(str(tmp_path / "ca.pem"))
+    async with registry.running() as host:
+        config = Config(hosts=(host,), ca_file=str(tmp_path / "ca.pem"))
+        async with alone(DigestsModule(config), environment=Environment()) as peers:
+            yield peers, {"host": host, "token": "", "image": "acme/broker"}
+
+
+async def test_polled_manifest_is_fetched_only_when_it_has_changed(tmp_path):
+    async def serve(writer):
+        await reply("200 OK", body, docker_content_digest=sha(body))(writer)
+
+    registry = Registry(serve)
+    async with serving(registry, tmp_path) as (peers, about):
+        for body in (INDEX, INDEX, MANIFEST):
+            answer = await peers.ask(LookUpDigests(**about, version="v1.0.0", polled_tag="1.0.0"), 60)
+            assert answer.by_architecture["amd64"] == sha(body)
+    assert [request.split()[0] for request in registry.requests] == ["GET", "HEAD", "HEAD", "GET"]
+    assert "/manifests/1.0.0 " in registry.requests[0]
+
+
+@pytest.mark.parametrize(
+    ("status", "headers", "delay"), [(429, {"retry_after": "7200"}, 7200), (429, {}, 0), (503, {}, None)]
+)
+async def test_list_asks_for_large_pages_and_passes_on_a_rate_limit(tmp_path, status, headers, delay):
+    registry = Registry(reply(f"{status} No", **headers))
+    async with serving(registry, tmp_path) as (peers, about):
+        assert (await peers.ask(ListTags(**about), 60)).retry_after == delay
+    assert "/tags/list?n=1000 " in registry.requests[0]
+
+
+async def test_channel_with_a_private_ca_names_its_own_setting(tmp_path):
+    async with serving(Registry(reply("302 Found", location="/v1.2.3")), tmp_path) as (_, about):
+        urls = {"acme": f"https://{about['host']}"}
+        with pytest.raises(UnavailableError, match=r"set rollout\.channelsCaFile"):
+            await channels.read(RolloutConfig(channels=urls), "acme")
+        assert (
+            await channels.read(RolloutConfig(channels=urls, channels_ca_file=str(tmp_path / "ca.pem")), "acme")
+            == "v1.2.3"
+        )

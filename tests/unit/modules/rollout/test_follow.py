@@ -30,10 +30,14 @@ class Source:
         self.versions = versions
         self.error = None
         self.missing_images = set()
+        self.digests = {}
 
     def __call__(self, lookup):
         if isinstance(lookup, ImageLookup):
-            return LookupResult(error="no such image" if lookup.version in self.missing_images else None)
+            return LookupResult(
+                error="no such image" if lookup.version in self.missing_images else None,
+                digests=self.digests.get(lookup.version),
+            )
         return LookupResult(versions=self.versions, error=self.error)
 
 
@@ -303,6 +307,120 @@ def test_late_host_catches_up_through_a_proved_version_once_via_lists_it():
     sim.edit(via=(K3S_NEW,))
     settle(sim)
     assert (sim.status.revision, sim.versions()) == (3, {K3S_NEXT: 4})
+
+
+def image(content, *architectures):
+    return dict.fromkeys(architectures or ("amd64",), f"sha256:{content * 64}")
+
+
+def test_tag_that_is_pushed_again_waits_again_and_its_revision_is_pinned():
+    sim = following({**STABLE, "minAgeSeconds": DAY})
+    for content in "ab":
+        sim.look_up.digests[SECOND] = image(content)
+        offer(sim, SECOND, soaks=0)
+        sim.run(DAY - 100)
+    assert sim.status.version == NEW
+    sim.run(200)
+    sim.look_up.digests[SECOND] = image("c")
+    settle(sim)
+    assert [job.spec.image_digest_gatter.digests for job in sim.created[-2:]] == [image("b")] * 2
+
+
+@pytest.mark.parametrize("running", [("amd64",), ("amd64", "arm64")])
+def test_release_waits_only_for_architectures_that_the_running_one_has(running):
+    sim = following()
+    sim.add_node("pi", NEW, "arm64")
+    sim.look_up.digests = {NEW: image("a", *running), SECOND: image("b")}
+    offer(sim, SECOND, soaks=0)
+    assert sim.status.version == (NEW if "arm64" in running else SECOND)
+
+
+@pytest.mark.parametrize(
+    ("start", "taken", "tag"),
+    [
+        ("v2.1.0", "v2.2.0", ""),
+        ("v2.1", "v2.2", ""),
+        ("2.1.0", "v2.3.0", "2.3.0"),
+        ("v2.1.0-alpine", "v2.1.5-alpine", ""),
+    ],
+)
+def test_release_has_the_shape_of_the_templates_version(start, taken, tag):
+    sim = Simulation(1)
+    sim.look_up = Source("v2", "v2.2", "v2.2.0", "2.3.0", "v2.1.5-alpine", "v2.4.0-rc1-alpine", "v2.5.0-1", "latest")
+    sim.apply(template={"version": start, "target": "broker"}, follow={"tags": "^2"})
+    sim.run()
+    assert (sim.status.version, sim.status.releases.taken.tag) == (taken, tag)
+
+
+def test_failed_release_is_no_floor():
+    sim = following({"tags": ">=1.0.0"}, onFailure="RollBack")
+    sim.failing.update(sim.hosts)
+    offer(sim, NEW, THIRD, soaks=0)
+    sim.failing.clear()
+    offer(sim, NEW, "v1.23.1", THIRD)
+    assert (sim.status.phase, sim.versions(), sim.status.releases.next) == ("Completed", {"v1.23.1": 3}, "")
+
+
+def test_reach_is_measured_from_what_the_nodes_run():
+    sim = Simulation()
+    add_k3s_node(sim, "server", "server", K3S_NEXT)
+    sim.look_up = Source("v1.32.1+k3s1")
+    sim.apply(template={"version": K3S_OLD}, follow=STABLE)
+    sim.run()
+    assert sim.versions() == {"v1.32.1+k3s1": 1}
+
+
+@pytest.mark.parametrize("follow", [STABLE, {"tags": ">=1.0.0"}])
+def test_release_that_is_withdrawn_in_its_soak_starts_no_further_node_and_yields(follow):
+    sim = following(follow)
+    offer(sim, SECOND, soaks=0)
+    offer(sim, NEW, soaks=0)
+    sim.change_leader()
+    settle(sim)
+    assert (sim.status.reason, sim.versions()) == ("ReleaseWithdrawn", {SECOND: 1, NEW: 2})
+    offer(sim, THIRD)
+    assert sim.versions() == {THIRD: 3}
+
+
+def test_source_that_flaps_does_not_restart_the_age():
+    sim = following({**STABLE, "minAgeSeconds": 3 * SOAK})
+    for version in (SECOND, NEW) * 3:
+        offer(sim, version, soaks=1)
+    assert sim.versions() == {SECOND: 3}
+
+
+def test_later_build_replaces_an_offer_and_is_not_downgraded():
+    sim = k3s_pair()
+    sim.edit(follow=api.Follow(**STABLE, min_age_seconds=DAY))
+    add_k3s_node(sim, "late", "agent", "v1.30.4+k3s2")
+    for version in (K3S_PATCH, "v1.30.5+k3s2"):
+        offer(sim, version, soaks=0)
+    assert [waiting.version for waiting in sim.status.releases.offered] == ["v1.30.5+k3s2"]
+    assert sim.hosts["late"].program().version == "v1.30.4+k3s2"
+
+
+def test_agents_skip_a_release_that_has_failed_on_the_servers():
+    sim = k3s_pair()
+    sim.edit(follow=api.Follow(**STABLE, min_age_seconds=5 * SOAK))
+    sim.failing.add("server")
+    offer(sim, K3S_PATCH)
+    sim.failing.clear()
+    offer(sim, "v1.30.6+k3s1", soaks=6)
+    assert [change.new for change in sim.hosts["agent-1"].program().changes] == ["v1.30.6+k3s1"]
+
+
+def test_host_that_loses_its_version_while_it_waits_in_a_job_does_not_jump():
+    sim = Simulation()
+    for name in "ab":
+        sim.add_node(name, SECOND)
+    sim.slow.update("ab")
+    sim.apply(template={"version": THIRD}, via=[SECOND])
+    sim.run()
+    (waiting,) = set("ab") - {sim.started[0].node}
+    sim.hosts[waiting].program().version = OLD
+    sim.slow.clear()
+    sim.run()
+    assert sim.versions() == {THIRD: 1, OLD: 1}
 
 
 def with_via(count=3):

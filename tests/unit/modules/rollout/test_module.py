@@ -381,3 +381,12 @@ async def test_idle_rollout_that_follows_a_channel_over_10_000_nodes_writes_noth
         read_channel.return_value = "v1.24.0"
         await asyncio.sleep(period + 60)
         assert sim.status.version == "v1.24.0"
+
+
+@pytest.mark.parametrize(("retry_after", "requests"), [(None, 20), (0.0, 4), (7200.0, 1)])
+async def test_source_that_limits_its_rate_is_not_asked_more_often(retry_after, requests):
+    read_channel = AsyncMock(side_effect=UnavailableError("no", retry_after))
+    async with running(read_channel=read_channel, follow={"channel": "k3s/stable"}) as harness:
+        await harness.lead()
+        await asyncio.sleep(3590)
+    assert read_channel.await_count == requests

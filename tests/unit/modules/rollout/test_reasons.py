@@ -15,13 +15,14 @@ from beehive.api.nodeupgradejob import IN_PROGRESS
 from beehive.api.reasons import ReasonCode
 from beehive.api.rollout_reasons import RolloutReason
 from beehive_cli.console.rollout import actions
-from modules.rollout.plan import classify
+from modules.rollout.plan import classify, model
 from modules.rollout.plan.claims import claims
 from modules.rollout.plan.model import CheckResult, Observed
 from modules.rollout.plan.planner import decide, take_snapshot
 from tests import TOP
 from tests.support import rollout_cases as cases
-from tests.support.fakes.jobs import OLD
+from tests.support.fakes.jobs import NEW, OLD
+from tests.support.noderollouts import REST
 from tests.support.rollout_cases import HEALTHY, REGISTRY_DOWN, SOAK, STOPPED, broker, completed, fleet, soaking, start
 from tests.support.rollout_hosts import BROKER, Program
 from tests.support.rollout_simulation import HOLD
@@ -162,6 +163,16 @@ def crash_in_a_passed_stage():
     sim.add_node("late")
     broker(sim).crash(sim.now, restarts=True)
     yield sim, "a"
+
+
+def withdrawn_release():
+    sim = fleet()
+    sim.look_up = lambda _: model.LookupResult(versions=(NEW,))
+    sim.apply(template={"version": OLD}, follow={"channel": "acme/stable"}, stages=[{**REST, "soakSeconds": SOAK}])
+    sim.run()
+    offers_it, sim.look_up = sim.look_up, lambda _: model.LookupResult(versions=(OLD,))
+    yield sim, NEW
+    sim.look_up = offers_it
 
 
 def _refusal(**report):
@@ -331,6 +342,7 @@ REASONS = {
     RolloutReason.NODES_AWAY: _absence(shuts_down=True),
     RolloutReason.TARGETS_DOWN: stopped_service,
     RolloutReason.NODES_RECOVERING: crash_in_a_passed_stage,
+    RolloutReason.RELEASE_WITHDRAWN: withdrawn_release,
     RolloutReason.RETRYING: _refusal(**REGISTRY_DOWN),
     RolloutReason.WAITING_FOR_SERVERS: servers_first,
     RolloutReason.VERSION_SKEW: servers_upgraded_by_hand,

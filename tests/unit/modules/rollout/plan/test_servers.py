@@ -2,6 +2,7 @@
 
 import pytest
 
+from beehive_cli.console.doctor.unattended import find_uncovered
 from beehive_cli.console.rollout import actions
 from tests.support.rollout_cases import (
     K3S_NEW,
@@ -45,7 +46,17 @@ def test_agents_wait_for_a_version_that_has_failed_on_the_servers_even_after_its
     roll_out_k3s(sim, "server", "v1.30.6+k3s1")
     sim.run()
     sim.run(SOAK)
+    assert (sim.status.reason, sim.versions()[K3S_PATCH]) == ("WaitingForServers", 0)
+    roll_out_k3s(sim, "agent", "v1.30.6+k3s1")
+    sim.run()
     assert sim.status.phase == "Completed"
+
+
+def test_doctor_names_the_nodes_that_no_rollout_of_kubernetes_has():
+    sim = both(K3S_PATCH)
+    add_k3s_node(sim, "etcd-only", "etcd")
+    specs = [rollout.spec.job_spec() for rollout in sim.rollouts.values()]
+    assert (find_uncovered(specs, sim.nodes), find_uncovered([], sim.nodes)) == (["etcd-only"], [])
 
 
 def test_repair_does_not_wait_but_passes_no_stage():
