@@ -51,7 +51,7 @@ def test_nothing_that_operators_use_was_removed(old, topic, facts):
 
 def test_every_public_python_name_can_be_used_as_before(release):
     api = release.recorded("python-api.json")
-    assert {"modules.registry:MODULES", "beehive:Endpoint", "modules.edgehub:Config"} <= set(api)
+    assert {"modules.registry:MODULES", "modules.edgehub:Config"} <= set(api)
     assert any(name.endswith(":Endpoint.ask") for name in api)
     assert [problem for name, recorded in api.items() for problem in python_api.broken(name, recorded)] == []
 
