@@ -4,7 +4,7 @@ from beehive.api.inventory import Health, Inventory, TargetInfo, encoded
 from tests.support.fakes.jobs import OLD
 
 EXIT = "exited with code 3"
-WELL = Health(state="Healthy", host="Up")
+WELL = Health(state="Healthy", host="Up", usual_absence=0, is_new=True)
 CHANGING = Health(reason="a change is in progress", host="Recovering")
 CRASHED = Health(state="Down", reason=EXIT, failure=EXIT, host="Up")
 DEGRADED = Health(state="Degraded", reason="fails probe ready")

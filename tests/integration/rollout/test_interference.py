@@ -167,7 +167,7 @@ def test_canary_that_crashes_while_its_agent_is_gone_holds_the_stage_and_then_fa
     status = site.wait(phase="RolledBack")
     assert "on edge-1, the service was killed by SIGKILL" in status.failure.message
     assert (site.running(), status.stages[1].start_time) == ([OLD] * 3, None)
-    healthy = {"state": "Healthy", "host": "Up"}
+    healthy = {"state": "Healthy", "host": "Up", "usualAbsence": 0, "isNew": True}
     wait_until(lambda: site.inventory(NAMES[0])["health"] == healthy, TIMEOUT, "its recovery", pause=0.2)
 
 
