@@ -1,5 +1,6 @@
 """The notifier's I/O: ask what needs a person, and tell it as a metric, a condition, an Event and a message."""
 
+import asyncio
 import logging
 from collections.abc import Sequence
 
@@ -70,6 +71,8 @@ class Notifier:
         self._loop = LeaderLoop(self._reconcile, _PERIOD)
         self._quorum: QuorumEvaluated | None = None
         self._spare_lost_at: float | None = None
+        self._settled_at = 0.0
+        """From when a problem's absence means its end. The agents must first reconnect to a new leader."""
         self._problems: Sequence[Problem] = ()
         self._first_seen: dict[tuple[str, Topic, float], float] = {}
         self._recorded: dict[tuple[str, Topic, str], Problem] = {}
@@ -103,6 +106,8 @@ class Notifier:
 
     async def _reconcile(self, is_stale: bool) -> bool:
         """Run one pass. Return False if it must be repeated."""
+        if is_stale and not self.warning:
+            self._settled_at = self._environment.now() + _SETTLING
         try:
             await self._tell(is_stale)
         except BeehiveError as error:
@@ -124,12 +129,14 @@ class Notifier:
         is_complete = not any(listed.is_loading or listed.problem for listed in (rollouts, policies))
         self._loop.pause = _PAUSE + _PAUSE_PER_NODE * len(nodes)
         now = self._environment.now()
-        self._problems = find_problems(objects, now)
+        self._problems = await asyncio.to_thread(find_problems, objects, now)  # A large fleet would stall the loop.
         lasting = self._find_lasting(now)
         try:
             if self._config.urls_file:
                 await self._outbox.load(self._endpoint, is_stale=is_stale)
-                standing = set(map(notices.subject_of, self._problems)) if is_complete else None
+                standing = (
+                    set(map(notices.subject_of, self._problems)) if is_complete and now >= self._settled_at else None
+                )
                 await self._outbox.start_sending(self._group, self._list_due(objects, lasting, now), standing)
                 await self._outbox.store(self._endpoint)
         except BeehiveError:
@@ -162,6 +169,8 @@ class Notifier:
         for problem in unrecorded[: metrics.MAX_NAMED]:
             await self._endpoint.send(marks.begin_event(problem))
             self._recorded[_identity(problem)] = problem
+        if now < self._settled_at:
+            return
         for write in marks.list_writes(objects, self._problems, lasting, now):
             await self._endpoint.ask(write)
 

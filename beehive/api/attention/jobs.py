@@ -90,14 +90,11 @@ def find_standstill(
     """Return the problem of work that consists of these open jobs, or None if its wait is explained."""
     spec = jobs[0].spec
     since = advanced_at + (spec.pause_seconds or 0)
-    is_suspended = all(job.spec.suspend and not job.status.in_progress for job in jobs)
-    if now < since + PATIENCE or (is_suspended and not isinstance(work, noderollout.NodeRollout)):
+    if now < since + PATIENCE or _is_suspended(work, jobs):
         return None
     reported = find_reported(work, Topic.STANDSTILL, advanced_at)
     entries = [entry for job in jobs for entry in job.status.node_status or () if entry.phase in _OPEN]
-    if any(now < _deadline(entry, spec) for entry in entries):
-        return reported
-    if not entries and now < max(map(changed_at, jobs)) + PATIENCE:  # A job has only just been created.
+    if now < _busy_until(jobs, entries):
         return reported
 
     nodes = [objects.nodes[entry.node_name] for entry in entries if entry.node_name in objects.nodes]
@@ -109,8 +106,20 @@ def find_standstill(
     return problem_of(work, Topic.STANDSTILL, since, work.status.waiting or NO_STATUS)
 
 
+def _is_suspended(work: Work, jobs: Sequence[NodeUpgradeJob]) -> bool:
+    """Return whether the jobs' suspension explains the wait. A rollout resumes or replaces its jobs by itself."""
+    are_at_rest = all(job.spec.suspend and not job.status.in_progress for job in jobs)
+    return are_at_rest and not isinstance(work, noderollout.NodeRollout)
+
+
 def _last_result_at(job: NodeUpgradeJob) -> float:
     return seconds(max((entry.since for entry in job.status.node_status or () if entry.phase not in _OPEN), default=""))
+
+
+def _busy_until(jobs: Sequence[NodeUpgradeJob], entries: Sequence[NodeEntry]) -> float:
+    """Return the last deadline of these open entries. A job that has none yet gets some time from its creation."""
+    deadlines = (_deadline(entry, jobs[0].spec) for entry in entries)
+    return max(deadlines, default=max(map(changed_at, jobs)) + PATIENCE)
 
 
 def _deadline(entry: NodeEntry, spec: NodeUpgradeJobSpec) -> float:
@@ -135,7 +144,11 @@ def _could_start_any(
     due = [node for node in present if _has_had_window(node, spec, since, now)]
     if not due:
         return False
-    taken = _find_taken(jobs, objects, now)
+    others = _find_advancing(jobs, objects, now)
+    # A gate and a pause also make a job wait for other jobs' nodes.
+    if any(_waits_for(job, other, now) for job in jobs for other in others):
+        return False
+    taken = {entry.node_name for other in others for entry in other.status.node_status or () if entry.phase in _OPEN}
     resting = _find_resting_groups(spec, since, objects, now)
     return any(node.metadata.name not in taken and _group_of(node, spec) not in resting for node in due)
 
@@ -150,15 +163,21 @@ def _has_had_window(node: Node, spec: NodeUpgradeJobSpec, since: float, now: flo
     return earlier.changes_at > now or not window_state(spec.windows, labels, since).is_open
 
 
-def _find_taken(own: Sequence[NodeUpgradeJob], objects: Objects, now: float) -> set[str]:
-    """Return the nodes that another job, which does advance, may take first."""
-    taken: set[str] = set()
-    for job in objects.jobs:
-        if has_ended(job) or any(job is own_job for own_job in own):
-            continue
-        if job.status.in_progress or now < _last_result_at(job) + (job.spec.pause_seconds or 0) + PATIENCE:
-            taken.update(entry.node_name for entry in job.status.node_status or () if entry.phase in _OPEN)
-    return taken
+def _find_advancing(own: Sequence[NodeUpgradeJob], objects: Objects, now: float) -> list[NodeUpgradeJob]:
+    """Return the other jobs that have a node in progress, or have had one within a pause."""
+    others = (job for job in objects.jobs if not any(job is own_job for own_job in own))
+    return [job for job in others if job.status.in_progress or now < _pause_end(own[0], job) + PATIENCE]
+
+
+def _pause_end(job: NodeUpgradeJob, other: NodeUpgradeJob) -> float:
+    ended_at = seconds(other.status.completion_time) if has_ended(other) else _last_result_at(other)
+    return ended_at + max(job.spec.pause_seconds or 0, other.spec.pause_seconds or 0)
+
+
+def _waits_for(job: NodeUpgradeJob, other: NodeUpgradeJob, now: float) -> bool:
+    if not job.spec.wait_for and not job.spec.pause_seconds:
+        return False
+    return f"of job {other.metadata.name} " in job.status.waiting or now < _pause_end(job, other)
 
 
 def _find_resting_groups(

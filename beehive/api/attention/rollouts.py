@@ -8,6 +8,7 @@ from beehive.api import noderollout as api
 from beehive.api import skew
 from beehive.api.attention import absence, jobs
 from beehive.api.attention.model import (
+    NEEDS_ATTENTION,
     PATIENCE,
     Objects,
     Problem,
@@ -19,6 +20,7 @@ from beehive.api.attention.model import (
     seconds,
 )
 from beehive.api.inventory import running_version
+from beehive.api.meta import condition
 from beehive.api.node import Node, hold_of
 from beehive.api.noderollout import NodeRollout, RolloutStatus
 from beehive.api.proof import DAY
@@ -46,7 +48,10 @@ def _position(status: RolloutStatus) -> tuple[object, ...]:
 
     A retry changes none of it.
     """
-    is_idle = status.phase == api.COMPLETED and not status.behind
+    # A catch-up looks idle while its hosts reconnect to a new leader. That must not end a problem that is reported.
+    reported = condition(status.conditions or (), NEEDS_ATTENTION)
+    stands = reported is not None and reported.reason == Topic.STANDSTILL
+    is_idle = status.phase == api.COMPLETED and not status.behind and not stands
     explained = (*_WAITS_FOR_UPGRADED, RolloutReason.SOAKING, RolloutReason.WAITING_FOR_SERVERS)
     return (
         (status.observed_generation, status.revision, status.attempt, status.is_auto_suspended),

@@ -188,3 +188,15 @@ def test_restored_job_gets_no_condition_before_its_controller_has_seen_it(writte
     objects = objects_of(job(conditions=(accepted,)))
     problems = find_problems(objects, START + HOUR)
     assert len(list(marks.list_writes(objects, problems, problems, START + HOUR))) == count
+
+
+def test_job_with_a_pause_waits_for_the_node_of_another_job_and_for_the_pause_after_it():
+    later = rfc3339(START + DAY)
+    running = job(an_entry("b", since=later), name="other")
+    waiting = job(pause_seconds=HOUR)
+    assert topics(DAY, waiting, running) == ["north Standstill"], "it waits for something else"
+    waiting = with_status(waiting, replace(waiting.status, waiting="a: b of job other is in progress"))
+    assert topics(DAY, waiting, running) == []
+    ended = with_status(running, JobStatus(phase="Completed", completion_time=later))
+    assert topics(DAY + HOUR / 2, job(pause_seconds=HOUR), ended) == []
+    assert topics(DAY + 2 * HOUR, job(pause_seconds=HOUR), ended) == ["north Standstill"]

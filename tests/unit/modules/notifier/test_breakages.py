@@ -13,7 +13,7 @@ from tests.support.year.year import Year
 
 
 def test_missing_permission_is_told_until_it_is_granted(tmp_path):
-    BrokenFleet(0, tmp_path, "permission").run()
+    BrokenFleet(2, tmp_path, "permission").run()
 
 
 @pytest.mark.exhaustive

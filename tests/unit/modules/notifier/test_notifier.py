@@ -102,7 +102,7 @@ class Cluster:
             peers.answer(GetConfigMap, lambda _: dict(self.config_map))
             peers.answer(PatchObject, self.patch)
             peers.publish(LeadershipChanged(until=until))
-            await asyncio.sleep(MINUTE)
+            await asyncio.sleep(2 * MINUTE)
             yield peers
 
 
