@@ -59,7 +59,8 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
     cases = Counter(function_of(item.nodeid) for item in items if not item.get_closest_marker("exhaustive"))
     for item in items:
         function = function_of(item.nodeid)
-        if function.startswith("tests/unit/") and slow.get(function, 0) * cases[function] >= SWEEP:
+        may_move = function.startswith("tests/unit/") and not item.get_closest_marker("main_path")
+        if may_move and slow.get(function, 0) * cases[function] >= SWEEP:
             item.add_marker(pytest.mark.system)
     packages = set()
     for item in sorted(items, key=lambda item: slow.get(function_of(item.nodeid), 0)):

@@ -8,6 +8,7 @@ pytestmark = pytest.mark.long
 
 
 @pytest.mark.parametrize("seed", range(len(EFFECTS)), ids=EFFECTS)
+@pytest.mark.main_path
 def test_bad_release_passes_no_stage_that_it_has_harmed(seed):
     outcome = run_case(seed, is_bad=True)
     assert (outcome.passed_with_harm, outcome.installed > 0) == ([], True)

@@ -52,6 +52,8 @@ def assert_expected_messages(year, score):
 
 
 @pytest.mark.long
+@pytest.mark.main_path
+@pytest.mark.timeout(900)
 def test_small_fleet_needs_no_operator(tmp_path):
     score = run_good_year(Year(3, tmp_path, **SMALL))
     assert max(score.stopped_bad.values()) == 3, "no bad release got beyond its canaries"
