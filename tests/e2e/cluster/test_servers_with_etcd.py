@@ -68,7 +68,6 @@ def voters(cluster):
     }
 
 
-@pytest.mark.exhaustive
 def test_daemon_set_publishes_the_members_and_closes_the_gate(cluster, workstation, members, record_property):
     (install,) = blocks("etcd.md", "Set-up")
     record_property("transcript", workstation.type(install))
