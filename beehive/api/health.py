@@ -52,7 +52,7 @@ def may_be_unhealthy(node: Node, reported: str = "") -> bool:
     if health_count == 0:
         return False
     healthy_count = text.count(f'"state":"{HEALTHY}"')
-    if healthy_count != health_count:
+    if healthy_count != health_count or '"repeating":' in text:
         return True
     # Even a healthy target counts as unknown while its agent is disconnected.
     return not reported and _is_absent(node)

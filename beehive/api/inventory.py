@@ -95,6 +95,8 @@ class Health(Struct, frozen=True, kw_only=True, rename="camel", omit_defaults=Tr
     and so reports no counts."""
     is_new: bool = False
     """Whether that is from less than a day."""
+    repeating: str = ""
+    """The kind of interruption, such as `unclean boot`, that keeps happening since the upgrade although it was rare."""
     is_booting: bool = False
     """Whether the target still has time to come back after a boot of either kind."""
 

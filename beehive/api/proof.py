@@ -79,6 +79,11 @@ def describe_excess(counts: RunCounts, soak: int) -> str | None:
     return f"{seen}, and {getattr(counts.past, kind) or 'none'} in the {days} before"
 
 
+def describe_repeating(health: Health) -> str:
+    """Describe `Health.repeating`, to follow the name of the target."""
+    return f"has one {health.repeating} after another, unlike before its upgrade"
+
+
 def _count(number: int, noun: str) -> str:
     return f"{number:,} {noun}{'' if number == 1 else 's'}"
 

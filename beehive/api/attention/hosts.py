@@ -177,7 +177,7 @@ def _list_other_changes(objects: Objects) -> Iterator[_Change]:
     broken = {}
     for name, node in suspects.items():
         for target, health in _last_health(node, None, of_all=True).items():
-            if health.is_broken:
+            if health.is_broken or health.repeating:
                 broken[name] = node
             record = installation_on(node, installation_key(node, target))
             if record is None or record.result not in (installation.SUCCEEDED, installation.FAILED):
@@ -209,6 +209,8 @@ def _judge_change(change: _Change, now: float) -> Problem | None:
         is_stopped = health.is_stopped and (was_running or health.host == HOST_SHUTTING_DOWN)
         if health.is_broken and not is_stopped:
             return _problem(change, Topic.BROKEN, f"{target} is {health.state} ({health.reason or health.failure})")
+        if health.repeating:
+            return _problem(change, Topic.BROKEN, f"{target} has one {health.repeating} after another")
     if absence.is_away(node):
         return _judge_absence(change, now)
     has_stayed_not_ready = not is_ready(node) and seconds(ready_changed_at(node)) <= change.ended + PATIENCE

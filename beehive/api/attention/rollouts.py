@@ -52,11 +52,12 @@ def _position(status: RolloutStatus) -> tuple[object, ...]:
     reported = condition(status.conditions or (), NEEDS_ATTENTION)
     stands = reported is not None and reported.reason == Topic.STANDSTILL
     is_idle = status.phase == api.COMPLETED and not status.behind and not stands
-    explained = (*_WAITS_FOR_UPGRADED, RolloutReason.SOAKING, RolloutReason.WAITING_FOR_SERVERS)
+    explained = (RolloutReason.SOAKING, RolloutReason.WAITING_FOR_SERVERS)
     return (
         (status.observed_generation, status.revision, status.attempt, status.is_auto_suspended),
         (status.stage, status.updated, status.failed, status.failure is None, is_idle),
         (status.phase == api.AWAITING_APPROVAL, status.phase == api.ROLLING_BACK),
+        status.reason in _WAITS_FOR_UPGRADED,  # A host in a boot loop alternates between these.
         status.reason if status.reason in explained else None,
     )
 

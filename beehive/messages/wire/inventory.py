@@ -74,6 +74,7 @@ def _health(health: Health) -> Health:
         reason=_text(health.reason, MAX_HEALTH_TEXT),
         failure=_text(health.failure, MAX_HEALTH_TEXT),
         failed_at=_bounded(health.failed_at),
+        repeating=_text(health.repeating),
         host=_text(health.host),
         steady_since=_bounded(health.steady_since),
         counts=_counts(health.counts) if health.counts and health.asked_at else None,

@@ -124,7 +124,15 @@ def _explain(snapshot: Snapshot, evidence: Evidence) -> str:
             "at the version, but down or unhealthy",
             _find_broken(snapshot, sorted(snapshot.facts.troubled & snapshot.index.by_state[UPDATED])),
         ),
-        ("at the version, but unusually absent", snapshot.filter(evidence.find(Finding.ABSENT), UPDATED)),
+        (
+            "at the version, but unusually absent",
+            [
+                name
+                for name in snapshot.filter(evidence.find(Finding.ABSENT), UPDATED)
+                if name not in snapshot.observed.online
+            ],
+        ),
+        ("at the version, but interrupted again and again", evidence.find(Finding.REPEATING)),
         ("held", snapshot.find(HELD)),
         ("newer, and left alone", snapshot.find(NEWER, SUPERSEDED)),
         (f"without the target {snapshot.template.target}", snapshot.find(NO_TARGET)),

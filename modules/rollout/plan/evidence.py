@@ -73,8 +73,9 @@ class Evidence:
 
     def find_pause(self) -> Step | None:
         """Return why no further node may start: the hosts that are bad, down or unusually absent are too many."""
-        names = self.find(Finding.BAD, Finding.ABSENT, Finding.DOWN)
-        if not names or (self.spare(self.find(Finding.ABSENT, Finding.DOWN)) >= 0 and len(names) < self._upgraded):
+        unsteady = self.find(Finding.ABSENT, Finding.DOWN, Finding.REPEATING)
+        names = sorted((*self.find(Finding.BAD), *unsteady))
+        if not names or (self.spare(unsteady) >= 0 and len(names) < self._upgraded):
             return None
         if absent := self.find(Finding.ABSENT):
             step = wait_for_absent(self.snapshot, absent, "no further node starts until these hosts return")
@@ -182,11 +183,15 @@ def wait_for_absent(snapshot: Snapshot, names: Iterable[str], heading: str = "wa
     reasons = set()
     for name in names:
         seen = snapshot.nodes[name]
-        if seen.presence is Presence.PRESENT and seen.health and seen.health.is_broken:
+        if seen.health and seen.health.repeating:
+            by_cause[f"with one {seen.health.repeating} after another"].append(name)
+            reasons.add(RolloutReason.HEALTH_UNKNOWN)
+        elif seen.presence is Presence.PRESENT and seen.health and seen.health.is_broken:
             by_cause["with a stopped service"].append(name)
             reasons.add(RolloutReason.TARGETS_DOWN)
         else:
-            by_cause[(Presence.RECOVERING if seen.presence is Presence.PRESENT else seen.presence).value].append(name)
+            is_back = seen.presence is Presence.PRESENT or (seen.presence is Presence.SILENT and seen.can_answer)
+            by_cause[(Presence.RECOVERING if is_back else seen.presence).value].append(name)
             reasons.add(RolloutReason.HEALTH_UNKNOWN if seen.is_overdue else RolloutReason.NODES_AWAY)
     reason = min(
         reasons, key=(RolloutReason.HEALTH_UNKNOWN, RolloutReason.TARGETS_DOWN, RolloutReason.NODES_AWAY).index

@@ -32,7 +32,7 @@ _MAX_DELAY = 3650 * proof.DAY
 """A host can report counts whose soak would end beyond any date."""
 _CHECKPOINTS = 20
 """How often in a soak the status notes that the cloud still observes the hosts that have no counts."""
-_DOUBTS = (Finding.ABSENT, Finding.DOWN, Finding.UNKNOWN, Finding.INTERRUPTED)
+_DOUBTS = (Finding.ABSENT, Finding.DOWN, Finding.REPEATING, Finding.UNKNOWN, Finding.INTERRUPTED)
 _OPEN = (*_DOUBTS, Finding.AWAY, Finding.ASKED, Finding.RUNNING)
 
 
@@ -187,7 +187,7 @@ def _hosts_are_as_steady_as_before(soak: _Soak) -> Step | None:
     """Say what was seen on the hosts that must make up for interruptions, once that has taken too long."""
     snapshot = soak.snapshot
     doubted = _find_doubted(soak)
-    interrupted = soak.evidence.find(Finding.INTERRUPTED)
+    interrupted = soak.evidence.find(Finding.INTERRUPTED, Finding.REPEATING)
     is_late = snapshot.observed.now >= (seconds(snapshot.status.doubt_end_time) or math.inf)
     if not (doubted and interrupted and is_late):
         return None
@@ -205,6 +205,8 @@ def _hosts_are_as_steady_as_before(soak: _Soak) -> Step | None:
 
 
 def _explain_excess(soak: _Soak) -> str:
+    if repeating := soak.evidence.find(Finding.REPEATING):
+        return f"; {repeating[0]} {soak.evidence.verdicts[repeating[0]].reason}"
     interrupted = soak.evidence.find(Finding.INTERRUPTED)
     return f"; {interrupted[0]} has had {soak.evidence.verdicts[interrupted[0]].reason}" if interrupted else ""
 

@@ -11,7 +11,7 @@ from msgspec.structs import replace
 from beehive.api import proof
 from beehive.api.health import NOT_CONNECTED
 from beehive.api.inventory import Health, RunCounts
-from beehive.api.noderollout import NodeSoak, StageStatus
+from beehive.api.noderollout import ALL_STAGES, NodeSoak, StageStatus, is_promoted
 from beehive.environment import rfc3339
 from modules.rollout.plan import readiness, soak_clock
 from modules.rollout.plan.classify import Snapshot
@@ -30,6 +30,7 @@ class Finding(Enum):
     BAD = "bad"
     ABSENT = "unusually absent"
     DOWN = "down without having failed, or not known to have recovered"
+    REPEATING = "interrupted again and again at present"
     UNKNOWN = "of unknown health"
     INTERRUPTED = "interrupted more often than its past predicts"
     AWAY = "away as usual, or just back"
@@ -53,7 +54,7 @@ class Verdict(NamedTuple):
 
 
 def judge_present_state(snapshot: Snapshot, name: str, row: StageStatus) -> Verdict | None:
-    """Return the verdict of a host that is bad, down or unusually absent, and None for any other."""
+    """Return the verdict of a host that is bad, down, unusually absent or keeps being interrupted, or else None."""
     seen = snapshot.nodes[name]
     health = seen.health
     if health and health.failure:
@@ -64,13 +65,20 @@ def judge_present_state(snapshot: Snapshot, name: str, row: StageStatus) -> Verd
             if health.asked_at:
                 return Verdict(Finding.BAD, health.failure)
             return Verdict(Finding.DOWN, health.failure, due=0.0 if seen.can_answer else math.inf)
-    return _judge_availability(seen)
+    return _judge_availability(snapshot, seen, row)
 
 
-def _judge_availability(seen: ObservedNode) -> Verdict | None:
+def _judge_availability(snapshot: Snapshot, seen: ObservedNode, row: StageStatus) -> Verdict | None:
+    health = seen.health
     if seen.is_unusually_absent:
         return Verdict(Finding.ABSENT)
-    return Verdict(Finding.DOWN, seen.health.reason) if seen.health and seen.health.is_broken else None
+    if health and health.is_broken:
+        return Verdict(Finding.DOWN, health.reason)
+    if health is None or not health.repeating:
+        return None
+    # Whoever promotes one stage accepts what its hosts show. A full promotion comes before they show anything.
+    is_accepted = row.promoted_time and not is_promoted(snapshot.rollout, snapshot.status, ALL_STAGES)
+    return None if is_accepted else Verdict(Finding.REPEATING, proof.describe_repeating(health))
 
 
 def judge_after_stage(snapshot: Snapshot, name: str, row: StageStatus, stored: NodeSoak | None) -> Verdict | None:
@@ -90,7 +98,7 @@ def judge_after_stage(snapshot: Snapshot, name: str, row: StageStatus, stored: N
     is_recovering = seen.can_answer and seen.is_soaking and health.is_working
     if memory.recovered or (is_recovering and health.asked_at >= due):
         memory = NodeSoak(name=name, failed_at=memory.failed_at, recovered=True)
-        return (_judge_availability(seen) or Verdict(Finding.PROVED))._replace(memory=memory)
+        return (_judge_availability(snapshot, seen, row) or Verdict(Finding.PROVED))._replace(memory=memory)
     return verdict._replace(memory=memory, due=due if is_recovering else math.inf)
 
 
@@ -126,7 +134,7 @@ class SoakJudge:
         observed_at = seconds(row.observed_time)
         self._unobserved_from = observed_at if 0 < observed_at < int(snapshot.observed.since) else None
         self.suspected: list[str] = []
-        """The nodes whose agents must say whether something explains that the Node was not Ready."""
+        """The nodes whose agents are asked at once, because the Node was not Ready or the host has booted."""
         self.uses_clocks = False
 
     def judge(self, name: str) -> Verdict:
@@ -144,10 +152,10 @@ class SoakJudge:
         lapse = readiness.find_lapse(seen, start, self._now)
         if lapse is readiness.Lapse.CERTAIN or name in self._unhealthy:
             return Verdict(Finding.BAD)
-        if lapse:
+        if lapse or _is_back_without_counts(seen):
             self.suspected.append(name)
         verdict = self._judge_proof(name, seen, start, is_suspected=lapse is not None)
-        if state:
+        if state and (state.finding, verdict.finding) != (Finding.REPEATING, Finding.INTERRUPTED):
             return state._replace(memory=verdict.memory)
         # A host that has joined the stage late does not prolong its soak, unless something speaks against it.
         is_excused = start > self._start and verdict.finding is Finding.RUNNING
@@ -220,6 +228,11 @@ class SoakJudge:
         if is_suspected or not (seen.can_answer and has_counts and health.asked_at >= due):
             return Verdict(Finding.INTERRUPTED, excess, due) if excess else Verdict(Finding.ASKED, UNANSWERED, due)
         return Verdict(Finding.PROVED, due=0.0)
+
+
+def _is_back_without_counts(seen: ObservedNode) -> bool:
+    """Return whether a host that is booting must be asked now, as it may go down again before it has recovered."""
+    return seen.health is not None and seen.health.is_booting and seen.health.counts is None
 
 
 def _explain_unknown(seen: ObservedNode, health: Health, *, is_online: bool) -> str | None:

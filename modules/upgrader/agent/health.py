@@ -57,8 +57,10 @@ _MAX_CLOCK_ERROR = 20.0
 _MAX_EXITS = 3
 _EXIT_PERIOD = 1800.0
 """A service keeps exiting if it does so this many times within this many seconds."""
+_MIN_EXIT_PERIOD = 60.0
+"""A short past cannot show that it did not do so before. The period then shrinks with the past, down to this."""
 _QUIET_PAST = 100
-"""It also does after twice as many exits, if its past without any is this many times as long as its runs are now."""
+"""Twice as many exits count too, if its past without any is this many times as long as its runs are now."""
 _log = logging.getLogger(__name__)
 
 
@@ -242,7 +244,13 @@ class HealthMonitor:
 
     def _with_host(self, health: Health, counts: TargetCounts) -> Health:
         host = HOST_SHUTTING_DOWN if self._is_shutting_down else health.host
-        return replace(health, host=host, usual_absence=counts.usual_absence, is_new=counts.is_new)
+        return replace(
+            health,
+            host=host,
+            usual_absence=counts.usual_absence,
+            is_new=counts.is_new,
+            repeating=counts.find_series() or "",
+        )
 
     def _read_records(self) -> None:
         """Reload keadm's records if their directory has changed or an attempt is unfinished."""
@@ -379,7 +387,8 @@ class HealthMonitor:
         since = counts.since
         if not exit_times or past.exits:
             return None
-        if len(followed.exit_times) == _MAX_EXITS and exit_times[-1] - followed.exit_times[0] <= _EXIT_PERIOD:
+        period = min(_EXIT_PERIOD, max(_MIN_EXIT_PERIOD, past.seconds / _QUIET_PAST))
+        if len(followed.exit_times) == _MAX_EXITS and exit_times[-1] - followed.exit_times[0] <= period:
             return f"keeps exiting: {_MAX_EXITS} times within {_EXIT_PERIOD / 60:g} minutes"
         if since.exits >= 2 * _MAX_EXITS and _QUIET_PAST * (since.seconds + since.away) < since.exits * past.seconds:
             return f"keeps exiting: {since.exits} times since the upgrade, and never before"

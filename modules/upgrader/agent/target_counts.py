@@ -8,12 +8,19 @@ from msgspec import Struct
 from msgspec.structs import astuple
 
 from beehive.api.inventory import Counts, RunCounts
-from beehive.api.proof import DAY
+from beehive.api.proof import DAY, HOUR, INTERRUPTIONS
 
 _WEEK = 7 * DAY
 _KEPT_WEEKS = 4
 _ABSENCE_STEP = 1.25
 """The usual absence is the longest one times this, rounded up to a power of it, so that it rarely changes the Node."""
+_SERIES = range(4, 9)
+"""So many interruptions of one kind are a series if they are at most `_MAX_SPACING` apart on average, and the past
+gives them less than `_MAX_CHANCE`."""
+_MAX_SPACING = 3 * HOUR
+_MAX_CHANCE = 1e-5
+_MIN_CALM = 600
+"""A series has ended after three times its spacing without another interruption, and at least so many seconds."""
 
 
 class _Week(Struct, omit_defaults=True):
@@ -44,14 +51,25 @@ class TargetCounts(Struct):
     failures: int = 0
     failed_after: int = 0
     """The running time in `since` at the last failure."""
+    recent: dict[str, list[int]] = {}
+    """By kind, the running time in `since` at each of the last interruptions that may belong to a series."""
+    follows_series: bool = False
+    """Whether the release before this one ended in a series."""
     examined_until: float | None = None
     """The `RunEnd.at` after which this boot's ends have yet to be judged. None means that they are excused."""
     change: str = ""
     """The target's last change of any kind when `examined_until` was set."""
 
     def begin_release(self, *, was_withdrawn: bool) -> None:
-        """Begin to count for another release. The time under a withdrawn one must not excuse its successor."""
-        if not was_withdrawn:
+        """Begin to count for another release. The time under a withdrawn one must not excuse its successor.
+
+        Neither must a series of interruptions, unless two releases in a row have passed their stages with it.
+        """
+        has_series = self.find_series() is not None
+        is_suspect = has_series and not self.follows_series
+        self.follows_series = has_series and not was_withdrawn
+        self.recent = {}
+        if not (was_withdrawn or is_suspect):
             self.past = _join_short([*self.past, *self.weeks])[-_KEPT_WEEKS:]
         self.past = self.past or [_Week()]
         self.since = Counts()
@@ -64,6 +82,36 @@ class TargetCounts(Struct):
             self.weeks = [*self.weeks, _Week()][-_KEPT_WEEKS:]
         self.since = _total((self.since, counts))
         self.weeks[-1].counts = _total((self.weeks[-1].counts, counts))
+
+        for kind in INTERRUPTIONS:
+            if number := getattr(counts, kind):
+                self._note_recent(kind, number)
+
+    def _note_recent(self, kind: str, number: int) -> None:
+        """Note interruptions, or take one back. Only a series that begins in a release's first week counts."""
+        times = self.recent.pop(kind, [])
+        if number < 0:
+            self.recent[kind] = times[:number]
+        elif self.past and (len(self.weeks) == 1 or self._is_series(kind, times)):
+            self.recent[kind] = (times + [self.since.seconds] * number)[-_SERIES[-1] :]
+
+    def find_series(self) -> str | None:
+        """Name the kind of interruption that keeps happening now, which no running time from before can make up for."""
+        return next(
+            (noun for kind, noun in INTERRUPTIONS.items() if self._is_series(kind, self.recent.get(kind, []))), None
+        )
+
+    def _is_series(self, kind: str, times: list[int]) -> bool:
+        if len(times) < _SERIES[0]:
+            return False
+        past = self.report().past
+        rate = (getattr(past, kind) + 1) / max(past.seconds, HOUR)
+        for gaps in range(_SERIES[0] - 1, len(times)):
+            span = times[-1] - times[-1 - gaps]
+            goes_on = self.since.seconds - times[-1] < max(_MIN_CALM, 3 * span / gaps)
+            if goes_on and span <= gaps * _MAX_SPACING and (rate * span) ** gaps / math.factorial(gaps) < _MAX_CHANCE:
+                return True
+        return False
 
     def note_failure(self) -> None:
         self.failures += 1

@@ -69,7 +69,7 @@ class Fault(NamedTuple):
 
 def draw_fault(random, soak, effect):
     length = spread(random, HOUR, 10 * DAY) if effect == "power-off" else spread(random, 20, HOUR)
-    rhythm = Rhythm(soak * spread(random, 0.03, 1.5), random.random() < 0.5, length)
+    rhythm = Rhythm(soak * spread(random, 0.02, 1.5), random.random() < 0.5, length)
     return Fault(effect, spread(random, 10, soak), rhythm, random.choice([1, random.uniform(0.3, 1)]))
 
 

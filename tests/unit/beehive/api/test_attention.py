@@ -170,6 +170,11 @@ def test_broken_hosts_are_named_worst_first_within_the_tolerance_and_without_the
     assert "the disk is full" in notice.cause
 
 
+def test_host_in_a_boot_loop_is_named_after_its_rollout():
+    looping = host("a", replace(UP, repeating="unclean boot"), version=NEW, record={"result": "Succeeded"})
+    assert topics(0, completed(), hosts=[looping]) == ["a Broken"]
+
+
 def test_host_stays_repaired_through_its_nights():
     failed = job(an_entry("a", "Failure", reason_code="RollbackFailed"), phase="Completed")
     assert topics(0, failed, hosts=[host(health=CRASHED)]) == ["a RollbackFailed"]

@@ -376,6 +376,24 @@ def test_crash_beyond_the_tolerance_stops_the_catch_up_until_that_host_has_soake
     assert (sim.status.phase, sim.versions(BROKER)) == ("Completed", {NEW: 5})
 
 
+@pytest.mark.parametrize("moment", ["approval", "later stage", "catch-up"])
+def test_boot_loop_that_begins_after_the_proof_stops_further_nodes_until_it_ends(moment):
+    sim = soaking(stage={"approval": "Manual"} if moment == "approval" else None)
+    sim.slow = set(sim.nodes) if moment == "later stage" else set()
+    sim.run(20 * SOAK)
+    broker(sim).health = HEALTHY | {"repeating": "unclean boot"}
+    started = len(sim.started)
+    sim.add_node("late")
+    sim.slow.clear()
+    if moment == "approval":
+        sim.annotate(actions.approve(sim.rollout, "canary"))
+    sim.run()
+    assert (len(sim.started), "one unclean boot after another" in sim.status.waiting) == (started, True)
+    broker(sim).health = HEALTHY
+    sim.run()
+    assert sim.versions(BROKER) == {NEW: 5}
+
+
 def test_host_that_keeps_crashing_does_not_recover_between_its_crashes():
     sim = completed()
     for _ in range(4):

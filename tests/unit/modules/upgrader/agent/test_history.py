@@ -49,6 +49,32 @@ def test_time_under_a_bad_release_does_not_excuse_the_next(machine, way):
     assert describe_excess(counts, HOUR) == (seen if way == "configured" else None)
 
 
+@pytest.mark.parametrize("is_habit", [False, True])
+def test_boot_loop_is_reported_while_it_lasts_unless_it_is_a_habit(machine, is_habit):
+    lose_power(machine, 12) if is_habit else machine.wait(3 * DAY)
+    upgrade(machine)
+    machine.wait(DAY)
+    lose_power(machine, 4)
+    assert (machine.ask().repeating, machine.wait(HOUR).repeating) == ("" if is_habit else "unclean boot", "")
+
+
+def test_boot_loop_becomes_the_past_only_after_a_second_release_has_passed_with_it(machine):
+    machine.wait(3 * DAY)
+    upgrade(machine)
+    for minor, expected in ((3, 0), (4, 4)):
+        lose_power(machine, 4)
+        upgrade(machine, f"v1.{minor - 1}.0", f"v1.{minor}.0")
+        assert machine.ask().counts.past.unclean_boots == expected
+
+
+def test_exits_on_a_host_without_a_past_are_only_doubt(machine):
+    upgrade(machine)
+    for _ in range(6):
+        machine.unit.exit(0)
+        machine.unit.run()
+        assert machine.wait(300).failure == ""
+
+
 def test_version_that_was_installed_by_hand_is_counted_from_then(machine):
     for version in ("v1.1.0", "v1.2.0"):
         machine.service.monitor._version = lambda *_, version=version: version
