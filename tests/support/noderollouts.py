@@ -40,7 +40,7 @@ INVALID: dict[str, tuple[dict[str, Any], str, str, bool]] = {
     "zone": (_window(timeZone="Mars/Olympus"), "spec.template.windows[0].timeZone", "Europe/Berlin", False),
     "follow without a source": (manifest(follow={}), "spec.follow", "k3s/v1.33", False),
     "follow a URL": (manifest(follow={"channel": "https://example.org/a"}), "spec.follow.channel", "k3s/v1.33", False),
-    "follow a pattern": (manifest(follow={"tags": "2.*"}), "spec.follow.tags", ">=2.1.0 <3.0.0", False),
+    "follow a pattern": (manifest(follow={"tags": "release-*"}), "spec.follow.tags", ">=2.1.0 <3.0.0", False),
     "follow with digests": (
         manifest(follow={"tags": ">=1.0.0"}, template={"imageDigestGatter": {"amd64": "sha256:" + "a" * 64}}),
         "spec.follow", "registryAPI", False,
