@@ -5185,6 +5185,12 @@ spec:
                       description: When `beehive rollout promote` ended its soak,
                         in RFC 3339, UTC.
                       type: string
+                    promotedDespite:
+                      description: Up to 200 nodes whose interruptions that promotion
+                        has accepted, because they showed them at that time.
+                      type: array
+                      items:
+                        type: string
                     promotedBy:
                       description: The user who promoted it, if the admission webhook
                         saw the promotion.

@@ -278,6 +278,8 @@ class StageStatus(Struct, frozen=True, kw_only=True, rename="camel", omit_defaul
     count the time since then as soaked."""
     promoted_time: str | None = None
     """When `beehive rollout promote` ended its soak, in RFC 3339, UTC."""
+    promoted_despite: tuple[str, ...] | None = None
+    """Up to 200 nodes whose interruptions that promotion has accepted, because they showed them at that time."""
     promoted_by: str = ""
     """The user who promoted it, if the admission webhook saw the promotion."""
 

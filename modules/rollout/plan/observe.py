@@ -90,8 +90,8 @@ class ObservedNode(Struct, frozen=True, kw_only=True, gc=False):
 
     @property
     def has_faulty_target(self) -> bool:
-        """Whether its target is broken, or has failed since its last change."""
-        return self.health is not None and (self.health.is_broken or bool(self.health.failure))
+        """Whether its target is broken, keeps being interrupted, or has failed since its last change."""
+        return self.health is not None and (self.health.is_broken or bool(self.health.failure or self.health.repeating))
 
 
 def observe_node(

@@ -53,7 +53,7 @@ def advance(snapshot: Snapshot, share: Share, row: StageStatus, watched: Sequenc
     """Return the next step of a stage whose soak has begun, and the evidence of its `watched` hosts."""
     stage = share.stage
     now = snapshot.observed.now
-    row = _apply_promotion(snapshot, stage, row)
+    row = _apply_promotion(snapshot, stage, row, watched)
     earliest_end = min(seconds(row.soak_start_time) + stage.soak_seconds, seconds(row.promoted_time) or math.inf)
     judge = SoakJudge(snapshot, row, watched, 0 if row.promoted_time else stage.soak_seconds, earliest_end)
     verdicts = {name: judge.judge(name) for name in watched}
@@ -86,10 +86,15 @@ def advance(snapshot: Snapshot, share: Share, row: StageStatus, watched: Sequenc
     ), evidence
 
 
-def _apply_promotion(snapshot: Snapshot, stage: Stage, row: StageStatus) -> StageStatus:
+def _apply_promotion(snapshot: Snapshot, stage: Stage, row: StageStatus, watched: Sequence[str]) -> StageStatus:
     """End the soak of a promoted stage now. Its checks and its hosts must still answer after that."""
     if not api.is_promoted(snapshot.rollout, snapshot.status, stage.name):
-        return replace(row, promoted_time=None, promoted_by="")
+        return replace(row, promoted_time=None, promoted_despite=None, promoted_by="")
+    if not row.promoted_time and row.phase != api.UPGRADING:  # One from before the soak has seen nothing.
+        healths = ((name, snapshot.nodes[name].health) for name in watched)
+        shown = {name for name, health in healths if health and health.repeating}
+        shown.update(memory.name for memory in row.soaks or () if memory.excess)
+        row = replace(row, promoted_despite=tuple(sorted(shown)[:_MAX_NAMED]) or None)
     promoted = row.promoted_time or rfc3339(math.ceil(snapshot.observed.now))
     return replace(row, promoted_time=promoted, promoted_by=api.promoter(snapshot.rollout))
 

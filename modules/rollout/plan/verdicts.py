@@ -11,7 +11,7 @@ from msgspec.structs import replace
 from beehive.api import proof
 from beehive.api.health import NOT_CONNECTED
 from beehive.api.inventory import Health, RunCounts
-from beehive.api.noderollout import ALL_STAGES, NodeSoak, StageStatus, is_promoted
+from beehive.api.noderollout import NodeSoak, StageStatus
 from beehive.environment import rfc3339
 from modules.rollout.plan import readiness, soak_clock
 from modules.rollout.plan.classify import Snapshot
@@ -65,10 +65,10 @@ def judge_present_state(snapshot: Snapshot, name: str, row: StageStatus) -> Verd
             if health.asked_at:
                 return Verdict(Finding.BAD, health.failure)
             return Verdict(Finding.DOWN, health.failure, due=0.0 if seen.can_answer else math.inf)
-    return _judge_availability(snapshot, seen, row)
+    return _judge_availability(seen, row)
 
 
-def _judge_availability(snapshot: Snapshot, seen: ObservedNode, row: StageStatus) -> Verdict | None:
+def _judge_availability(seen: ObservedNode, row: StageStatus) -> Verdict | None:
     health = seen.health
     if seen.is_unusually_absent:
         return Verdict(Finding.ABSENT)
@@ -76,8 +76,7 @@ def _judge_availability(snapshot: Snapshot, seen: ObservedNode, row: StageStatus
         return Verdict(Finding.DOWN, health.reason)
     if health is None or not health.repeating:
         return None
-    # Whoever promotes one stage accepts what its hosts show. A full promotion comes before they show anything.
-    is_accepted = row.promoted_time and not is_promoted(snapshot.rollout, snapshot.status, ALL_STAGES)
+    is_accepted = seen.node.metadata.name in (row.promoted_despite or ())
     return None if is_accepted else Verdict(Finding.REPEATING, proof.describe_repeating(health))
 
 
@@ -98,7 +97,7 @@ def judge_after_stage(snapshot: Snapshot, name: str, row: StageStatus, stored: N
     is_recovering = seen.can_answer and seen.is_soaking and health.is_working
     if memory.recovered or (is_recovering and health.asked_at >= due):
         memory = NodeSoak(name=name, failed_at=memory.failed_at, recovered=True)
-        return (_judge_availability(snapshot, seen, row) or Verdict(Finding.PROVED))._replace(memory=memory)
+        return (_judge_availability(seen, row) or Verdict(Finding.PROVED))._replace(memory=memory)
     return verdict._replace(memory=memory, due=due if is_recovering else math.inf)
 
 

@@ -53,6 +53,8 @@ class TargetCounts(Struct):
     """The running time in `since` at the last failure."""
     recent: dict[str, list[int]] = {}
     """By kind, the running time in `since` at each of the last interruptions that may belong to a series."""
+    series_ends: dict[str, int] = {}
+    """By kind, the running time in `since` at which its series ends unless another interruption follows."""
     follows_series: bool = False
     """Whether the release before this one ended in a series."""
     examined_until: float | None = None
@@ -69,6 +71,7 @@ class TargetCounts(Struct):
         is_suspect = has_series and not self.follows_series
         self.follows_series = has_series and not was_withdrawn
         self.recent = {}
+        self.series_ends = {}
         if not (was_withdrawn or is_suspect):
             self.past = _join_short([*self.past, *self.weeks])[-_KEPT_WEEKS:]
         self.past = self.past or [_Week()]
@@ -89,29 +92,37 @@ class TargetCounts(Struct):
 
     def _note_recent(self, kind: str, number: int) -> None:
         """Note interruptions, or take one back. Only a series that begins in a release's first week counts."""
-        times = self.recent.pop(kind, [])
+        times = self.recent.get(kind, [])
+        now = self.since.seconds
+        previous = times[-1] if times else now
+        goes_on = now < self.series_ends.get(kind, 0)
         if number < 0:
-            self.recent[kind] = times[:number]
-        elif self.past and (len(self.weeks) == 1 or self._is_series(kind, times)):
-            self.recent[kind] = (times + [self.since.seconds] * number)[-_SERIES[-1] :]
+            times = times[:number]
+            self.series_ends.pop(kind, None)
+        elif self.past and (len(self.weeks) == 1 or goes_on):
+            times = (times + [now] * number)[-_SERIES[-1] :]
+        self.recent[kind] = times
+        spacing = self._find_spacing(kind, times)
+        if spacing is None and goes_on and number > 0:  # A series that was found ends only with a calm time.
+            self.series_ends[kind] += now - previous
+        elif spacing is not None:
+            self.series_ends[kind] = times[-1] + max(_MIN_CALM, 3 * spacing)
 
-    def find_series(self) -> str | None:
-        """Name the kind of interruption that keeps happening now, which no running time from before can make up for."""
-        return next(
-            (noun for kind, noun in INTERRUPTIONS.items() if self._is_series(kind, self.recent.get(kind, []))), None
-        )
-
-    def _is_series(self, kind: str, times: list[int]) -> bool:
-        if len(times) < _SERIES[0]:
-            return False
+    def _find_spacing(self, kind: str, times: list[int]) -> int | None:
+        """Return the mean spacing of the longest series with which these interruptions end, if they do."""
         past = self.report().past
         rate = (getattr(past, kind) + 1) / max(past.seconds, HOUR)
-        for gaps in range(_SERIES[0] - 1, len(times)):
+        for gaps in reversed(range(_SERIES[0] - 1, len(times))):
             span = times[-1] - times[-1 - gaps]
-            goes_on = self.since.seconds - times[-1] < max(_MIN_CALM, 3 * span / gaps)
-            if goes_on and span <= gaps * _MAX_SPACING and (rate * span) ** gaps / math.factorial(gaps) < _MAX_CHANCE:
-                return True
-        return False
+            if span <= gaps * _MAX_SPACING and (rate * span) ** gaps / math.factorial(gaps) < _MAX_CHANCE:
+                return span // gaps
+        return None
+
+    def find_series(self) -> str | None:
+        """Name the kind of interruption that keeps happening now. Running time from before cannot make up for that."""
+        return next(
+            (noun for kind, noun in INTERRUPTIONS.items() if self.since.seconds < self.series_ends.get(kind, 0)), None
+        )
 
     def note_failure(self) -> None:
         self.failures += 1

@@ -394,6 +394,20 @@ def test_boot_loop_that_begins_after_the_proof_stops_further_nodes_until_it_ends
     assert sim.versions(BROKER) == {NEW: 5}
 
 
+@pytest.mark.parametrize("was_shown", [True, False])
+def test_promotion_accepts_only_a_boot_loop_that_was_shown(was_shown):
+    sim = soaking()
+    looping = HEALTHY | {"repeating": "unclean boot"}
+    broker(sim).health = looping if was_shown else HEALTHY
+    sim.run()
+    sim.annotate(actions.promote(sim.rollout))
+    sim.run()
+    broker(sim).health = looping
+    sim.add_node("late")
+    sim.run()
+    assert sim.versions(BROKER)[NEW] == (5 if was_shown else 4)
+
+
 def test_host_that_keeps_crashing_does_not_recover_between_its_crashes():
     sim = completed()
     for _ in range(4):

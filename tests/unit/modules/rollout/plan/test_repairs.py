@@ -67,6 +67,21 @@ def test_node_that_a_release_has_left_not_ready_is_repaired():
     assert (broker(sim, first).version, len(sim.started)) == (FIX, 2)
 
 
+def test_canary_in_a_boot_loop_is_not_replaced_while_it_is_off():
+    sim, first = following()
+    broker(sim, first).health |= {"repeating": "shutdown"}
+    sim.run()
+    sim.run(30 * SOAK)
+    sim.leave(first, shuts_down=True)
+    sim.run()
+    sim.run(4 * SOAK)
+    offer(sim, FIX)
+    assert (sim.status.version, len(sim.started)) == (FIX, 1)
+    sim.come_back(first)
+    sim.run()
+    assert broker(sim, first).version == FIX
+
+
 def test_release_that_cuts_off_its_canary_takes_no_second_one():
     sim, first = following()
     sim.leave(first)

@@ -67,6 +67,15 @@ def test_boot_loop_becomes_the_past_only_after_a_second_release_has_passed_with_
         assert machine.ask().counts.past.unclean_boots == expected
 
 
+def test_series_ends_only_with_a_calm_time(machine):
+    upgrade(machine)
+    lose_power(machine, 8)
+    for _ in range(8):
+        machine.reboot(is_clean=False)
+        assert machine.wait(600).repeating == "unclean boot"
+    assert machine.wait(HOUR).repeating == ""
+
+
 def test_exits_on_a_host_without_a_past_are_only_doubt(machine):
     upgrade(machine)
     for _ in range(6):
