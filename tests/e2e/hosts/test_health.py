@@ -150,6 +150,7 @@ def test_dry_run_names_each_obstacle(host):
     subprocess.run(["chattr", "-i", host.layout.executable], check=True)
 
 
+@pytest.mark.exhaustive
 def test_frozen_version_is_rolled_back(host):
     start(host)
     until_verifying(host)

@@ -76,6 +76,7 @@ def joining(host: Bare, cluster: Cluster, token: str, installer: str = INSTALL) 
     )
 
 
+@pytest.mark.exhaustive
 def test_install_joins_is_idempotent_and_survives_a_reboot(bare: Make, cluster: Cluster) -> None:
     host, token = bare(), cluster.cloud.join_token()
     line = joining(host, cluster, token)

@@ -49,6 +49,7 @@ def assert_each_ran_once(status, saw):
 
 @pytest.mark.timeout(900)
 @pytest.mark.parametrize("field", ["90s"], indirect=True)
+@pytest.mark.exhaustive
 def test_only_the_nodes_of_a_hub_that_ends_reconnect(field, nats):
     killed, stopped, _ = field.hubs
     with field.edges(LONG, work=0.5, repeat=5.0, linger=15.0) as edges:

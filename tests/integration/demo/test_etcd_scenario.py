@@ -22,6 +22,7 @@ def options(directory, etcd):
     return {"env": {"PATH": path, "HOME": str(directory), "TMPDIR": str(directory), "LANG": "C.UTF-8"}, "text": True}
 
 
+@pytest.mark.exhaustive
 def test_node_passes_through_all_states_and_the_upgrade_waits(tmp_path):
     done = subprocess.run((*DEMO, "--json"), capture_output=True, check=False, **options(tmp_path, PACKAGED_ETCD))
     assert done.returncode == 0, done.stderr

@@ -40,6 +40,7 @@ def generate(seed):
 @pytest.mark.parametrize(
     "seed", [pytest.param(seed, marks=() if seed in QUICK else pytest.mark.exhaustive) for seed in SEEDS]
 )
+@pytest.mark.exhaustive
 async def test_etcd_survives_every_restart_that_the_gate_allows(seed, tmp_path, record_property):
     chance, size, faults = generate(seed)
     layout, program = SETUPS[seed % len(SETUPS) if seed >= PLAIN else 0]

@@ -81,6 +81,7 @@ def test_etcd_nodes_wait_if_nothing_probes(servers):
 @pytest.mark.parametrize(
     "how", [pytest.param(one, marks=pytest.mark.exhaustive if one in VARIANTS else ()) for one in DEPLOYMENTS]
 )
+@pytest.mark.exhaustive
 def test_no_job_stops_a_second_member(servers, how):
     with_third_server_dead(servers, how)
     assert_job_starts_nothing(servers, "etcd needs this node for its quorum")

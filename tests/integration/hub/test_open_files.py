@@ -1,5 +1,7 @@
 """A hub uses as many files as it may, and refuses nodes before it runs out of them."""
 
+import pytest
+
 from beehive_cli.demo.children import COMMAND, Child
 from tests.support.fakes.edges import names
 from tests.support.hub.processes import metric
@@ -9,6 +11,7 @@ CONNECTED = "beehive_connected_nodes"
 FULL = 'beehive_handshakes_refused_total{reason="max_nodes"'
 
 
+@pytest.mark.exhaustive
 def test_hub_raises_its_soft_limit_and_refuses_nodes_below_the_hard_one(own_apiserver, tmp_path):
     field = RolloutEnvironment(own_apiserver, tmp_path, names(301))
     cloud = field.add_cloud(lease={})

@@ -99,6 +99,7 @@ def operator(apiserver: ApiServer, tmp_path_factory: pytest.TempPathFactory) -> 
     made.cloud.end()
 
 
+@pytest.mark.exhaustive
 def test_revoked_token_is_rejected_promptly(operator: Operator) -> None:
     text = operator.does("token", "create", "--uses", "0").strip()
     assert operator.joins("op-a", text).returncode == 0

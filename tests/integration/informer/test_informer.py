@@ -115,6 +115,7 @@ async def test_server_restart_during_watch_loses_nothing(own_apiserver: ApiServe
         assert job_of(answer).status.phase == "Init"
 
 
+@pytest.mark.exhaustive
 async def test_relists_after_compaction(
     own_apiserver: ApiServer, own_place: ApiFixture, own_reach: tuple[Config, Config]
 ) -> None:

@@ -190,6 +190,7 @@ def test_separate_hubs_that_are_not_ready(installed, doctor):
     assert starting(found, "warning cloud: 2 of 3 NATS servers are ready")
 
 
+@pytest.mark.exhaustive
 def test_broken_installation(installed, doctor):
     server, cloud, upgrade = installed
     upgrade(

@@ -69,6 +69,7 @@ def test_helm_installs_and_removes_as_documented(shell: Shell, own_apiserver: Ap
     assert not shell.has("crd", CRD)
 
 
+@pytest.mark.exhaustive
 def test_documented_job_commands_work_on_finished_job(shell: Shell, own_apiserver: ApiServer) -> None:
     (jobs,) = blocks("cli.md", "Jobs")
     shell.types(blocks("beside-kubeedge.md", "Beehive instead of KubeEdge's upgrades")[0])

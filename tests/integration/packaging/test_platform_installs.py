@@ -32,6 +32,7 @@ LOCAL = {"hub": {"advertise": ["127.0.0.1"], "service": {"type": "ClusterIP"}}}
         pytest.param("argo", "beehive", "kubeedge", "127.0.0.1", "skipCrds", marks=EXHAUSTIVE),
     ],
 )
+@pytest.mark.exhaustive
 def test_installation_upgrades_and_revokes_without_drift(tmp_path, tool, release, namespace, address, variant):
     hub = {**LOCAL["hub"], "advertise": [address.strip("[]"), "127.0.0.1", "localhost"]}
     values = {"hub": hub, "webhook": {"securePort": 10250}} | {
@@ -115,6 +116,7 @@ def test_doctor_tries_what_no_object_shows(tmp_path):
         assert not [one for one in site.complaints() if one.startswith("pods: ")]
 
 
+@pytest.mark.exhaustive
 def test_guide_recovers_from_a_lost_cluster(tmp_path):
     def type_in(site, block):
         path = f"{HELM.path().parent}:{KUBECTL.path().parent}:/usr/bin:/bin"

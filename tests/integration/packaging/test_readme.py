@@ -38,6 +38,7 @@ def end_program(directory):
 
 
 @pytest.mark.timeout(300)
+@pytest.mark.exhaustive
 def test_by_hand_works_as_written(server, tmp_path):
     section = (TOP / "docs/guides/by-hand.md").read_text()
     *steps, clean_up = re.findall(r"^```\w*\n(.*?)^```", section, re.MULTILINE | re.DOTALL)

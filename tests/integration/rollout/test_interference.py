@@ -134,6 +134,7 @@ def site(shared_fleet):
     made.reset()
 
 
+@pytest.mark.exhaustive
 def test_canary_that_is_rolled_back_in_its_soak_does_not_pass(site):
     site.create({**CANARY, "soakSeconds": 3600})
     site.wait(reason="Soaking")

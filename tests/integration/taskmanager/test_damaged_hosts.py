@@ -45,6 +45,7 @@ def full_disk(directory):
         subprocess.run(["umount", "--lazy", directory], check=True)
 
 
+@pytest.mark.exhaustive
 def test_agent_that_starts_on_a_full_disk_reports_it(fleet):
     fleet.push(NEW)
     host = fleet.add_host("edge-1", schema=8, online=False)

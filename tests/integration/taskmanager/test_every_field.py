@@ -323,6 +323,7 @@ def test_kubeedge_style_example(fleet):
 
 
 @covers("target", "image", "allowVersionSkew", example="k3s-agents.yaml")
+@pytest.mark.exhaustive
 def test_k3s_agents_example(fleet):
     def inventory():
         return json.loads(fleet.server.kubectl("get", "node", "edge-1", "-o", "json"))["metadata"].get("annotations")
@@ -621,6 +622,7 @@ def test_drain_stops_waiting_for_a_pod_that_never_terminates(fleet):
 
 
 @covers("drain.timeoutSeconds", "drain.deleteEmptyDirData", "drain.force")
+@pytest.mark.exhaustive
 def test_pods_are_evicted_once_the_chart_and_their_budget_allow_it(fleet):
     server, edge_2 = fleet.server, {"nodeNames": ["edge-2"]}
     fleet.create("forbidden", drain={})

@@ -40,6 +40,7 @@ def test_job_has_three_kinds_of_outcome(fleet: Fleet) -> None:
     assert table[1].split()[:5] == ["north", NEW, "Completed", "3/3", "1"]
 
 
+@pytest.mark.exhaustive
 def test_nothing_runs_twice_when_cloud_and_agent_are_killed(fleet: Fleet) -> None:
     fleet.push(NEW, schema=8)
     first = fleet.add_host("edge-1", schema=8)

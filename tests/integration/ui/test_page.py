@@ -67,6 +67,7 @@ def paused(fleet, request):
     return name
 
 
+@pytest.mark.exhaustive
 def test_fleet_is_filtered_and_the_filter_is_in_the_url(browser, ui):
     with opened(browser, ui.address("/")) as page:
         rows = page.locator("tbody tr")

@@ -18,6 +18,7 @@ def test_invariants_hold_whatever_operators_do():
     run_state_machine_as_test(Operator, settings=settings(max_examples=EXAMPLES, stateful_step_count=30))
 
 
+@pytest.mark.exhaustive
 def test_invariants_hold_when_hosts_are_rolled_back_by_hand():
     """Among all operations, this one too rarely meets an upgraded host."""
     assert find_violation(None, FAULTS["rollback by hand"][1], examples=40) == ""
@@ -25,6 +26,7 @@ def test_invariants_hold_when_hosts_are_rolled_back_by_hand():
 
 @pytest.mark.timeout(3600)
 @pytest.mark.parametrize("others", ["", "disconnect slow_host", "retry delete_or_register_node recreate_from_git"])
+@pytest.mark.exhaustive
 def test_invariants_hold_when_targets_crash_and_agents_are_lost(others):
     machine = type("Operator", (Operator,), {"OPERATIONS": f"crash approve {others}".split()})
     run_state_machine_as_test(machine, settings=settings(max_examples=EXAMPLES, stateful_step_count=8))

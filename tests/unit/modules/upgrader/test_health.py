@@ -319,6 +319,7 @@ async def test_agent_without_its_journal_reaches_the_true_outcome(edge):
 
 
 @pytest.mark.parametrize("loss", ["emptied", "deleted", "all state"])
+@pytest.mark.exhaustive
 async def test_lost_record_ends_in_a_rollback_that_names_it(edge, loss):
     host = edge(program(NEW, manner=MIGRATES), soak=60)
     async with alone(upgrader(host)) as peers:

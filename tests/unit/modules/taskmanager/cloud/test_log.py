@@ -30,6 +30,7 @@ async def upgrade(cluster: Cluster, *, bad: int) -> None:
     await cluster.until(lambda: cluster.status().phase == "Completed", "the job ends")
 
 
+@pytest.mark.exhaustive
 async def test_large_job_logs_at_most_three_lines_per_node(
     environment: Environment, caplog: pytest.LogCaptureFixture
 ) -> None:

@@ -164,6 +164,7 @@ async def test_agent_killed_during_upgrade_reports_after_restart(host: EdgeHost,
     assert host.starts() == ([OLD, NEW] if new != CRASHING else [OLD, NEW, OLD]), "nothing is done twice"
 
 
+@pytest.mark.exhaustive
 async def test_soak_is_repeated_when_agent_and_keadm_are_killed(host: EdgeHost) -> None:
     """The version that runs after the restart is unverified. Only a keadm that finishes the soak may accept it."""
     host.config = msgspec.structs.replace(host.config, soak=Duration(5))

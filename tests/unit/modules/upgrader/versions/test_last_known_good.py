@@ -288,6 +288,7 @@ def test_script_that_is_started_through_a_link_counts_as_running(edge):
 
 @pytest.mark.parametrize("how", ["renamed over", "copied with its time", "overwritten"])
 @pytest.mark.parametrize("script", [program, python_program])
+@pytest.mark.exhaustive
 async def test_script_replaced_without_a_restart_is_not_already_at_version(edge, script, how):
     host = edge(script(NEW))
     host.host.services.stop(host.host.service)

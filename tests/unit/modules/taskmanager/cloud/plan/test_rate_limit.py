@@ -148,6 +148,7 @@ def test_retry_emits_an_event() -> None:
 
 
 @pytest.mark.parametrize("make_report", [success, rolled_back])
+@pytest.mark.exhaustive
 def test_large_job_emits_about_a_dozen_events(make_report: Any) -> None:
     job, environment = a_run(1000, failure_tolerate="1")
     job = begun(job, environment)

@@ -71,6 +71,7 @@ async def test_edits_by_hand_survive_the_update_and_the_clouds_rollback(edge: Ma
 
 
 @pytest.mark.parametrize("edit", ["broken: true\n", "broken: [\n"])
+@pytest.mark.exhaustive
 async def test_edit_that_breaks_the_rollback_is_set_aside(edge: Make, edit: str) -> None:
     host = edge()
     path = configured(host)

@@ -79,12 +79,14 @@ def test_any_cut_ends_in_a_working_version(place: Path, new: str, rollback: bool
     [(MIGRATING, False, HOT), (CRASHING, False, LOGGED), (GOOD, True, LOGGED)],
     ids=NAMES,
 )
+@pytest.mark.exhaustive
 def test_any_cut_preserves_the_database_rows(place: Path, new: str, rollback: bool, data: str) -> None:
     made = sweep(place, new, FEW, rollback=rollback, data=data)
     assert made.states > 60
     assert len(made.ends) == 1
 
 
+@pytest.mark.exhaustive
 def test_any_cut_in_a_failing_rollback_ends_where_it_began(place: Path) -> None:
     made = sweep(place, GOOD, FEW, rollback=True, wanted=f"{OLD} crash", data=LOGGED)
     assert made.states > 60
@@ -186,6 +188,7 @@ def test_no_cut_lets_a_version_pass_that_never_serves(place: Path) -> None:
 
 
 @pytest.mark.parametrize("field", ["revert", "from_backup"])
+@pytest.mark.exhaustive
 def test_any_cut_in_a_rollback_that_the_cloud_requested_restores_the_backup(place: Path, field: str) -> None:
     plan = prepared(place / "host", MIGRATING, FILE, rollback=False, wanted="", data="any file", failed=False)
     execute_plan(place / "host", plan, FILE)
@@ -211,6 +214,7 @@ def test_any_cut_in_a_rollback_that_the_cloud_requested_restores_the_backup(plac
 
 
 @pytest.mark.parametrize(("new", "end"), [(GOOD, NEW), (DEAF, OLD)])
+@pytest.mark.exhaustive
 def test_any_cut_with_a_target_that_is_replaced_while_it_runs(place: Path, new: str, end: str) -> None:
     made = sweep(place, new, FEW, target=KUBELET)
     assert made.states > 60
