@@ -1,13 +1,14 @@
 """Derive the condition `NeedsAttention` and its Events from the problems."""
 
 import hashlib
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 
 import msgspec
 from msgspec.structs import replace
 
 from beehive.api.attention import NEEDS_ATTENTION, Objects, Problem
-from beehive.api.attention.model import Work, condition_of
+from beehive.api.attention.ends import end_of_hosts, end_of_work
+from beehive.api.attention.model import NODE, Work, condition_of
 from beehive.api.meta import Condition
 from beehive.api.noderebootpolicy import NodeRebootPolicy
 from beehive.api.noderollout import NodeRollout
@@ -16,13 +17,12 @@ from beehive.messages.kubernetes import PatchJobStatus, PatchOperation, RecordEv
 from beehive.messages.reboot_policies import PutRebootPolicyStatus
 from beehive.messages.rollouts import PutRolloutStatus
 
-RESOLVED = "Resolved"
 StatusWrite = PatchJobStatus | PutRolloutStatus | PutRebootPolicyStatus
 
 
 def begin_event(problem: Problem) -> RecordEvent:
     """Return the Event for a problem. Its ID keeps a new leader from recording it again."""
-    identity = f"{problem.uid}/{problem.topic}/{problem.since}/{problem.occurrence}"
+    identity = f"{problem.uid}/{problem.topic}/{problem.since}/{problem.occurrence}/{problem.hosts}"
     return RecordEvent(
         kind=problem.kind,
         name=problem.name,
@@ -34,19 +34,29 @@ def begin_event(problem: Problem) -> RecordEvent:
     )
 
 
-def end_event(problem: Problem) -> RecordEvent:
+def end_event(problem: Problem, objects: Objects, problems: Sequence[Problem]) -> RecordEvent:
+    if problem.kind == NODE:
+        end = end_of_hosts((problem.name,), objects, problems)
+    else:
+        end = end_of_work(problem.uid, problem.topic, problem.revision, objects, problems)
     note = f"this has ended: {problem.title}"
-    return RecordEvent(kind=problem.kind, name=problem.name, uid=problem.uid, reason=RESOLVED, note=note)
+    return RecordEvent(kind=problem.kind, name=problem.name, uid=problem.uid, reason=end.value, note=note)
 
 
 def list_writes(
-    objects: Objects, problems: Sequence[Problem], lasting: Sequence[Problem], now: float
+    objects: Objects,
+    problems: Sequence[Problem],
+    lasting: Sequence[Problem],
+    now: float,
+    revisions: Mapping[str, str] | None = None,
 ) -> Iterator[StatusWrite]:
-    """Yield the writes that give each object its worst lasting problem. One that never had any is not written."""
+    """Yield the writes that give each object its worst lasting problem. One that never had any is not written.
+
+    `revisions` has, by UID, the revision in which a rollout last had a problem.
+    """
     worst = {problem.uid: problem for problem in reversed(lasting)}
     troubled = {problem.uid for problem in problems}
-    works: tuple[Work, ...] = (*objects.rollouts, *objects.policies, *objects.jobs)
-    for work in works:
+    for work in objects.works:
         stored = condition_of(work, NEEDS_ATTENTION)
         wanted = replace(stored, observed_generation=work.metadata.generation)
         if problem := worst.get(work.metadata.uid):
@@ -54,7 +64,9 @@ def list_writes(
             reason = problem.topic.value
             wanted = replace(wanted, status="True", reason=reason, message=problem.cause, last_transition_time=since)
         elif stored.status == "True" and work.metadata.uid not in troubled:
-            wanted = replace(wanted, status="False", reason=RESOLVED, message="", last_transition_time=rfc3339(now))
+            revision = (revisions or {}).get(work.metadata.uid, "")
+            end = end_of_work(work.metadata.uid, stored.reason, revision, objects, problems)
+            wanted = replace(wanted, status="False", reason=end.value, message="", last_transition_time=rfc3339(now))
         if wanted.status != "Unknown" and wanted != stored and _has_own_status(work):
             yield _write(work, wanted)
 

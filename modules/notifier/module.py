@@ -3,8 +3,10 @@
 import asyncio
 import logging
 from collections.abc import Sequence
+from functools import partial
 
 import anyio
+from msgspec.structs import replace
 
 from beehive.api.attention import Objects, Problem, Topic, find_problems
 from beehive.api.attention.model import NODE, STATED
@@ -77,6 +79,7 @@ class Notifier:
         self._first_seen: dict[tuple[str, Topic, float], float] = {}
         self._recorded: dict[tuple[str, Topic, str], Problem] = {}
         """The problems that have got their Event."""
+        self._revisions: dict[str, str] = {}
         self.warning = ""
         """Why the last pass was incomplete, or an empty string."""
         self.metrics = ModuleMetrics(*metrics.ALL)
@@ -128,21 +131,35 @@ class Notifier:
         # A kind that may not be listed has no known objects, which does not mean that their problems have ended.
         is_complete = not any(listed.is_loading or listed.problem for listed in (rollouts, policies))
         self._loop.pause = _PAUSE + _PAUSE_PER_NODE * len(nodes)
-        now = self._environment.now()
-        self._problems = await asyncio.to_thread(find_problems, objects, now)  # A large fleet would stall the loop.
-        lasting = self._find_lasting(now)
         try:
             if self._config.urls_file:
                 await self._outbox.load(self._endpoint, is_stale=is_stale)
-                standing = (
-                    set(map(notices.subject_of, self._problems)) if is_complete and now >= self._settled_at else None
-                )
-                await self._outbox.start_sending(self._group, self._list_due(objects, lasting, now), standing)
+        except BeehiveError:
+            now = self._environment.now()
+            await self._mark(objects, await self._judge(objects, now), now)
+            raise
+        now = self._environment.now()
+        lasting = await self._judge(objects, now)
+        try:
+            if self._config.urls_file:
+                knows_ends = is_complete and now >= self._settled_at
+                find_ends = partial(notices.about_ends, objects, self._problems) if knows_ends else None
+                await self._outbox.start_sending(self._group, self._list_due(objects, lasting, now), find_ends)
                 await self._outbox.store(self._endpoint)
         except BeehiveError:
             await self._mark(objects, lasting, now)
             raise
         await self._mark(objects, lasting, now)
+
+    async def _judge(self, objects: Objects, now: float) -> list[Problem]:
+        """Find the problems, remember those of hosts that are told, and return the lasting ones."""
+        known = self._outbox.broken_hosts
+        self._problems = await asyncio.to_thread(find_problems, objects, now, known)  # A large fleet takes long.
+        lasting = self._find_lasting(now)
+        told = {problem.uid for problem in (*known, *lasting)}
+        hosts = (problem for problem in self._problems if problem.kind == NODE)
+        self._outbox.broken_hosts = [problem for problem in hosts if problem.uid in told or problem.topic in _CERTAIN]
+        return lasting
 
     def _find_lasting(self, now: float) -> list[Problem]:
         """Return the problems that have been known for `_SETTLING`, even if a retry has hidden them in between."""
@@ -163,16 +180,22 @@ class Notifier:
     async def _mark(self, objects: Objects, lasting: Sequence[Problem], now: float) -> None:
         """Record the Events and write the conditions. The next pass repeats a write that fails."""
         for key in self._recorded.keys() - set(map(_identity, self._problems)):
-            await self._endpoint.send(marks.end_event(self._recorded.pop(key)))
-        unrecorded = [problem for problem in lasting if _identity(problem) not in self._recorded]
+            await self._endpoint.send(marks.end_event(self._recorded.pop(key), objects, self._problems))
+        unrecorded = [problem for problem in lasting if self._lacks_event(problem)]
         unrecorded.sort(key=lambda problem: problem.kind == NODE)  # Many hosts must not delay the other Events.
         for problem in unrecorded[: metrics.MAX_NAMED]:
             await self._endpoint.send(marks.begin_event(problem))
-            self._recorded[_identity(problem)] = problem
+            before = self._recorded.get(_identity(problem), problem)
+            self._recorded[_identity(problem)] = replace(problem, hosts=tuple({*before.hosts, *problem.hosts}))
+        self._revisions |= {problem.uid: problem.revision for problem in lasting if problem.revision}
         if now < self._settled_at:
             return
-        for write in marks.list_writes(objects, self._problems, lasting, now):
+        for write in marks.list_writes(objects, self._problems, lasting, now, self._revisions):
             await self._endpoint.ask(write)
+
+    def _lacks_event(self, problem: Problem) -> bool:
+        recorded = self._recorded.get(_identity(problem))
+        return recorded is None or not set(problem.hosts).issubset(recorded.hosts)
 
 
 def _identity(problem: Problem) -> tuple[str, Topic, str]:

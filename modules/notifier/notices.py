@@ -6,8 +6,9 @@ from itertools import chain
 from typing import NamedTuple
 
 from beehive.api.attention import Objects, Problem, Severity, Topic
+from beehive.api.attention.ends import End, end_of_hosts, end_of_work
 from beehive.api.attention.jobs import describe_end, has_ended, owner_uid
-from beehive.api.attention.model import NODE, seconds
+from beehive.api.attention.model import MAX_HOSTS, NODE, seconds
 from beehive.api.attention.rollouts import has_version, passed_at
 from beehive.api.kinds import reference
 from beehive.api.noderollout import NodeRollout, RolloutStatus
@@ -26,8 +27,15 @@ SUCCESS = "success"
 WARNING = "warning"
 FAILURE = "failure"
 _TYPES = {Severity.CRITICAL: FAILURE, Severity.WARNING: WARNING}
+_ENDS = {
+    End.RESOLVED: "This no longer needs a person.",
+    End.REPLACED: "Another attempt, job, revision or problem has taken its place. The cause may remain.",
+    End.DELETED: "An object that it was about has been deleted. The cause may remain.",
+    End.SUSPENDED: "The work is suspended. The cause may remain.",
+    End.HELD: "A host is held, and so is not reported. The cause may remain.",
+}
 _HOSTS = "hosts"
-_MAX_HOSTS = 10
+_MAX_NAMED = 10
 _MAX_CAUSE_LENGTH = 1024
 _MARKUP = "@<>&*_~`|[]#\\"
 _FULLWIDTH_OFFSET = 0xFEE0
@@ -50,6 +58,9 @@ class Notice(NamedTuple):
     is_problem: bool = False
     needs_predecessor: bool = False
     """Whether it is news only to a receiver whose record has another occurrence."""
+    revision: str = ""
+    hosts: tuple[str, ...] = ()
+    """A host that is new among these calls for another message too."""
 
     def body(self) -> str:
         """Return the cause and the next command as text."""
@@ -87,26 +98,35 @@ def about_problems(problems: Sequence[Problem], certain: Collection[Problem]) ->
 def _about_problem(problem: Problem) -> Notice:
     type_ = _TYPES[problem.severity]
     subject = subject_of(problem)
-    return Notice(subject, problem.occurrence, problem.title, problem.cause, problem.command, type_, is_problem=True)
+    notice = Notice(subject, problem.occurrence, problem.title, problem.cause, problem.command, type_, is_problem=True)
+    return notice._replace(revision=problem.revision, hosts=problem.hosts)
 
 
 def _about_hosts(problems: Sequence[Problem]) -> Notice:
     """Return one message for all broken hosts. Another follows if the named ones change, or their number doubles."""
     names = [problem.name for problem in problems]
-    state = (sorted(names[:_MAX_HOSTS]), len(names).bit_length())
+    state = (sorted(names[:_MAX_NAMED]), len(names).bit_length())
     notice = _about_problem(problems[0])._replace(occurrence=hashlib.sha256(repr(state).encode()).hexdigest()[:10])
+    notice = notice._replace(hosts=tuple(names[:MAX_HOSTS]))
     if len(problems) == 1:
         return notice
-    cause = f"{some(names, limit=_MAX_HOSTS)}. {notice.title}: {notice.cause}"
+    cause = f"{some(names, limit=_MAX_NAMED)}. {notice.title}: {notice.cause}"
     return notice._replace(title=f"{len(names):,} hosts are broken", cause=cause, command="beehive doctor")
 
 
-def about_end(subject: str, occurrence: str, title: str, standing: Collection[str]) -> Notice:
-    """Return the message about the end of a problem. `standing` has the subjects of those that have not ended."""
-    uid = subject.partition("/")[0]
-    has_another = any(other.startswith(f"{uid}/") for other in standing)
-    cause = "It still needs a person for another reason." if has_another else "This no longer needs a person."
-    return Notice(subject, occurrence, f"Resolved: {title}", cause, "beehive doctor", SUCCESS)
+def about_ends(objects: Objects, problems: Sequence[Problem], told: Sequence[Notice]) -> Iterator[Notice]:
+    """Yield a message for each problem that was told, and that no longer stands."""
+    standing = set(map(subject_of, problems))
+    for notice in (notice for notice in told if notice.subject not in standing):
+        uid, _, topic = notice.subject.partition("/")
+        if notice.subject == _HOSTS:
+            end = end_of_hosts(notice.hosts, objects, problems)
+        else:
+            end = end_of_work(uid, topic, notice.revision, objects, problems)
+        has_another = any(problem.uid == uid for problem in problems)
+        cause = "It still needs a person for another reason." if has_another else _ENDS[end]
+        type_ = SUCCESS if end == End.RESOLVED else INFO
+        yield Notice(notice.subject, notice.occurrence, f"{end}: {notice.title}", cause, "beehive doctor", type_)
 
 
 # ---- what has happened ----------------------------------------------------------------------------------------------
@@ -161,7 +181,7 @@ def _describe_beginning(status: RolloutStatus) -> str:
     It names the revision before if that did not complete. A release that has been waiting replaces a failed one at
     once, so that failure may get no message of its own.
     """
-    text = f"It selects {status.total:,} nodes."
+    text = f"It selects {status.total:,} {'node' if status.total == 1 else 'nodes'}."
     for earlier in status.abandoned or ():
         if earlier.revision == status.revision - 1 and not earlier.completed:
             return f"{text} It replaces {earlier.version}, which did not complete."
@@ -180,7 +200,7 @@ def _about_job(job: NodeUpgradeJob, broken: Sequence[str]) -> Notice:
         title=f"Job {reference(job)} has {'completed' if has_completed else 'failed'}",
         cause=f"{damage} {describe_end(job)}".lstrip(),
         command=f"beehive job describe {reference(job)}",
-        type=SUCCESS if has_completed and not damage else WARNING,
+        type=SUCCESS if has_completed and not (damage or status.failed or status.unknown) else WARNING,
         happened_at=seconds(status.completion_time),
     )
 

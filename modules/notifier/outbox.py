@@ -2,11 +2,12 @@
 
 import asyncio
 import logging
-from collections.abc import Callable, Collection, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
 
 from anyio.abc import TaskGroup
 
+from beehive.api.attention import Problem
 from beehive.environment import Environment
 from beehive.errors import UnavailableError
 from beehive.messages.kubernetes import GetConfigMap, Patched, PatchObject, Unreachable
@@ -21,6 +22,7 @@ from modules.notifier.record import CONFIG_MAP, Receiver
 
 Send = Callable[[str, str, str, str, str], bool]
 """The signature of `receivers.send`."""
+FindEnds = Callable[[Sequence[Notice]], Iterable[Notice]]
 _RETRY_DELAYS = (5.0, 30.0, 120.0, 300.0)
 _log = logging.getLogger("beehive.notifier")
 
@@ -58,6 +60,8 @@ class Outbox:
         self._busy: set[str] = set()
         self._retries: dict[str, _Retry] = {}
         self._has_urls = True
+        self.broken_hosts: Sequence[Problem] = ()
+        """The problems of hosts that have been told. They are stored with the record."""
 
     def failing(self) -> dict[Labels, float]:
         """Return 1 or 0 for each receiver by its number, and for the file."""
@@ -71,13 +75,17 @@ class Outbox:
             return
         data = await endpoint.ask(GetConfigMap(namespace=self._namespace, name=CONFIG_MAP))
         self._is_loaded = not isinstance(data, Unreachable)
-        if not isinstance(data, Unreachable) and data.get("receivers", "") != self._stored.get("receivers"):
+        if isinstance(data, Unreachable):
+            return
+        if "hosts" in data and data["hosts"] != self._stored.get("hosts"):
+            self.broken_hosts = record.decode_hosts(data)
+        if data.get("receivers", "") != self._stored.get("receivers"):
             self._receivers |= record.decode(data)
             self._stored = {"receivers": "", **data}
 
     async def store(self, endpoint: Endpoint) -> None:
         """Write the record if it has changed. Raise UnavailableError if that fails."""
-        data = record.encode(self._receivers)
+        data = record.encode(self._receivers, self.broken_hosts)
         if data.items() <= self._stored.items():
             return
         path = f"/api/v1/namespaces/{self._namespace}/configmaps/{CONFIG_MAP}"
@@ -88,10 +96,10 @@ class Outbox:
             )
         self._stored = data
 
-    async def start_sending(self, group: TaskGroup, due: Sequence[Notice], standing: Collection[str] | None) -> None:
+    async def start_sending(self, group: TaskGroup, due: Sequence[Notice], find_ends: FindEnds | None) -> None:
         """Start a task for each receiver that lacks a message, so that a slow one delays no other.
 
-        `standing` has the subjects of all problems, or is None if a list is incomplete, so that no end is known.
+        `find_ends` is None if a list is incomplete, so that no end is known.
         """
         now = self._environment.now()
         for number, url in enumerate(await self._read_urls(), 1):
@@ -101,8 +109,8 @@ class Outbox:
             retry = self._retries.setdefault(key, _Retry())
             if key in self._busy or asyncio.get_running_loop().time() < retry.due_at:
                 continue
-            ends = [] if standing is None else receiver.list_ends(standing)
-            if owed := [*ends, *filter(receiver.lacks, due)]:
+            ends = find_ends(receiver.list_problems()) if find_ends else ()
+            if owed := [*ends, *map(receiver.with_new_hosts, filter(receiver.lacks, due))]:
                 self._busy.add(key)
                 group.start_soon(self._serve, number, url, owed)
 

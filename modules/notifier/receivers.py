@@ -51,9 +51,11 @@ def send(url: str, title: str, body: str, type_: str, subject: str) -> bool:
     """Send one message of one of Apprise's types. This blocks until Apprise's timeouts.
 
     Return False if the service has no use for the message. Raise UnavailableError with the rest of a sentence about
-    the URL if it fails. A `success` closes the alert that an earlier message with this `subject` has opened.
+    the URL if it fails. A `success` or `info` closes the alert that a message with this `subject` has opened.
     """
     keeps_alerts = url.lower().startswith(_ALERT_SCHEMES)
+    if keeps_alerts and type_ == "info":
+        type_ = "success"  # Apprise would only add a note, and no later message would close the alert.
     client = _alert_client(url, subject) if keeps_alerts else _client(url)
     if client is None:
         raise UnavailableError(explain_unknown(url))

@@ -1,11 +1,14 @@
 """What each receiver has got, and which messages it is still owed. The record is stored in a ConfigMap."""
 
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 
 import msgspec
 from msgspec import Struct
 
-from modules.notifier.notices import ETCD_SUBJECT, NEWS_SECONDS, Notice, about_end
+from beehive.api.attention import Problem
+from beehive.api.attention.model import MAX_HOSTS
+from beehive.api.warnings import listed
+from modules.notifier.notices import ETCD_SUBJECT, NEWS_SECONDS, Notice
 
 CONFIG_MAP = "beehive-notifier"
 _FIRST_NEWS_SECONDS = 3600.0
@@ -20,6 +23,16 @@ class Sent(Struct, omit_defaults=True):
     """When the state last called for it, to within a few hours."""
     problem: str | None = None
     """The title of a problem, whose end gets a message too."""
+    revision: str = ""
+    hosts: dict[str, int] = {}
+    """When each host that it has heard of last had the problem. Each is kept for a day, so that a night is no news."""
+
+    def refresh(self, notice: Notice, now: float) -> None:
+        self.revision = notice.revision
+        if now > self.seen + NEWS_SECONDS / 4:
+            self.seen = int(now)
+        current = dict.fromkeys(self.hosts.keys() & notice.hosts, self.seen)
+        self.hosts = {name: seen for name, seen in self.hosts.items() if now < seen + NEWS_SECONDS} | current
 
 
 class Receiver(Struct, omit_defaults=True, rename="camel"):
@@ -35,9 +48,8 @@ class Receiver(Struct, omit_defaults=True, rename="camel"):
         for notice in current:
             if notice.needs_predecessor:
                 self.sent.setdefault(notice.subject, Sent(notice.occurrence, int(now)))
-            sent = self.sent.get(notice.subject)
-            if sent and now > sent.seen + NEWS_SECONDS / 4:
-                sent.seen = int(now)
+            if sent := self.sent.get(notice.subject):
+                sent.refresh(notice, now)
         for subject, sent in list(self.sent.items()):
             if now > sent.seen + NEWS_SECONDS and subject != ETCD_SUBJECT:
                 del self.sent[subject]
@@ -48,15 +60,38 @@ class Receiver(Struct, omit_defaults=True, rename="camel"):
         is_old = notice.happened_at is not None and notice.happened_at < self.added - _FIRST_NEWS_SECONDS
         if sent is None or sent.occurrence != notice.occurrence:
             return not is_old
-        return notice.is_problem and sent.problem is None  # It has ended, and begins again.
+        begins_again = notice.is_problem and sent.problem is None
+        return begins_again or any(name not in sent.hosts for name in notice.hosts)
 
-    def list_ends(self, standing: Collection[str]) -> list[Notice]:
-        """Return a message for each problem that it has heard of, and whose subject is not among those that stand."""
-        ended = ((subject, sent) for subject, sent in self.sent.items() if subject not in standing)
-        return [about_end(subject, sent.occurrence, sent.problem, standing) for subject, sent in ended if sent.problem]
+    def with_new_hosts(self, notice: Notice) -> Notice:
+        """Begin the cause with the hosts that a problem has gained, because it may name only the first few."""
+        sent = self.sent.get(notice.subject)
+        new = [name for name in notice.hosts if name not in sent.hosts] if sent and sent.hosts else []
+        return notice._replace(cause=f"New: {listed(new)}. {notice.cause}") if new else notice
+
+    def list_problems(self) -> list[Notice]:
+        """Return what is recorded of the problems whose end it has not heard of."""
+        return [
+            Notice(subject, sent.occurrence, sent.problem, "", "", revision=sent.revision, hosts=tuple(sent.hosts))
+            for subject, sent in self.sent.items()
+            if sent.problem
+        ]
 
     def note_sent(self, notice: Notice, now: float) -> None:
-        self.sent[notice.subject] = Sent(notice.occurrence, int(now), notice.title if notice.is_problem else None)
+        before = self.sent.get(notice.subject)
+        title = notice.title if notice.is_problem else None
+        goes_on = before and title and before.occurrence == notice.occurrence
+        hosts = dict(list(before.hosts.items())[-MAX_HOSTS:]) if before and goes_on else {}
+        hosts |= dict.fromkeys(notice.hosts, int(now))
+        self.sent[notice.subject] = Sent(notice.occurrence, int(now), title, notice.revision, hosts)
+
+
+def decode_hosts(data: Mapping[str, str]) -> list[Problem]:
+    """Return the problems of hosts that the last leader knew. A damaged record counts as none."""
+    try:
+        return msgspec.json.decode(data.get("hosts", ""), type=list[Problem])
+    except msgspec.MsgspecError:
+        return []
 
 
 def decode(data: Mapping[str, str]) -> dict[str, Receiver]:
@@ -76,6 +111,10 @@ def new_receiver(data: Mapping[str, str], now: float) -> Receiver:
     return Receiver(0, {subject: Sent(occurrence, int(now)) for subject, occurrence in shared.items()})
 
 
-def encode(receivers: Mapping[str, Receiver]) -> dict[str, str]:
+def encode(receivers: Mapping[str, Receiver], hosts: Sequence[Problem] = ()) -> dict[str, str]:
     """Return the ConfigMap's data. After a downgrade, the empty `sent` keeps release 0.6.0 from repeating anything."""
-    return {"receivers": msgspec.json.encode(receivers, order="sorted").decode(), "sent": ""}
+    return {
+        "receivers": msgspec.json.encode(receivers, order="sorted").decode(),
+        "hosts": msgspec.json.encode(hosts[:MAX_HOSTS]).decode(),
+        "sent": "",
+    }

@@ -2,7 +2,7 @@
 
 from collections.abc import Iterable
 
-from beehive.api.attention.model import PATIENCE, seconds
+from beehive.api.attention.model import PATIENCE, Problem, Topic, Work, problem_of, seconds
 from beehive.api.inventory import connection_of, inventory_of
 from beehive.api.node import Node, is_ready, ready_changed_at
 from beehive.api.proof import usual_absence
@@ -38,5 +38,7 @@ def is_overdue(node: Node, now: float) -> bool:
     return is_away(node) and not is_excused(node, now)
 
 
-def describe_overdue(nodes: Iterable[Node]) -> str:
-    return f"these are away for longer than usual: {listed(sorted(node.metadata.name for node in nodes))}"
+def problem_of_overdue(work: Work, since: float, nodes: Iterable[Node], suffix: str = "") -> Problem:
+    names = sorted(node.metadata.name for node in nodes)
+    cause = f"these are away for longer than usual: {listed(names)}{suffix}"
+    return problem_of(work, Topic.HOSTS_AWAY, since, cause).with_hosts(names)

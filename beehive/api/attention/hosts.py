@@ -3,18 +3,29 @@
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import NamedTuple
 
+from msgspec.structs import replace
+
 from beehive.api import installation
 from beehive.api.attention import absence
 from beehive.api.attention.model import PATIENCE, Objects, Problem, Topic, problem_of, seconds
 from beehive.api.attention.rollouts import passed_at
 from beehive.api.health import health_of, may_be_unhealthy
-from beehive.api.inventory import HEALTHY, HOST_SHUTTING_DOWN, Health, history_key, inventory_of, running_version
+from beehive.api.inventory import (
+    HEALTHY,
+    HOST_SHUTTING_DOWN,
+    Health,
+    history_key,
+    history_of,
+    inventory_of,
+    running_version,
+)
 from beehive.api.kinds import kind_of, reference
 from beehive.api.node import Node, hold_of, is_ready, ready_changed_at
 from beehive.api.nodeupgradejob import FAILURE, KIND, SUCCESSFUL, UNKNOWN, NodeEntry, NodeUpgradeJob
 from beehive.api.reasons import ReasonCode
 from beehive.api.rollout_records import installation_key, installation_on
 from beehive.api.version import is_newer, same
+from beehive.api.work import work_of
 
 _NEEDED_NOTHING = (ReasonCode.ALREADY_AT_VERSION, ReasonCode.UNCHANGED, ReasonCode.REBOOT_NOT_REQUIRED)
 _CHANGED_NOTHING = (
@@ -27,6 +38,7 @@ _CHANGED_NOTHING = (
     ReasonCode.BACK_UP_FAILED,
     ReasonCode.CONFIRMATION_EXPIRED,
 )
+_NOT_SEEN_HEALTHY = "it has not been seen healthy since this report: "
 _AFTERMATH = 3600.0
 """Seconds after a change in which it may be why a host leaves."""
 
@@ -60,7 +72,9 @@ class _Change(NamedTuple):
 # ---- failures that are not repaired ---------------------------------------------------------------------------------
 
 
-def find_failures(jobs: Sequence[NodeUpgradeJob], nodes: Mapping[str, Node]) -> list[Result]:
+def find_failures(
+    jobs: Sequence[NodeUpgradeJob], nodes: Mapping[str, Node], ignored: Sequence[str] = ()
+) -> list[Result]:
     """Return each node's last result of each kind and target, if it is a failure that has not been repaired since."""
     failed = {
         entry.node_name
@@ -69,12 +83,14 @@ def find_failures(jobs: Sequence[NodeUpgradeJob], nodes: Mapping[str, Node]) -> 
         for entry in job.status.node_status or ()
         if entry.phase in (FAILURE, UNKNOWN)
     }
-    results = _find_last_results(jobs, {name: nodes[name] for name in failed if name in nodes})
+    results = _find_last_results(jobs, {name: nodes[name] for name in failed if name in nodes}, ignored)
     return [result for result in results if result.has_failed and not _is_repaired(result, nodes)]
 
 
-def _find_last_results(jobs: Sequence[NodeUpgradeJob], nodes: Mapping[str, Node]) -> Iterable[Result]:
-    """Return the last result of each kind and target on these nodes.
+def _find_last_results(
+    jobs: Sequence[NodeUpgradeJob], nodes: Mapping[str, Node], ignored: Sequence[str]
+) -> Iterable[Result]:
+    """Return the last result of each kind and target on these nodes, apart from those with an `ignored` code.
 
     A failed rollback remains the result until a later job succeeds or the node is repaired.
     """
@@ -85,6 +101,7 @@ def _find_last_results(jobs: Sequence[NodeUpgradeJob], nodes: Mapping[str, Node]
         for job in jobs
         for entry in job.status.node_status or ()
         if entry.node_name in nodes
+        and entry.reason_code not in ignored
         and (entry.phase in (SUCCESSFUL, FAILURE, UNKNOWN) or entry.reason_code in _NEEDED_NOTHING)
     ]
     last: dict[tuple[str, str, str], Result] = {}
@@ -129,6 +146,36 @@ def _is_repaired(result: Result, nodes: Mapping[str, Node]) -> bool:
     return has_moved_on or (is_upgrade and same(version, wanted) and health is not None and health.is_working)
 
 
+def is_delivered(job: NodeUpgradeJob, objects: Objects) -> bool:
+    """Return whether each node has what the job asked for: from it, from a later job for the same, or by hand."""
+    served = {
+        entry.node_name
+        for other in objects.jobs
+        if _request_of(other) == _request_of(job)
+        for entry in other.status.node_status or ()
+        if (entry.phase == SUCCESSFUL or entry.reason_code in _NEEDED_NOTHING)
+        and (other is job or entry.since >= (job.metadata.creation_timestamp or ""))
+    }
+    entries = job.status.node_status or ()
+    rest = (entry for entry in entries if entry.node_name not in served)
+    return bool(entries) and all(_runs_version(job, objects.nodes.get(entry.node_name)) for entry in rest)
+
+
+def _request_of(job: NodeUpgradeJob) -> tuple[object, ...]:
+    return job.kind, job.spec.target, job.spec.version, work_of(job.spec)
+
+
+def _runs_version(job: NodeUpgradeJob, node: Node | None) -> bool:
+    if node is None or job.kind != KIND or not _is_seen_healthy(node, job.spec.target):
+        return False
+    return same(running_version(node, job.spec.target), job.spec.version_for(node.metadata.name))
+
+
+def _is_seen_healthy(node: Node, target: str | None) -> bool:
+    works = all(health.is_working and not health.repeating for health in _last_health(node, target).values())
+    return works and is_ready(node) and not absence.is_away(node)
+
+
 def _last_health(node: Node, name: str | None, *, of_all: bool = False) -> dict[str, Health]:
     """Return by target what the agent has last reported, even if it has left since."""
     inventory = inventory_of(node)
@@ -141,10 +188,10 @@ def _last_health(node: Node, name: str | None, *, of_all: bool = False) -> dict[
 # ---- broken hosts ---------------------------------------------------------------------------------------------------
 
 
-def judge(objects: Objects, failures: Sequence[Result], now: float) -> Iterable[Problem]:
+def judge(objects: Objects, known: Sequence[Problem], now: float) -> Iterable[Problem]:
     """Return the worst problem of each host that a change has left broken."""
     problems = []
-    for result in failures:
+    for result in find_failures(objects.jobs, objects.nodes, _CHANGED_NOTHING):
         change = _change_of(result, objects)
         if change.code in (ReasonCode.ROLLBACK_FAILED, ReasonCode.CONTROL_PLANE_HALTED):  # The host has said so itself.
             problems.append(_problem(change, Topic.BROKEN, "it may be out of service"))
@@ -152,9 +199,20 @@ def judge(objects: Objects, failures: Sequence[Result], now: float) -> Iterable[
             problems.append(problem)
     problems += filter(None, (_judge_change(change, now) for change in _list_other_changes(objects)))
     worst: dict[str, Problem] = {}
-    for problem in sorted(problems, key=lambda problem: problem.order):
+    # A problem from the history has no time and names no job, so any other says more.
+    problems.sort(key=lambda problem: (not problem.since, problem.order))
+    for problem in (*problems, *_list_unrecovered(known, objects.nodes)):
         worst.setdefault(problem.name, problem)
     return worst.values()
+
+
+def _list_unrecovered(known: Sequence[Problem], nodes: Mapping[str, Node]) -> Iterator[Problem]:
+    """Yield the earlier problems that still stand, even if a retry or a deletion has erased their evidence."""
+    for problem in known:
+        node = nodes.get(problem.name)
+        if node and hold_of(node) is None and not _is_seen_healthy(node, problem.target):
+            cause = _NOT_SEEN_HEALTHY + problem.cause.removeprefix(_NOT_SEEN_HEALTHY)
+            yield replace(problem, uid=node.metadata.uid, cause=cause)
 
 
 def _change_of(result: Result, objects: Objects) -> _Change:
@@ -171,7 +229,7 @@ def _change_of(result: Result, objects: Objects) -> _Change:
 
 
 def _list_other_changes(objects: Objects) -> Iterator[_Change]:
-    """Yield the successes in jobs, and the records of rollouts, of the hosts that do not look healthy."""
+    """Yield the successes in jobs and histories, and the records of rollouts, of the hosts that do not look healthy."""
     suspects = {name: node for name, node in objects.nodes.items() if may_be_unhealthy(node) or not is_ready(node)}
     ends = {rollout.metadata.uid: passed_at(rollout) for rollout in objects.rollouts}
     broken = {}
@@ -179,6 +237,8 @@ def _list_other_changes(objects: Objects) -> Iterator[_Change]:
         for target, health in _last_health(node, None, of_all=True).items():
             if health.is_broken or health.repeating:
                 broken[name] = node
+                for _, version in history_of(node, target)[-1:]:
+                    yield _Change(node, target, is_of_host=False, author=f"the upgrade to {version}", ended=0.0)
             record = installation_on(node, installation_key(node, target))
             if record is None or record.result not in (installation.SUCCEEDED, installation.FAILED):
                 continue
@@ -192,7 +252,7 @@ def _list_other_changes(objects: Objects) -> Iterator[_Change]:
                 failure=record.reason if record.result == installation.FAILED else None,
                 watched_until=ends.get(record.uid, 0.0),
             )
-    for result in _find_last_results(objects.jobs, broken):
+    for result in _find_last_results(objects.jobs, broken, (*_CHANGED_NOTHING, *_NEEDED_NOTHING)):
         if result.entry.phase == SUCCESSFUL and kind_of(result.job).needs_target:
             yield _change_of(result, objects)
 
@@ -206,11 +266,12 @@ def _judge_change(change: _Change, now: float) -> Problem | None:
     # A service that was running after the change, and is down without a failure, was stopped by somebody.
     was_running = change.failure is None or change.code == ReasonCode.ROLLED_BACK
     for target, health in healths.items():
+        of_target = change._replace(target=target)
         is_stopped = health.is_stopped and (was_running or health.host == HOST_SHUTTING_DOWN)
         if health.is_broken and not is_stopped:
-            return _problem(change, Topic.BROKEN, f"{target} is {health.state} ({health.reason or health.failure})")
+            return _problem(of_target, Topic.BROKEN, f"{target} is {health.state} ({health.reason or health.failure})")
         if health.repeating:
-            return _problem(change, Topic.BROKEN, f"{target} has one {health.repeating} after another")
+            return _problem(of_target, Topic.BROKEN, f"{target} has one {health.repeating} after another")
     if absence.is_away(node):
         return _judge_absence(change, now)
     has_stayed_not_ready = not is_ready(node) and seconds(ready_changed_at(node)) <= change.ended + PATIENCE
@@ -234,4 +295,5 @@ def _problem(change: _Change, topic: Topic, state: str) -> Problem:
     if change.code == ReasonCode.ROLLBACK_FAILED:
         topic = Topic.ROLLBACK_FAILED
     outcome = f"failed there with {change.failure}" if change.failure else "changed it"
-    return problem_of(change.node, topic, change.ended, f"{state} after {change.author} {outcome}")
+    problem = problem_of(change.node, topic, change.ended, f"{state} after {change.author} {outcome}")
+    return replace(problem, target=change.target)

@@ -1,6 +1,7 @@
 """Judge a job of any kind. The jobs of a rollout or a policy are judged as their owner's work."""
 
 import math
+from collections import defaultdict
 from collections.abc import Iterator, Sequence
 
 from msgspec.structs import replace
@@ -25,11 +26,14 @@ from beehive.api.node import Node
 from beehive.api.nodeupgradejob import NodeEntry, NodeUpgradeJob, NodeUpgradeJobSpec
 from beehive.api.reasons import ReasonCode
 from beehive.api.rollout_records import reason_of
+from beehive.api.warnings import listed
 from beehive.api.windows import window_state
 
 NO_STATUS = "no controller has written its status"
 _OPEN = (api.PENDING, api.IN_PROGRESS)
 _CONFIRMATION_SECONDS = 3600
+_CONFIRMATION_PATIENCE = 300
+"""A program on the host, or a person who is there already, confirms sooner."""
 
 
 def owner_uid(job: NodeUpgradeJob) -> str | None:
@@ -84,6 +88,22 @@ def _has_found_nothing(job: NodeUpgradeJob, objects: Objects) -> bool:
     return not job.spec.abort and (not entries or any(name not in objects.nodes for name in unknown))
 
 
+def find_unconfirmed(objects: Objects, now: float) -> Iterator[Problem]:
+    """Yield a problem for each job, or its owner, whose nodes wait for their administrators."""
+    waiting = defaultdict(list)
+    for job in (job for job in objects.jobs if job.status.in_progress):
+        for entry in job.status.node_status or ():
+            is_confirming = entry.phase == api.IN_PROGRESS and entry.reason_code == ReasonCode.WAITING_CONFIRMATION
+            if is_confirming and now >= seconds(entry.since) + _CONFIRMATION_PATIENCE:
+                waiting[owner_uid(job) or job.metadata.uid].append(entry)
+    for work in objects.works:
+        if entries := waiting.get(work.metadata.uid):
+            names = [entry.node_name for entry in entries]
+            since = min(seconds(entry.since) for entry in entries)
+            cause = f"somebody must confirm on these hosts: {listed(names)}"
+            yield problem_of(work, Topic.AWAITING_CONFIRMATION, since, cause, "beehive edge confirm").with_hosts(names)
+
+
 def find_standstill(
     work: Work, jobs: Sequence[NodeUpgradeJob], advanced_at: float, objects: Objects, now: float
 ) -> Problem | None:
@@ -100,7 +120,7 @@ def find_standstill(
     nodes = [objects.nodes[entry.node_name] for entry in entries if entry.node_name in objects.nodes]
     overdue = [node for node in nodes if absence.is_overdue(node, now)]
     if overdue and len(overdue) == len(entries):
-        return problem_of(work, Topic.HOSTS_AWAY, since, absence.describe_overdue(overdue))
+        return absence.problem_of_overdue(work, since, overdue)
     if nodes and not _could_start_any(nodes, jobs, since, objects, now):
         return reported
     return problem_of(work, Topic.STANDSTILL, since, work.status.waiting or NO_STATUS)

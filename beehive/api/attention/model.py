@@ -1,9 +1,10 @@
 """The input and the result of the judgement."""
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from enum import StrEnum
 
 from msgspec import Struct
+from msgspec.structs import replace
 
 from beehive.api.kinds import reference
 from beehive.api.meta import Condition, condition
@@ -19,6 +20,8 @@ NEEDS_ATTENTION = "NeedsAttention"
 NODE = "Node"
 PATIENCE = 600.0
 """Seconds for which work may stand still without an explanation."""
+MAX_HOSTS = 100
+"""The most hosts that a problem lists, because the notifier stores their names."""
 
 Work = NodeUpgradeJob | NodeRollout | NodeRebootPolicy
 
@@ -44,6 +47,7 @@ class Topic(StrEnum):
     HOSTS_STUCK = "HostsStuck"
     HOSTS_AWAY = "HostsAway"
     AWAITING_APPROVAL = "AwaitingApproval"
+    AWAITING_CONFIRMATION = "AwaitingConfirmation"
     SOURCE_UNAVAILABLE = "SourceUnavailable"
     RELEASE_BLOCKED = "ReleaseBlocked"
     CONFLICT = "Conflict"
@@ -64,6 +68,7 @@ _SUMMARIES = {
     Topic.HOSTS_STUCK: "cannot reboot some hosts",
     Topic.HOSTS_AWAY: "waits for absent hosts",
     Topic.AWAITING_APPROVAL: "awaits approval",
+    Topic.AWAITING_CONFIRMATION: "awaits confirmation",
     Topic.SOURCE_UNAVAILABLE: "cannot follow its releases",
     Topic.RELEASE_BLOCKED: "cannot take a release",
     Topic.CONFLICT: "overlaps an older rollout",
@@ -78,6 +83,10 @@ class Objects(Struct, frozen=True, kw_only=True):
     """The jobs of all kinds."""
     rollouts: Sequence[NodeRollout] = ()
     policies: Sequence[NodeRebootPolicy] = ()
+
+    @property
+    def works(self) -> tuple[Work, ...]:
+        return (*self.rollouts, *self.policies, *self.jobs)
 
 
 class Problem(Struct, frozen=True, kw_only=True):
@@ -97,6 +106,15 @@ class Problem(Struct, frozen=True, kw_only=True):
     command: str
     occurrence: str = ""
     """Changes when one problem follows another of its topic without a gap, as the approvals of two stages may."""
+    revision: str = ""
+    """A rollout's revision and attempt."""
+    target: str | None = None
+    """The target whose health ends a host's problem, or None for the default one."""
+    hosts: tuple[str, ...] = ()
+    """The hosts that the problem of some work is about. It is told again when they gain one."""
+
+    def with_hosts(self, names: Iterable[str]) -> "Problem":
+        return replace(self, hosts=tuple(sorted(names)[:MAX_HOSTS]))
 
     @property
     def title(self) -> str:
@@ -119,7 +137,7 @@ def problem_of(subject: Work | Node, topic: Topic, since: float, cause: str, com
         label = f"Host {name}"
         describe = f"beehive node describe {name}"
     elif isinstance(subject, NodeRollout):
-        has_version = subject.status.version and topic not in (Topic.INVALID, *_ABOUT_NO_REVISION)
+        has_version = subject.status.version and topic not in (Topic.INVALID, *ABOUT_NO_REVISION)
         label = f"Rollout {name} to {subject.status.version}" if has_version else f"Rollout {name}"
         describe = f"beehive rollout describe {name}"
     elif isinstance(subject, NodeRebootPolicy):
@@ -138,10 +156,15 @@ def problem_of(subject: Work | Node, topic: Topic, since: float, cause: str, com
         since=since,
         cause=one_line(cause),
         command=command or describe,
+        revision=revision_of(subject),
     )
 
 
-_ABOUT_NO_REVISION = (Topic.SOURCE_UNAVAILABLE, Topic.RELEASE_BLOCKED, Topic.CONFLICT)
+def revision_of(subject: Work | Node) -> str:
+    return f"{subject.status.revision}/{subject.status.attempt}" if isinstance(subject, NodeRollout) else ""
+
+
+ABOUT_NO_REVISION = (Topic.SOURCE_UNAVAILABLE, Topic.RELEASE_BLOCKED, Topic.CONFLICT)
 
 
 def find_reported(work: Work, topic: Topic, advanced_at: float = 0.0) -> Problem | None:

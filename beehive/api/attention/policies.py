@@ -66,7 +66,8 @@ def _find_stuck(policy: NodeRebootPolicy, now: float) -> Problem | None:
     stuck = [host for host in status.stuck_hosts or () if now >= seconds(host.since) + PATIENCE]
     if not stuck:
         return None
-    return problem_of(policy, Topic.HOSTS_STUCK, min(seconds(host.since) for host in stuck), _describe(stuck))
+    problem = problem_of(policy, Topic.HOSTS_STUCK, min(seconds(host.since) for host in stuck), _describe(stuck))
+    return problem.with_hosts(host.name for host in stuck)
 
 
 def _describe(stuck: Sequence[StuckHost]) -> str:
@@ -80,7 +81,7 @@ def _find_away(policy: NodeRebootPolicy, nodes: Sequence[Node], now: float) -> P
     overdue = [node for node in nodes if absence.is_overdue(node, now) and _awaits_reboot(node)]
     if not overdue:
         return None
-    return problem_of(policy, Topic.HOSTS_AWAY, min(map(absence.moved_at, overdue)), absence.describe_overdue(overdue))
+    return absence.problem_of_overdue(policy, min(map(absence.moved_at, overdue)), overdue)
 
 
 def _awaits_reboot(node: Node) -> bool:

@@ -102,6 +102,12 @@ def _find_stop(rollout: NodeRollout) -> Problem | None:
         return problem_of(rollout, Topic.RESTORED, changed_at(rollout), status.waiting, resume)
     if status.failure:
         cause = status.waiting or status.failure.message
+        if (
+            status.phase == api.ROLLING_BACK
+            and status.failure.reason != RolloutReason.UNDONE
+            and not rollout.spec.suspend
+        ):
+            cause = f"{status.failure.stage} failed: {status.failure.message}; it is rolling back"
         problem = problem_of(rollout, Topic.FAILED, changed_at(rollout, api.STALLED), cause)
         if status.reason == RolloutReason.ROLLBACK_INCOMPLETE:
             return replace(problem, summary="could not roll back all hosts", occurrence=f"{attempt}/incomplete")
@@ -143,7 +149,16 @@ def _judge_revision(rollout: NodeRollout, objects: Objects, now: float) -> Probl
     if not status.behind and not status.failed:
         return None
     since = reported.since if reported else _advanced_at(rollout)
-    return problem_of(rollout, Topic.HOSTS_BEHIND, since, status.waiting) if now >= since + PATIENCE else None
+    if now < since + PATIENCE:
+        return None
+    names = selected(rollout.spec.job_spec(), objects.nodes)
+    behind = (name for name in names if _is_behind(objects.nodes[name], rollout, now))
+    return problem_of(rollout, Topic.HOSTS_BEHIND, since, status.waiting).with_hosts(behind)
+
+
+def _is_behind(node: Node, rollout: NodeRollout, now: float) -> bool:
+    has_had_time = not absence.is_away(node) and not absence.is_excused(node, now)
+    return has_had_time and hold_of(node) is None and not has_version(node, rollout)
 
 
 def _find_standstill(rollout: NodeRollout, objects: Objects, now: float) -> Problem | None:
@@ -164,7 +179,7 @@ def _find_standstill(rollout: NodeRollout, objects: Objects, now: float) -> Prob
     # The hosts that return as usual may be enough, so an overdue one counts only after they have had the time.
     is_due = all(now >= since + absence.allowance(node) for node in excused)
     if overdue and (is_due or find_reported(rollout, Topic.HOSTS_AWAY, advanced_at)):
-        return problem_of(rollout, Topic.HOSTS_AWAY, since, f"{absence.describe_overdue(overdue)}; {status.waiting}")
+        return absence.problem_of_overdue(rollout, since, overdue, f"; {status.waiting}")
     # Hosts that take turns to be away explain one more day, and not every wait for ever.
     is_doubt = status.reason == RolloutReason.HEALTH_UNKNOWN and not overdue
     if not is_doubt and any(now < since + DAY + absence.allowance(node) for node in excused):

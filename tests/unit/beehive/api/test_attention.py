@@ -1,79 +1,35 @@
 """What needs a person, on stored objects. Each explanation is tested both while it holds and after it has ended."""
 
-import msgspec
 import pytest
 from msgspec.structs import replace
 
-from beehive.api.attention import Objects, find_problems
+from beehive.api.attention import find_problems
 from beehive.api.attention.rollouts import with_progress_time
-from beehive.api.installation import Installation
-from beehive.api.inventory import AGENT_CONNECTED, INVENTORY, Health, Inventory, TargetInfo, encoded
+from beehive.api.inventory import Health
 from beehive.api.kinds import REBOOTS, decode_spec
 from beehive.api.meta import Condition
-from beehive.api.node import CONTROL_PLANE_LABEL, NodeCondition
-from beehive.api.noderollout import Offer, Releases, RolloutStatus, StageStatus
+from beehive.api.node import CONTROL_PLANE_LABEL
+from beehive.api.noderollout import StageStatus
 from beehive.api.nodeupgradejob import DisruptionBudget, JobStatus, Window
-from beehive.api.rollout_records import INSTALLATION
 from beehive.environment import rfc3339
 from modules.notifier import marks, notices
-from modules.taskmanager.cloud.rules.summary import counted
-from tests.support.fakes.jobs import NEW, OLD, START, a_job, a_node, an_entry, with_status
-from tests.support.noderollouts import decoded, manifest
-
-MINUTE, HOUR, DAY = 60, 3600, 86400
-THEN = rfc3339(START)
-UP = Health(state="Healthy", host="Up")
-OFF = Health(state="Healthy", host="ShuttingDown")
-CRASHED = Health(state="Down", host="Up", reason="it has exited", failure="exit code 1")
-
-
-def host(name="a", health=UP, *, version=OLD, left=None, record=None, **meta):
-    target = TargetInfo(name="app", version=version, health=health, kubernetes=True)
-    annotations = {INVENTORY: encoded(Inventory(targets=(target,), default_target="app"))}
-    if record:
-        installation = Installation(rollout="north", uid="north", ended=THEN, **record)
-        annotations[INSTALLATION] = msgspec.json.encode(installation).decode()
-    node = a_node(name, annotations=annotations, **meta)
-    moved = rfc3339(START + (-DAY if left is None else left))
-    connection = NodeCondition(type=AGENT_CONNECTED, status=str(left is None), last_transition_time=moved)
-    return replace(node, status=replace(node.status, conditions=(*node.status.conditions, connection)))
-
-
-def job(*entries, phase="InProgress", conditions=None, **spec):
-    status = JobStatus(phase=phase, waiting="a: something new", conditions=conditions)
-    return with_status(a_job("a", **spec), counted(status, entries or (an_entry("a", "Pending"),)))
-
-
-def rollout(name="north", spec=None, **status):
-    stored = decoded(manifest(name, **(spec or {})))
-    fields = {"phase": "Progressing", "stage": "all", "revision": 1, "version": NEW, "progress_time": THEN, **status}
-    return replace(stored, metadata=replace(stored.metadata, uid=name), status=RolloutStatus(**fields))
-
-
-def completed(**status):
-    stages = (StageStatus(name="all", phase="Passed", completion_time=THEN),)
-    return rollout(**{"phase": "Completed", "stage": "", "stages": stages, **status})
-
-
-def following(*, is_available=True, min_age=0, name="north"):
-    source = Condition(type="SourceAvailable", status=str(is_available), last_transition_time=THEN)
-    releases = Releases(start=NEW, goal=NEW, offered=(Offer(version="v1.30.0", since=THEN),), next="out of reach")
-    spec = {"follow": {"channel": "stable", "minAgeSeconds": min_age}}
-    return completed(name=name, spec=spec, conditions=(source,), releases=releases)
-
-
-def objects_of(*works, hosts=None):
-    return Objects(
-        nodes={node.metadata.name: node for node in hosts or [host()]},
-        jobs=[work for work in works if work.kind.endswith("Job")],
-        rollouts=[work for work in works if work.kind == "NodeRollout"],
-    )
-
-
-def topics(after, *works, hosts=None):
-    return [
-        f"{problem.name} {problem.topic}" for problem in find_problems(objects_of(*works, hosts=hosts), START + after)
-    ]
+from tests.support.attention import (
+    CRASHED,
+    DAY,
+    HOUR,
+    MINUTE,
+    OFF,
+    THEN,
+    UP,
+    completed,
+    following,
+    host,
+    job,
+    objects_of,
+    rollout,
+    topics,
+)
+from tests.support.fakes.jobs import NEW, START, a_job, an_entry, with_status
 
 
 def window(opens, closes):

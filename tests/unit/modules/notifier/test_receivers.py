@@ -85,8 +85,9 @@ def test_mail_has_the_same_cas_and_its_own_causes(tls, tmp_path, monkeypatch):
             server.shutdown()
 
 
+@pytest.mark.parametrize("end", ["success", "info"])
 @pytest.mark.parametrize("scheme", ["opsgenie", "jira"])
-def test_problem_opens_an_alert_and_its_end_closes_it(scheme, monkeypatch):
+def test_problem_opens_an_alert_and_its_end_closes_it(scheme, end, monkeypatch):
     paths = []
 
     def intercept(_adapter, request, **_):
@@ -98,7 +99,7 @@ def test_problem_opens_an_alert_and_its_end_closes_it(scheme, monkeypatch):
 
     monkeypatch.setattr(requests.adapters.HTTPAdapter, "send", intercept)
     monkeypatch.setattr("apprise.url.URLBase.throttle", lambda *_, **__: None)
-    assert [send(f"{scheme}://key", type_) for type_ in ("info", "warning", "success")] == [False, True, True]
+    assert [send(f"{scheme}://key{end}", type_) for type_ in ("info", "warning", end)] == [False, True, True]
     assert len(paths) == 2
     assert "/7/close" in paths[1]
 
