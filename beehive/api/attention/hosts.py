@@ -8,7 +8,6 @@ from msgspec.structs import replace
 from beehive.api import installation
 from beehive.api.attention import absence
 from beehive.api.attention.model import PATIENCE, Objects, Problem, Topic, problem_of, seconds
-from beehive.api.attention.rollouts import passed_at
 from beehive.api.health import health_of, may_be_unhealthy
 from beehive.api.inventory import (
     HEALTHY,
@@ -231,7 +230,6 @@ def _change_of(result: Result, objects: Objects) -> _Change:
 def _list_other_changes(objects: Objects) -> Iterator[_Change]:
     """Yield the successes in jobs and histories, and the records of rollouts, of the hosts that do not look healthy."""
     suspects = {name: node for name, node in objects.nodes.items() if may_be_unhealthy(node) or not is_ready(node)}
-    ends = {rollout.metadata.uid: passed_at(rollout) for rollout in objects.rollouts}
     broken = {}
     for name, node in suspects.items():
         for target, health in _last_health(node, None, of_all=True).items():
@@ -250,7 +248,7 @@ def _list_other_changes(objects: Objects) -> Iterator[_Change]:
                 ended=seconds(record.ended),
                 code=record.reason_code,
                 failure=record.reason if record.result == installation.FAILED else None,
-                watched_until=ends.get(record.uid, 0.0),
+                watched_until=seconds(record.ended) + _AFTERMATH,
             )
     for result in _find_last_results(objects.jobs, broken, (*_CHANGED_NOTHING, *_NEEDED_NOTHING)):
         if result.entry.phase == SUCCESSFUL and kind_of(result.job).needs_target:
@@ -281,7 +279,7 @@ def _judge_change(change: _Change, now: float) -> Problem | None:
 
 
 def _judge_absence(change: _Change, now: float) -> Problem | None:
-    """Report a host that has left during a failed change, or soon after one while its rollout went on."""
+    """Report a host that has left during a failed change, or soon after a rollout has upgraded it."""
     left_at = absence.moved_at(change.node)
     is_related = left_at <= change.ended if change.failure else left_at < change.watched_until
     # A reboot is no usual absence.

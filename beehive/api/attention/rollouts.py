@@ -57,7 +57,7 @@ def _position(status: RolloutStatus) -> tuple[object, ...]:
         (status.observed_generation, status.revision, status.attempt, status.is_auto_suspended),
         (status.stage, status.updated, status.failed, status.failure is None, is_idle),
         (status.phase == api.AWAITING_APPROVAL, status.phase == api.ROLLING_BACK),
-        status.reason in _WAITS_FOR_UPGRADED,  # A host in a boot loop alternates between these.
+        status.reason in (*_WAITS_FOR_UPGRADED, RolloutReason.TARGETS_DOWN),  # A boot loop alternates between these.
         status.reason if status.reason in explained else None,
     )
 
@@ -145,7 +145,8 @@ def _judge_revision(rollout: NodeRollout, objects: Objects, now: float) -> Probl
     reported = find_reported(rollout, Topic.HOSTS_BEHIND, passed_at(rollout))
     if status.phase == api.CATCHING_UP:
         problem = reported or _find_standstill(rollout, objects, now)
-        return None if problem and problem.topic == Topic.HOSTS_AWAY else problem
+        holds_up_others = status.reason in _WAITS_FOR_UPGRADED
+        return None if problem and problem.topic == Topic.HOSTS_AWAY and not holds_up_others else problem
     if not status.behind and not status.failed:
         return None
     since = reported.since if reported else _advanced_at(rollout)

@@ -83,7 +83,7 @@ def test_night_of_a_neighbour_explains_a_full_budget():
 
 
 def test_host_that_is_off_after_the_end_is_only_named_in_that_message():
-    hosts = [host(health=OFF, left=-HOUR), host("b", OFF, version=NEW, left=MINUTE, record={"result": "Succeeded"})]
+    hosts = [host(health=OFF, left=-HOUR), host("b", OFF, version=NEW, left=2 * HOUR, record={"result": "Succeeded"})]
     work = completed(total=2, updated=1, pending=1)
     assert topics(100 * DAY, work, hosts=hosts) == []
     assert "These lack it: a." in notices.about_news(objects_of(work, hosts=hosts), [], START)[-1].cause
@@ -124,6 +124,17 @@ def test_broken_hosts_are_named_worst_first_within_the_tolerance_and_without_the
     (notice,) = notices.about_problems(problems, problems)
     assert (notice.title, notice.type) == ("2 hosts are broken", "failure")
     assert "the disk is full" in notice.cause
+
+
+@pytest.mark.parametrize(("left", "expected"), [(10 * MINUTE, ["a Lost"]), (2 * HOUR, [])])
+def test_host_that_dies_soon_after_its_upgrade_is_named_although_its_rollout_has_completed(left, expected):
+    dead = host("a", UP, version=NEW, left=left, record={"result": "Succeeded"})
+    assert topics(DAY, completed(), hosts=[dead]) == expected
+
+
+def test_catch_up_that_an_absent_host_holds_up_is_reported():
+    paused = rollout(phase="CatchingUp", reason="HealthUnknown", behind=1)
+    assert topics(DAY, paused, hosts=[host("a", UP, version=NEW, left=2 * HOUR), host("b")]) == ["north HostsAway"]
 
 
 def test_host_in_a_boot_loop_is_named_after_its_rollout():
