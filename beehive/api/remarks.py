@@ -35,7 +35,13 @@ FOUND_KEPT = "of unknown origin, and kept: "
 FOUND_REPLACED = "of unknown origin, and replaced: "
 ONLY_IN_BACKUP = "missing, and only in the backup of "
 NOT_AS_RELEASED = "no longer as in the release: "
+PERMISSIONS_LOST = "permissions not carried over: "
+PUT_BACK = "deleted on this host, and put back: "
+REWOUND = "changed since the backup, and rewound as configuration: "
 DATA_WARNINGS = (
+    PERMISSIONS_LOST,
+    PUT_BACK,
+    REWOUND,
     KEPT_OUT,
     FOUND_REPLACED,
     ONLY_IN_BACKUP,

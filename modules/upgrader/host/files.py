@@ -227,8 +227,8 @@ class _BackgroundSyncs:
     def covers_in_bulk(self, device: int, path: Path) -> bool:
         """Count a path that needs a sync, and return whether `finish` will sync its whole file system."""
         self._count += 1
-        if self._count > _MAX_SINGLE_SYNCS:
-            self._file_systems.setdefault(device, path)
+        if self._count > _MAX_SINGLE_SYNCS and device not in self._file_systems:
+            self._file_systems[device] = path.resolve()  # A pinned path may not last until `finish`.
         return device in self._file_systems
 
     def finish(self) -> None:

@@ -12,6 +12,7 @@ from msgspec.structs import replace
 
 from beehive.api.nodeupgradejob import DEFAULT_IMAGE
 from beehive.api.reasons import ReasonCode
+from beehive.api.remarks import EDITS_REPLACED, FOUND_REPLACED, REWOUND
 from beehive.api.version import is_newer
 from beehive.errors import EXIT_FAILED, EXIT_OK, EXIT_USAGE, BeehiveError, RejectedError, RuntimeFailedError
 from beehive.messages.host import AttemptResult, GiveConfirmation
@@ -289,6 +290,9 @@ def _finish(host: Host, arguments: argparse.Namespace, result: AttemptResult, pl
 def _rollback_details(host: Host, plan: Plan, record: Record | None) -> str:
     """Return the sentences that follow the message of a successful rollback. Each begins with a space."""
     details = " Its data was kept." if plan.keeps_data else ""
+    notes = notes_on_paths(host.layout, record) if record and plan.keeps_data else []
+    if any(note.startswith((REWOUND, EDITS_REPLACED, FOUND_REPLACED)) for note in notes):
+        details = " Its databases were kept, but the notes name changed files that were not."
     if record and record.kept:
         details += f" The replaced version and its data are saved in {replaced_backup(host.layout, plan)}."
     if record and (since := record.section(VersionSection).data_since):

@@ -12,7 +12,7 @@ from pathlib import Path
 
 from msgspec.structs import replace
 
-from beehive.api.remarks import NOT_ALL_KEPT, REPLACED_FILES
+from beehive.api.remarks import NOT_ALL_KEPT, REPLACED_FILES, REWOUND, find_remarks
 from beehive.api.version import numbers, same
 from beehive.errors import BeehiveError, RejectedError
 from modules.upgrader.attempt.executor import Attempt, Part
@@ -90,12 +90,18 @@ class Restore(Part):
             raise
         if has_trees:
             self._complete_trees()
-        self.record = self.record.with_section(VersionSection, left="; ".join(self._planner.remarks()))
+        left = "; ".join((*self._rewound(), *self._planner.remarks()))
+        self.record = self.record.with_section(VersionSection, left=left)
         if problem := misplaced_unit(backup, self.host.service):
             raise RejectedError(problem)
         self._complete_unit(unit)
         if self._planner.refusals:
             self.record = replace(self.record, rollback_error=describe_refusals(self._planner.refusals))
+
+    def _rewound(self) -> list[str]:
+        """Return the recorded remark on rewound settings, which a repeated restore could no longer work out."""
+        keeps_data = self._occasion is Occasion.REQUEST_KEEPING_DATA
+        return find_remarks(self.record.section(VersionSection).left, REWOUND) if keeps_data else []
 
     def _complete_unit(self, unit: Unit) -> None:
         """Reload systemd if the unit's files were restored, and restore whether the service starts at boot.
@@ -185,7 +191,7 @@ class Restore(Part):
             carrier.carry(linked.staying)
             if not (linked.overwritten or linked.doubtful):
                 carrier.note_left(self.plan.new_digest)
-        if linked.staying or linked.missing:
+        if linked.staying or linked.missing or linked.as_left:
             self.record = replace(self.record, plan=replace(self.plan, old_digest=self.host.program.digest()))
 
     def _keep_deleted(self) -> None:
@@ -293,6 +299,9 @@ class Restore(Part):
         for differences in self._planner.differences(roles, newer, self._known):
             self._changed_roles |= set(differences.paths().values())
             self._is_incomplete |= bool(differences.skipped or differences.refused)
+            if self._planner.rewound and not self._rewound():
+                self.record = self.record.with_section(VersionSection, left=self._planner.rewound)
+                self.attempt.save_if_possible()
             aside = self._aside()
             try:
                 Restorer(self.files, differences, aside, self.attempt.write_making_space).run()

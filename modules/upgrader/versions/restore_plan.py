@@ -16,7 +16,7 @@ from pathlib import Path
 from msgspec import Struct
 from msgspec.structs import replace
 
-from beehive.api.remarks import NEW_VOLUME, NO_LONGER_NAMED, NOT_RESTORED, WILL_BE_REFUSED
+from beehive.api.remarks import NEW_VOLUME, NO_LONGER_NAMED, NOT_RESTORED, REWOUND, WILL_BE_REFUSED
 from beehive.api.version import same
 from beehive.errors import RejectedError
 from beehive.text import some
@@ -33,6 +33,8 @@ from modules.upgrader.host.health import preflight
 from modules.upgrader.host.health.resources import disk_free
 from modules.upgrader.host.host import Host
 from modules.upgrader.host.layout import JOBS_DROP_IN
+from modules.upgrader.host.names import keadm_log
+from modules.upgrader.host.pathset.database import database_of, is_database
 from modules.upgrader.host.pathset.differences import Differences, Wanted
 from modules.upgrader.host.pathset.disk import Disk, is_within
 from modules.upgrader.host.pathset.model import Listing, Scope, entries_of, shown
@@ -80,12 +82,14 @@ class RestorePlanner:
         self._backup = backup
         self._occasion = occasion
         self._process = process
-        self._outgoing = outgoing
+        self._outgoing = outgoing._replace(keeps_data=occasion is Occasion.REQUEST_KEEPING_DATA)
         self.listing = self._listing()
         self._named = self._named_paths(directory, self.listing)
         self.refusals: list[str] = []
         """For each place that cannot be restored, the cause and the remedy. `differences` adds to them."""
         self._new_volumes: list[str] = []
+        self.rewound = ""
+        """The remark on the changed settings that return although the data is kept. They may hold data too."""
 
     def disk(self) -> Disk:
         """Return the disk with its present mounts."""
@@ -154,6 +158,7 @@ class RestorePlanner:
         in_trees = (covered.COMPANIONS, covered.PROGRAM) if self._host.layout.link else (covered.COMPANIONS,)
         # A release up to 0.6.0 may have saved a database without its logs. Today's logs must still go with it.
         listing = replace(listing, scopes=tuple(covered.with_logs(disk, scope) for scope in listing.scopes))
+        overwritten = {f"{plan.tree.top}/{path}" for plan in self.trees.plans for path in plan.overwritten}
 
         def includes(path: str, role: str) -> bool:
             # No setting names the unit's files or KubeEdge's keadm, so they are always included.
@@ -163,6 +168,9 @@ class RestorePlanner:
             if setting in in_trees and role != covered.RELEASE_LIST and not self.trees.restores(path):
                 return False
             if self._occasion is Occasion.REQUEST_KEEPING_DATA:
+                may_be_data = role != covered.PROGRAM and (setting == covered.CONFIG or is_within(path, overwritten))
+                if may_be_data and is_database(disk.at(database_of(path) or path)):
+                    return False
                 return setting in _OF_RELEASE
             return setting is not None
 
@@ -172,7 +180,15 @@ class RestorePlanner:
         differences.expendable = self.trees.expendable()
         self.refusals += [problem for problem in differences.refused.values() if problem not in self.refusals]
         self._new_volumes += differences.new_volumes
+        if self._outgoing.keeps_data and not self.rewound:
+            self._note_rewound(differences)
         return differences
+
+    def _note_rewound(self, differences: Differences) -> None:
+        changed = (path for path, role in differences.paths().items() if role != covered.PROGRAM)
+        if paths := sorted(shown(path) for path in changed if self._named.setting_of(path) == covered.CONFIG):
+            keadm_log.info("%s%s", REWOUND, ", ".join(paths))
+            self.rewound = REWOUND + some(paths)
 
     def _may_stay(self, path: str, role: str) -> bool:
         """Return whether to keep a path that is not in the backup, because it holds settings that were made later.
@@ -286,7 +302,7 @@ def preview_rollback(host: Host, backup: Backup, occasion: Occasion) -> Preview:
         changes |= differences.paths()
     if planner.refusals and host.is_healthy():
         raise RejectedError(describe_refusals(planner.refusals))
-    remarks = [*planner.remarks(), *planner.trees.remarks(backup.version)]
+    remarks = [*filter(None, [planner.rewound]), *planner.remarks(), *planner.trees.remarks(backup.version)]
     # A refusal has the form "cause; remedy".
     causes = [WILL_BE_REFUSED + refusal.partition("; ")[0] for refusal in planner.refusals]
     databases = [] if keeps_data else planner.databases()

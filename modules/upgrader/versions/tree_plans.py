@@ -23,6 +23,7 @@ class Outgoing(NamedTuple):
     """The directory to which `link` led before the rollback began. If empty, it still leads there."""
     is_unswapped: bool = False
     """Whether an upgrade has failed before it changed a directory, so that there is nothing to restore in one."""
+    keeps_data: bool = False
 
 
 class TreePlans:
@@ -47,7 +48,8 @@ class TreePlans:
             saved = SavedTree(tree, tree.top if tree.only else top, directory, entries_of(directory, listing))
             # A companion's directory that has gone as a whole returns as a whole.
             if not (tree.only and tree.only in saved.entries and saved.entries[tree.only].is_directory):
-                self.plans.append(TreeRollback(tree, saved, records.of_tree(record, tree), outgoing.edits))
+                of_tree = records.of_tree(record, tree)
+                self.plans.append(TreeRollback(tree, saved, of_tree, outgoing.edits, keeps_data=outgoing.keeps_data))
         self.linked = next((plan for plan in self.plans if plan.tree.is_linked), None)
 
     @staticmethod
@@ -68,9 +70,11 @@ class TreePlans:
         return None
 
     def restores(self, path: str) -> bool:
-        """Return False for a path in a tree that is the user's. A directory that `link` has left returns whole."""
+        """Return False for a path in a tree that is the user's. Otherwise a directory that `link` has left returns."""
         for plan in self.plans:
             tree = plan.tree
+            if path in plan.as_left:
+                return False
             if tree.top == plan.saved.top and path.startswith(f"{tree.top}/"):
                 inner = path[len(tree.top) + 1 :]
                 if tree.only in ("", inner):

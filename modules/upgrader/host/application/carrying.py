@@ -10,6 +10,7 @@ from collections.abc import Iterable
 from pathlib import Path
 
 from modules.upgrader.host.application.contents import content_of, status_of
+from modules.upgrader.host.application.permissions import Permissions
 from modules.upgrader.host.application.trees import Tree
 from modules.upgrader.host.files import Files, attributes_of
 from modules.upgrader.host.pathset.database import logs_of
@@ -37,6 +38,16 @@ class Carrier:
                 if os.path.lexists(self._target / log) and not os.path.lexists(self._source / log):
                     self.remove(log)
 
+    def adopt_directories(self, paths: Iterable[str]) -> None:
+        """Give those of these paths that are directories in both trees the owners, modes and ACLs of the first."""
+        files = self._files
+        with files.syncing_in_background():
+            for path in paths:
+                with files.pinned(self._source / path) as source, files.pinned(self._target / path) as target:
+                    wanted, present = _of_directory(source), _of_directory(target)
+                    if wanted and present and wanted != present:
+                        files.give(target, wanted.access, wanted.attributes, None)
+
     def remove(self, path: str) -> None:
         """Remove an entry from the directory to which `link` leads, if it is there."""
         status = status_of(str(self._target / path))
@@ -60,6 +71,7 @@ class Carrier:
             self.remove(path)
             self._copy(path, status)
         if stat.S_ISDIR(status.st_mode) and target.is_dir():
+            self.adopt_directories([path])
             self.carry(f"{path}/{name}" for name in sorted(os.listdir(source)))
 
     def _is_alike(self, path: str, status: os.stat_result, present: os.stat_result) -> bool:
@@ -101,3 +113,10 @@ class Carrier:
         note = self._tree.layout.left_tree(self._source.name)
         self._files.directory(note.parent)
         self._files.replace(note, digest.encode())
+
+
+def _of_directory(place: Path) -> Permissions | None:
+    status = status_of(str(place))
+    if status is None or not stat.S_ISDIR(status.st_mode):
+        return None
+    return Permissions((status.st_uid, status.st_gid, stat.S_IMODE(status.st_mode)), attributes_of(place))

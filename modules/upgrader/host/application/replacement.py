@@ -17,6 +17,7 @@ from msgspec import Struct
 from beehive.errors import RejectedError
 from modules.upgrader.host.application import release_list
 from modules.upgrader.host.application.contents import status_of
+from modules.upgrader.host.application.permissions import give_all
 from modules.upgrader.host.application.survey import Survey
 from modules.upgrader.host.application.trees import WORK, Tree
 from modules.upgrader.host.files import Files, read_json
@@ -77,6 +78,11 @@ class Replacement:
             self._files.make_directory(work / "old")
             self._files.sync(work)
         self._files.sync(self._work.parent)
+
+    def give_permissions(self, survey: Survey) -> None:
+        """Give the prepared files what they take over from the installed ones."""
+        with self._in_work():
+            give_all(self._files, self.new, survey.permissions, survey.new)
 
     def _adopt_directories(self, new: Path, survey: Survey) -> None:
         """Give the new release's directories the owners and modes of the installed ones.

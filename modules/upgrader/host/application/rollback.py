@@ -11,13 +11,23 @@ from collections import defaultdict
 from collections.abc import Iterable, Mapping
 from pathlib import Path
 
-from beehive.api.remarks import EDITS_KEPT, EDITS_REPLACED, EDITS_RESTORED, FOUND_KEPT, FOUND_REPLACED, ONLY_IN_BACKUP
+from beehive.api.remarks import (
+    EDITS_KEPT,
+    EDITS_REPLACED,
+    EDITS_RESTORED,
+    FOUND_KEPT,
+    FOUND_REPLACED,
+    ONLY_IN_BACKUP,
+    PERMISSIONS_LOST,
+    PUT_BACK,
+)
 from modules.upgrader.host.application import records, release_list
 from modules.upgrader.host.application.contents import CACHE, DIRECTORY, LINK, UNKNOWN
 from modules.upgrader.host.application.records import TreeRecord
 from modules.upgrader.host.application.remarks import subject
 from modules.upgrader.host.application.survey import has_rows_in_log
 from modules.upgrader.host.application.trees import Tree
+from modules.upgrader.host.files import digest_of
 from modules.upgrader.host.pathset.database import database_of, is_database, logs_of
 from modules.upgrader.host.pathset.disk import is_within
 from modules.upgrader.host.pathset.model import Entry, verified_copy
@@ -68,10 +78,13 @@ class SavedTree:
 class TreeRollback:
     """What a rollback does in one tree, apart from the paths that the target names. Raises OSError."""
 
-    def __init__(self, tree: Tree, saved: SavedTree, outgoing: TreeRecord | None, edits: Edits) -> None:
+    def __init__(
+        self, tree: Tree, saved: SavedTree, outgoing: TreeRecord | None, edits: Edits, *, keeps_data: bool
+    ) -> None:
         self.tree = tree
         self.saved = saved
         self._edits = edits
+        self._keeps_data = keeps_data
         self.knows_outgoing = outgoing is not None
         self._outgoing = outgoing or TreeRecord()
         self._returning = saved.record or TreeRecord()
@@ -94,6 +107,12 @@ class TreeRollback:
         self._edited: list[str] = []
         self._returned: list[str] = []
         self._unknown: list[str] = []
+        self._put_back: list[str] = []
+        self._permissions_lost: list[str] = []
+        carried = self._outgoing.kept if edits is Edits.UNDO and tree.top != saved.top else ()
+        places = (f"{saved.top}/{path}" for path in carried)
+        self.as_left = {place for place in places if tree.disk.type_of(place) == stat.S_IFREG}
+        """The edited files in the directory that a failed upgrade has left. They are newer than the backup."""
         self._visit("", is_on_disk=True)
         # Unless Beehive has carried the user's files along, their absence from the newer directory is no deletion.
         was_carried = outgoing is not None and saved.record is not None
@@ -111,6 +130,8 @@ class TreeRollback:
             FOUND_KEPT: self._unknown,
             EDITS_KEPT: self._edited,
             EDITS_RESTORED: self._returned,
+            PUT_BACK: self._put_back,
+            PERMISSIONS_LOST: self._permissions_lost,
             f"{ONLY_IN_BACKUP}{version}: ": self.missing,
             FOUND_REPLACED: self.doubtful,
             EDITS_REPLACED: self.overwritten,
@@ -149,6 +170,15 @@ class TreeRollback:
                 self._visit_directory(path, is_on_disk=status is not None)
             else:
                 self._visit_file(path, status, installed)
+            self._note_permissions(path, status)
+
+    def _note_permissions(self, path: str, status: os.stat_result | None) -> None:
+        entry = self.saved.entries.get(path)
+        if not (entry and status) or entry.link or path not in self._restored or self._edits is Edits.UNDO:
+            return
+        differs = (status.st_mode, status.st_uid, status.st_gid) != (entry.mode, entry.user, entry.group)
+        if differs and stat.S_IFMT(status.st_mode) == stat.S_IFMT(entry.mode):
+            self._permissions_lost.append(path)
 
     def _leave_named(self, path: str, *, is_on_disk: bool) -> None:
         if is_on_disk:
@@ -183,6 +213,8 @@ class TreeRollback:
         saved = self.saved.content(path)
         if status is None:
             is_restored = self._is_put_back(path)
+            if is_restored and path in self._outgoing.contents:
+                self._put_back.append(path)
         elif self.knows_outgoing and not self._is_recorded(path):
             self._leave_unrecorded(path)
             return
@@ -233,6 +265,10 @@ class TreeRollback:
         tree = self.tree
         returning = self._returning.contents.get(path) if self.saved.record else self.saved.content(path)
         is_alike = self._outgoing.contents.get(path) == returning and path != tree.program
+        is_written = has_log or content != self._outgoing.contents.get(path)
+        if self._keeps_data and is_written and is_database(tree.at(database_of(path) or path)):
+            self._edited.append(path)
+            return False
         if self._outgoing.has(path, content) and not has_log:
             if is_alike and self._edits is not Edits.UNDO:  # The user has taken back an edit that the backup has.
                 return False
@@ -253,7 +289,8 @@ class TreeRollback:
         if is_alike and is_database(tree.at(path)):
             return True
         if self._edits is Edits.UNDO:
-            return False
+            left = f"{self.saved.top}/{path}"
+            return left in self.as_left and digest_of(tree.disk.at(left)) == content
         if self.saved.content(path) == DIRECTORY:
             differing = (inner for inner, _ in self._outgoing.contents.items() ^ self._returning.contents.items())
             hides_code = any(inner.startswith(f"{path}/") and tree.is_code(inner) for inner in differing)

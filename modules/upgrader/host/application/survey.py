@@ -7,12 +7,22 @@ from collections import defaultdict
 from collections.abc import Iterator, Mapping
 from pathlib import Path
 
-from beehive.api.remarks import EDITS_KEPT, EDITS_REPLACED, FOUND_KEPT, FOUND_REPLACED, KEPT_IN_DIRECTORY, KEPT_OUT
+from beehive.api.remarks import (
+    EDITS_KEPT,
+    EDITS_REPLACED,
+    FOUND_KEPT,
+    FOUND_REPLACED,
+    KEPT_IN_DIRECTORY,
+    KEPT_OUT,
+    PERMISSIONS_LOST,
+    PUT_BACK,
+)
 from beehive.api.version import same
 from beehive.errors import RejectedError
 from modules.upgrader.host.application import records
 from modules.upgrader.host.application.contents import CACHE, CODE_SUFFIXES, DIRECTORY, LINK, stamp_of, status_of
 from modules.upgrader.host.application.environments import is_written_by_installer
+from modules.upgrader.host.application.permissions import Permissions, taken_over
 from modules.upgrader.host.application.records import TreeRecord
 from modules.upgrader.host.application.remarks import subject
 from modules.upgrader.host.application.trees import Tree, trees_of
@@ -73,6 +83,10 @@ class Survey:
         """The release's files that the user has edited, and that stay."""
         self.directories: dict[str, int] = {}
         """The replaced directories, with their stamps."""
+        self.permissions: dict[str, Permissions] = {}
+        """What the release's files take over from the installed ones, unless any new file gets the same."""
+        self._permissions_lost: list[str] = []
+        self._top = status_of(self.tree.at())
         self._absent: list[str] = []
         self._listed: list[tuple[str, list[str]]] = []
         self._own: list[str] = []
@@ -83,6 +97,7 @@ class Survey:
         self._visit("")
         self._find_kept_out()
         self._refuse()
+        self._put_back = [path for path in self.new if path not in self.found.stamps and self._is_deleted(path)]
         # A service is more likely to write any other file than its code.
         outgoing = sorted(self.found.stamps, key=lambda path: path.endswith(CODE_SUFFIXES))
         self._watched = outgoing[:MAX_WATCHED]
@@ -94,6 +109,8 @@ class Survey:
             FOUND_KEPT if is_found else KEPT_IN_DIRECTORY: self._own,
             EDITS_KEPT: self.edited,
             KEPT_OUT: self._kept_out,
+            PUT_BACK: self._put_back,
+            PERMISSIONS_LOST: self._permissions_lost,
             FOUND_REPLACED if is_found else EDITS_REPLACED: self.overwritten,
         }
 
@@ -103,12 +120,24 @@ class Survey:
         contents.update({path: self._old.contents[path] for path in self._kept_out if path in self._old.contents})
         return TreeRecord(contents, kept=[*self.edited, *self._covering])
 
+    def shared_directories(self) -> list[str]:
+        """Return the installed directories that the release has too, with the top."""
+        installed = (*(path[:-1] for path, _ in self._listed), *self.directories)
+        return [path for path in installed if not path or self.new.get(path) == DIRECTORY]
+
+    def may_have_edits(self) -> bool:
+        """Return whether a release's file was edited, or one that the service is likely to write has changed since."""
+        return bool(self.edited) or not all(self._has_stamp(path, self.found.stamps[path]) for path in self._watched)
+
+    def _has_stamp(self, path: str, stamp: int) -> bool:
+        status = status_of(self.tree.at(path))
+        return bool(stamp and status and stamp_of(status) == stamp)
+
     def is_current(self, *, quickly: bool) -> bool:
         """Return whether nothing that goes has changed since. `quickly` leaves out most files of a large tree."""
         files = ((path, self.found.stamps[path]) for path in (self._watched if quickly else self.found.stamps))
         for path, stamp in itertools.chain(self.directories.items(), files):
-            status = status_of(self.tree.at(path))
-            if not (stamp and status and stamp_of(status) == stamp):
+            if not self._has_stamp(path, stamp):
                 return False
         if self.tree.is_linked and any(sorted(os.listdir(self.tree.at(path))) != names for path, names in self._listed):
             return False
@@ -201,7 +230,28 @@ class Survey:
         if self.found.contents.get(path) != content:
             self.found.contents[path] = content
         self.found.stamps[path] = stamp
+        self._note_permissions(path, status)
         return True
+
+    def _note_permissions(self, path: str, status: os.stat_result) -> None:
+        tree = self.tree
+        if tree.only or (path == tree.program and not tree.is_linked):  # These are copied like the installed file.
+            return
+        new = status_of(f"{self.staged}/{path}") if path in self.new else None
+        if not (self._top and new and stat.S_ISREG(new.st_mode) and stat.S_ISREG(status.st_mode)):
+            return
+        wanted, is_complete = taken_over(tree.at(path), status, new.st_mode)
+        usual = Permissions((self._top.st_uid, self._top.st_gid, stat.S_IMODE(new.st_mode)))
+        if wanted and (wanted != usual or not new.st_mode & stat.S_IROTH):
+            self.permissions[path] = wanted
+        if not is_complete:
+            self._permissions_lost.append(path)
+
+    def _is_deleted(self, path: str) -> bool:
+        """Return whether the user has deleted a file of the old release, and nothing keeps its successor out."""
+        if self._old.contents.get(path, DIRECTORY) == DIRECTORY or self._old.has(path, ""):  # A hook may delete it.
+            return False
+        return not (is_within(path, self._covering) or os.path.lexists(self.tree.at(path)))
 
     def _is_link_of_release(self, path: str, content: str) -> bool:
         """Return whether a symlink is from the maker's archive. The image has a copy of its destination instead."""

@@ -6,8 +6,10 @@ import msgspec
 
 from beehive.errors import RejectedError
 from modules.upgrader.host import view
-from modules.upgrader.host.application.records import digest_of_code
-from modules.upgrader.host.files import Files, read_json
+from modules.upgrader.host.application.contents import is_code
+from modules.upgrader.host.application.records import INSTALLED, TreeRecord, digest_of_code, load
+from modules.upgrader.host.application.trees import MAIN
+from modules.upgrader.host.files import Files, digest_of, read_json
 from modules.upgrader.host.layout import Layout
 from modules.upgrader.host.program.tree import combined, digest_of_all
 from modules.upgrader.host.system.package_database import installed_release
@@ -24,6 +26,8 @@ def recorded_version(layout: Layout, program: Path) -> str:
     """
     try:
         view.seen(program).stat()
+        if of_release := _load(layout).get(_digest_of_release(layout, program)):
+            return of_release
         digest = _digest(layout, program)
         known = _load(layout).get(digest) or _version_of_package(layout, program)
         short_digest = digest.removeprefix("sha256:")[:12]
@@ -34,12 +38,13 @@ def recorded_version(layout: Layout, program: Path) -> str:
 
 def record_version(files: Files, layout: Layout, version: str) -> None:
     """Note that the installed content has this version. Raises RejectedError or OSError."""
-    if recorded_version(layout, layout.executable) != version:
-        digest = _digest(layout, layout.executable)
-        others = _load(layout)
-        others.pop(digest, None)
-        versions = dict(list(others.items())[-_KEPT:])  # The newest come last.
-        versions[digest] = version
+    is_known = recorded_version(layout, layout.executable) == version
+    of_release = _digest_of_release(layout, layout.executable)
+    if not is_known or (of_release and of_release not in _load(layout)):
+        # Releases up to 0.6.0 know only the first of these digests.
+        new = {digest: version for digest in (_digest(layout, layout.executable), of_release) if digest}
+        others = [item for item in _load(layout).items() if item[0] not in new]
+        versions = dict(others[-_KEPT:]) | new  # The newest come last.
         files.replace(layout.recorded_versions, msgspec.json.encode(versions))
 
 
@@ -61,6 +66,28 @@ def _digest(layout: Layout, program: Path) -> str:
     if layout.directory:
         return combined((digest, digest_of_code(layout, view.seen(layout.directory))))
     return digest
+
+
+def _digest_of_release(layout: Layout, program: Path) -> str:
+    """Like `_digest`, but only recorded code counts below `link` and the companions. It is empty without a record."""
+    places = {path.name: path for path in sorted(layout.companions)} | ({MAIN: layout.link} if layout.link else {})
+    record = load(layout.releases / INSTALLED) if places else None
+    if record is None or (layout.link and program.is_relative_to("/proc")):
+        return ""
+    digests = [record.digest, digest_of(view.seen(program))]
+    digests += [
+        _digest_of_place(view.seen(view.real(path)), key, record.trees.get(key)) for key, path in places.items()
+    ]
+    if layout.directory:
+        digests.append(digest_of_code(layout, view.seen(layout.directory)))
+    return combined(digests)
+
+
+def _digest_of_place(top: Path, key: str, record: TreeRecord | None) -> str:
+    if record is None or not top.is_dir():
+        return digest_of_all([top])
+    code = (path for path in sorted(record.contents) if is_code(f"{key}/{path}", f"{top}/{path}"))
+    return combined(digest_of(f"{top}/{path}") for path in code)
 
 
 def _load(layout: Layout) -> dict[str, str]:

@@ -265,7 +265,9 @@ class TreeProgram:
         try:
             copy_tree(self._files, source, temporary)
             if source.is_relative_to(self._staging):  # The files of a backup have their owners already.
-                give_tree(self._files, temporary, None, self._service())
+                installed = None if self._tool else self._installed()
+                owner = (installed.stat().st_uid, installed.stat().st_gid) if installed else None
+                give_tree(self._files, temporary, owner, self._service())
         except OSError:
             with contextlib.suppress(OSError):
                 self._files.remove_tree(temporary)

@@ -39,11 +39,12 @@ class ProgramChange(Part):
         self.applies_while_running = _is_replaceable_while_running(self.host.config.target) and is_builtin(self.plan)
         self.applies_at_boot = is_builtin(self.plan)  # A provider may need other services, so the old binary boots.
         self.extra_steps: ExtraSteps = [
+            (Point.STOPPED, self._note_edits),
             *self.backups.extra_steps,
             (Point.INTERRUPTED, self._kill_provider),
             (Point.STOPPED, self._note_untouched_data),
             (Point.BEFORE_APPLY, self._check_staged),
-            (Point.BEFORE_STOP, self._catch_up),
+            (Point.BEFORE_STOP, self._release.catch_up),
             (Point.BEFORE_START, self._release.note_work_of_hooks),
             (Point.BEFORE_END, self._release_files),
         ]
@@ -79,9 +80,8 @@ class ProgramChange(Part):
                 program.prepare(self.layout.artefact(plan.to_version), plan.to_version, like_installed=True)
                 self._release.prepare()
 
-    def _catch_up(self) -> None:
-        self._release.catch_up()
-        self.backups.saves_directory = self._release.has_edits
+    def _note_edits(self) -> None:
+        self.backups.saves_directory = is_builtin(self.plan) and self._release.may_have_edits
 
     def apply(self) -> None:
         if is_builtin(self.plan):

@@ -12,6 +12,7 @@ from modules.upgrader.attempt.phases import Observed, Phase
 from modules.upgrader.host.application import records, remarks
 from modules.upgrader.host.application.carrying import Carrier
 from modules.upgrader.host.application.contents import stamp_of, status_of
+from modules.upgrader.host.application.permissions import give_all
 from modules.upgrader.host.application.records import ReleaseRecord, TreeRecord
 from modules.upgrader.host.application.replacement import Replacement
 from modules.upgrader.host.application.survey import Survey, survey_all
@@ -59,9 +60,9 @@ class ReleaseFiles(Part):
         return combined((records.installed_digest(self.layout), *single_files))
 
     @property
-    def has_edits(self) -> bool:
-        """Whether a file of the release has been changed on this host, possibly by the service."""
-        return any(survey.edited for survey in self._surveys)
+    def may_have_edits(self) -> bool:
+        """Whether a file of the release may have been changed on this host. A restarted keadm cannot tell."""
+        return not self._surveys or any(survey.may_have_edits() for survey in self._surveys)
 
     # ---- While the service runs -------------------------------------------------------------------------------------
 
@@ -101,6 +102,8 @@ class ReleaseFiles(Part):
         surveys = self._surveys
         for survey in surveys:
             self._keep(survey.tree, {path: Path(survey.tree.at(path)) for path in survey.overwritten})
+            if replacement := self._prepared.get(survey.tree.key):
+                replacement.give_permissions(survey)
         found = {survey.tree.key: replace(survey.found, stamps={}) for survey in surveys}
         old = ReleaseRecord(plan.from_version, found, records.installed_digest(self.layout))
         records.save(self.files, self.layout.backup(plan.from_version) / records.IN_BACKUP, old)
@@ -177,6 +180,8 @@ class ReleaseFiles(Part):
         if top == survey.tree.top:
             return
         carrier = Carrier(self.files, survey.tree, top)
+        give_all(self.files, Path(survey.tree.disk.at(top)), survey.permissions, survey.new)
+        carrier.adopt_directories(survey.shared_directories())  # A secret must never be in a more open directory.
         if paths := [*survey.staying, *survey.carried]:
             carrier.carry(paths)
             self.record = replace(self.record, plan=replace(self.plan, new_digest=self.host.program.digest()))

@@ -62,7 +62,9 @@ def test_program_unit_and_configuration_return_and_the_data_stays(tmp_path):
     result = roll_back(host)
     assert (result.ok, result.reason, host.memory.running) == (True, "", FIRST)
     assert (contents(tmp_path, OF_RELEASE), contents(tmp_path, OF_DATA), added.exists()) == ({"old"}, {"new"}, True)
-    assert [note for note in last_notes(host) if "replaced files" not in note] == []
+    assert [note for note in last_notes(host) if "replaced files" not in note] == [
+        f"changed since the backup, and rewound as configuration: {CONFIG}"
+    ]
 
 
 @pytest.mark.parametrize(

@@ -1,0 +1,155 @@
+"""What a user or the service has done to a release's files is kept or named, in each kind of tree."""
+
+import os
+import struct
+
+import msgspec
+import pytest
+
+from modules.upgrader.attempt.record import all_records
+from modules.upgrader.host.layout import MANIFEST
+from modules.upgrader.host.program.recorded import record_version, recorded_version
+from modules.upgrader.host.program.tree import digest_of_all, digest_of_tree
+from modules.upgrader.keadm.attempts import run_attempt
+from modules.upgrader.keadm.commands import _rollback_details
+from modules.upgrader.staging.stager import Extracted
+from tests.support.upgrader.application import TOP, Shop, lay_files
+from tests.support.upgrader.broker import FIRST, SECOND, last_notes, put
+
+OLD = {"lib/app.js": "1", "lib/helper": "1", "conf/sample": "1", "state.json": "seed"}
+NEW = OLD | {"lib/app.js": "2", "web/page": "2"}
+DATABASE = "SQLite format 3\0"
+
+
+class CompanionShop(Shop):
+    def stage_release(self, version, files, manner="good"):
+        plan, staging = self.stage(version, manner), self.layout.upgrade(version)
+        lay_files(staging / "shop", files)
+        digests = {"shop": digest_of_tree(staging / "shop")}
+        extracted = Extracted(version, "", None, plan.new_digest, 0, companions=digests)
+        put(staging / MANIFEST, msgspec.json.encode(extracted))
+        return plan
+
+
+@pytest.fixture(params=["directory", "link", "companions"])
+def shop(request, tmp_path, monkeypatch):
+    monkeypatch.setattr("os.fsync", lambda _: None)
+    settings = {"config": "/etc/shop", "database": "", "exclude": (), "directory": ""}
+    put(tmp_path / "etc/shop/db.json", "old")
+    if request.param == "link":
+        (tmp_path / "opt/releases/1").mkdir(parents=True)
+        (tmp_path / TOP[1:]).symlink_to("releases/1")
+    if request.param == "companions":
+        host = CompanionShop(tmp_path, **settings, companions=(TOP,), executable="/usr/bin/broker")
+        host.top = tmp_path / TOP[1:]
+    else:
+        host = Shop(tmp_path, **settings | {request.param: TOP})
+    host.lay(OLD)
+    host.publish(FIRST, OLD)
+    return host
+
+
+def upgrade(host, files=NEW, manner="good"):
+    result = run_attempt(host, host.stage_release(SECOND, files, manner))
+    assert (result.ok, result.to_version) == (True, SECOND if manner == "good" else FIRST), result.reason
+
+
+def access(path):
+    return path.stat().st_uid, path.stat().st_mode & 0o7777
+
+
+def details(host):
+    record = list(all_records(host.layout).values())[-1]
+    return _rollback_details(host, record.plan, record)
+
+
+@pytest.mark.system(reason="it changes owners")
+def test_owners_and_modes_are_taken_over(shop):
+    given = {"": (1000, 0o750), "conf": (1001, 0o700), "state.json": (1001, 0o660), "lib/app.js": (0, 0o600)}
+    for path, (user, mode) in given.items():
+        os.chown(shop.top / path, user, user)
+        (shop.top / path).chmod(mode)
+    upgrade(shop)
+    assert {path: access(shop.top / path) for path in given} == given
+    assert (access(shop.top / "web"), last_notes(shop)) == ((1000, 0o755), [])
+    (shop.top / "conf/sample").chmod(0o600)
+    assert shop.roll_back().to_version == FIRST
+    assert {path: access(shop.top / path) for path in given} == given
+    assert "permissions not carried over: " + named(shop, "conf/sample") in last_notes(shop)
+
+
+def named(shop, *paths):
+    return ", ".join(f"shop/{path}" if shop.layout.companions else path for path in paths)
+
+
+@pytest.mark.system(reason="it sets a capability")
+def test_privileges_are_named_and_never_given_to_new_code(shop):
+    os.setxattr(shop.top / "lib/helper", "security.capability", struct.pack("<5I", 0x2000001, 1024, 0, 0, 0))
+    (shop.top / "lib/app.js").chmod(0o4750)
+    plan = shop.stage_release(SECOND, NEW)
+    next(shop.layout.upgrade(SECOND).rglob("sample")).chmod(0o600)
+    run_attempt(shop, plan)
+    assert [access(shop.top / path)[1] for path in ("lib/app.js", "conf/sample")] == [0o640, 0o600]
+    assert "security.capability" not in os.listxattr(shop.top / "lib/helper")
+    lost = named(shop, "conf/sample", "lib/app.js", "lib/helper")
+    assert last_notes(shop) == [f"permissions not carried over: {lost}"]
+
+
+@pytest.mark.parametrize("running", [SECOND, ""])
+def test_keeping_the_data_keeps_every_database(shop, running):
+    config = shop.layout.config
+    put(config / "a.db", DATABASE)
+    upgrade(shop, NEW | {"web/s.db": DATABASE, "unwritten.db": DATABASE})
+    stores = [config / "a.db", config / "a.db-wal", config / "new/b.db", shop.top / "web/s.db"]
+    for store in stores:
+        put(store, DATABASE + "rows")
+    shop.memory.running = running
+    assert shop.roll_back(keeps_data=True).to_version == FIRST
+    assert {store.read_text() for store in stores} == {DATABASE + "rows"}
+    assert shop.contents().keys() == {*OLD, "web/s.db"}
+    assert "Its data was kept." in details(shop)
+
+
+def test_keeping_the_data_names_what_it_rewinds(shop):
+    upgrade(shop)
+    lay_files(shop.layout.config, {"db.json": "new", "more": "new"})
+    assert shop.roll_back(keeps_data=True).to_version == FIRST
+    remark = "changed since the backup, and rewound as configuration: /etc/shop/db.json, /etc/shop/more"
+    assert (remark in last_notes(shop), "Its data was kept" in details(shop)) == (True, False)
+
+
+def test_only_the_releases_code_decides_the_recorded_version(shop):
+    upgrade(shop)
+    layout = shop.layout
+    record_version(shop.files, layout, SECOND)
+    shop.lay({"my.ini": "own", "lib/plugin.js": "own", "state.json": "written"})
+    assert recorded_version(layout, layout.executable) == SECOND
+    shop.lay({"lib/app.js": "deployed by hand"})
+    assert recorded_version(layout, layout.executable).startswith("v0.0.0+")
+
+
+@pytest.mark.parametrize("shop", ["link", "companions"], indirect=True)
+def test_version_that_an_earlier_release_recorded_is_recognised(shop):
+    upgrade(shop)
+    layout = shop.layout
+    digest = digest_of_all([(layout.link or layout.executable).resolve(), *layout.companions])
+    put(layout.recorded_versions, msgspec.json.encode({digest: "v2.90"}))
+    assert recorded_version(layout, layout.executable) == "v2.90"
+
+
+def test_return_of_a_deleted_file_is_named(shop):
+    for step in (upgrade, Shop.roll_back):
+        deleted = ("conf/sample", "state.json") if step is upgrade else ("lib/helper",)
+        for path in deleted:
+            (shop.top / path).unlink()
+        step(shop)
+        assert f"deleted on this host, and put back: {named(shop, *deleted)}" in last_notes(shop)
+
+
+@pytest.mark.parametrize("damage", [{}, {"state.json": "ruined"}])
+def test_failed_upgrade_keeps_what_the_old_version_wrote_as_it_stopped(shop, damage):
+    shop.memory.on_stop = lambda: shop.lay({"state.json": "flushed"})
+    shop.memory.on_crash = lambda: shop.lay(damage)
+    upgrade(shop, manner="crash")
+    assert shop.contents() == OLD | {"state.json": "flushed"}
+    assert any("replaced by the release" in note for note in last_notes(shop)) == bool(damage)
