@@ -18,6 +18,13 @@ def list_changes(records: Iterable[Record]) -> list[Plan]:
     ]
 
 
+def is_revised(records: Iterable[Record], version: str) -> bool:
+    """Return whether this version was installed over itself, and no rollback has taken that back."""
+    changes = list_changes(record for record in records if not record.reason)
+    within = [plan for plan in changes if same(plan.from_version, version) and same(plan.to_version, version)]
+    return bool(within) and not within[-1].is_rollback
+
+
 def find_installation(changes: list[Plan]) -> Installation | None:
     """Return the last of these changes that a rollout made."""
     plan = next((change for change in reversed(changes) if change.origin), None)

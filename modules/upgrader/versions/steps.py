@@ -14,6 +14,7 @@ from beehive.errors import RejectedError, UnavailableError
 from modules.upgrader.attempt.change import Restorer
 from modules.upgrader.attempt.executor import Attempt, Workflow
 from modules.upgrader.attempt.kind import PREFETCH, Kind, Outcome, Step
+from modules.upgrader.attempt.record import all_records
 from modules.upgrader.host.backups import restorable
 from modules.upgrader.host.backups.backup import load_backup, read_manifest
 from modules.upgrader.host.health import preflight
@@ -33,6 +34,7 @@ from modules.upgrader.staging import stager
 from modules.upgrader.staging.download import Download
 from modules.upgrader.staging.images import ImageRequest
 from modules.upgrader.versions import datastore, planning, requests
+from modules.upgrader.versions.provenance import is_revised
 from modules.upgrader.versions.providers import check_provider, check_signable
 from modules.upgrader.versions.prune import prune_staged, sweep
 from modules.upgrader.versions.restore_plan import Occasion, may_have_data, preview_rollback
@@ -179,7 +181,13 @@ def _changes_revision(installer: Installer, step: Step) -> bool:
         return False
     if spec.from_backup:
         backup = read_manifest(host.layout.backup(step.version))
-        return bool(backup and backup.builds and backup.builds != installed_builds(host.layout.packages))
+        differs = bool(backup and backup.builds and backup.builds != installed_builds(host.layout.packages))
+        if not differs and is_revised(all_records(host.layout).values(), step.version):
+            raise RejectedError(
+                f"The host runs {step.version}, and has no backup of an earlier revision, since each attempt replaces "
+                "that backup. Nothing was changed; install the earlier revision with the package manager"
+            )
+        return differs
     has_image = stager.uses_image(host, spec.image)
     request = stager.image_request(spec.image, step.version, spec.digests) if has_image else None
     return installer.has_newer_revision(host, step.version, request)
