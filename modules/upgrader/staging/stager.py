@@ -18,6 +18,7 @@ from beehive.errors import RejectedError, UnavailableError
 from beehive.text import some
 from modules.upgrader.config import Config, Images
 from modules.upgrader.host import view
+from modules.upgrader.host.application.environments import relocate_program
 from modules.upgrader.host.backups.covered import size_of_data, size_of_installed
 from modules.upgrader.host.backups.sequence import next_number
 from modules.upgrader.host.files import Files, digest_of, read_json
@@ -196,7 +197,12 @@ async def stage(host: Host, request: ImageRequest, access: Access | None = None)
     if layout.link or layout.companions or layout.directory:
         await anyio.to_thread.run_sync(_make_readable, layout, temporary)
     placed = {file.to: file for file in fetched.files}
-    main_part = placed[temporary / RELEASE if layout.directory else program]
+    release = temporary / RELEASE
+    if layout.directory:
+        top = view.real(layout.directory)
+        if await anyio.to_thread.run_sync(relocate_program, host.files, release, program, top):
+            placed[release] = replace(placed[release], sha256=await anyio.to_thread.run_sync(digest_of_tree, release))
+    main_part = placed[release if layout.directory else program]
     # The program of an application's directory is placed as a part of that, and has no digest of its own yet.
     program_digest = await anyio.to_thread.run_sync(digest_of, program) if layout.directory else main_part.sha256
     extracted = Extracted(

@@ -270,3 +270,22 @@ def test_hook_of_the_guide_changes_the_configuration_and_a_rollback_undoes_that(
         assert result in reason, reason
         assert host.shell("cat /etc/broker.conf") == f"{setting} 1883\n"
     host.await_line("v1.1.0")
+
+
+@pytest.mark.exhaustive
+def test_launcher_of_an_environment_that_was_built_elsewhere(host):
+    for top, version in (("/opt/app", "1.0"), ("/build", "1.1")):
+        files = {"bin/broker": f"#!{top}/bin/python3\n{APPLICATION}", "pyvenv.cfg": f"home = {python.PREFIX}/bin\n"}
+        host.lay(host.machine.path(top), files | {"bin/helper.py": f"VERSION, SECONDS = '{version}', 9999"})
+        host.machine.path(f"{top}/bin/python3").symlink_to(PYTHON)
+    host.machine.path("/build/spool").mkdir()
+    release = f"--image {IMAGE} --target broker --version v1.1 --arch {ARCHITECTURE} --layout".split()
+    assert image_command("build", *release, str(host.machine.path(IMAGES)), str(host.machine.path("/build"))) == 0
+    unit = "[Service]\nUser=app\nExecStart=/opt/app/bin/broker\n"
+    host.serve({}, {"broker.service": unit}, "rm -r /build; chown app /opt/app/bin/helper.py")
+    host.describe(directory="/opt/app", executable="/opt/app/bin/broker", format="any")
+    give_job(host, "v1.1", image=IMAGE)
+    host.await_line("1.1 ")
+    assert host.shell("stat -c %U /opt/app/spool /opt/app/bin/helper.py").split() == ["root", "app"]
+    assert "Upgrade True" in host.job("v1.0")
+    host.await_line("1.0 ")

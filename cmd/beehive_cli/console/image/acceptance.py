@@ -20,7 +20,7 @@ def check_accepted(layers: Sequence[bytes], directories: Collection[str], files:
         for layer in layers:
             tree.apply(TarReader(buffered(unpacked(io.BytesIO(layer).read))))
         for directory in directories:
-            tree.below(directory)
+            tree.below(directory, with_empty=True)
         size = sum(tree.find(path).size for path in files)
         if size > HOST_LIMITS.unpacked:
             raise RejectedError(

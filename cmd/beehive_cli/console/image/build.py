@@ -2,6 +2,7 @@
 
 import gzip
 import io
+import os
 import tarfile
 from collections.abc import Mapping
 from pathlib import Path
@@ -104,7 +105,10 @@ def _accepted_layers(placed: Mapping[str, Path]) -> list[tuple[bytes, str]]:
             links = []
         members = {Path(path, file.relative_to(source)): (file.resolve(), mode) for file, mode in modes.items()}
         link_targets = {Path(path, link.relative_to(source)): str(link.readlink()) for link in links}
-        layers.append(_layer(members, link_targets, directories))
+        empty = sorted(
+            Path(path, Path(place).relative_to(source)) for place, inner, files in os.walk(source) if not inner + files
+        )
+        layers.append(_layer(members, link_targets, directories, empty))
         image_paths += map(str, members)
     check_accepted([data for data, _ in layers], directories, image_paths)
     return layers
@@ -122,9 +126,12 @@ def _mode_of(file: Path, *, beside_tree: bool) -> int:
 
 
 def _layer(
-    members: Mapping[Path, tuple[Path, int]], links: Mapping[Path, str], directories: Mapping[str, Path]
+    members: Mapping[Path, tuple[Path, int]],
+    links: Mapping[Path, str],
+    directories: Mapping[str, Path],
+    empty: list[Path],
 ) -> tuple[bytes, str]:
-    """Pack files with their modes, and symlinks with their texts, under their paths in the image.
+    """Pack files with their modes, symlinks with their texts, and `empty` directories, under their paths in the image.
 
     A file that one of the `directories` also holds under another name becomes a symlink to that.
     """
@@ -145,6 +152,11 @@ def _layer(
             member = tarfile.TarInfo(str(name).lstrip("/"))
             member.type = tarfile.SYMTYPE
             member.linkname = text
+            archive.addfile(member)
+        for name in empty:
+            member = tarfile.TarInfo(str(name).lstrip("/"))
+            member.type = tarfile.DIRTYPE
+            member.mode = 0o755
             archive.addfile(member)
     return gzip.compress(plain.getvalue(), compresslevel=6, mtime=0), content_digest(plain.getvalue())
 

@@ -1,11 +1,14 @@
 """The files of a Python virtual environment that depend on where and how it was made."""
 
+import json
 import os
 import re
 from collections.abc import Collection
 from pathlib import Path
 
 from beehive.files import MAX_LARGE_BYTES, read_bytes
+from modules.upgrader.host.application.contents import listing_of, staged_contents
+from modules.upgrader.host.files import Files, digest_of
 
 _PYTHON_SHEBANG = re.compile(rb"#!/[^\s]*/bin/(?P<python>python[0-9.]*)(?=\s)")
 _MARKER = "pyvenv.cfg"
@@ -25,6 +28,23 @@ def relocated_launchers(staged: Path, paths: Collection[str], top: Path) -> dict
                 first_line = b"#!%s/%s" % (os.fsencode(top / programs), shebang["python"])
                 launchers[str(programs / launcher.name)] = first_line + content[shebang.end() :]
     return launchers
+
+
+def relocate_program(files: Files, staged: Path, program: Path, top: Path) -> bool:
+    """Rewrite the staged program if it is a launcher for another path than `top`, and return whether it was one.
+
+    Unlike the other launchers, it is run before it is installed, and is installed exactly as it was staged.
+    """
+    marker = program.parent.parent / _MARKER
+    if not (marker.is_relative_to(staged) and marker.is_file()):
+        return False
+    name = str(program.relative_to(staged))
+    content = relocated_launchers(staged, [str(marker.relative_to(staged))], top).get(name)
+    if content is None or content == read_bytes(program, MAX_LARGE_BYTES):
+        return False
+    files.write(program, content, 0o755)
+    files.replace(listing_of(staged), json.dumps(staged_contents(staged) | {name: digest_of(program)}).encode())
+    return True
 
 
 def is_written_by_installer(path: str, release: Collection[str]) -> bool:

@@ -124,12 +124,15 @@ class Tree:
         is_directory = node.kind == "directory"
         return directory is None or directory == is_directory
 
-    def below(self, path: str) -> list[str]:
-        """Return the relative paths of all non-directory entries below a directory, to be resolved with `find`."""
-        return sorted(self.entries_below(path))
+    def below(self, path: str, *, with_empty: bool = False) -> list[str]:
+        """Return the sorted paths of `entries_below`."""
+        return sorted(self.entries_below(path, with_empty=with_empty))
 
-    def entries_below(self, path: str) -> dict[str, Node]:
-        """Return the non-directory entries below a directory by their relative paths. No link is followed."""
+    def entries_below(self, path: str, *, with_empty: bool = False) -> dict[str, Node]:
+        """Return the non-directory entries below a directory by their relative paths. No link is followed.
+
+        `with_empty` adds the empty directories.
+        """
         subject = f"{path} in the image"
         directory = self._walk(self._root, _split(path), subject)
         if directory is None or directory.kind != "directory":
@@ -139,7 +142,7 @@ class Tree:
         while todo:
             above, node = todo.pop()
             for name, child in node.children.items():
-                if child.kind == "directory" and not child.contested:
+                if child.kind == "directory" and not child.contested and (child.children or not with_empty):
                     todo.append((f"{above}{name}/", child))
                 else:
                     names[f"{above}{name}"] = child

@@ -138,11 +138,12 @@ def _contents(tree: Tree, directory: WantedFile, singles: Iterable[WantedFile]) 
     """Return the entries to write below a directory, except for the files that have a request of their own."""
     requested = {str(file.to.relative_to(directory.to)) for file in singles if directory.to in file.to.parents}
     contents = {}
-    for name, node in tree.entries_below(directory.path).items():
+    for name, node in tree.entries_below(directory.path, with_empty=directory.is_listed).items():
         if name in requested:
             continue
         stays_symlink = directory.keeps_symlinks and node.kind == "symlink" and node.target and not node.contested
-        contents[name] = node if stays_symlink else tree.file_at(f"{directory.path}/{name}", node)
+        is_empty_directory = node.kind == "directory" and not node.contested
+        contents[name] = node if stays_symlink or is_empty_directory else tree.file_at(f"{directory.path}/{name}", node)
     return contents
 
 
@@ -152,6 +153,9 @@ def _add_contents(directory: StagedDirectory, contents: dict[str, Node], outputs
     for name, node in contents.items():
         if node.kind == "symlink":
             directory.add_link(name, node.target)
+            continue
+        if node.kind == "directory":
+            directory.place_for(f"{name}/")
             continue
         mode = 0o755 if node.executable else 0o644
         if keeps_private:

@@ -3,6 +3,7 @@
 import asyncio
 import shutil
 import tarfile
+from unittest import mock
 
 import pytest
 
@@ -10,6 +11,7 @@ from beehive.api.remarks import LEFT_OUT
 from beehive.errors import RejectedError
 from beehive_cli.console.image import acceptance
 from modules.upgrader.config import Config, Images, NamedTarget
+from modules.upgrader.host.application.contents import staged_contents
 from modules.upgrader.host.host import Host
 from modules.upgrader.host.program.tree import digest_of_tree
 from modules.upgrader.staging import stager
@@ -190,3 +192,24 @@ def test_programs_of_a_project_are_not_advised_as_companions(tmp_path, capsys):
     assert "A target with `directory` or `link` installs the whole release" in advice
     assert "acorn" not in advice
     assert "/usr/local/bin" not in advice
+
+
+@pytest.mark.parametrize("setting", ["directory", "link"])
+def test_empty_directories_of_an_archive_are_staged(tmp_path, setting):
+    put(tmp_path / "a/run", PROGRAM).chmod(0o755)
+    (tmp_path / "a/var/spool").mkdir(parents=True)
+    assert build(tmp_path, shutil.make_archive(str(tmp_path / "a"), "gztar", tmp_path, "a")) == 0
+    layout = staging_host(tmp_path, "/opt/a/run", **{setting: "/opt/a"}).layout
+    assert (layout.started("v2.90").parent / "var/spool").is_dir()
+    assert stager.load_extracted(layout, "v2.90")
+
+
+def test_program_may_be_the_launcher_of_an_environment_that_was_built_elsewhere(tmp_path):
+    environment = {"pyvenv.cfg": "", "bin/python3": "-> /bin/sh"}
+    lay_files(tmp_path / "a", environment | {"bin/run": "#!/build/bin/python3\necho 2.90\n", "a.py": ""})
+    assert build(tmp_path, tmp_path / "a") == 0
+    with mock.patch.object(stager, "check_program"):  # Only a real host can run it at its installed path.
+        layout = staging_host(tmp_path, "/opt/a/bin/run", directory="/opt/a").layout
+    assert layout.started("v2.90").read_text() == f"#!{layout.directory}/bin/python3\necho 2.90\n"
+    listed = staged_contents(layout.staged_directory("v2.90"))
+    assert stager.load_extracted(layout, "v2.90").program == listed["bin/run"]
