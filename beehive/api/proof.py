@@ -81,7 +81,7 @@ def describe_excess(counts: RunCounts, soak: int) -> str | None:
 
 def describe_repeating(health: Health) -> str:
     """Describe `Health.repeating`, to follow the name of the target."""
-    return f"has one {health.repeating} after another, unlike before its upgrade"
+    return f"has one {health.repeating} after another since its upgrade"
 
 
 def _count(number: int, noun: str) -> str:

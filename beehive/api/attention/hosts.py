@@ -5,7 +5,7 @@ from typing import NamedTuple
 
 from msgspec.structs import replace
 
-from beehive.api import installation
+from beehive.api import installation, proof
 from beehive.api.attention import absence
 from beehive.api.attention.model import PATIENCE, Objects, Problem, Topic, problem_of, seconds
 from beehive.api.health import health_of, may_be_unhealthy
@@ -269,11 +269,12 @@ def _judge_change(change: _Change, now: float) -> Problem | None:
         if health.is_broken and not is_stopped:
             return _problem(of_target, Topic.BROKEN, f"{target} is {health.state} ({health.reason or health.failure})")
         if health.repeating:
-            return _problem(of_target, Topic.BROKEN, f"{target} has one {health.repeating} after another")
+            return _problem(of_target, Topic.BROKEN, f"{target} has had {health.repeating}s in a row")
     if absence.is_away(node):
         return _judge_absence(change, now)
-    has_stayed_not_ready = not is_ready(node) and seconds(ready_changed_at(node)) <= change.ended + PATIENCE
-    if has_stayed_not_ready and now >= max(change.ended, absence.moved_at(node)) + PATIENCE:
+    lapsed_at = seconds(ready_changed_at(node))
+    has_stayed_not_ready = not is_ready(node) and lapsed_at <= change.ended + proof.DAY
+    if has_stayed_not_ready and now >= max(change.ended, lapsed_at, absence.moved_at(node)) + PATIENCE:
         return _problem(change, Topic.BROKEN, "its Node is not Ready")
     return None
 

@@ -57,7 +57,8 @@ def _position(status: RolloutStatus) -> tuple[object, ...]:
         (status.observed_generation, status.revision, status.attempt, status.is_auto_suspended),
         (status.stage, status.updated, status.failed, status.failure is None, is_idle),
         (status.phase == api.AWAITING_APPROVAL, status.phase == api.ROLLING_BACK),
-        status.reason in (*_WAITS_FOR_UPGRADED, RolloutReason.TARGETS_DOWN),  # A boot loop alternates between these.
+        # A host that keeps booting or crashing alternates between these.
+        status.reason in (*_WAITS_FOR_UPGRADED, RolloutReason.TARGETS_DOWN, RolloutReason.NODES_RECOVERING),
         status.reason if status.reason in explained else None,
     )
 

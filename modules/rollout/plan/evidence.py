@@ -20,7 +20,7 @@ from modules.rollout.plan.allocation import Share
 from modules.rollout.plan.classify import CHANGED, FAILED, RETURNED, SILENT, UPDATED, Snapshot
 from modules.rollout.plan.model import Step, earliest
 from modules.rollout.plan.presence import Presence
-from modules.rollout.plan.verdicts import Finding, Verdict, judge_after_stage, judge_present_state
+from modules.rollout.plan.verdicts import Finding, Verdict, judge_after_stage, judge_present_state, judge_readiness
 
 _MAX_REMEMBERED = 1000
 """The most failed hosts of one stage whose recovery the status has room for."""
@@ -130,7 +130,7 @@ def of_stage(
     verdicts = dict.fromkeys(share.find(SILENT), Verdict(Finding.ABSENT))
     if soaking is None:
         for name in share.among(snapshot.facts.troubled, UPDATED):
-            if verdict := judge_present_state(snapshot, name, row):
+            if verdict := judge_present_state(snapshot, name, row) or judge_readiness(snapshot, name):
                 verdicts[name] = verdict
     upgraded = row.total if soaking is None else len(soaking)
     return Evidence(

@@ -21,7 +21,7 @@ class FactIndex:
     def __init__(self) -> None:
         self.nodes: dict[str, ObservedNode] = {}
         self.troubled: set[str] = set()
-        """The nodes whose target is faulty, or whose host is unusually absent."""
+        """The nodes whose target is faulty, whose host is unusually absent, or which are not Ready."""
         self._stale: set[str] = set()
         """The nodes that the next update must observe."""
         self._claim: Claim | None = None
@@ -88,7 +88,7 @@ class FactIndex:
 
     def _remember(self, name: str, facts: ObservedNode) -> None:
         self.nodes[name] = facts
-        if facts.has_faulty_target or facts.is_unusually_absent:
+        if facts.has_faulty_target or facts.is_unusually_absent or facts.is_there_but_not_ready:
             self.troubled.add(name)
         if facts.valid_until < math.inf:
             self._expiring.setdefault(facts.valid_until, set()).add(name)

@@ -89,6 +89,11 @@ class ObservedNode(Struct, frozen=True, kw_only=True, gc=False):
         return self.presence is Presence.PRESENT and not (self.health and self.health.is_stopped)
 
     @property
+    def is_there_but_not_ready(self) -> bool:
+        """Whether its Node is not Ready after an attempt, although its agent is connected and its host is up."""
+        return not self.is_ready and self.can_answer and self.presence is Presence.PRESENT and self.record is not None
+
+    @property
     def has_faulty_target(self) -> bool:
         """Whether its target is broken, keeps being interrupted, or has failed since its last change."""
         return self.health is not None and (self.health.is_broken or bool(self.health.failure or self.health.repeating))

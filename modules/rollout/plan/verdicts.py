@@ -80,13 +80,19 @@ def _judge_availability(seen: ObservedNode, row: StageStatus) -> Verdict | None:
     return None if is_accepted else Verdict(Finding.REPEATING, proof.describe_repeating(health))
 
 
+def judge_readiness(snapshot: Snapshot, name: str) -> Verdict | None:
+    """Outside its soak, a Node that is not Ready fails nothing, but counts as down unless the template allows that."""
+    is_down = snapshot.nodes[name].is_there_but_not_ready and not snapshot.template.starts_not_ready()
+    return Verdict(Finding.DOWN, "runs, but its Node is not Ready") if is_down else None
+
+
 def judge_after_stage(snapshot: Snapshot, name: str, row: StageStatus, stored: NodeSoak | None) -> Verdict | None:
     """Like `judge_present_state` for a host whose stage has passed. It recovers by the rollout's longest soak."""
     verdict = judge_present_state(snapshot, name, row)
     seen = snapshot.nodes[name]
     health = seen.health
     if verdict is None or verdict.finding is not Finding.BAD or health is None:
-        return verdict
+        return verdict or judge_readiness(snapshot, name)
     # Only an answer tells a host that has recovered long ago from one that has just failed again.
     if health.usual_absence is not None and health.counts is None and seen.can_answer and not health.is_broken:
         return Verdict(Finding.DOWN, verdict.reason, 0.0, stored)
@@ -97,7 +103,9 @@ def judge_after_stage(snapshot: Snapshot, name: str, row: StageStatus, stored: N
     is_recovering = seen.can_answer and seen.is_soaking and health.is_working
     if memory.recovered or (is_recovering and health.asked_at >= due):
         memory = NodeSoak(name=name, failed_at=memory.failed_at, recovered=True)
-        return (_judge_availability(seen, row) or Verdict(Finding.PROVED))._replace(memory=memory)
+        return (_judge_availability(seen, row) or judge_readiness(snapshot, name) or Verdict(Finding.PROVED))._replace(
+            memory=memory
+        )
     return verdict._replace(memory=memory, due=due if is_recovering else math.inf)
 
 

@@ -72,6 +72,8 @@ class _Failure(Struct, frozen=True):
     """When it was noticed, by the host's clock."""
     run: str = ""
     """The `CrashDetector.judged_run` at that time, so that a restarted agent does not count the same crash again."""
+    offset: int | None = None
+    """By how much the cloud's clock was ahead when that was first known. The host's may be set afterwards."""
 
 
 class _Disturbance(NamedTuple):
@@ -436,6 +438,8 @@ class HealthMonitor:
             followed.latest = _Failure(followed.change, failure, int(self._now()), judged_run)
         elif followed.change and judged_run != followed.latest.run:  # Otherwise a restarted agent would count it.
             followed.latest = replace(followed.latest, change=followed.change, run=judged_run)
+        if request and followed.latest.text and followed.latest.offset is None:
+            followed.latest = replace(followed.latest, offset=self._offset)
         if followed.latest == followed.saved:
             return
         has_new_request = request is not followed.handled
@@ -458,7 +462,8 @@ class HealthMonitor:
             host = HOST_RECOVERING
         elif followed.target.is_in_grace:
             host = HOST_UNCLEAN_BOOT if is_booting and self._history.is_unclean else HOST_RECOVERING
-        failed_at = saved.at + self._offset if saved.text else 0
+        offset = self._offset if saved.offset is None else saved.offset
+        failed_at = saved.at + offset if saved.text else 0
         health = replace(
             followed.target.health, failure=saved.text, failed_at=failed_at, host=host, is_booting=is_booting
         )

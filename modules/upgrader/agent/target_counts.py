@@ -14,6 +14,7 @@ _WEEK = 7 * DAY
 _KEPT_WEEKS = 4
 _ABSENCE_STEP = 1.25
 """The usual absence is the longest one times this, rounded up to a power of it, so that it rarely changes the Node."""
+_REPEATABLE = INTERRUPTIONS | {"failures": "failure"}
 _SERIES = range(4, 9)
 """So many interruptions of one kind are a series if they are at most `_MAX_SPACING` apart on average, and the past
 gives them less than `_MAX_CHANCE`."""
@@ -111,7 +112,7 @@ class TargetCounts(Struct):
     def _find_spacing(self, kind: str, times: list[int]) -> int | None:
         """Return the mean spacing of the longest series with which these interruptions end, if they do."""
         past = self.report().past
-        rate = (getattr(past, kind) + 1) / max(past.seconds, HOUR)
+        rate = (getattr(past, kind, 0) + 1) / max(past.seconds, HOUR)
         for gaps in reversed(range(_SERIES[0] - 1, len(times))):
             span = times[-1] - times[-1 - gaps]
             if span <= gaps * _MAX_SPACING and (rate * span) ** gaps / math.factorial(gaps) < _MAX_CHANCE:
@@ -121,11 +122,12 @@ class TargetCounts(Struct):
     def find_series(self) -> str | None:
         """Name the kind of interruption that keeps happening now. Running time from before cannot make up for that."""
         return next(
-            (noun for kind, noun in INTERRUPTIONS.items() if self.since.seconds < self.series_ends.get(kind, 0)), None
+            (noun for kind, noun in _REPEATABLE.items() if self.since.seconds < self.series_ends.get(kind, 0)), None
         )
 
     def note_failure(self) -> None:
         self.failures += 1
+        self._note_recent("failures", 1)
         self.failed_after = self.since.seconds
 
     def note_absence(self, seconds: int, *, has_booted: bool) -> None:

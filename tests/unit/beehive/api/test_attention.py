@@ -172,3 +172,11 @@ def test_job_with_a_pause_waits_for_the_node_of_another_job_and_for_the_pause_af
     ended = with_status(running, JobStatus(phase="Completed", completion_time=later))
     assert topics(DAY + HOUR / 2, job(pause_seconds=HOUR), ended) == []
     assert topics(DAY + 2 * HOUR, job(pause_seconds=HOUR), ended) == ["north Standstill"]
+
+
+def test_node_that_stops_being_ready_hours_after_its_upgrade_is_named():
+    node = host("a", UP, version=NEW, record={"result": "Succeeded"})
+    lapse = {"status": "False", "last_transition_time": rfc3339(START + 2 * HOUR)}
+    conditions = tuple(replace(each, **lapse) if each.type == "Ready" else each for each in node.status.conditions)
+    hosts = [replace(node, status=replace(node.status, conditions=conditions))]
+    assert [topics(2 * HOUR + minutes * MINUTE, completed(), hosts=hosts) for minutes in (5, 11)] == [[], ["a Broken"]]

@@ -408,6 +408,22 @@ def test_promotion_accepts_only_a_boot_loop_that_was_shown(was_shown):
     assert sim.versions(BROKER)[NEW] == (5 if was_shown else 4)
 
 
+@pytest.mark.parametrize("is_catch_up", [False, True])
+def test_node_that_stops_being_ready_after_its_soak_stops_further_nodes(is_catch_up):
+    sim = soaking()
+    sim.slow = set() if is_catch_up else set(sim.nodes)
+    sim.run(SOAK)
+    sim.set_ready("a", False)
+    started = len(sim.started)
+    sim.add_node("late")
+    sim.slow.clear()
+    sim.run()
+    assert (len(sim.started), sim.status.reason) == (started, "TargetsDown")
+    sim.set_ready("a", True)
+    sim.run()
+    assert sim.versions(BROKER) == {NEW: 5}
+
+
 def test_host_that_keeps_crashing_does_not_recover_between_its_crashes():
     sim = completed()
     for _ in range(4):

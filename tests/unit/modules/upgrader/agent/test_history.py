@@ -76,6 +76,24 @@ def test_series_ends_only_with_a_calm_time(machine):
     assert machine.wait(HOUR).repeating == ""
 
 
+def test_service_that_keeps_crashing_is_reported_between_its_crashes(machine):
+    machine.wait(21 * DAY)
+    upgrade(machine)
+    for _ in range(4):
+        machine.unit.exit(1)
+        machine.unit.run()
+        health = machine.wait(HOUR)
+    assert (health.state, health.repeating) == ("Healthy", "failure")
+
+
+def test_failure_keeps_its_time_when_the_hosts_clock_is_set(machine):
+    machine.unit.exit(1)
+    failed_at = machine.ask().failed_at
+    machine.service._now = lambda: machine.now - DAY
+    machine.reboot()
+    assert machine.ask().failed_at == failed_at > 0
+
+
 def test_exits_on_a_host_without_a_past_are_only_doubt(machine):
     upgrade(machine)
     for _ in range(6):
