@@ -20,11 +20,12 @@ RestartSec=1
 """
 
 
+@pytest.mark.timeout(600)
 def test_agent_reads_real_restarts_as_it_reads_the_simulated_ones(forge):
     machine = forge.edge(standin("v1.23.0")).machine
     machine.boot()
     try:
-        results = json.loads(machine.run(PYTHON, "-m", "tests.support.hosts.inside.ordinary_life", timeout=120))
+        results = json.loads(machine.run(PYTHON, "-m", "tests.support.hosts.inside.ordinary_life", timeout=300))
     finally:
         machine.remove()
     for name, case in CASES.items():

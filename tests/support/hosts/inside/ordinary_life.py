@@ -7,7 +7,6 @@ import json
 import os
 import signal
 import subprocess
-from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 from beehive.config import Duration
@@ -60,6 +59,7 @@ def _play(name, case):
         monitor.watch(WatchHealth(job="", uid="", target=name, sent_at=now[0], seconds=0, needs_answer=True))
         health = monitor.observe()[name]
     causes = [end.cause.value for end in host.services.ends(host.service)][: len(case.causes)]
+    _systemctl("stop", name)
     counted = health.counts.since
     interruptions = counted.exits, min(counted.restarts, len(causes))  # The time limit may have been reached again.
     return {"causes": causes, "state": health.state, "failure": health.failure, "interruptions": interruptions}
@@ -75,8 +75,8 @@ def main():
         )
     _systemctl("enable", "--runtime", *CASES)  # systemd forgets how a unit has ended if nothing refers to it.
     _systemctl("daemon-reload")
-    with ThreadPoolExecutor(len(CASES)) as pool:
-        results = dict(zip(CASES, pool.map(_play, CASES, CASES.values()), strict=True))
+    # One at a time, because systemd drops its messages rather than wait while other cases make journald sync.
+    results = {name: _play(name, case) for name, case in CASES.items()}
     print(json.dumps(results))  # noqa: T201
 
 
