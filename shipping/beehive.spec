@@ -10,15 +10,20 @@ from PyInstaller.utils.hooks import collect_data_files, collect_submodules, copy
 
 order = json.loads(Path(os.environ["ORDER"]).read_text())
 has_notifier = "modules.notifier.module" in order["roots"]
+plugins = collect_submodules("apprise.plugins") if has_notifier else []
+# Apprise lists a directory to find its services, and then imports them from the executable. Empty files suffice.
+names = [Path(workpath, "plugins", plugin.split(".")[2]) for plugin in plugins if plugin.count(".") == 2]  # noqa: F821
+for name in names:
+    name.parent.mkdir(exist_ok=True)
+    name.touch()
 analysis = Analysis(  # noqa: F821
     [order["entry"]],
-    hiddenimports=[*order["roots"], *(collect_submodules("apprise.plugins") if has_notifier else ())],
+    hiddenimports=[*order["roots"], *plugins],
     excludes=order["excluded"],
     datas=[
         *copy_metadata("beehive"),
         *(collect_data_files("beehive_cli.ui") if "beehive_cli.ui" in order["roots"] else ()),
-        # Apprise finds its services by listing this directory.
-        *(collect_data_files("apprise", include_py_files=True, includes=["plugins/**/*.py"]) if has_notifier else ()),
+        *((str(name), "apprise/plugins") for name in names),
     ],
     # The CRD's descriptions are the docstrings of fields, which only the source has.
     module_collection_mode={"beehive.api": "pyz+py"} if "beehive_cli.ui" in order["roots"] else {},
