@@ -1,6 +1,6 @@
 """`beehive job …`: the operator commands for jobs, also run as `kubectl nuj …` or `kubectl beehive job …`."""
 
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 import click
 
@@ -12,7 +12,6 @@ from beehive.errors import EXIT_FAILED, EXIT_OK, EXIT_USAGE
 from beehive_cli.console.installation import READABLE
 from beehive_cli.console.job import actions, build, render
 from beehive_cli.console.job import logs as job_logs
-from beehive_cli.console.job import plan as job_plan
 from beehive_cli.console.job import rollback as job_rollback
 from beehive_cli.console.job.client import Jobs, StoredJob
 from beehive_cli.console.list_watch import Update
@@ -42,6 +41,9 @@ from beehive_cli.job_validate import validate
 from beehive_cli.list_options import ListOptions, list_options, show_each, watch_objects
 from beehive_cli.verbs import GroupWithSynonyms
 from modules.clients.kube.client import Client
+
+if TYPE_CHECKING:
+    from beehive_cli.console.job.plan import Preview
 
 
 @click.group(
@@ -188,6 +190,8 @@ def plan(output: str | None, at: float | None, where: Cluster, **flags: Any) -> 
 
     With -f, it also takes a reboot policy, and plans one job for all of its nodes.
     """
+    from beehive_cli.console.job import plan as job_plan  # noqa: PLC0415 - it loads the whole planner
+
     if output == "name":
         raise click.UsageError("a plan has no name; use -o wide, json or yaml")
     plans = _previews(where, manifests_of("", flags, where, with_policies=True), at)
@@ -200,10 +204,11 @@ def plan(output: str | None, at: float | None, where: Cluster, **flags: Any) -> 
     click.echo("Nothing was changed.")
 
 
-def _previews(where: Cluster, manifests: list[build.Manifest], at: float | None = None) -> list[job_plan.Preview]:
+def _previews(where: Cluster, manifests: list[build.Manifest], at: float | None = None) -> list["Preview"]:
     """Return what each of these jobs would do if it were created now, or at the time `at`."""
+    from beehive_cli.console.job import plan_cluster  # noqa: PLC0415
 
-    async def preview(client: Client) -> list[job_plan.Preview]:
+    async def preview(client: Client) -> list["Preview"]:
         jobs = Jobs(client)
         settings = await where.installation(client)
         quorum = await jobs.quorum(settings["etcdmanager"], now())
@@ -211,7 +216,8 @@ def _previews(where: Cluster, manifests: list[build.Manifest], at: float | None 
         readable = settings["informer"].wait_for_resources if where.file else settings.get(READABLE)
         planned_at = now() if at is None else at
         return [
-            await actions.preview(jobs, manifest, planned_at, quorum, prometheus, readable) for manifest in manifests
+            await plan_cluster.preview(jobs, manifest, planned_at, quorum, prometheus, readable)
+            for manifest in manifests
         ]
 
     return where.connect(preview)
@@ -241,6 +247,8 @@ def create_jobs(
     manifests: list[build.Manifest], where: Cluster, output: str | None, *, yes: bool, dry: bool, offline: bool
 ) -> int:
     """Show the plans, ask for confirmation, create the jobs, and return the exit code."""
+    from beehive_cli.console.job import plan as job_plan  # noqa: PLC0415 - it loads the whole planner
+
     if offline:
         _print_manifests(manifests, output)
         return EXIT_OK

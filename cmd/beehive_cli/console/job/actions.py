@@ -1,23 +1,18 @@
 """The spec changes that `beehive job` commands make, and the summaries shown before confirmation."""
 
-import asyncio
 import contextlib
 import sys
 import time
-from collections.abc import Callable, Collection
+from collections.abc import Callable
 from typing import Any
 
 import anyio
-from msgspec.structs import replace
 
-from beehive.api.kinds import disrupts, kind_of, reference
-from beehive.api.kubeadm import drain_of
+from beehive.api.kinds import kind_of, reference
 from beehive.api.noderollout import STOPPED_LABEL, owner_of, refuse_retry, retry_command
 from beehive.api.nodeupgradejob import (
     COMPLETED,
     FAILURE,
-    IN_PROGRESS,
-    PENDING,
     SKIPPED,
     SUCCESSFUL,
     UNKNOWN,
@@ -26,21 +21,14 @@ from beehive.api.nodeupgradejob import (
 )
 from beehive.api.work import summary_of
 from beehive.errors import RejectedError
-from beehive.messages.etcd import QuorumEvaluated
 from beehive.text import some
-from beehive_cli.console.job import plan
-from beehive_cli.console.job.build import Manifest, job_of
 from beehive_cli.console.job.client import Jobs
 from beehive_cli.console.job.explain import ended
-from beehive_cli.console.job.plan_etcd import with_verdict
-from beehive_cli.console.job.plan_image import check_image
 from beehive_cli.console.output import parse_time
-from modules.rollout.config import Prometheus
 from modules.taskmanager import codes
 from modules.taskmanager.codes import nodes
 
 Change = dict[str, Any]
-_NO_PROMETHEUS = Prometheus()
 _AGENT_REPORT_SECONDS = 5.0
 """How long `job watch` waits after the end of a job for the last reports of its agents."""
 
@@ -157,34 +145,6 @@ def _must_not_be_aborted(job: NodeUpgradeJob) -> None:
         raise RejectedError(
             f"Job {job.metadata.name} was aborted, which is final. Create a new job for the remaining nodes."
         )
-
-
-async def preview(
-    jobs: Jobs,
-    manifest: Manifest,
-    now: float,
-    quorum: QuorumEvaluated,
-    prometheus: Prometheus = _NO_PROMETHEUS,
-    readable: Collection[str] | None = None,
-) -> plan.Preview:
-    """Preview what the job would do. Raise RejectedError, listing all problems, if it is invalid."""
-    job = job_of(manifest)
-    others, nodes_by_name, api_server = await asyncio.gather(jobs.of_all_kinds(), jobs.nodes(), jobs.server_version())
-    expected = with_verdict(
-        plan.preview(job, [existing.job for existing in others], nodes_by_name, now, api_server),
-        nodes_by_name,
-        quorum,
-        now,
-    )
-    # Drains and `waitFor` matter only for the nodes that would start, now or after a wait.
-    names = [name for group in expected.groups if group.phase in (IN_PROGRESS, PENDING) for name in group.nodes]
-    existing = [name for name in names if name in nodes_by_name]
-    drained = {
-        name for name in existing if disrupts(job.spec, nodes_by_name[name]) and drain_of(job.spec, nodes_by_name[name])
-    }
-    waits = await jobs.try_wait_for(prometheus, job.spec, existing, nodes_by_name, readable)
-    remarks = (*expected.remarks, *await jobs.budget_warnings(drained), *waits)
-    return replace(expected, remarks=remarks, image=await check_image(job.spec))
 
 
 async def watch(jobs: Jobs, name: str, timeout: float | None, *, require_all: bool = False) -> bool:
