@@ -76,16 +76,28 @@ async def _own_settings(cluster: Cluster) -> str:
 async def _adopt_settings(cluster: Cluster, check: Check) -> list[Finding]:
     """Load the cloud side's settings from the chart's ConfigMap into `cluster`. Report them if they are invalid."""
     if text := await _own_settings(cluster):
-        variables = variables_of(await cluster.workload("deployments", "beehive"))
+        deployment = await cluster.workload("deployments", "beehive")
+        variables = variables_of(deployment)
         source = with_ambiguous(Source("the ConfigMap beehive-config", text, variables))
         fix = f"correct the chart value config, then: {cluster.helm()}"
         try:
-            cluster.settings = load(sections(MODULES), source)
+            cluster.settings = load(sections(MODULES), source, others=_is_rolled_out(deployment))
             cluster.has_settings = True
         except ConfigError as error:
             return [check.error(str(error), fix)]
-        return [check.error(file.describe(), fix) for file in source.invalid]
+        findings = [check.error(file.describe(), fix) for file in source.invalid]
+        if others := ", ".join(str(name) for name in yaml.safe_load(text) or () if name not in cluster.settings):
+            findings.append(
+                check.unknown(f"the Pods accept the settings of {others}, which this program does not know")
+            )
+        return findings
     return []
+
+
+def _is_rolled_out(deployment: Object | None) -> bool:
+    """Return whether all Pods have started with the present settings, so that their image knows every section."""
+    counts = {at(deployment, "status", name) for name in ("replicas", "updatedReplicas", "readyReplicas")}
+    return len(counts) == 1 and all(counts)
 
 
 async def collect(cluster: Cluster) -> dict[str, object]:
