@@ -27,10 +27,16 @@ class NodePod(Struct, frozen=True, kw_only=True, gc=False):
     """Its `deletionTimestamp`, which is the end of its grace period."""
     has_strict_budget: bool = False
     """Whether its PodDisruptionBudgets allow no eviction even when all their Pods are healthy."""
+    node: str = ""
+    is_ready: bool = False
+    is_unschedulable: bool = False
+    """Whether the scheduler has found no node for it."""
+    is_this_process: bool = False
+    """In a response to `ListReplicas`, whether the caller runs in it."""
 
 
 class NodePods(Struct, frozen=True, gc=False):
-    """All Pods that are bound to one node."""
+    """All Pods that are bound to one node, or all replicas."""
 
     items: tuple[NodePod, ...] = ()
 
@@ -51,6 +57,12 @@ class ListNodePods(
     """A request for the Pods of one node."""
 
     node: str
+
+
+class ListReplicas(
+    Request[NodePods | Unreachable | None], frozen=True, kw_only=True, gc=False, tag="drain.list-replicas"
+):
+    """A request for the Pods that may lead. The response is None if this process does not run in a Pod."""
 
 
 class EvictPod(Request[Evicted | Rejected | Unreachable], frozen=True, kw_only=True, gc=False, tag="drain.evict-pod"):

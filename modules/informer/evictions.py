@@ -10,7 +10,7 @@ from beehive.messages.drain import Evicted, EvictPod, ListNodePods, NodePods
 from beehive.messages.kubernetes import Rejected, Unreachable
 from modules.clients.kube.client import Client
 from modules.clients.kube.deadline import LeaderUntil
-from modules.clients.kube.pods import BUDGETS, Budget, Pod, summary
+from modules.clients.kube.pods import BUDGETS, REPLICAS, Budget, Pod, summary
 from modules.clients.kube.responses import budget_cause, error_message, is_missing, succeeded
 
 _NO_ACCESS = Rejected("Beehive may not list and evict Pods; set the chart value allowDrain=true", may_pass=True)
@@ -61,6 +61,22 @@ async def list_node_pods(client: Client, request: ListNodePods) -> NodePods | Re
         pods = msgspec.json.decode(reply.body, type=_PodList).items or ()
         budgets = await _list_budgets(client) if pods else ()
         return NodePods(tuple(summary(pod, budgets) for pod in pods))
+    except UnavailableError as error:
+        return Unreachable(error.reason)
+    except msgspec.MsgspecError as error:
+        return Unreachable(f"the list of Pods cannot be decoded: {error}")
+
+
+async def list_replicas(client: Client, namespace: str, own_pod: str) -> NodePods | Unreachable | None:
+    """Return the Pods that may lead, or None if this process has no Pod."""
+    if not own_pod:
+        return None
+    try:
+        reply = await client.get(f"/api/v1/namespaces/{namespace}/pods?{urlencode({'labelSelector': REPLICAS})}")
+        if not succeeded(reply):
+            return Unreachable(error_message(reply))
+        pods = map(summary, msgspec.json.decode(reply.body, type=_PodList).items or ())
+        return NodePods(tuple(msgspec.structs.replace(pod, is_this_process=pod.name == own_pod) for pod in pods))
     except UnavailableError as error:
         return Unreachable(error.reason)
     except msgspec.MsgspecError as error:

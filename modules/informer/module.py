@@ -14,7 +14,7 @@ from beehive.inbox import fail
 from beehive.message import Envelope, Event
 from beehive.messages.accounts import ReviewPodToken
 from beehive.messages.apiserver import CloudCoreDetected, GetServerVersion
-from beehive.messages.drain import CheckDrainAccess, EvictPod, ListNodePods
+from beehive.messages.drain import CheckDrainAccess, EvictPod, ListNodePods, ListReplicas
 from beehive.messages.kubernetes import (
     ApiReachabilityChanged,
     DeleteJob,
@@ -74,7 +74,7 @@ from modules.clients.kube.uncached import UncachedObjects
 from modules.informer import metrics as declared
 from modules.informer.cloudcore import CloudCoreDetector
 from modules.informer.config import Config, checked
-from modules.informer.evictions import check_drain_access, evict_pod, list_node_pods
+from modules.informer.evictions import check_drain_access, evict_pod, list_node_pods, list_replicas
 from modules.informer.foreign_writers import ForeignWriters, warning
 from modules.informer.job_owners import OwnerStore, create_job
 from modules.informer.jobs import JobStore
@@ -117,6 +117,7 @@ class Informer:
         ReadLogins,
         CheckDrainAccess,
         ListNodePods,
+        ListReplicas,
         EvictPod,
         ListRollouts,
         PutRolloutStatus,
@@ -268,6 +269,7 @@ class _Run:
             ReadLogins: lambda request, _: read_logins(client, config.pull_secret_namespaces, request),
             CheckDrainAccess: lambda request, _: check_drain_access(client),
             ListNodePods: lambda request, _: list_node_pods(client, request),
+            ListReplicas: lambda request, _: list_replicas(client, config.namespace, config.pod),
             EvictPod: lambda request, _: evict_pod(client, request, leader_until),
             ListRollouts: lambda request, _: self._list_rollouts(request),
             ListRebootPolicies: lambda request, _: self._list_policies(request),

@@ -13,8 +13,11 @@ BUDGETS = "/apis/policy/v1/poddisruptionbudgets"
 _MIRROR = "kubernetes.io/config.mirror"
 _CORDON_TAINT = "node.kubernetes.io/unschedulable"
 _OWN_LABELS = [
-    {"app.kubernetes.io/name": "beehive", "app.kubernetes.io/component": component} for component in ("cloud", "hub")
+    {"app.kubernetes.io/name": "beehive", "app.kubernetes.io/component": component}
+    for component in ("cloud", "hub", "nats")
 ]
+REPLICAS = ",".join(f"{key}={value}" for key, value in _OWN_LABELS[0].items())
+"""The label selector of the Pods that may lead."""
 
 
 class _Owner(Struct, frozen=True):
@@ -41,7 +44,13 @@ class _Spec(Struct, frozen=True, rename="camel"):
     tolerations: tuple[_Toleration, ...] | None = None
 
 
+class _Condition(Struct, frozen=True):
+    type: str = ""
+    status: str = ""
+
+
 class _Status(Struct, frozen=True):
+    conditions: tuple[_Condition, ...] | None = None
     phase: str = ""
 
 
@@ -89,6 +98,9 @@ def summary(pod: Pod, budgets: Iterable[Budget] = ()) -> NodePod:
         namespace=meta.namespace,
         name=meta.name,
         uid=meta.uid,
+        node=pod.spec.node_name,
+        is_ready=_Condition("Ready", "True") in (pod.status.conditions or ()),
+        is_unschedulable=_Condition("PodScheduled", "False") in (pod.status.conditions or ()),
         created_at=meta.creation_timestamp or "",
         controller=next((owner.kind for owner in meta.owner_references or () if owner.controller), ""),
         is_mirror=_MIRROR in (meta.annotations or {}),

@@ -14,6 +14,7 @@ from beehive.api.node import EDGE_LABEL, Node, NodeCondition, NodeInfo, NodeStat
 from beehive.api.nodeupgradejob import NodeUpgradeJob, NodeUpgradeJobSpec
 from beehive.environment import Environment, rfc3339
 from beehive.message import Envelope
+from beehive.messages import drain
 from beehive.messages.apiserver import GetServerVersion
 from beehive.messages.drain import CheckDrainAccess, EvictPod, ListNodePods
 from beehive.messages.kubernetes import (
@@ -54,6 +55,7 @@ except ImportError:  # The simulated year also runs on release 0.5.0.
     from modules.demo.apiserver import patch_json
 
     _NEWER_REQUESTS = ()
+_ABOUT_OWN_PODS = (drain.ListReplicas,) if hasattr(drain, "ListReplicas") else ()
 
 Object = NodeUpgradeJob | Node
 Patch = PatchJobStatus | PatchJob | PatchNode
@@ -175,6 +177,7 @@ class MemoryInformer:
         ListNodePods,
         EvictPod,
         *_NEWER_REQUESTS,
+        *_ABOUT_OWN_PODS,
     )
     sends = (JobChanged, JobGone, NodeChanged, NodeGone, LeadershipChanged, ApiReachabilityChanged)
     asks = ()
@@ -200,6 +203,8 @@ class MemoryInformer:
             endpoint.reply(envelope, Nodes(tuple(self.store.nodes.values())))
         elif isinstance(body, GetNodeLease):
             endpoint.reply(envelope, body.node in self.store.leases)
+        elif isinstance(body, _ABOUT_OWN_PODS):
+            endpoint.reply(envelope, None)
         elif isinstance(body, ListPods):
             endpoint.reply(envelope, self.store.list_pods(body))
         elif isinstance(body, (GetServerVersion, CheckDrainAccess, ListNodePods, EvictPod, *_NEWER_REQUESTS)):

@@ -13,6 +13,7 @@ from beehive.api.nodeupgradejob import JobStatus, NodeEntry, NodeUpgradeJob, Nod
 from beehive.config import Duration
 from beehive.environment import Environment, rfc3339
 from beehive.message import Request
+from beehive.messages.drain import ListReplicas
 from beehive.messages.fleet import (
     ListOnline,
     NodeMessage,
@@ -97,6 +98,7 @@ class Cluster:
             self.peers.answer(ListOnline, lambda _: Online(tuple(self.sessions.values()), self.open_since))
             self.peers.answer(GetNodeLease, lambda request: request.node in self.store.leases)
             self.peers.answer(ListPods, self.store.list_pods)
+            self.peers.answer(ListReplicas, lambda _: None)
             if leads:
                 self.lead()
             try:

@@ -8,6 +8,7 @@ from modules.taskmanager.cloud.features.images.digests import DigestResolver
 from modules.taskmanager.cloud.features.images.logins import PullLogins
 from modules.taskmanager.cloud.features.prefetch.prefetcher import Prefetcher
 from modules.taskmanager.cloud.features.reboot.queries import RebootQueries
+from modules.taskmanager.cloud.features.replicas.last_node import LastNode
 from modules.taskmanager.cloud.features.skew.server_version import ServerVersion
 from modules.taskmanager.cloud.features.verification.pod_baseline import PodBaseline
 from modules.taskmanager.cloud.features.verification.verifier import Verifier
@@ -20,6 +21,7 @@ FEATURES: list[type[Feature]] = [
     PodBaseline,  # The cordon's patch stores its list.
     CordonPatcher,
     Drainer,
+    LastNode,
     # The others.
     DigestResolver,
     PullLogins,

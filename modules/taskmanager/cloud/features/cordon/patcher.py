@@ -18,7 +18,14 @@ from beehive.error_boundary import ErrorBoundary
 from beehive.messages.kubernetes import Conflict, NotFound, Patched, PatchNode, Rejected, Unreachable, WriteResult
 from modules.taskmanager import codes
 from modules.taskmanager.cloud.features.base import Obstacle, PreparationStep, find_feature
-from modules.taskmanager.cloud.features.cordon.rules import Change, Patch, late_history, patch_of, record_patch
+from modules.taskmanager.cloud.features.cordon.rules import (
+    Change,
+    Patch,
+    late_history,
+    patch_of,
+    record_patch,
+    released_flag,
+)
 from modules.taskmanager.cloud.features.verification.pod_baseline import PodBaseline
 from modules.taskmanager.cloud.job_state import RESTORED, JobState, went_back
 from modules.taskmanager.cloud.requests import NodeWritten
@@ -71,6 +78,8 @@ class CordonPatcher(PreparationStep):
     def set_up(self) -> None:
         self._owners: Mapping[str, Owner] = {}
         """The assignment of each node that must be cordoned."""
+        self._lifted: dict[str, Owner] = {}
+        """The assignments whose nodes must be schedulable again before they start."""
         self.late: dict[str, Change] = {}
         """By node, a success that was reported after the node had been uncordoned."""
         self._boundary = ErrorBoundary("the cordon of a node", self._term.environment, log)
@@ -124,9 +133,16 @@ class CordonPatcher(PreparationStep):
             if failure.rejected and (state := self._cache.job_of(node)) and state.write.error:
                 self._failures[node] = msgspec.structs.replace(failure, rejected=False)
         self._owners = owners
+        self._lifted = {node: owner for node, owner in self._lifted.items() if owners.get(node) == owner}
         self._assigned = True
         self._queue.update(dict.fromkeys(owners))
         self._start_patches()
+
+    def lift(self, name: str, owner: Owner) -> bool:
+        """Make an assigned node schedulable again. Return whether no cordon of Beehive's own is left on it."""
+        self._lifted[name] = owner
+        self.touch(name)
+        return name not in self._cache.nodes or not released_flag(self._cache.nodes[name])
 
     def release(self, assigned: Container[str]) -> None:
         """Uncordon the nodes that are not assigned, write the pending history lines, and retry the failed patches."""
@@ -209,7 +225,7 @@ class CordonPatcher(PreparationStep):
         owner = self._owners.get(name)
         operations = patch_of(node, owner, self._success(node), self._pods.ready_pods(name, owner))
         if not operations:
-            return ()
+            return released_flag(node) if name in self._lifted else ()
         return operations + record_patch(node, owner, self._cache.find_entry)
 
     def succeeded_late(self, state: JobState, entry: NodeEntry) -> None:

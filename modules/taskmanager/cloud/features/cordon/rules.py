@@ -74,7 +74,7 @@ def _cordoned(node: Node, owner: Owner) -> Patch:
     )
     annotation = annotate(CORDON, msgspec.json.encode(value).decode())
     if not owner.disruptive:  # The cordon of the node's previous attempt may still have to be lifted.
-        return (*_annotations(node), annotation, *_released_flag(node))
+        return (*_annotations(node), annotation, *released_flag(node))
     flag = () if is_unschedulable else (PatchOperation(op="add", path="/spec/unschedulable", value=True),)
     return (*_annotations(node), annotation, *flag)
 
@@ -88,10 +88,10 @@ def _note_uncordon_patch(node: Node) -> Patch:
 
 
 def _uncordoned(node: Node) -> Patch:
-    return (PatchOperation(op="remove", path=_path(CORDON)), *_released_flag(node))
+    return (PatchOperation(op="remove", path=_path(CORDON)), *released_flag(node))
 
 
-def _released_flag(node: Node) -> Patch:
+def released_flag(node: Node) -> Patch:
     """Return the patch that makes the node schedulable, if Beehive cordoned it and nobody asked to keep that."""
     kept = KEEP_CORDONED in (node.metadata.annotations or {})
     if not owns_flag(cordon_of(node)) or kept or not node.spec.unschedulable:

@@ -13,7 +13,7 @@ from typing import NamedTuple
 
 from beehive.api.kubeadm import drain_of
 from beehive.api.nodeupgradejob import FAILURE, Drain, NodeEntry, NodeUpgradeJob
-from beehive.messages.drain import CheckDrainAccess, Evicted, EvictPod, ListNodePods, NodePod, NodePods
+from beehive.messages.drain import CheckDrainAccess, Evicted, EvictPod, ListNodePods, ListReplicas, NodePod, NodePods
 from beehive.messages.kubernetes import Unreachable
 from modules.taskmanager import codes
 from modules.taskmanager.cloud.features.base import Obstacle, PreparationStep
@@ -25,6 +25,7 @@ from modules.taskmanager.cloud.features.drain.rules import (
     times_out_at,
     to_evict,
 )
+from modules.taskmanager.cloud.features.replicas.rules import list_elsewhere
 from modules.taskmanager.cloud.lookup import Lookup
 from modules.taskmanager.cloud.rules.model import End, Wait
 from modules.taskmanager.cloud.rules.ownership import Owner
@@ -46,6 +47,10 @@ class _NodeDrain:
     pods: set[str] | None = None
     """The UIDs of the Pods that were there at the first eviction. Like kubectl, a drain waits only for those."""
 
+    def includes(self, pod: NodePod, assigned_at: str) -> bool:
+        """Return whether the Pod is one of those, or one of Beehive's own that had to stay until now."""
+        return self.pods is None or pod.uid in self.pods or (pod.is_beehive and pod.created_at < assigned_at)
+
 
 class _Assignment(NamedTuple):
     settings: Drain
@@ -55,7 +60,7 @@ class _Assignment(NamedTuple):
 class Drainer(PreparationStep):
     """The step that drains a node. A poll is `Ok` once the Pods are gone, and `Failed` after the timeout."""
 
-    asks = (CheckDrainAccess, ListNodePods, EvictPod)
+    asks = (CheckDrainAccess, ListNodePods, ListReplicas, EvictPod)
 
     def set_up(self) -> None:
         self._drains: dict[str, _NodeDrain] = {}
@@ -104,7 +109,9 @@ class Drainer(PreparationStep):
         if assignment is None:
             return OK
         if isinstance(listed, NodePods):
-            remaining = await self._evict(drain, listed.items, *assignment)
+            staying, awaited = await self._find_staying(listed.items)
+            leaving = [pod for pod in listed.items if pod not in staying]
+            remaining = await self._evict(drain, leaving, *assignment) or awaited
             if not remaining:
                 return OK
             obstacle = describe(remaining)
@@ -115,6 +122,27 @@ class Drainer(PreparationStep):
             drain.resumed_at = now
         return Failed(obstacle) if now >= times_out_at(*assignment, drain.resumed_at) else Pending(obstacle)
 
+    async def _find_staying(self, pods: Sequence[NodePod]) -> tuple[list[NodePod], list[tuple[NodePod, str]]]:
+        """Return those of Beehive's Pods that must stay for now, and the Pods to wait for before that is decided.
+
+        The leader, and any hub or NATS beside it, leave only once a replica is ready elsewhere. A standby leaves at
+        once, which makes the scheduler say whether there is another node.
+        """
+        own = [pod for pod in pods if pod.is_beehive]
+        replicas = await self._term.requests.response(ListReplicas()) if own else None
+        if replicas is None:
+            return [], []
+        if not isinstance(replicas, NodePods):
+            return own, [(own[0], f"stays, because Beehive's own Pods cannot be listed: {replicas.reason}")]
+        elsewhere = list_elsewhere(replicas.items, self._cache.nodes, self._cache.owners)
+        has_leader = any(pod.is_this_process and pod.node == own[0].node for pod in replicas.items)
+        if not has_leader or any(pod.is_ready for pod in elsewhere):
+            return [], []
+        standbys = {pod.uid for pod in replicas.items if not pod.is_this_process}
+        return [pod for pod in own if pod.uid not in standbys], [
+            (pod, "is not ready to take over") for pod in elsewhere
+        ]
+
     async def _evict(
         self, drain: _NodeDrain, listed: Sequence[NodePod], settings: Drain, entry: NodeEntry
     ) -> list[tuple[NodePod, str]]:
@@ -124,7 +152,7 @@ class Drainer(PreparationStep):
         budget go first, and the others stay until none of those is refused. They are tried all the same, because some
         operators move a Pod in response to its eviction.
         """
-        pods = [pod for pod in to_evict(listed, entry.since) if drain.pods is None or pod.uid in drain.pods]
+        pods = [pod for pod in to_evict(listed, entry.since) if drain.includes(pod, entry.since)]
         pods = [pod for pod in pods if not is_given_up(pod, settings, self._term.environment.now())]
         if forbidden := [(pod, why) for pod in pods if (why := objection(pod, settings))]:
             return forbidden

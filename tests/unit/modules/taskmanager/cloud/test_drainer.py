@@ -4,7 +4,7 @@ import pytest
 
 from beehive.api.nodeupgradejob import Drain, Window
 from beehive.environment import rfc3339
-from beehive.messages.drain import CheckDrainAccess, Evicted, EvictPod, ListNodePods, NodePod, NodePods
+from beehive.messages.drain import CheckDrainAccess, Evicted, EvictPod, ListNodePods, ListReplicas, NodePod, NodePods
 from beehive.messages.kubernetes import Rejected
 from modules.taskmanager.cloud.features.drain.rules import objection, to_evict
 from tests.support.fakes.jobs import phases
@@ -156,3 +156,24 @@ async def test_neighbours_stay_until_a_pod_with_a_strict_budget_can_leave(cluste
         cluster.protected.clear()
         await cluster.advance(10)
         assert (cluster.evicted, cluster.started()) == (["primary", "db", "web"], ["a#1"])
+
+
+@pytest.mark.virtual_time
+@pytest.mark.parametrize("has_other_node", [False, True])
+@pytest.mark.parametrize("drain", [None, Drain()])
+async def test_node_with_the_last_replica_is_schedulable_when_it_starts(cluster, drain, has_other_node):
+    own = {"is_beehive": True, "node": "a", "is_ready": True}
+    cluster.pods += [pod("leader", is_this_process=True, **own), pod("standby", **own)]
+    successor = pod("new", node="b", is_ready=True) if has_other_node else pod("new", is_unschedulable=True)
+
+    def list_replicas(_):
+        successors = [successor] if "standby" in cluster.evicted or not drain else []
+        return NodePods((*(one for one in cluster.pods if one.is_beehive), *successors))
+
+    async with cluster.run_controller():
+        cluster.serve()
+        cluster.peers.answer(ListReplicas, list_replicas)
+        cluster.apply("a", drain=drain)
+        await cluster.advance(20)
+        assert (cluster.is_cordoned("a"), bool(cluster.started())) == (has_other_node, True)
+    assert cluster.evicted == (["db", "web", "standby", *["leader"] * has_other_node] if drain else [])

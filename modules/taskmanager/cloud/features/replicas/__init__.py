@@ -1,0 +1,1 @@
+"""Keep a node on which Beehive itself can run."""
