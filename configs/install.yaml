@@ -3943,6 +3943,37 @@ spec:
                         to be rebooted again.
                       type: boolean
                       default: false
+                    soak:
+                      description: What it has shown since its reboot, while the policy
+                        observes it.
+                      type: object
+                      properties:
+                        since:
+                          description: When it returned, in RFC 3339, UTC. It is empty
+                            until then.
+                          type: string
+                        ignored:
+                          description: The targets that did not work before the reboot.
+                          type: array
+                          items:
+                            type: string
+                        isProved:
+                          description: Whether it has once been healthy for the whole
+                            pause.
+                          type: boolean
+                          default: false
+                        due:
+                          description: Until when its running time or a usual absence
+                            explains a wait, in RFC 3339, UTC.
+                          type: string
+                        doubt:
+                          description: Why the policy waits for it, although it has
+                            not failed.
+                          type: string
+                        failure:
+                          description: How it has failed. That counts as a failed
+                            reboot.
+                          type: string
                   required:
                   - name
                   - job

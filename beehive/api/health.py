@@ -20,6 +20,8 @@ from beehive.api.inventory import (
 from beehive.api.node import Node
 
 NOT_CONNECTED = "its agent is not connected"
+ANSWER_INTERVAL = 15.0
+"""Seconds after which a health request that needs an answer is repeated."""
 
 
 def latest_inventory(node: Node, reported: str) -> Inventory | None:

@@ -50,16 +50,23 @@ class Counts(Struct, frozen=True, rename="camel", omit_defaults=True, gc=False):
     """The ends that were requested of systemd, or by `RuntimeMaxSec`."""
 
 
-class RunCounts(Struct, frozen=True, kw_only=True, rename="camel", omit_defaults=True, gc=False):
-    """What a host has counted for one target. `beehive.api.proof` says what follows from it."""
+class ChangeCounts(Struct, frozen=True, kw_only=True, rename="camel", omit_defaults=True, gc=False):
+    """What a host has counted for one target around a change. `beehive.api.proof` says what follows from it."""
 
     since: Counts = Counts()
-    """Since the running release was installed."""
+    """Since the change."""
     past: Counts = Counts()
     """In some weeks before that."""
     failures: int = 0
     clean_seconds: int = 0
     """The running time since the last of those failures, or else all of it."""
+
+
+class RunCounts(ChangeCounts, frozen=True, kw_only=True, rename="camel", omit_defaults=True, gc=False):
+    """The counts around the installation of the running release."""
+
+    since_reboot: ChangeCounts | None = None
+    """The counts around the last reboot by Beehive, for four weeks."""
     back_for: int | None = None
     """The seconds since the host last returned from a boot or a lost link, if this run of the agent has seen one."""
     has_wrong_clock: bool = False

@@ -46,6 +46,8 @@ TEMPLATE_LABEL = f"{GROUP}/reboot-template"
 """A hash of the template from which the job was made."""
 CLOSED_LABEL = f"{GROUP}/reboot-closed"
 """Marks a job that the policy has suspended in order to replace it, unlike one that a person has suspended."""
+CLEARED = f"{GROUP}/reboots-cleared"
+"""The annotation that lets a policy's job start a host, while its value is the number of the job's successful hosts."""
 RESUME = f"{GROUP}/resume"
 """The annotation with which an operator resumes a policy that has stopped. Each new value is a request."""
 
@@ -61,6 +63,27 @@ class RebootPolicySpec(Struct, frozen=True, kw_only=True, rename="camel", omit_d
     """While true, no further host is rebooted, and hosts in progress finish. Default false."""
     history_limit: int = 3
     """How many finished jobs are kept. Default 3."""
+
+
+class HostSoak(Struct, frozen=True, kw_only=True, rename="camel", omit_defaults=True):
+    """What a host has shown since its reboot."""
+
+    since: str = ""
+    """When it returned, in RFC 3339, UTC. It is empty until then."""
+    ignored: tuple[str, ...] = ()
+    """The targets that did not work before the reboot."""
+    is_proved: bool = False
+    """Whether it has once been healthy for the whole pause."""
+    due: str = ""
+    """Until when its running time or a usual absence explains a wait, in RFC 3339, UTC."""
+    doubt: str = ""
+    """Why the policy waits for it, although it has not failed."""
+    failure: str = ""
+    """How it has failed. That counts as a failed reboot."""
+
+    @property
+    def is_clear(self) -> bool:
+        return self.is_proved and not (self.doubt or self.failure)
 
 
 class HostRecord(Struct, frozen=True, kw_only=True, rename="camel", omit_defaults=True):
@@ -80,6 +103,13 @@ class HostRecord(Struct, frozen=True, kw_only=True, rename="camel", omit_default
     """Whether the host was away or unhealthy after its failure, so that its recovery ends the failure."""
     is_resting: bool = False
     """Whether it is Settled, but was rebooted too recently to be rebooted again."""
+    soak: HostSoak | None = None
+    """What it has shown since its reboot, while the policy observes it."""
+
+    @property
+    def failure(self) -> str | None:
+        """Why the host counts against the tolerance, or None if it does not."""
+        return self.message if self.state == FAILED else (self.soak and self.soak.failure) or None
 
 
 class StuckHost(Struct, frozen=True, kw_only=True, rename="camel"):

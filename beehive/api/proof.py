@@ -7,7 +7,7 @@ interruption beyond what its past predicts. All times here are durations in seco
 
 import math
 
-from beehive.api.inventory import HOST_SHUTTING_DOWN, Counts, Health, RunCounts
+from beehive.api.inventory import HOST_SHUTTING_DOWN, ChangeCounts, Counts, Health
 
 HOUR = 3600
 DAY = 24 * HOUR
@@ -23,12 +23,12 @@ _CHANCE = 1.5
 """By so many standard deviations a count may exceed the prediction, before that costs anything."""
 
 
-def has_past(counts: RunCounts) -> bool:
+def has_past(counts: ChangeCounts) -> bool:
     """Return whether the host was observed for long enough before its upgrade to show a daily habit."""
     return counts.past.seconds + counts.past.away >= DAY
 
 
-def find_excess(counts: RunCounts, soak: int) -> dict[str, int]:
+def find_excess(counts: ChangeCounts, soak: int) -> dict[str, int]:
     """Return, by kind, how many interruptions since the upgrade the host's past does not predict."""
     since = counts.since
     # A past that is shorter than one soak, such as the hour in which the host was set up, is not extrapolated.
@@ -49,13 +49,13 @@ def _count_days(counts: Counts) -> int:
     return 1 + min((counts.seconds + counts.away) // DAY, counts.seconds // HOUR)
 
 
-def missing_seconds(counts: RunCounts, soak: int) -> int:
+def missing_seconds(counts: ChangeCounts, soak: int) -> int:
     """Return how much more running time the host needs for its proof. It has proved the release at 0 or less."""
     needed = soak * (1 + sum(find_excess(counts, soak).values()))
     return max(needed - counts.since.seconds, soak - counts.clean_seconds)
 
 
-def missing_recovery(counts: RunCounts, soak: int) -> int:
+def missing_recovery(counts: ChangeCounts, soak: int) -> int:
     """Return how much more running time a host needs to recover from a failure.
 
     That is one clean soak. A target that fails again and again would recover between any two failures if the soak is
@@ -66,13 +66,13 @@ def missing_recovery(counts: RunCounts, soak: int) -> int:
     return max(soak, for_repeats) - counts.clean_seconds
 
 
-def describe_excess(counts: RunCounts, soak: int) -> str | None:
+def describe_excess(counts: ChangeCounts, soak: int, change: str = "upgrade") -> str | None:
     """Say which kind of interruption exceeds the host's past the most, or return None if none does."""
     excess = find_excess(counts, soak)
     if not excess:
         return None
     kind = max(excess, key=excess.__getitem__)
-    seen = f"{_count(getattr(counts.since, kind), INTERRUPTIONS[kind])} since the upgrade"
+    seen = f"{_count(getattr(counts.since, kind), INTERRUPTIONS[kind])} since the {change}"
     if not has_past(counts):
         return f"{seen}, and no past to compare with"
     days = _count((counts.past.seconds + counts.past.away) // DAY, "day")

@@ -3,11 +3,11 @@
 import math
 from collections.abc import Iterable, Iterator
 
+from beehive.api import health
 from beehive.messages.fleet import SendToNode
 from beehive.messages.tasks import WatchHealth
 
-ANSWER_INTERVAL = 15.0
-"""Seconds after which a request that needs an answer is repeated."""
+ANSWER_INTERVAL = health.ANSWER_INTERVAL
 RENEWAL_INTERVAL = 120.0
 """Seconds after which a request that needs no answer is repeated."""
 WATCH_MARGIN = 2.5 * RENEWAL_INTERVAL
@@ -27,18 +27,18 @@ class HealthRequests:
     """The requests that were sent recently."""
 
     def __init__(self) -> None:
-        self._sent: dict[str, dict[str, WatchHealth]] = {}
-        """By node and by the UID of the job or rollout, the last request."""
+        self._sent: dict[str, dict[tuple[str, str], WatchHealth]] = {}
+        """By node, and by the sender's UID and the target, the last request."""
         self._swept_at = -math.inf
 
     def due(self, wanted: Iterable[tuple[str, WatchHealth]]) -> Iterator[SendToNode]:
         """Yield a command for each health request that was not sent to its node recently, and record it as sent."""
         for node, request in wanted:
             self._sweep(request.sent_at)
-            last = self._sent.setdefault(node, {}).get(request.uid)
+            last = self._sent.setdefault(node, {}).get((request.uid, request.target))
             if last is not None and _is_redundant(request, last):
                 continue
-            self._sent[node][request.uid] = request
+            self._sent[node][request.uid, request.target] = request
             yield SendToNode(node=node, body=request)
 
     def forget(self, node: str) -> None:

@@ -9,6 +9,8 @@ from beehive.api.noderebootpolicy import NodeRebootPolicy
 from beehive.environment import Environment
 from beehive.errors import InboxFullError, PeerFailedError, RequestTimeoutError, UndeliverableError
 from beehive.message import Lagged, Message
+from beehive.messages.fleet import InventoryReported, ListOnline, NodeOffline, SendToNode
+from beehive.messages.health_requests import HealthRequests
 from beehive.messages.kubernetes import (
     DeleteJob,
     JobGone,
@@ -46,6 +48,7 @@ _CLOSE = (
     PatchOperation("add", "/spec/suspend", True),
     PatchOperation("add", "/metadata/labels/" + api.CLOSED_LABEL.replace("/", "~1"), "true"),
 )
+_CLEARED_PATH = "/metadata/annotations/" + api.CLEARED.replace("/", "~1")
 _log = logging.getLogger("beehive.rebootpolicy")
 
 
@@ -59,16 +62,19 @@ class RebootPolicyModule:
         JobGone,
         NodeChanged,
         NodeGone,
+        InventoryReported,
+        NodeOffline,
         LeadershipChanged,
         StoreRestored,
         Lagged,
     )
-    sends: Kinds = (RecordEvent,)
+    sends: Kinds = (RecordEvent, SendToNode)
     asks: Kinds = (
         ListRebootPolicies,
         ListRollouts,
         ListJobs,
         ListNodes,
+        ListOnline,
         PutRebootPolicyStatus,
         CreateJob,
         PatchJob,
@@ -82,6 +88,9 @@ class RebootPolicyModule:
         self._needs_fresh_jobs = True
         self._rejections: dict[str, str] = {}
         """By a policy's UID, why its last new job was rejected."""
+        self._requests = HealthRequests()
+        self._rebooted: set[str] = set()
+        """The hosts that a policy observes."""
         self.warning = ""
         """Why the last pass must be repeated, or an empty string."""
         self.metrics = ModuleMetrics(*metrics.ALL)
@@ -95,6 +104,8 @@ class RebootPolicyModule:
         await self._loop.run(endpoint, self._needs_pass)
 
     def _needs_pass(self, event: Message) -> bool:
+        if isinstance(event, InventoryReported | NodeOffline):
+            return event.node in self._rebooted
         return bool(self._policies) or isinstance(event, RebootPoliciesChanged)
 
     def _led_policies(self) -> Sequence[NodeRebootPolicy]:
@@ -128,6 +139,11 @@ class RebootPolicyModule:
         rollouts = (await ask(ListRollouts(), _TIMEOUT)).items
         nodes = {node.metadata.name: node for node in (await ask(ListNodes(), _TIMEOUT)).items}
         self._loop.pause = _PAUSE + _PAUSE_PER_NODE * len(nodes)
+        self._rebooted = {
+            record.name for policy in self._policies for record in policy.status.hosts or () if record.soak
+        }
+        sessions = (await ask(ListOnline(), _TIMEOUT)).sessions if self._rebooted else ()
+        reported = {session.node: session.inventory for session in sessions}
         errors: list[str] = []
         for policy, names in share_nodes(self._policies, nodes):
             observed = Observed(
@@ -136,6 +152,7 @@ class RebootPolicyModule:
                 selected=names,
                 jobs=jobs,
                 rollouts=rollouts,
+                reported=reported,
                 rejection=self._rejections.get(policy.metadata.uid),
             )
             results = await self._carry_out(policy, decide(policy, observed))
@@ -146,8 +163,8 @@ class RebootPolicyModule:
     async def _carry_out(self, policy: NodeRebootPolicy, decision: Decision) -> list[WriteResult]:
         """Make the decision's writes, and return their results.
 
-        A job is suspended first, whatever happens to the status. Jobs are created and deleted only once the status is
-        stored.
+        A job is suspended or cleared first, whatever happens to the status. Jobs are created and deleted only once the
+        status is stored.
         """
         ask = self._endpoint.ask
         meta = policy.metadata
@@ -157,6 +174,15 @@ class RebootPolicyModule:
             uid = job.metadata.uid
             request = PatchJob(name=name, uid=uid, resource_version="", operations=_CLOSE, kind=job.kind)
             results.append(await ask(request, _TIMEOUT))
+        if decision.clearance:
+            job, value = decision.clearance
+            operations = (PatchOperation("add", _CLEARED_PATH, value),)
+            request = PatchJob(
+                name=job.metadata.name, uid=job.metadata.uid, resource_version="", operations=operations, kind=job.kind
+            )
+            results.append(await ask(request, _TIMEOUT))
+        for command in self._requests.due(decision.health_requests):
+            await self._endpoint.send(command)
         status_result = await self._store(policy, decision)
         results.append(status_result)
         if not isinstance(status_result, Patched):

@@ -17,15 +17,17 @@ from beehive.api import nodeupgradejob as job_api
 from beehive.api.kinds import REBOOTS
 from beehive.api.meta import Condition, ObjectMeta, set_condition
 from beehive.api.node import Node
-from beehive.api.noderebootpolicy import HostRecord, NodeRebootPolicy, RebootPolicyStatus
+from beehive.api.noderebootpolicy import HostRecord, HostSoak, NodeRebootPolicy, RebootPolicyStatus
 from beehive.api.noderollout import READY, STALLED, NodeRollout
 from beehive.api.nodeupgradejob import NodeEntry, NodeUpgradeJob, NodeUpgradeJobSpec
 from beehive.api.rollout_records import selector_annotation
 from beehive.api.tolerance import tolerance
 from beehive.api.warnings import listed
 from beehive.environment import from_rfc3339, rfc3339
+from beehive.messages.health_requests import WATCH_MARGIN
+from beehive.messages.tasks import WatchHealth
 from beehive.text import one_line
-from modules.rebootpolicy import hosts
+from modules.rebootpolicy import hosts, soaks
 
 _JOB_SIZE = 500
 _MAX_RESTING = 2000
@@ -46,6 +48,8 @@ class Observed(Struct, frozen=True, kw_only=True):
     """The nodes that the policy selects, without those of an older policy."""
     jobs: Sequence[NodeUpgradeJob]
     rollouts: Sequence[NodeRollout] = ()
+    reported: Mapping[str, str] = {}
+    """By connected node, the inventory of its current session."""
     rejection: str | None = None
     """Why the API server rejected the policy's last new job."""
 
@@ -57,6 +61,9 @@ class Decision(Struct, frozen=True, kw_only=True):
     create: NodeUpgradeJob | None = None
     suspend: NodeUpgradeJob | None = None
     delete: tuple[NodeUpgradeJob, ...] = ()
+    clearance: tuple[NodeUpgradeJob, str] | None = None
+    """The open job, and a new value for its annotation `CLEARED`."""
+    health_requests: Sequence[tuple[str, WatchHealth]] = ()
 
 
 def decide(policy: NodeRebootPolicy, observed: Observed) -> Decision:
@@ -70,30 +77,32 @@ def decide(policy: NodeRebootPolicy, observed: Observed) -> Decision:
 
     # Count the hosts. Those without an obstacle are `due`. The `stuck` ones stay pending until a person acts.
     template = api.job_spec(policy.spec)
+    status, requests = _observe_rebooted(policy, status, template, observed)
     by_obstacle = _sort_pending_hosts(status, observed)
     due = by_obstacle.pop(None, [])
-    failed = [record for record in status.hosts or () if record.state == api.FAILED]
+    failed = _list_failed(status)
     spare_failures = tolerance(template.failure_tolerate).max_failures(len(observed.selected)) - len(failed)
-    left_alone = sum(len(names) for names in by_obstacle.values())
+    left_alone = sum(map(len, by_obstacle.values()))
     status = _with_stuck_hosts(replace(status, pending=len(due) + left_alone, failed=len(failed)), observed)
 
     pause_end = _find_pause_end(status, template, observed.now)
     newest_job = jobs.get(status.last_job)
     phase, message = _find_phase(policy, status, newest_job, due, pause_end, is_tolerated=spare_failures >= 0)
-    if observed.rejection and phase == api.REBOOTING and not open_job:
-        message = f"its next job was rejected: {observed.rejection}"
+    awaited = _find_awaited(status, spare_failures)
+    if phase == api.REBOOTING:
+        message = awaited or _describe_rejection(observed, open_job) or message
     notes = [f"these {obstacle}: {listed(names)}" for obstacle, names in sorted(by_obstacle.items(), key=str)]
     status = _with_phase(policy, status, phase, "; ".join(filter(None, (message, *notes))), observed.now)
 
     # A stopped policy keeps its jobs, because they show why it has stopped.
     prunable = () if phase == api.STOPPED else _find_prunable(policy, jobs)
-    decision = Decision(status=status, delete=prunable)
+    decision = Decision(status=status, delete=prunable, health_requests=requests)
 
     # Close the open job if it must not go on. Its successor is created in a later pass, once it is gone.
     if open_job:
         must_close = phase != api.REBOOTING or _is_outdated(policy, open_job, due, observed.now)
-        return _close(decision, open_job) if must_close else decision
-    if phase != api.REBOOTING or pause_end:
+        return _close(decision, open_job) if must_close else _clear(decision, open_job, may_go_on=awaited is None)
+    if phase != api.REBOOTING or pause_end or awaited:
         return decision
     return replace(decision, create=_build_job(policy, status.last_job + 1, template, due, spare_failures))
 
@@ -111,21 +120,73 @@ def _update_records(
     records = _learn_from_job(policy.status.hosts or (), entries, last_job, observed.now)
     resume_request = (policy.metadata.annotations or {}).get(api.RESUME, policy.status.resumed)
     is_resumed = resume_request != policy.status.resumed  # Each new value of the annotation is a request.
+    stored = {record.name: record for record in policy.status.hosts or ()}
     kept = []
     for name, record in sorted(records.items()):
         current = hosts.refresh(record, observed.nodes, observed.now)
+        current = _with_soak(stored.get(name), current, observed)
         if is_resumed and current.state != api.IN_PROGRESS:
-            current = HostRecord(name=name, job=current.job, state=api.SETTLED, since=current.since)
+            is_forgiven = current.failure is not None or (current.soak and current.soak.doubt)
+            soak = None if is_forgiven else current.soak
+            current = HostRecord(name=name, job=current.job, state=api.SETTLED, since=current.since, soak=soak)
         # A settled record is kept while its job is the newest, because the next pass would read it from that job again.
-        if current.state != api.SETTLED or current.is_resting or current.job == last_job:
+        if current.state != api.SETTLED or current.is_resting or current.soak or current.job == last_job:
             kept.append(current)
-    resting = [record for record in kept if record.is_resting and record.job != last_job]
-    forgotten = set(sorted(resting, key=lambda record: record.since)[:-_MAX_RESTING])
-    kept = [record for record in kept if record not in forgotten]
+    kept = _without_oldest(kept, last_job)
     resumed_job = last_job if is_resumed else policy.status.resumed_job
     return replace(
         policy.status, last_job=last_job, resumed=resume_request, resumed_job=resumed_job, hosts=tuple(kept) or None
     )
+
+
+def _without_oldest(records: list[HostRecord], last_job: int) -> list[HostRecord]:
+    settled = (record for record in records if record.state == api.SETTLED and record.job != last_job)
+    resting = [record for record in settled if record.soak is None or record.soak.is_clear]
+    forgotten = set(sorted(resting, key=lambda record: record.since)[:-_MAX_RESTING])
+    return [record for record in records if record not in forgotten]
+
+
+def _with_soak(stored: HostRecord | None, record: HostRecord, observed: Observed) -> HostRecord:
+    """Note what is broken when a host's turn is first seen, and begin its soak once it has returned."""
+    if stored and stored.job == record.job:
+        soak = stored.soak
+    else:
+        broken = soaks.list_broken(observed.nodes.get(record.name), observed.reported.get(record.name, ""))
+        soak = HostSoak(ignored=broken if record.state == api.IN_PROGRESS else ())
+    if record.state == api.POSTPONED:
+        soak = None
+    elif soak and not soak.since and record.state in (api.REBOOTED, api.SETTLED):
+        soak = replace(soak, since=rfc3339(observed.now) if stored and stored.state == api.FAILED else record.since)
+    return replace(record, soak=soak)
+
+
+def _observe_rebooted(
+    policy: NodeRebootPolicy, status: RebootPolicyStatus, template: NodeUpgradeJobSpec, observed: Observed
+) -> tuple[RebootPolicyStatus, list[tuple[str, WatchHealth]]]:
+    """Return the status with a new verdict for each host that was lately rebooted, and the requests to their agents."""
+    meta = policy.metadata
+    watch = WatchHealth(job=meta.name, uid=meta.uid, target="", sent_at=observed.now, seconds=WATCH_MARGIN)
+    pause = template.pause_seconds or 0
+    records = list(status.hosts or ())
+    requests = []
+    for index, record in enumerate(records):
+        if record.soak and record.soak.since:
+            node = observed.nodes.get(record.name)
+            soak, wanted = soaks.judge(record.soak, node, observed.reported.get(record.name, ""), pause, observed.now)
+            records[index] = replace(record, soak=soak)
+            requests += [(record.name, replace(watch, target=name, needs_answer=asks)) for name, asks in wanted.items()]
+    return replace(status, hosts=tuple(records) or None), requests
+
+
+def _find_awaited(status: RebootPolicyStatus, spare_failures: int) -> str | None:
+    """Say for which rebooted hosts the next one must wait. Those in doubt count against the tolerance."""
+    by_name = {record.name: record.soak for record in status.hosts or () if record.soak and record.soak.since}
+    open_soaks = {name: soak for name, soak in by_name.items() if not (soak.is_clear or soak.failure)}
+    doubts = {name: soak.doubt for name, soak in open_soaks.items() if soak.doubt}
+    if len(doubts) > max(0, spare_failures):
+        return f"waiting for the rebooted {listed(list(doubts))} ({doubts[min(doubts)]}); resume the policy to go on"
+    ends = [soak.due for soak in open_soaks.values() if not soak.doubt]
+    return f"pausing between nodes until {max(ends) or 'the rebooted host has reported'}" if ends else None
 
 
 def _learn_from_job(
@@ -208,9 +269,7 @@ def _find_phase(
     resume = f"run: beehive reboot-policy resume {policy.metadata.name}"
     records = status.hosts or ()
     if not is_tolerated:
-        failed = [record for record in records if record.state == api.FAILED]
-        names = listed([record.name for record in failed])
-        return api.STOPPED, f"the reboot of {names} has failed ({failed[0].message}); repair the host, or {resume}"
+        return api.STOPPED, f"{_describe_failures(_list_failed(status))} {resume}"
     # A host stays `Rebooted` after its job only while it still asks for a reboot.
     not_helped = sum(record.state == api.REBOOTED and record.job != status.last_job for record in records)
     if not_helped > _MAX_REMEMBERED:
@@ -225,6 +284,20 @@ def _find_phase(
     if not due:
         return api.IDLE, None
     return api.REBOOTING, f"pausing between nodes until {pause_end}" if pause_end else "its next job has not started"
+
+
+def _list_failed(status: RebootPolicyStatus) -> list[HostRecord]:
+    return [record for record in status.hosts or () if record.failure is not None]
+
+
+def _describe_failures(failed: Sequence[HostRecord]) -> str:
+    soak = failed[0].soak
+    advice = "find the cause, and" if soak and soak.failure and not soak.is_proved else "repair the host, or"
+    return f"the reboot of {listed([record.name for record in failed])} has failed ({failed[0].failure}); {advice}"
+
+
+def _describe_rejection(observed: Observed, open_job: NodeUpgradeJob | None) -> str | None:
+    return f"its next job was rejected: {observed.rejection}" if observed.rejection and not open_job else None
 
 
 def _with_phase(
@@ -305,7 +378,7 @@ def _build_job(
         api.UID_LABEL: policy.metadata.uid,
         api.TEMPLATE_LABEL: _template_hash(policy),
     }
-    annotations = selector_annotation(policy.spec.selector, template) or None
+    annotations = {api.CLEARED: "0", **selector_annotation(policy.spec.selector, template)}
     percent = min(100, 100 * spare_failures // len(names))  # Rounding down only makes the job end earlier.
     return NodeUpgradeJob(
         metadata=ObjectMeta(name=_job_name(policy, number), labels=labels, annotations=annotations),
@@ -331,6 +404,13 @@ def _is_outdated(policy: NodeRebootPolicy, job: NodeUpgradeJob, due: Sequence[st
     has_further_hosts = len(entries) < _JOB_SIZE and not set(due).issubset(job.spec.node_names or ())
     is_old = (job.metadata.creation_timestamp or "") <= rfc3339(now - _REPLACE_AFTER)
     return has_further_hosts and is_old and not job.status.in_progress
+
+
+def _clear(decision: Decision, job: NodeUpgradeJob, *, may_go_on: bool) -> Decision:
+    """Let the job start further hosts until one more has been rebooted, or withdraw that."""
+    value = str(sum(entry.phase == job_api.SUCCESSFUL for entry in job.status.node_status or ())) if may_go_on else ""
+    is_stored = (job.metadata.annotations or {}).get(api.CLEARED) == value
+    return decision if is_stored else replace(decision, clearance=(job, value))
 
 
 def _close(decision: Decision, job: NodeUpgradeJob | None) -> Decision:

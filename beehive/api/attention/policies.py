@@ -51,10 +51,13 @@ def _find_standstill(policy: NodeRebootPolicy, objects: Objects, now: float) -> 
         return None
     open_jobs = jobs.open_jobs_of(policy, objects)
     advanced_at = seconds(status.progress_time) or max(map(changed_at, open_jobs), default=changed_at(policy))
+    pause = api.job_spec(policy.spec).pause_seconds or 0
+    soak_end = max((seconds(record.soak.due) for record in status.hosts or () if record.soak), default=0.0)
+    advanced_at = max(advanced_at, soak_end - pause)
     if open_jobs:
         problem = jobs.find_standstill(policy, open_jobs, advanced_at, objects, now)
         return None if problem and problem.topic == Topic.HOSTS_AWAY else problem  # `_find_away` names all of those.
-    since = advanced_at + (api.job_spec(policy.spec).pause_seconds or 0)
+    since = advanced_at + pause
     problem = problem_of(policy, Topic.STANDSTILL, since, status.waiting or jobs.NO_STATUS)
     return problem if now >= since + PATIENCE else None
 

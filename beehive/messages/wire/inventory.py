@@ -4,9 +4,9 @@ import re
 
 import msgspec
 from msgspec import UNSET
-from msgspec.structs import astuple, replace
+from msgspec.structs import asdict, astuple, replace
 
-from beehive.api.inventory import MAX_HEALTH_TEXT, Counts, Health, Inventory, RunCounts, TargetInfo
+from beehive.api.inventory import MAX_HEALTH_TEXT, ChangeCounts, Counts, Health, Inventory, RunCounts, TargetInfo
 from beehive.api.rollout_records import is_plausible
 from beehive.errors import RejectedError
 from beehive.messages.wire.frame import Header, Other, Outgoing, Route, decoded, encode
@@ -82,12 +82,19 @@ def _health(health: Health) -> Health:
     )
 
 
-def _counts(counts: RunCounts) -> RunCounts:
-    return RunCounts(
+def _change_counts(counts: ChangeCounts) -> ChangeCounts:
+    return ChangeCounts(
         since=Counts(*map(_bounded, astuple(counts.since))),
         past=Counts(*map(_bounded, astuple(counts.past))),
         failures=_bounded(counts.failures),
         clean_seconds=_bounded(counts.clean_seconds),
+    )
+
+
+def _counts(counts: RunCounts) -> RunCounts:
+    return RunCounts(
+        **asdict(_change_counts(counts)),
+        since_reboot=counts.since_reboot and _change_counts(counts.since_reboot),
         back_for=counts.back_for and _bounded(counts.back_for),
         has_wrong_clock=counts.has_wrong_clock,
     )

@@ -21,6 +21,7 @@ from beehive.api.inventory import inventory_of, running_version
 from beehive.api.node import Node, hold_of, is_ready, ready_changed_at
 from beehive.api.noderollout import NodeRollout, RolloutStatus
 from beehive.api.nodeupgradejob import NodeUpgradeJob, NodeUpgradeJobSpec
+from beehive.api.presence import Presence
 from beehive.api.reasons import ReasonCode
 from beehive.api.rollout_records import reason_of
 from beehive.api.selection import matches
@@ -31,7 +32,6 @@ from modules.rollout.plan.fact_index import FactIndex
 from modules.rollout.plan.jobs import OwnedJob
 from modules.rollout.plan.model import Claim, Observed
 from modules.rollout.plan.observe import JobEntry, ObservedNode
-from modules.rollout.plan.presence import Presence
 from modules.rollout.plan.revision import as_revision, is_part_of, list_failed_predecessors, was_changed_by_hand
 from modules.rollout.plan.spread import place_of
 from modules.rollout.plan.state_index import Classified, Pool, StateIndex

@@ -11,6 +11,7 @@ from beehive.api import noderollout as api
 from beehive.api import proof
 from beehive.api.node import hold_of
 from beehive.api.noderollout import Failure, StageStatus
+from beehive.api.presence import Presence
 from beehive.api.rollout_reasons import RolloutReason
 from beehive.api.tolerance import tolerance
 from beehive.api.warnings import listed
@@ -19,7 +20,6 @@ from beehive.messages.tasks import WatchHealth
 from modules.rollout.plan.allocation import Share
 from modules.rollout.plan.classify import CHANGED, FAILED, RETURNED, SILENT, UPDATED, Snapshot
 from modules.rollout.plan.model import Step, earliest
-from modules.rollout.plan.presence import Presence
 from modules.rollout.plan.verdicts import Finding, Verdict, judge_after_stage, judge_present_state, judge_readiness
 
 _MAX_REMEMBERED = 1000

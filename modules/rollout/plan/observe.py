@@ -20,12 +20,12 @@ from beehive.api.limits import MAX_VERSION_LENGTH
 from beehive.api.node import CORDON, Node, is_ready
 from beehive.api.noderollout import NodeRollout
 from beehive.api.nodeupgradejob import NodeEntry
+from beehive.api.presence import Presence, find_presence, is_absent, judge_absence
 from beehive.api.rollout_records import installation_key, installation_of, installation_on
 from beehive.api.version import is_newer, same
 from modules.rollout.plan import retries
 from modules.rollout.plan.jobs import OwnedJob, seconds
 from modules.rollout.plan.model import Observed, earliest
-from modules.rollout.plan.presence import Presence, find_presence, is_absent, judge_absence
 
 _REPORT_DELAY = 300.0
 """Seconds after an attempt in which an inventory that does not mention the attempt may still be from before it."""

@@ -7,10 +7,10 @@ from msgspec.structs import replace
 
 from beehive.api.inventory import Counts, RunCounts
 from beehive.api.noderollout import NodeSoak
+from beehive.api.presence import Presence, find_departure
 from beehive.environment import rfc3339
 from modules.rollout.plan.jobs import seconds
 from modules.rollout.plan.observe import ObservedNode
-from modules.rollout.plan.presence import Presence, find_departure
 
 
 def advance(clock: NodeSoak, seen: ObservedNode, now: float, unobserved_from: float | None) -> NodeSoak:

@@ -4,20 +4,25 @@ import math
 import zlib
 from collections.abc import Sequence
 from enum import Enum
+from functools import cached_property
+from itertools import islice
 from typing import NamedTuple
 
 from msgspec.structs import replace
 
-from beehive.api import proof
+from beehive.api import proof, readiness
 from beehive.api.health import NOT_CONNECTED
 from beehive.api.inventory import Health, RunCounts
+from beehive.api.node import Node
 from beehive.api.noderollout import NodeSoak, StageStatus
+from beehive.api.presence import Presence
+from beehive.api.skew import is_control_plane
+from beehive.api.version import same
 from beehive.environment import rfc3339
-from modules.rollout.plan import readiness, soak_clock
+from modules.rollout.plan import soak_clock
 from modules.rollout.plan.classify import Snapshot
 from modules.rollout.plan.jobs import seconds
 from modules.rollout.plan.observe import ObservedNode
-from modules.rollout.plan.presence import Presence
 
 UNANSWERED = "its agent has not answered"
 _MAX_TIMED = 500
@@ -156,7 +161,7 @@ class SoakJudge:
             return state
         if health and health.is_broken and not health.is_stopped:
             return Verdict(Finding.BAD, health.reason)
-        lapse = readiness.find_lapse(seen, start, self._now)
+        lapse = self._find_lapse(seen, start)
         if lapse is readiness.Lapse.CERTAIN or name in self._unhealthy:
             return Verdict(Finding.BAD)
         if lapse or _is_back_without_counts(seen):
@@ -167,6 +172,29 @@ class SoakJudge:
         # A host that has joined the stage late does not prolong its soak, unless something speaks against it.
         is_excused = start > self._start and verdict.finding is Finding.RUNNING
         return verdict._replace(weight=0) if is_excused else verdict
+
+    def _find_lapse(self, seen: ObservedNode, start: str) -> readiness.Lapse | None:
+        """Judge the Node. Only the release of a control plane can cause a lapse of the nodes that lack it."""
+        changed_at = seen.record.ended if seen.record else None
+        host = readiness.SoakingHost(
+            seen.node, seen.health, seen.is_ready, seen.can_answer, seen.is_soaking, changed_at
+        )
+        lapse = readiness.find_lapse(host, start, self._now)
+        if (
+            lapse is not readiness.Lapse.CERTAIN
+            or not (seen.health and seen.health.host)
+            or is_control_plane(seen.node)
+        ):
+            return lapse
+        return None if readiness.is_shared(seen.node, self._unchanged) else lapse
+
+    @cached_property
+    def _unchanged(self) -> list[Node]:
+        """Some nodes whose hosts are up and run another version."""
+        present = (seen for seen in self._snapshot.nodes.values() if seen.can_answer and not seen.is_in_progress)
+        return list(
+            islice((seen.node for seen in present if not same(seen.version, self._snapshot.status.version)), 50)
+        )
 
     def _judge_proof(self, name: str, seen: ObservedNode, start: str, *, is_suspected: bool) -> Verdict:
         health = seen.health

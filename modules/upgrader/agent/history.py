@@ -93,6 +93,9 @@ class HostHistory:
         """By target, its running time since the loss. It counts only once the link has returned as usual."""
         if self.previous_boot and self.previous_boot not in own_reboots:
             self._add(Counts(unclean_boots=1) if self.is_unclean else Counts(shutdowns=1))
+        elif self.previous_boot:
+            for target in self.targets.values():
+                target.note_own_reboot()
 
     def _add(self, counts: Counts) -> None:
         for target in self.targets.values():

@@ -5,9 +5,9 @@ from collections.abc import Iterable
 
 import msgspec
 from msgspec import Struct
-from msgspec.structs import astuple
+from msgspec.structs import astuple, replace
 
-from beehive.api.inventory import Counts, RunCounts
+from beehive.api.inventory import ChangeCounts, Counts, RunCounts
 from beehive.api.proof import DAY, HOUR, INTERRUPTIONS
 
 _WEEK = 7 * DAY
@@ -62,6 +62,11 @@ class TargetCounts(Struct):
     """The `RunEnd.at` after which this boot's ends have yet to be judged. None means that they are excused."""
     change: str = ""
     """The target's last change of any kind when `examined_until` was set."""
+    since_reboot: ChangeCounts | None = None
+
+    def note_own_reboot(self) -> None:
+        """Begin the counts by which a reboot policy judges the new kernel."""
+        self.since_reboot = ChangeCounts(past=_total(week.counts for week in [*self.past, *self.weeks][-_KEPT_WEEKS:]))
 
     def begin_release(self, *, was_withdrawn: bool) -> None:
         """Begin to count for another release. The time under a withdrawn one must not excuse its successor.
@@ -86,6 +91,10 @@ class TargetCounts(Struct):
             self.weeks = [*self.weeks, _Week()][-_KEPT_WEEKS:]
         self.since = _total((self.since, counts))
         self.weeks[-1].counts = _total((self.weeks[-1].counts, counts))
+        if reboot := self.since_reboot:
+            since = _total((reboot.since, counts))
+            reboot = replace(reboot, since=since, clean_seconds=reboot.clean_seconds + counts.seconds)
+            self.since_reboot = reboot if since.seconds < _KEPT_WEEKS * _WEEK else None
 
         for kind in INTERRUPTIONS:
             if number := getattr(counts, kind):
@@ -129,6 +138,8 @@ class TargetCounts(Struct):
         self.failures += 1
         self._note_recent("failures", 1)
         self.failed_after = self.since.seconds
+        if self.since_reboot:
+            self.since_reboot = replace(self.since_reboot, failures=self.since_reboot.failures + 1, clean_seconds=0)
 
     def note_absence(self, seconds: int, *, has_booted: bool) -> None:
         week = self.weeks[-1]
@@ -140,6 +151,7 @@ class TargetCounts(Struct):
         return RunCounts(
             since=self.since,
             past=_total(week.counts for week in self.past),
+            since_reboot=self.since_reboot,
             failures=self.failures,
             clean_seconds=self.since.seconds - self.failed_after,
         )

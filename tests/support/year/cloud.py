@@ -180,13 +180,13 @@ class Cloud:
         self.rollouts = {}
         self.hosts = {}
         self.on_rollout = lambda old, new: None
-        self.channel = None
+        self.channel = self.query = None
         self.further_modules = dict
         self.hub = self._informer = self._process = None
 
     def _rollout_modules(self):
         if self.channel is None:
-            return {"rollout": RolloutModule(RolloutConfig(), self.environment)}
+            return {"rollout": RolloutModule(RolloutConfig(), self.environment, self.query)}
         rollout = RolloutModule(RolloutConfig(), self.environment, read_channel=self.channel.read)
         return {"rollout": rollout, "digests": self.channel}
 

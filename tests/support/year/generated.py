@@ -79,7 +79,11 @@ class LivingHost(Host):
     def __init__(self, name, world, random):
         clock_error = random.choice([0, random.choice([-1, 1]) * spread(random, 1, 30 * DAY)])
         super().__init__(
-            name, world, Build(first_start_fails=random.random() < 0.3, clock_error=clock_error), random, OLD
+            name,
+            world,
+            Build(first_start_fails=random.random() < 0.3, clock_error=clock_error),
+            random,
+            world.first_version,
         )
         self.habitual, self.caused = Counter(), Counter()
         self.ran_before = None

@@ -69,6 +69,9 @@ class Host:
         self._refused = []
         """The tasks that were answered with Busy, until the host has reported that it is free."""
         self.is_reboot_pending = False
+        self.keeps_asking = False
+        """Whether its sentinel survives a boot."""
+        self._is_kubelet_broken = False
         self._is_kernel_bootable = True
         self._is_rebooting = False
         """Whether keadm has rebooted the host, and has yet to report that."""
@@ -95,7 +98,7 @@ class Host:
         if self.is_on or self._is_stuck_at_boot:
             return
         self.is_on, self.is_cut_off = True, False
-        self.is_reboot_pending = False
+        self.is_reboot_pending = self.keeps_asking
         self.service.boot()
         self._after(self.random.uniform(5, 20), "service", self._start_at_boot)
         self._after(self.random.uniform(20, 30), "agent", self._start_agent)
@@ -159,12 +162,16 @@ class Host:
             self._is_stuck_at_boot = False
             self.power_on()
 
+    def break_kubelet(self):
+        self._is_kubelet_broken = True
+        self._loop.call_later(_NODE_GRACE, self._update_node)
+
     def _start_kubelet(self):
         self._has_kubelet = True
         self._update_node()
 
     def _update_node(self):
-        is_up = self._has_kubelet and self.is_reachable
+        is_up = self._has_kubelet and self.is_reachable and not self._is_kubelet_broken
         if is_up != is_ready(self._cloud.store.nodes[self.name]):
             now = rfc3339(self._wall_time() if is_up else self._cloud.environment.now())  # The kubelet dates Ready.
             ready = NodeCondition(type="Ready", status="True" if is_up else "Unknown", last_transition_time=now)

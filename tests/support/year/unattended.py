@@ -41,7 +41,7 @@ class Unattended:
         self._urls = year.directory / "urls"
         self._urls.write_text("chat")
         meta = ObjectMeta(name="monthly", uid="uid-monthly", generation=1, resource_version="0")
-        self.policy = NodeRebootPolicy(metadata=meta, spec=RebootPolicySpec(selector=LabelSelector()))
+        self.policies = {meta.name: NodeRebootPolicy(metadata=meta, spec=RebootPolicySpec(selector=LabelSelector()))}
 
     def modules(self):
         """Return the modules that a new leader runs."""
@@ -63,16 +63,17 @@ class Unattended:
 
     def _answer(self, endpoint, request):
         if isinstance(request, ListRebootPolicies):
-            return RebootPolicies((self.policy,))
+            return RebootPolicies(tuple(self.policies.values()))
         if isinstance(request, GetConfigMap):
             return dict(self._config_map)
         if isinstance(request, PatchObject):
             self._config_map |= request.patch["data"]
             return Patched()
-        if request.resource_version != self.policy.metadata.resource_version:
+        policy = self.policies[request.name]
+        if request.resource_version != policy.metadata.resource_version:
             return Conflict(None)
-        meta = replace(self.policy.metadata, resource_version=self._year.cloud.store.next())
-        self.policy = replace(self.policy, metadata=meta, status=request.status)
+        meta = replace(policy.metadata, resource_version=self._year.cloud.store.next())
+        self.policies[request.name] = replace(policy, metadata=meta, status=request.status)
         endpoint.publish(RebootPoliciesChanged())
         return Patched()
 

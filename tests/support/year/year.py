@@ -259,6 +259,6 @@ class Year:
             yield "beehive_rollout_nodes_behind", metrics.behind(rollouts)
             yield "beehive_failed_nodes", count_failed_nodes(self.cloud.store.jobs.values(), nodes)
         if Unattended:
-            status = self.unattended.policy.status
+            status = self.unattended.policies["monthly"].status
             yield "beehive_reboot_policies", {(status.phase,): status.phase in ("Stopped", "Invalid")}
             yield "beehive_reboot_policy_hosts", {("stuck",): status.stuck}

@@ -15,6 +15,7 @@ from beehive.api.nodeupgradejob import (
 )
 from beehive.api.work import work_of
 from modules.taskmanager import codes
+from modules.taskmanager.cloud.features.reboot.rules import note_clearance
 from modules.taskmanager.cloud.features.wait_for.rules import note_last_end
 from modules.taskmanager.cloud.plan import gates
 from modules.taskmanager.cloud.plan.shared_limits import limits_of
@@ -54,6 +55,7 @@ def assign(job: NodeUpgradeJob, entries: list[NodeEntry], context: PlanContext) 
     applicable = gates.for_kind(kind_of(job))
     holder = Holder(job.metadata.uid, job.metadata.name, kind_of(job).disrupts)
     note_last_end(job, entries, context)
+    note_clearance(job, entries, context)
     for index, entry in enumerate(entries):
         if slots <= 0 or budget.exceeded:
             break

@@ -215,6 +215,8 @@ class PlanContext:
         """Whether a gate has used the API server's version, or is waiting for it."""
         self.health_requests: list[tuple[str, WatchHealth]] = []
         """The nodes whose health a verification needs, each with its request."""
+        self.uncleared: set[str] = set()
+        """The UIDs of the jobs that wait for their reboot policy."""
         self.last_node_ended: dict[str, float] = {}
         """By UID of a job that waits between nodes, when one of its or its rollout's nodes last finished."""
         self.other_jobs: dict[str, OtherJobs] = {}

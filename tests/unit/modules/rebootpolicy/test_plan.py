@@ -123,7 +123,7 @@ def test_job_takes_one_host_at_a_time_tolerates_nothing_and_asks_each_host_again
 
 
 def test_job_with_a_pause_knows_the_policys_selector():
-    assert Cluster(pauseSeconds=5).job.metadata.annotations == {OWNER_SELECTOR: "{}"}
+    assert Cluster(pauseSeconds=5).job.metadata.annotations == {OWNER_SELECTOR: "{}", api.CLEARED: "0"}
 
 
 def test_host_is_rebooted_each_month_and_old_jobs_are_pruned():

@@ -1,7 +1,10 @@
 """The rules that keep a node of a NodeRebootJob from being cordoned and drained for nothing. The host checks too."""
 
+from collections.abc import Sequence
+
 from beehive.api.inventory import inventory_of
-from beehive.api.nodeupgradejob import SKIPPED, NodeEntry, NodeUpgradeJob
+from beehive.api.noderebootpolicy import CLEARED
+from beehive.api.nodeupgradejob import SKIPPED, SUCCESSFUL, NodeEntry, NodeUpgradeJob
 from beehive.api.work import Reboot, work_of
 from beehive.messages.tasks import REBOOT_QUERY_FEATURE
 from modules.taskmanager import codes
@@ -28,4 +31,13 @@ def may_reboot(job: NodeUpgradeJob, entry: NodeEntry, context: PlanContext) -> D
     host_decides = job.spec.drain is None or REBOOT_QUERY_FEATURE in inventory.capabilities
     if work.if_required and not (host_decides or inventory.reboot_pending):
         return NOT_REQUIRED
-    return ALLOW
+    return (
+        Wait("its policy observes the hosts that it has rebooted") if job.metadata.uid in context.uncleared else ALLOW
+    )
+
+
+def note_clearance(job: NodeUpgradeJob, entries: Sequence[NodeEntry], context: PlanContext) -> None:
+    """Note a job whose policy has yet to judge one of its rebooted hosts. `entries` are the newest."""
+    cleared = (job.metadata.annotations or {}).get(CLEARED)
+    if cleared is not None and cleared != str(sum(entry.phase == SUCCESSFUL for entry in entries)):
+        context.uncleared.add(job.metadata.uid)

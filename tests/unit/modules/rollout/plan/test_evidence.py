@@ -535,3 +535,15 @@ def test_canary_that_leaves_the_version_without_a_rollback_is_no_evidence(way):
     assert (sim.status.reason, sim.versions(BROKER)[NEW]) == ("Soaking", 1)
     sim.run(SOAK)
     assert (sim.status.phase, sim.status.changed_by_hand, sim.versions(BROKER)[OLD]) == ("Completed", 0, 0)
+
+
+@pytest.mark.parametrize("is_whole_fleet", [False, True])
+def test_lapse_that_the_nodes_without_the_release_share_is_no_evidence(is_whole_fleet):
+    sim = soaking()
+    sim.run(SOAK / 2)
+    for is_ready in (False, True):
+        for name in list(sim.nodes) if is_whole_fleet else ["a"]:
+            sim.set_ready(name, is_ready)
+        sim.run(40)
+    sim.run(SOAK)
+    assert sim.versions(BROKER) == {NEW if is_whole_fleet else OLD: 4}

@@ -7,7 +7,7 @@ from typing import NamedTuple
 from beehive.api import proof
 from beehive.api.inventory import HOST_SHUTTING_DOWN, HOST_UNCLEAN_BOOT, HOST_UP, Health, connection_of, is_connected
 from beehive.api.node import Node, is_ready
-from modules.rollout.plan.jobs import seconds
+from beehive.environment import parse_time
 
 
 class Presence(Enum):
@@ -39,7 +39,7 @@ def is_absent(node: Node, *, has_reported: bool) -> bool:
 def find_departure(node: Node) -> float | None:
     """Return when the hub last heard from an absent host, once its Node shows that."""
     connection = connection_of(node)
-    return seconds(connection.last_transition_time) if connection and connection.status != "True" else None
+    return parse_time(connection.last_transition_time) if connection and connection.status != "True" else None
 
 
 class Absence(NamedTuple):

@@ -6,17 +6,33 @@ against the release only if the host's agent answers that none of these has happ
 A lapse is a time during the soak in which a Node is not Ready, whether or not it has become Ready again.
 """
 
+from collections.abc import Sequence
 from enum import Enum, auto
+from typing import NamedTuple
 
-from beehive.api.node import ready_changed_at
-from beehive.messages.health_requests import ANSWER_INTERVAL
-from modules.rollout.plan.jobs import seconds
-from modules.rollout.plan.observe import ObservedNode
+from beehive.api.health import ANSWER_INTERVAL
+from beehive.api.inventory import Health
+from beehive.api.node import Node, is_ready, ready_changed_at
+from beehive.environment import parse_time
 
 _CLOCK_SKEW = 30.0
 """Seconds by which a node's clock may be ahead, without its return from the upgrade looking like a later one."""
 _SETTLING = 300.0
 """Seconds that a Node has to become Ready after a boot, a change, a planned restart or a lost link."""
+_SAME_TIME = 60.0
+
+
+class SoakingHost(NamedTuple):
+    """What a rollout or a reboot policy knows about a host that it has changed."""
+
+    node: Node
+    health: Health | None
+    is_ready: bool
+    can_answer: bool
+    """Whether `health` is from the agent's current session."""
+    is_soaking: bool
+    """Whether the host is up, and nobody has stopped the target."""
+    changed_at: str | None
 
 
 class Lapse(Enum):
@@ -28,13 +44,13 @@ class Lapse(Enum):
     """The agent must be asked."""
 
 
-def find_lapse(seen: ObservedNode, start: str, now: float) -> Lapse | None:
+def find_lapse(seen: SoakingHost, start: str, now: float) -> Lapse | None:
     """Judge a Node whose soak began at `start`. One that has become Ready since reveals a lapse that no leader saw."""
     health = seen.health
     if seen.is_ready and ready_changed_at(seen.node) <= start:
         return None
-    changed_at = seconds(ready_changed_at(seen.node))
-    if seen.is_ready and not seconds(start) + _CLOCK_SKEW < changed_at <= now:
+    changed_at = parse_time(ready_changed_at(seen.node))
+    if seen.is_ready and not parse_time(start) + _CLOCK_SKEW < changed_at <= now:
         return None
     if health is None or not health.host:  # An agent older than 0.6.0 cannot explain it.
         return Lapse.CERTAIN
@@ -51,7 +67,21 @@ def find_lapse(seen: ObservedNode, start: str, now: float) -> Lapse | None:
     return None if seen.is_ready else Lapse.SUSPECTED  # The answer excuses the Node only for now.
 
 
-def _has_answered(seen: ObservedNode, changed_at: float, now: float) -> bool:
+def is_shared(node: Node, unchanged: Sequence[Node]) -> bool:
+    """Return whether most of these Nodes, which lack the change, have had the same lapse, as after an outage."""
+    changed_at = parse_time(ready_changed_at(node))
+    offsets = [(other, parse_time(ready_changed_at(other)) - changed_at) for other in unchanged]
+    # A Node that has been not Ready for long says nothing, and one that has not returned yet has the same lapse.
+    earliest = -_SETTLING if is_ready(node) else -_SAME_TIME
+    alike = [
+        abs(offset) <= _SAME_TIME or not is_ready(other)
+        for other, offset in offsets
+        if is_ready(other) or offset >= earliest
+    ]
+    return 2 * sum(alike) > len(alike)
+
+
+def _has_answered(seen: SoakingHost, changed_at: float, now: float) -> bool:
     """Return whether the agent's latest answer is recent enough to judge the lapse.
 
     An answer is dated by `asked_at`, the time at which the cloud sent the request for it. For a Node that is Ready
@@ -67,7 +97,7 @@ def _has_answered(seen: ObservedNode, changed_at: float, now: float) -> bool:
     return seen.can_answer and seen.health.asked_at >= needed_from
 
 
-def _blames_release(seen: ObservedNode, changed_at: float) -> bool:
+def _blames_release(seen: SoakingHost, changed_at: float) -> bool:
     """Return whether the agent's answer leaves the release as the only cause of the lapse.
 
     The answer says since when the host has been steady, which means without a boot, a change, a planned restart or a
@@ -76,7 +106,7 @@ def _blames_release(seen: ObservedNode, changed_at: float) -> bool:
     """
     assert seen.health
     steady_since: float = seen.health.steady_since
-    if seen.record and steady_since <= seconds(seen.record.ended) + _CLOCK_SKEW:
+    if seen.changed_at and steady_since <= parse_time(seen.changed_at) + _CLOCK_SKEW:
         # The upgrade excuses nothing, but the host may have returned during it.
         back_for = seen.health.counts.back_for if seen.health.counts else None
         if back_for is None:
