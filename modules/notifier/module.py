@@ -157,8 +157,9 @@ class Notifier:
         self._problems = await asyncio.to_thread(find_problems, objects, now, known)  # A large fleet takes long.
         lasting = self._find_lasting(now)
         told = {problem.uid for problem in (*known, *lasting)}
-        hosts = (problem for problem in self._problems if problem.kind == NODE)
-        self._outbox.broken_hosts = [problem for problem in hosts if problem.uid in told or problem.topic in _CERTAIN]
+        hosts = [problem for problem in self._problems if problem.kind == NODE]
+        are_told = any(problem.uid in told or problem.topic in _CERTAIN for problem in hosts)  # They share one message.
+        self._outbox.broken_hosts = hosts if are_told else []
         return lasting
 
     def _find_lasting(self, now: float) -> list[Problem]:

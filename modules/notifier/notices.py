@@ -7,6 +7,7 @@ from typing import NamedTuple
 
 from beehive.api.attention import Objects, Problem, Severity, Topic
 from beehive.api.attention.ends import End, end_of_hosts, end_of_work
+from beehive.api.attention.hosts import is_served
 from beehive.api.attention.jobs import describe_end, has_ended, owner_uid
 from beehive.api.attention.model import MAX_HOSTS, NODE, seconds
 from beehive.api.attention.rollouts import has_version, passed_at
@@ -193,6 +194,7 @@ def _about_job(job: NodeUpgradeJob, broken: Sequence[str]) -> Notice:
     status = job.status
     damage = _describe_broken(broken, {entry.node_name for entry in status.node_status or ()}) if broken else ""
     has_completed = status.phase == COMPLETED
+    has_served = any(map(is_served, status.node_status or ()))
     # A failure has the subject of the problem that it may have been, so that its repair does not announce it again.
     return Notice(
         subject=f"{job.metadata.uid}/{'ended' if has_completed else Topic.FAILED}",
@@ -200,7 +202,7 @@ def _about_job(job: NodeUpgradeJob, broken: Sequence[str]) -> Notice:
         title=f"Job {reference(job)} has {'completed' if has_completed else 'failed'}",
         cause=f"{damage} {describe_end(job)}".lstrip(),
         command=f"beehive job describe {reference(job)}",
-        type=SUCCESS if has_completed and not (damage or status.failed or status.unknown) else WARNING,
+        type=SUCCESS if has_completed and has_served and not (damage or status.failed or status.unknown) else WARNING,
         happened_at=seconds(status.completion_time),
     )
 

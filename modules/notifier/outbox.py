@@ -109,7 +109,7 @@ class Outbox:
             retry = self._retries.setdefault(key, _Retry())
             if key in self._busy or asyncio.get_running_loop().time() < retry.due_at:
                 continue
-            ends = find_ends(receiver.list_problems()) if find_ends else ()
+            ends = receiver.settle_ends(find_ends(receiver.list_problems()), now) if find_ends else ()
             if owed := [*ends, *map(receiver.with_new_hosts, filter(receiver.lacks, due))]:
                 self._busy.add(key)
                 group.start_soon(self._serve, number, url, owed)

@@ -1,6 +1,6 @@
 """What each receiver has got, and which messages it is still owed. The record is stored in a ConfigMap."""
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 
 import msgspec
 from msgspec import Struct
@@ -8,11 +8,13 @@ from msgspec import Struct
 from beehive.api.attention import Problem
 from beehive.api.attention.model import MAX_HOSTS
 from beehive.api.warnings import listed
-from modules.notifier.notices import ETCD_SUBJECT, NEWS_SECONDS, Notice
+from modules.notifier.notices import ETCD_SUBJECT, NEWS_SECONDS, SUCCESS, Notice
 
 CONFIG_MAP = "beehive-notifier"
 _FIRST_NEWS_SECONDS = 3600.0
 """A receiver without a record gets the news of this time, so that a lost record loses no message."""
+_CALM_SECONDS = 3600.0
+"""A problem that returns within this time is flapping, and is resolved only once it has stayed away for as long."""
 
 
 class Sent(Struct, omit_defaults=True):
@@ -26,6 +28,9 @@ class Sent(Struct, omit_defaults=True):
     revision: str = ""
     hosts: dict[str, int] = {}
     """When each host that it has heard of last had the problem. Each is kept for a day, so that a night is no news."""
+    ended: int = 0
+    """Since when the problem has been gone, or 0."""
+    flaps: bool = False
 
     def refresh(self, notice: Notice, now: float) -> None:
         self.revision = notice.revision
@@ -77,13 +82,30 @@ class Receiver(Struct, omit_defaults=True, rename="camel"):
             if sent.problem
         ]
 
+    def settle_ends(self, ends: Iterable[Notice], now: float) -> list[Notice]:
+        """Note which problems are gone, and return the messages about those ends that are due."""
+        by_subject = {notice.subject: notice for notice in ends}
+        due = []
+        for subject, sent in self.sent.items():
+            if notice := by_subject.get(subject):
+                sent.ended = sent.ended or int(now)
+                if not sent.flaps or notice.type != SUCCESS or now >= sent.ended + _CALM_SECONDS:
+                    due.append(notice)
+            elif sent.problem:
+                sent.ended = 0
+        return due
+
     def note_sent(self, notice: Notice, now: float) -> None:
         before = self.sent.get(notice.subject)
         title = notice.title if notice.is_problem else None
         goes_on = before and title and before.occurrence == notice.occurrence
         hosts = dict(list(before.hosts.items())[-MAX_HOSTS:]) if before and goes_on else {}
         hosts |= dict.fromkeys(notice.hosts, int(now))
-        self.sent[notice.subject] = Sent(notice.occurrence, int(now), title, notice.revision, hosts)
+        sent = self.sent[notice.subject] = Sent(notice.occurrence, int(now), title, notice.revision, hosts)
+        if before and goes_on:
+            sent.flaps = before.flaps or now < before.ended + _CALM_SECONDS
+        elif before and before.problem and notice.type == SUCCESS:
+            sent.ended = int(now)
 
 
 def decode_hosts(data: Mapping[str, str]) -> list[Problem]:

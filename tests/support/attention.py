@@ -23,16 +23,22 @@ OFF = Health(state="Healthy", host="ShuttingDown")
 CRASHED = Health(state="Down", host="Up", reason="it has exited", failure="exit code 1")
 
 
-def host(name="a", health=UP, *, version=OLD, left=None, record=None, **meta):
+def host(name="a", health=UP, *, version=OLD, left=None, returned=-DAY, record=None, **meta):
     target = TargetInfo(name="app", version=version, health=health, kubernetes=True)
     annotations = {INVENTORY: encoded(Inventory(targets=(target,), default_target="app"))}
     if record:
         installation = Installation(rollout="north", uid="north", ended=THEN, **record)
         annotations[INSTALLATION] = msgspec.json.encode(installation).decode()
     node = a_node(name, annotations=annotations, **meta)
-    moved = rfc3339(START + (-DAY if left is None else left))
+    moved = rfc3339(START + (returned if left is None else left))
     connection = NodeCondition(type=AGENT_CONNECTED, status=str(left is None), last_transition_time=moved)
     return replace(node, status=replace(node.status, conditions=(*node.status.conditions, connection)))
+
+
+def with_readiness(node, status, since):
+    fields = {"status": status, "last_transition_time": rfc3339(START + since)}
+    conditions = tuple(replace(each, **fields) if each.type == "Ready" else each for each in node.status.conditions)
+    return replace(node, status=replace(node.status, conditions=conditions))
 
 
 def job(*entries, phase="InProgress", conditions=None, **spec):
@@ -63,6 +69,7 @@ def objects_of(*works, hosts=None):
         nodes={node.metadata.name: node for node in hosts or [host()]},
         jobs=[work for work in works if work.kind.endswith("Job")],
         rollouts=[work for work in works if work.kind == "NodeRollout"],
+        policies=[work for work in works if work.kind == "NodeRebootPolicy"],
     )
 
 

@@ -8,6 +8,8 @@ from beehive.api.node import Node, is_ready, ready_changed_at
 from beehive.api.proof import usual_absence
 from beehive.api.warnings import listed
 
+_LATE_RETURN_PATIENCE = 120.0
+
 
 def is_away(node: Node) -> bool:
     """Return whether the agent is not connected. For a host without an agent, the Node's readiness says so."""
@@ -31,6 +33,21 @@ def allowance(node: Node) -> float:
 def is_excused(node: Node, now: float) -> bool:
     """Return whether the host is away for no longer than usual, or has only just returned."""
     return now < moved_at(node) + (allowance(node) if is_away(node) else PATIENCE)
+
+
+def has_had_time(node: Node, since: float, now: float) -> bool:
+    """Return whether the host is here, and has been for long enough to begin work that has waited from `since`.
+
+    Only the return from one usual absence gets the full patience, or a host that keeps reconnecting would hide a wait.
+    """
+    if is_away(node):
+        return False
+    returned_at = moved_at(node)
+    if returned_at <= since + allowance(node):
+        return now >= returned_at + PATIENCE
+    if is_ready(node):  # If the Node was Ready throughout, only the agent's session is new.
+        returned_at = min(returned_at, seconds(ready_changed_at(node)))
+    return now >= returned_at + _LATE_RETURN_PATIENCE
 
 
 def is_overdue(node: Node, now: float) -> bool:

@@ -64,8 +64,6 @@ class _Change(NamedTuple):
     ended: float
     code: str = ""
     failure: str | None = None
-    watched_until: float = 0.0
-    """Until when the host's departure counts against a change that has succeeded."""
 
 
 # ---- failures that are not repaired ---------------------------------------------------------------------------------
@@ -145,6 +143,16 @@ def _is_repaired(result: Result, nodes: Mapping[str, Node]) -> bool:
     return has_moved_on or (is_upgrade and same(version, wanted) and health is not None and health.is_working)
 
 
+def is_served(entry: NodeEntry) -> bool:
+    """Return whether the node has got what its job asked for, or had it already."""
+    return entry.phase == SUCCESSFUL or entry.reason_code in _NEEDED_NOTHING
+
+
+def may_have_harmed(entry: NodeEntry) -> bool:
+    """Return whether the entry is a failure that may have left its host changed."""
+    return entry.phase in (FAILURE, UNKNOWN) and entry.reason_code not in (*_CHANGED_NOTHING, ReasonCode.ROLLED_BACK)
+
+
 def is_delivered(job: NodeUpgradeJob, objects: Objects) -> bool:
     """Return whether each node has what the job asked for: from it, from a later job for the same, or by hand."""
     served = {
@@ -152,8 +160,7 @@ def is_delivered(job: NodeUpgradeJob, objects: Objects) -> bool:
         for other in objects.jobs
         if _request_of(other) == _request_of(job)
         for entry in other.status.node_status or ()
-        if (entry.phase == SUCCESSFUL or entry.reason_code in _NEEDED_NOTHING)
-        and (other is job or entry.since >= (job.metadata.creation_timestamp or ""))
+        if is_served(entry) and (other is job or entry.since >= (job.metadata.creation_timestamp or ""))
     }
     entries = job.status.node_status or ()
     rest = (entry for entry in entries if entry.node_name not in served)
@@ -198,8 +205,8 @@ def judge(objects: Objects, known: Sequence[Problem], now: float) -> Iterable[Pr
             problems.append(problem)
     problems += filter(None, (_judge_change(change, now) for change in _list_other_changes(objects)))
     worst: dict[str, Problem] = {}
-    # A problem from the history has no time and names no job, so any other says more.
-    problems.sort(key=lambda problem: (not problem.since, problem.order))
+    # A problem from the history has no time and names no job, so any other says more. The last change is named.
+    problems.sort(key=lambda problem: (not problem.since, problem.order[0], -problem.since))
     for problem in (*problems, *_list_unrecovered(known, objects.nodes)):
         worst.setdefault(problem.name, problem)
     return worst.values()
@@ -230,11 +237,9 @@ def _change_of(result: Result, objects: Objects) -> _Change:
 def _list_other_changes(objects: Objects) -> Iterator[_Change]:
     """Yield the successes in jobs and histories, and the records of rollouts, of the hosts that do not look healthy."""
     suspects = {name: node for name, node in objects.nodes.items() if may_be_unhealthy(node) or not is_ready(node)}
-    broken = {}
-    for name, node in suspects.items():
+    for node in suspects.values():
         for target, health in _last_health(node, None, of_all=True).items():
             if health.is_broken or health.repeating:
-                broken[name] = node
                 for _, version in history_of(node, target)[-1:]:
                     yield _Change(node, target, is_of_host=False, author=f"the upgrade to {version}", ended=0.0)
             record = installation_on(node, installation_key(node, target))
@@ -248,10 +253,9 @@ def _list_other_changes(objects: Objects) -> Iterator[_Change]:
                 ended=seconds(record.ended),
                 code=record.reason_code,
                 failure=record.reason if record.result == installation.FAILED else None,
-                watched_until=seconds(record.ended) + _AFTERMATH,
             )
-    for result in _find_last_results(objects.jobs, broken, (*_CHANGED_NOTHING, *_NEEDED_NOTHING)):
-        if result.entry.phase == SUCCESSFUL and kind_of(result.job).needs_target:
+    for result in _find_last_results(objects.jobs, suspects, (*_CHANGED_NOTHING, *_NEEDED_NOTHING)):
+        if result.entry.phase == SUCCESSFUL and kind_of(result.job).disrupts:
             yield _change_of(result, objects)
 
 
@@ -280,12 +284,12 @@ def _judge_change(change: _Change, now: float) -> Problem | None:
 
 
 def _judge_absence(change: _Change, now: float) -> Problem | None:
-    """Report a host that has left during a failed change, or soon after a rollout has upgraded it."""
+    """Report a host that has left during a failed change, or soon after one that has succeeded."""
     left_at = absence.moved_at(change.node)
-    is_related = left_at <= change.ended if change.failure else left_at < change.watched_until
-    # A reboot is no usual absence.
-    is_overdue = change.is_of_host or absence.is_overdue(change.node, now)
-    if is_related and left_at <= change.ended + _AFTERMATH and is_overdue:
+    is_related = left_at <= change.ended if change.failure else 0 < left_at < change.ended + _AFTERMATH
+    # A failed reboot is no usual absence.
+    is_overdue = (change.is_of_host and change.failure) or absence.is_overdue(change.node, now)
+    if is_related and is_overdue:
         return _problem(change, Topic.LOST, "it is not connected")
     return None
 

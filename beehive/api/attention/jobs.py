@@ -54,6 +54,8 @@ def open_jobs_of(owner: Work, objects: Objects) -> list[NodeUpgradeJob]:
 def describe_end(job: NodeUpgradeJob) -> str:
     """Return the counts of a finished job, and why its first node failed."""
     status = job.status
+    if status.phase == api.COMPLETED and not status.node_status:
+        return "It has selected no node."
     text = f"{status.successful:,} {kind_of(job).done}, {status.failed + status.unknown:,} failed"
     text += f", {status.skipped:,} skipped."
     failed = next((entry for entry in status.node_status or () if entry.phase in (api.FAILURE, api.UNKNOWN)), None)
@@ -160,7 +162,7 @@ def _could_start_any(
 ) -> bool:
     """Return whether one of these nodes has had the time to start, for all that the spec and the hosts' habits say."""
     spec = jobs[0].spec
-    present = (node for node in nodes if not absence.is_away(node) and not absence.is_excused(node, now))
+    present = (node for node in nodes if absence.has_had_time(node, since, now))
     due = [node for node in present if _has_had_window(node, spec, since, now)]
     if not due:
         return False

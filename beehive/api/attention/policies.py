@@ -39,6 +39,9 @@ def judge(policy: NodeRebootPolicy, names: Sequence[str], objects: Objects, now:
         topic = Topic.INVALID if status.phase == api.INVALID else Topic.FAILED
         problem = problem_of(policy, topic, changed_at(policy, STALLED), status.waiting)
         yield replace(problem, summary="has stopped", occurrence=str(status.last_job))
+    elif status.phase == api.IDLE and not names and now >= changed_at(policy) + PATIENCE:
+        cause = "no node matches spec.selector, or older policies have them all; label one, or edit the policy"
+        yield problem_of(policy, Topic.STANDSTILL, 0.0, cause)
     elif not policy.spec.suspend:
         nodes = [objects.nodes[name] for name in names]
         problems = _find_standstill(policy, objects, now), _find_stuck(policy, now), _find_away(policy, nodes, now)

@@ -74,6 +74,8 @@ def _list_idle(check: Check, objects: Objects, restored: set[str], now: float) -
         name = rollout.metadata.name
         if rollout.spec.suspend and rollout.metadata.uid not in restored:
             yield check.warning(f"rollout {name} is suspended", f"beehive rollout resume {name}")
+    for name in (policy.metadata.name for policy in objects.policies if policy.spec.suspend):
+        yield check.warning(f"reboot policy {name} is suspended", f"beehive reboot-policy resume {name}")
 
 
 async def releases(cluster: Cluster, check: Check) -> list[Finding]:

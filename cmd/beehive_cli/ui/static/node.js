@@ -1,6 +1,7 @@
 // One node: its state, its targets with their backups, its tasks, Events and last log lines.
 
 import { actionBar } from "./actions.js";
+import { drawAttention } from "./attention.js";
 import { badge, card, empty, entryLink, eventList, h, link, prose, region, table, time } from "./dom.js";
 import { agentBadge } from "./fleet.js";
 
@@ -8,6 +9,7 @@ export function node(context) {
   const title = region((one) => h("h1", {}, context.name, " ", one && badge(one.ready ? "Ready" : "NotReady"),
     " ", one && one.hold !== null && badge("Held")));
   const actions = actionBar("node", context);
+  const attention = region(drawAttention);
   const facts = region(drawFacts, { class: "columns" });
   const targets = region(drawTargets);
   const tasks = region((entries) => drawTasks(context.name, entries));
@@ -17,6 +19,7 @@ export function node(context) {
   const update = (parts) => {
     title.show(parts.get("node"));
     actions.show(parts.get("actions"));
+    attention.show(parts.get("attention"));
     facts.show(parts.get("node"), parts.get("labels"));
     targets.show(parts.get("targets"));
     tasks.show(parts.get("entries"));
@@ -25,7 +28,7 @@ export function node(context) {
   };
   return {
     title: `Node ${context.name}`,
-    elements: [h("div", { class: "heading" }, title, actions), facts, targets, tasks, log, events],
+    elements: [h("div", { class: "heading" }, title, actions), attention, facts, targets, tasks, log, events],
     streams: () => ({ node: { parameters: { name: context.name }, update } }),
   };
 }

@@ -9,9 +9,10 @@ from beehive_cli.console.node import render
 from beehive_cli.console.node.summary import entries_by_node, summary
 from beehive_cli.ui.cluster import Snapshot
 from beehive_cli.ui.views import Parts
+from beehive_cli.ui.views.attention import items_of, list_items
 
 
-def node_view(snapshot: Snapshot, parameters: Mapping[str, str], _now: float) -> Parts:
+def node_view(snapshot: Snapshot, parameters: Mapping[str, str], now: float) -> Parts:
     """Return what `beehive node describe` prints, with the labels and the newest log that a job has kept."""
     name = parameters.get("name", "")
     node = snapshot.nodes.get(name)
@@ -30,6 +31,7 @@ def node_view(snapshot: Snapshot, parameters: Mapping[str, str], _now: float) ->
     )
     return {
         "node": node_summary,
+        "attention": items_of(list_items(snapshot, now), "nodes", name),
         "labels": sorted((node.metadata.labels or {}).items()),
         "targets": [
             {

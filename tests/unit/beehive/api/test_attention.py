@@ -9,8 +9,9 @@ from beehive.api.inventory import Health
 from beehive.api.kinds import REBOOTS, decode_spec
 from beehive.api.meta import Condition
 from beehive.api.node import CONTROL_PLANE_LABEL
+from beehive.api.noderebootpolicy import NodeRebootPolicy, RebootPolicySpec
 from beehive.api.noderollout import StageStatus
-from beehive.api.nodeupgradejob import DisruptionBudget, JobStatus, Window
+from beehive.api.nodeupgradejob import DisruptionBudget, JobStatus, LabelSelector, Window
 from beehive.environment import rfc3339
 from modules.notifier import marks, notices
 from tests.support.attention import (
@@ -28,6 +29,7 @@ from tests.support.attention import (
     objects_of,
     rollout,
     topics,
+    with_readiness,
 )
 from tests.support.fakes.jobs import NEW, START, a_job, an_entry, with_status
 
@@ -176,7 +178,22 @@ def test_job_with_a_pause_waits_for_the_node_of_another_job_and_for_the_pause_af
 
 def test_node_that_stops_being_ready_hours_after_its_upgrade_is_named():
     node = host("a", UP, version=NEW, record={"result": "Succeeded"})
-    lapse = {"status": "False", "last_transition_time": rfc3339(START + 2 * HOUR)}
-    conditions = tuple(replace(each, **lapse) if each.type == "Ready" else each for each in node.status.conditions)
-    hosts = [replace(node, status=replace(node.status, conditions=conditions))]
+    hosts = [with_readiness(node, "False", 2 * HOUR)]
     assert [topics(2 * HOUR + minutes * MINUTE, completed(), hosts=hosts) for minutes in (5, 11)] == [[], ["a Broken"]]
+
+
+@pytest.mark.parametrize(
+    ("returned", "ready", "after", "is_told"),
+    [(8, 8, 15, False), (59, 59, 60, False), (56, 56, 60, True), (60, 0, 60, True)],
+)
+def test_reconnects_hide_no_standstill(returned, ready, after, is_told):
+    node = with_readiness(host(returned=returned * MINUTE), "True", ready * MINUTE)
+    assert topics(after * MINUTE, job(), hosts=[node]) == ["north Standstill"] * is_told
+
+
+def test_policy_without_a_node_is_reported():
+    spec = RebootPolicySpec(selector=LabelSelector(match_labels={"site": "oslo"}))
+    policy = NodeRebootPolicy(metadata=job().metadata, spec=spec)
+    policy = replace(policy, status=replace(policy.status, phase="Idle"))
+    assert topics(HOUR, policy) == ["north Standstill"]
+    assert topics(MINUTE, policy) == topics(HOUR, policy, hosts=[host(labels={"site": "oslo"})]) == []

@@ -96,6 +96,11 @@ def test_policy_is_reported_only_if_it_needs_a_person(status, count):
     assert sum(finding.level == "warning" for finding in examine(unattended.work, items=[policy])) == count
 
 
+def test_suspended_policy_is_listed():
+    policy = {"kind": "NodeRebootPolicy", "metadata": {"name": "monthly"}, "spec": {"selector": {}, "suspend": True}}
+    assert examine(unattended.work, items=[policy])[0].fix == "beehive reboot-policy resume monthly"
+
+
 @pytest.mark.filterwarnings("ignore:'imghdr' is deprecated")  # Apprise does without it on Python 3.13.
 @pytest.mark.parametrize(
     ("directory", "urls", "level", "text"),

@@ -9,8 +9,23 @@ from beehive.api.attention import find_problems
 from beehive.api.kinds import REBOOTS, decode_spec
 from beehive.api.node import HISTORY
 from beehive.api.noderollout import UID_LABEL
+from beehive.api.nodeupgradejob import JobStatus
 from beehive.environment import rfc3339
-from tests.support.attention import CRASHED, DAY, HOUR, OFF, THEN, completed, host, job, objects_of, rollout, topics
+from tests.support.attention import (
+    CRASHED,
+    DAY,
+    HOUR,
+    OFF,
+    THEN,
+    UP,
+    completed,
+    host,
+    job,
+    objects_of,
+    rollout,
+    topics,
+    with_readiness,
+)
 from tests.support.fakes.jobs import NEW, OLD, START, an_entry, with_status
 from tests.support.notifier import FAILURE, MINUTE, Cluster, in_virtual_time
 
@@ -124,3 +139,52 @@ def test_failure_says_that_its_rollback_is_under_way():
     failed = rollout(phase="RollingBack", failure=FAILURE, waiting="its next job has not started")
     (problem,) = find_problems(objects_of(failed), START)
     assert problem.cause == "all failed: a failed; it is rolling back"
+
+
+@pytest.mark.parametrize("work", [ended("Successful"), reboot("Successful")], ids=["upgrade", "reboot"])
+@pytest.mark.parametrize(
+    ("node", "expected"),
+    [
+        (host(health=CRASHED), ["a Broken"]),
+        (with_readiness(host(), "False", MINUTE), ["a Broken"]),
+        (host(left=MINUTE), ["a Lost"]),
+        (host(left=2 * HOUR), []),
+        (host(health=OFF, left=MINUTE), []),
+        (host(), []),
+    ],
+)
+def test_host_is_watched_after_every_change(work, node, expected):
+    assert topics(12 * HOUR, work, hosts=[node]) == expected
+
+
+def test_last_change_is_named():
+    objects = objects_of(ended("Successful"), reboot("Successful", "", LATER), hosts=[host(health=CRASHED)])
+    assert "job nrj/north" in find_problems(objects, START + HOUR)[0].cause
+
+
+def test_host_that_is_told_beside_another_is_remembered_at_once(tmp_path):
+    cluster = Cluster(tmp_path)
+    cluster.nodes = [host(health=OFF, left=-HOUR), host("b", CRASHED, record={"result": "Succeeded"})]
+
+    async def scenario():
+        async with cluster.leader():
+            for cluster.jobs in ([reboot("Unknown", "TimedOut")], [], []):
+                await asyncio.sleep(40)
+
+    in_virtual_time(scenario)
+    assert [title for title in cluster.titles if "broken" in title] == ["Host b is broken", "2 hosts are broken"]
+
+
+@pytest.mark.parametrize(
+    ("code", "type_"), [(None, "warning"), ("NotConnected", "warning"), ("AlreadyAtVersion", "success")]
+)
+def test_job_that_has_served_no_node_is_no_success(tmp_path, code, type_):
+    work = ended("Skipped", code) if code else with_status(FAILED, JobStatus(phase="Completed", completion_time=THEN))
+    assert told(tmp_path, {"jobs": [work], "nodes": [host()]}) == [{"Job north has completed": type_}]
+
+
+def test_problem_that_keeps_returning_is_resolved_only_after_a_calm_hour(tmp_path):
+    states = [{"nodes": [host(health=health, record={"result": "Succeeded"})]} for health in (CRASHED, UP)]
+    messages = told(tmp_path, *states * 15, *[{}] * 22)
+    assert [title for titles in messages for title in titles] == ["Host a is broken", "Resolved: Host a is broken"] * 2
+    assert not any(messages[3:48])

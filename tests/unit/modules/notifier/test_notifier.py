@@ -117,6 +117,7 @@ def test_problem_is_news_at_the_first_start_and_each_time_that_it_begins(tmp_pat
                 cluster.set_status(1, age=2 * DAY, reason=reason)
                 await asyncio.sleep(3 * MINUTE)
                 assert cluster.rollout.status.conditions[0].status == status
+            await asyncio.sleep(60 * MINUTE)
 
     in_virtual_time(scenario)
     assert cluster.titles == ["v1 is held up", "Resolved: v1 is held up"] * 2
