@@ -13,7 +13,10 @@ from collections.abc import Callable, Mapping, Sequence
 
 import msgspec
 
+from beehive.api.attention.hosts import may_have_harmed
+from beehive.api.kinds import kind_of
 from beehive.api.limits import MAX_NODES
+from beehive.api.node import hold_of
 from beehive.api.nodeupgradejob import (
     COMPLETED,
     FAILURE,
@@ -38,7 +41,7 @@ from modules.taskmanager.cloud.features.images.rules import digests_for
 from modules.taskmanager.cloud.features.prefetch.rules import count_prefetched, failed_prefetches, record_prefetches
 from modules.taskmanager.cloud.features.verification.rules import has_verifications, verify
 from modules.taskmanager.cloud.plan.deadline import expire
-from modules.taskmanager.cloud.plan.gates import first_entries
+from modules.taskmanager.cloud.plan.gates import first_entries, reachable
 from modules.taskmanager.cloud.plan.logs import with_logs
 from modules.taskmanager.cloud.plan.scheduler import assign
 from modules.taskmanager.cloud.plan.size import all_fitted
@@ -46,11 +49,12 @@ from modules.taskmanager.cloud.rules.auto_suspension import is_auto_suspended
 from modules.taskmanager.cloud.rules.builds import bind_builds, has_users
 from modules.taskmanager.cloud.rules.entries import OPEN, Budget, attempt_of, entries_of, moved
 from modules.taskmanager.cloud.rules.jobs import begins, is_retried
-from modules.taskmanager.cloud.rules.model import PlanContext
+from modules.taskmanager.cloud.rules.model import End, PlanContext
 from modules.taskmanager.cloud.rules.result import Failed, Ok, Pending
 from modules.taskmanager.cloud.rules.summary import Note, accepted, conditions, counted, waiting
 
 _replace = msgspec.structs.replace
+_NOT_RETRIED = "not retried while it was offline; repair or hold it first. "
 Phase = Callable[[NodeUpgradeJob, PlanContext], JobStatus]
 
 
@@ -108,7 +112,7 @@ def _open(job: NodeUpgradeJob, context: PlanContext) -> JobStatus:
     entries = list(context.merged[job.metadata.uid])
     _adopt(job, entries, context.now)
     if is_retried(job):
-        _retry(job, entries, context.now)
+        _retry(job, entries, context)
     verifying = verify(job, entries, context)
     expire(job, entries, context)
     clear_quorum_risk(job, entries, context)
@@ -166,7 +170,7 @@ def _adopt(job: NodeUpgradeJob, entries: list[NodeEntry], now: float) -> None:
             entries[index] = _replace(entry, attempt=attempt_of(entry, job.status), since=entry.since or rfc3339(now))
 
 
-def _retry(job: NodeUpgradeJob, entries: list[NodeEntry], now: float) -> None:
+def _retry(job: NodeUpgradeJob, entries: list[NodeEntry], context: PlanContext) -> None:
     """Apply a retry to the entries: failed and retriable nodes become Pending, and Pending ones get the new attempt.
 
     Entries that are stored as InProgress are left alone, whatever their nodes have reported since.
@@ -175,12 +179,24 @@ def _retry(job: NodeUpgradeJob, entries: list[NodeEntry], now: float) -> None:
         if stored.phase == IN_PROGRESS:
             continue
         restarts = entry.phase in (FAILURE, UNKNOWN) or (entry.phase == SKIPPED and entry.reason_code in codes.RETRIED)
-        if restarts:
+        if _is_still_lost(job, entry, context):
+            reason = _NOT_RETRIED + entry.reason.removeprefix(_NOT_RETRIED)
+            # The end of the message may be the command that repairs the host, so it must not be cut.
+            entries[index] = _replace(entry, reason=reason) if codes.one_line(reason) == reason else entry
+        elif restarts:
             entries[index] = NodeEntry(
-                node_name=entry.node_name, phase=PENDING, attempt=job.spec.retry + 1, since=rfc3339(now)
+                node_name=entry.node_name, phase=PENDING, attempt=job.spec.retry + 1, since=rfc3339(context.now)
             )
         elif _awaits_start(entry):
             entries[index] = _replace(entry, attempt=job.spec.retry + 1, revision=0, reason_code="", reason="")
+
+
+def _is_still_lost(job: NodeUpgradeJob, entry: NodeEntry, context: PlanContext) -> bool:
+    """Return whether a retry would only erase the record of a failure that may be why the node is offline."""
+    node = context.nodes.get(entry.node_name)
+    if node is None or not may_have_harmed(entry) or not kind_of(job).disrupts or hold_of(node) is not None:
+        return False
+    return isinstance(reachable(job, entry, context), End)
 
 
 def _awaits_start(entry: NodeEntry) -> bool:
@@ -278,7 +294,7 @@ def _reopened(job: NodeUpgradeJob, context: PlanContext) -> JobStatus:
     old = entries_of(job.status)
     entries = list(context.merged[job.metadata.uid])
     _adopt(job, entries, context.now)
-    _retry(job, entries, context.now)
+    _retry(job, entries, context)
     status = counted(job.status, all_fitted(entries, old, job))
     # If no node has the job's build, forget it, so that the retry accepts a corrected image.
     status = status if has_users(entries) else _replace(status, builds=None)

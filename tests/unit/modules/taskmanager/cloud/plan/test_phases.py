@@ -3,6 +3,7 @@
 import pytest
 
 from beehive.api.meta import condition
+from beehive.api.node import HOLD
 from beehive.api.nodeupgradejob import JobStatus, NodeUpgradeJob
 from beehive.environment import rfc3339
 from beehive.messages.fleet import Session
@@ -339,6 +340,23 @@ def test_reopened_job_sets_waiting_at_once() -> None:
 def test_late_report_of_the_previous_attempt_is_ignored() -> None:
     again = settled(with_spec(ended(), retry=1), nodes=nodes(*"abcde"), at=100)
     assert settled(again, nodes=nodes(*"abcde"), node_reports={"c": success(9, attempt=1)}, at=100) == again
+
+
+@pytest.mark.parametrize(
+    ("on_offline", "annotations", "phase", "result"),
+    [
+        ("Skip", {}, "Failure", "Unknown/TimedOut"),
+        ("Fail", {}, "Failure", "Unknown/TimedOut"),
+        ("Wait", {}, "InProgress", "Pending"),
+        ("Skip", {HOLD: "it is dead"}, "Completed", "Skipped/NodeHeld"),
+    ],
+)
+def test_retry_does_not_turn_a_lost_host_into_a_skipped_one(on_offline, annotations, phase, result) -> None:
+    lost = settled(begun(a_job("a", timeout_seconds=60, on_offline=on_offline), AB), nodes=AB, at=60)
+    away = {"a": a_node("a", annotations=annotations)}
+    again = settled(with_spec(lost, retry=1), nodes=away, online=fleet("b"), at=900)
+    assert (again.status.phase, phases(again.status)) == (phase, {"a": result})
+    assert phases(settled(with_spec(again, retry=2), nodes=AB, at=999).status) == {"a": "InProgress"}
 
 
 def test_retry_is_applied_once() -> None:
