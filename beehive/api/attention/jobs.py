@@ -79,8 +79,18 @@ def judge(job: NodeUpgradeJob, objects: Objects, now: float, *, has_failed_nodes
     elif not has_ended(job):
         # These conditions change when a person resumes or retries the job.
         advanced_at = max(_last_result_at(job), changed_at(job, "Suspended", "Failed", "Complete"))
-        if problem := find_standstill(job, (job,), advanced_at, objects, now):
+        if problem := find_standstill(job, (job,), advanced_at, objects, now) or _find_still_away(job, objects, now):
             yield problem
+
+
+def _find_still_away(job: NodeUpgradeJob, objects: Objects, now: float) -> Problem | None:
+    """Keep a reported wait for absent hosts while only some of them have returned."""
+    reported = find_reported(job, Topic.HOSTS_AWAY)
+    if reported is None or job.spec.suspend:
+        return None
+    nodes = (objects.nodes.get(entry.node_name) for entry in job.status.node_status or () if entry.phase == api.PENDING)
+    overdue = [node for node in nodes if node and absence.is_overdue(node, now)]
+    return absence.problem_of_overdue(job, reported.since, overdue) if overdue else None
 
 
 def _has_found_nothing(job: NodeUpgradeJob, objects: Objects) -> bool:

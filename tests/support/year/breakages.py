@@ -11,10 +11,13 @@ from unittest.mock import patch
 import msgspec
 from msgspec.structs import replace
 
+from beehive.api import noderebootpolicy
 from beehive.api import noderollout as api
+from beehive.api.kinds import KINDS, UPGRADES, decode_spec
 from beehive.api.meta import condition
 from beehive.api.node import NodeSpec
-from beehive.api.nodeupgradejob import PLURAL as JOBS
+from beehive.api.nodeupgradejob import LabelSelector
+from beehive.environment import rfc3339
 from beehive.errors import UnavailableError
 from beehive.messages.kubernetes import NodeChanged, RecordEvent, Rejected
 from beehive.messages.workloads import ListObjects, Objects
@@ -26,6 +29,7 @@ from modules.notifier.config import Config
 from modules.notifier.metrics import ATTENTION, FAILING
 from modules.notifier.module import Notifier
 from modules.rollout.config import Config as RolloutConfig
+from tests.support.fakes.jobs import a_job
 from tests.support.noderollouts import REST, decoded, manifest
 from tests.support.year.agent import TARGET
 from tests.support.year.channel import Channel
@@ -54,6 +58,7 @@ _TEMPLATES = {
     "budget": {"disruptionBudget": {"groupBy": ["zone"], "maxUnavailable": 5}},
     "label": {"windows": [{"start": "00:00", "end": "24:00", "timeZoneLabel": "zone"}]},
 }
+_SELECTOR = LabelSelector(match_labels={"fleet": "True"})
 _STEP = 60
 _DELIVERY = 180
 """Seconds in which the cloud must have passed its judgement on."""
@@ -72,6 +77,8 @@ class _Objects(Unattended):
 
 class BrokenFleet(Fleet):
     """`run` raises AssertionError if somebody is not told, or is still told after the repair."""
+
+    kind, noun = api.KIND, "Rollout"
 
     def __init__(self, seed, directory, thing):
         super().__init__(f"{seed} {thing}", directory)
@@ -130,7 +137,7 @@ class BrokenFleet(Fleet):
         await self._check_told()
         assert not self._ends(), "nothing has been repaired yet"
         self._set_broken(False)
-        await self._until(lambda: all(host.program.version == NEW for host in self.cloud.hosts.values()), "the end")
+        await self._until(lambda: all(map(self._is_served, self.cloud.hosts.values())), "the end")
         await asyncio.sleep(2 * _DELIVERY)
         answers = await self._ask()
         assert not any(answers.values()), answers
@@ -139,7 +146,7 @@ class BrokenFleet(Fleet):
     def _ends(self):
         """Return the messages which say that all is well, after the first that has named the cause."""
         later = dropwhile(lambda message: self._cause() not in message, self.messages)
-        return [message for message in later if message.startswith("Resolved: Rollout") and "no longer" in message]
+        return [message for message in later if message.startswith(f"Resolved: {self.noun}") and "no longer" in message]
 
     def _cause(self):
         return self._victim.name if self._victim else CAUSES[self.thing]
@@ -196,6 +203,12 @@ class BrokenFleet(Fleet):
 
     # ---- the judge --------------------------------------------------------------------------------------------------
 
+    def _work(self):
+        return self.cloud.rollouts[NAME]
+
+    def _is_served(self, host):
+        return host.program.version == NEW
+
     def _is_soaking(self):
         return any(row.phase == api.SOAKING for row in self.cloud.rollouts[NAME].status.stages or ())
 
@@ -206,7 +219,7 @@ class BrokenFleet(Fleet):
             if held >= lasting:
                 return
             await asyncio.sleep(_STEP)
-        raise AssertionError(f"{what} has not come: {self.cloud.rollouts[NAME].status.waiting}")
+        raise AssertionError(f"{what} has not come: {self._work().status.waiting}")
 
     async def _await_standstill(self):
         """Wait until nothing but the breakage has kept the work from advancing for as long as the patience lasts."""
@@ -217,7 +230,7 @@ class BrokenFleet(Fleet):
             await asyncio.sleep(1.5 * DAY)
         else:
             await self._until(
-                lambda: not self._is_soaking() and all(host.epoch for host in hosts if host.program.version == OLD),
+                lambda: not self._is_soaking() and all(host.epoch for host in hosts if not self._is_served(host)),
                 "the standstill",
                 lasting=600 + _DELIVERY,
             )
@@ -226,7 +239,7 @@ class BrokenFleet(Fleet):
         cause = self._cause()
         answers = await self._ask()
         assert answers.pop("metric"), answers
-        answers["chat"] = [message for message in self.messages if message.startswith(f"Rollout {NAME}")]
+        answers["chat"] = [message for message in self.messages if message.startswith(f"{self.noun} {NAME}")]
         answers["events"] = [
             event.note for event in self._events if (event.name, event.reason) == (NAME, "NeedsAttention")
         ]
@@ -234,21 +247,94 @@ class BrokenFleet(Fleet):
         assert not silent, (silent, answers)
 
     async def _ask(self):
-        """Return what each consumer that has a present state says about the rollout."""
+        """Return what each consumer that has a present state says about the work."""
         cloud = self.cloud
         now = cloud.environment.now()
-        stored = {"nodes": cloud.store.nodes, JOBS: cloud.store.jobs, api.PLURAL: cloud.rollouts}
+        stored = {"nodes": cloud.store.nodes, api.PLURAL: cloud.rollouts}
+        policies = stored[noderebootpolicy.PLURAL] = self._objects.policies
+        stored |= {
+            kind.plural: {name: job for name, job in cloud.store.jobs.items() if job.kind == kind.name}
+            for kind in KINDS.values()
+        }
 
         async def items(path, type_):
             objects = stored.get(path.rpartition("/")[2], {}).values()
             return [msgspec.json.decode(msgspec.json.encode(item), type=type_) for item in objects]
 
         findings = await doctor.work(SimpleNamespace(items=items, now=now), Check("work"))
-        page = FleetView()(Snapshot(nodes=cloud.store.nodes, jobs=cloud.store.jobs, rollouts=cloud.rollouts), {}, now)
-        marked = condition(cloud.rollouts[NAME].status.conditions, "NeedsAttention")
+        page = FleetView()(
+            Snapshot(nodes=cloud.store.nodes, jobs=cloud.store.jobs, rollouts=cloud.rollouts, policies=policies),
+            {},
+            now,
+        )
+        marked = condition(self._work().status.conditions, "NeedsAttention")
         return {
-            "doctor": [finding.message for finding in findings if f"Rollout {NAME}" in finding.message],
+            "doctor": [finding.message for finding in findings if f"{self.noun} {NAME}" in finding.message],
             "page": [item["text"] for item in page["attention"] if item["name"] == NAME],
             "condition": [marked.message] if marked and marked.status == "True" else [],
-            "metric": [key for key in self._notifier.metrics.numbers(ATTENTION) if key[0] == f"{api.KIND}/{NAME}"],
+            "metric": [key for key in self._notifier.metrics.numbers(ATTENTION) if key[0] == f"{self.kind}/{NAME}"],
         }
+
+
+class BrokenJob(BrokenFleet):
+    """The work is a job. It has no soak, so the thing breaks before it begins."""
+
+    kind, noun = UPGRADES.name, "Job"
+    things = ("gate", "budget", "label", "host")
+
+    async def _release_and_break(self):
+        self._members["canary"] = list(self.cloud.hosts.values())
+        await self._create(_TEMPLATES.get(self.thing, {}))
+        self._set_broken(True)
+        await self._change_leader()
+
+    async def _create(self, template):
+        spec = decode_spec(UPGRADES, {"version": NEW, "target": TARGET, "onOffline": "Wait", **template})
+        job = a_job(name=NAME, created=self.cloud.environment.now())
+        self.cloud.store.jobs[NAME] = replace(job, spec=replace(spec, label_selector=_SELECTOR))
+
+    async def _await_all_online(self, lasting):
+        await self._until(
+            lambda: all(host.epoch for host in self.cloud.hosts.values()), "a full fleet", lasting=lasting
+        )
+
+    async def _await_standstill(self):
+        if self.thing == "budget":  # A neighbour's night explains a full budget.
+            await self._await_all_online(600 + _DELIVERY)
+        else:
+            await super()._await_standstill()
+
+    def _work(self):
+        return self.cloud.store.jobs[NAME]
+
+    def _is_soaking(self):
+        return False
+
+    def note_install(self, *_, **__):
+        """The judge asks the hosts."""
+
+    note_reboot = note_install
+
+
+class BrokenPolicy(BrokenJob):
+    """The work is a reboot policy, whose hosts have a new kernel."""
+
+    kind, noun = noderebootpolicy.KIND, "Reboot policy"
+    things = (*BrokenJob.things, "permission", "receiver")
+
+    async def _create(self, template):
+        policy = self._objects.policies.pop("monthly")
+        meta = replace(policy.metadata, name=NAME, creation_timestamp=rfc3339(self.cloud.environment.now()))
+        spec = replace(policy.spec, selector=_SELECTOR, template=template)
+        self._objects.policies[NAME] = replace(policy, metadata=meta, spec=replace(spec, suspend=True))
+        await self._await_all_online(0)  # Nobody can know of a kernel that a host has not reported.
+        for host in self.cloud.hosts.values():
+            host.install_kernel(is_bootable=True)
+        await asyncio.sleep(_DELIVERY)
+        self._objects.policies[NAME] = replace(self._objects.policies[NAME], spec=spec)
+
+    def _work(self):
+        return self._objects.policies[NAME]
+
+    def _is_served(self, host):
+        return not host.is_reboot_pending

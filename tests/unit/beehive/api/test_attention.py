@@ -197,3 +197,10 @@ def test_policy_without_a_node_is_reported():
     policy = replace(policy, status=replace(policy.status, phase="Idle"))
     assert topics(HOUR, policy) == ["north Standstill"]
     assert topics(MINUTE, policy) == topics(HOUR, policy, hosts=[host(labels={"site": "oslo"})]) == []
+
+
+def test_wait_for_absent_hosts_stands_until_the_last_has_returned():
+    reported = (Condition(type="NeedsAttention", status="True", reason="HostsAway", last_transition_time=THEN),)
+    work = job(an_entry("a", "Pending"), an_entry("b", "Successful", since=rfc3339(START + DAY)), conditions=reported)
+    assert topics(DAY, work, hosts=[host(left=0), host("b")]) == ["north HostsAway"]
+    assert topics(DAY, work, hosts=[host(), host("b")]) == []

@@ -7,7 +7,7 @@ from collections import defaultdict
 import pytest
 
 from tests.support.year import life
-from tests.support.year.breakages import CAUSES, BrokenFleet
+from tests.support.year.breakages import CAUSES, BrokenFleet, BrokenJob, BrokenPolicy
 from tests.support.year.host import DAY
 from tests.support.year.year import Year
 
@@ -21,6 +21,14 @@ def test_missing_permission_is_told_until_it_is_granted(tmp_path):
 @pytest.mark.parametrize("seed", [1, 2])
 def test_breakage_is_told_until_it_is_repaired(seed, thing, tmp_path):
     BrokenFleet(seed, tmp_path, thing).run()
+
+
+@pytest.mark.exhaustive
+@pytest.mark.parametrize(
+    ("fleet", "thing"), [(fleet, thing) for fleet in (BrokenJob, BrokenPolicy) for thing in fleet.things]
+)
+def test_breakage_of_a_job_or_a_policy_is_told_until_it_is_repaired(fleet, thing, tmp_path):
+    fleet(1, tmp_path, thing).run()
 
 
 @pytest.mark.exhaustive
