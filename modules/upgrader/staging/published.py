@@ -7,6 +7,7 @@ from msgspec.structs import replace
 
 from beehive.api.version import is_any_version, same
 from beehive.errors import RejectedError, UnavailableError
+from modules.clients.oci.registry import RegistryUnavailableError
 from modules.upgrader.host.application import records
 from modules.upgrader.host.application.trees import Tree, places_of, trees_of
 from modules.upgrader.host.backups.covered import disk_of
@@ -19,9 +20,10 @@ _log = logging.getLogger(__name__)
 
 
 async def record_installed(host: Host, request: ImageRequest, access: Access) -> None:
-    """Look for the installed version in the repository of `request`. Raises UnavailableError if its download fails.
+    """Look for the installed version in the repository of `request`.
 
     If no source offers it, the upgrade goes on without a record, and so keeps or refuses whatever is in doubt.
+    Raises UnavailableError if a registry that may have it does not answer, or if its download fails.
     """
     lacking = await anyio.to_thread.run_sync(_unrecorded, host)
     if lacking is None:
@@ -31,7 +33,12 @@ async def record_installed(host: Host, request: ImageRequest, access: Access) ->
     wanted = request if is_repair else stager.pinned_request(request.image, installed, "")
     try:
         release = await stager.find(host, wanted, replace(access, attempts=1))
-    except (RejectedError, UnavailableError) as error:
+    except RegistryUnavailableError as error:
+        if known_image:  # The record from an earlier answer serves.
+            return
+        problem = f"Cannot tell whether the installed {installed} is published; try again, or put its image on the host"
+        raise type(error)(f"{problem}. {error.reason}", error.retry_after) from None
+    except (RejectedError, UnavailableError) as error:  # A host may name a layout that nobody has made yet.
         _log.info("the installed %s has no image: %s", installed, error)
         return
     if known_image and known_image == release.manifest_digest:
