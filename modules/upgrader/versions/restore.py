@@ -186,12 +186,12 @@ class Restore(Part):
                     aside.keep(place, f"{tree.top}/{path}", by_copy=True)
             aside.sync()
             carrier = Carrier(self.files, tree, top)
-            for path in linked.missing:
+            for path in (*linked.missing, *linked.missing_directories):
                 carrier.remove(path)
             carrier.carry(linked.staying)
             if not (linked.overwritten or linked.doubtful):
                 carrier.note_left(self.plan.new_digest)
-        if linked.staying or linked.missing or linked.as_left:
+        if linked.staying or linked.missing or linked.missing_directories or linked.as_left:
             self.record = replace(self.record, plan=replace(self.plan, old_digest=self.host.program.digest()))
 
     def _keep_deleted(self) -> None:

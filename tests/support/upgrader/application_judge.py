@@ -8,10 +8,12 @@ import os
 import re
 import shutil
 import sqlite3
+import struct
 import tempfile
 from pathlib import Path
 
 LOGS = ("-wal", "-shm")
+ACCESS_ACL, DEFAULT_ACL = "system.posix_acl_access", "system.posix_acl_default"
 CODE = (".py", ".js", ".jar")
 
 
@@ -92,3 +94,10 @@ def judge_users_bytes(view, before, damaged, remarks, root):
         if re.fullmatch(r"user \d+", expected):
             copies = (file for file in root.rglob("*") if file.is_file())
             assert any(file.read_bytes() == expected.encode() for file in copies), f"no copy: {path}"
+
+
+def shut_out(path, kind):
+    """Give a path an ACL that denies one user everything, and leaves its mode as it is."""
+    owner, group, others = (path.stat().st_mode >> shift & 7 for shift in (6, 3, 0))
+    entries = ((1, owner, -1), (2, 0, 1234), (4, group, -1), (16, group, -1), (32, others, -1))
+    os.setxattr(path, kind, struct.pack("<I", 2) + b"".join(struct.pack("<HHi", *entry) for entry in entries))

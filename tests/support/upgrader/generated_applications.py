@@ -210,6 +210,25 @@ class Case:
             elif action == "cache":
                 put((self.top / path).parent / "__pycache__/module.pyc", "cache")
 
+    def arrange(self):
+        """Change what no file's content shows: an ACL, an empty directory, and a second name of a file."""
+        for directory in self.top.glob("empty-*"):
+            directory.rmdir()
+        (self.top / f"empty-{len(self.history)}").mkdir()
+        for name in ("first-name", "second-name"):
+            (self.top / name).unlink(missing_ok=True)
+        (self.top / "second-name").hardlink_to(put(self.top / "first-name", "user with two names"))
+        self.guarded = [self.top / name for name in DIRECTORIES if (self.top / name).is_dir()]
+        for directory in self.guarded:
+            judge.shut_out(directory, judge.ACCESS_ACL)
+
+    def judge_arrangement(self, step):
+        empty = [directory.name for directory in self.top.glob("empty-*")]
+        assert empty == [f"empty-{len(self.history)}"], f"wrong directories: {empty}"
+        assert (self.top / "first-name").samefile(self.top / "second-name"), "a hard link has become a copy"
+        for directory in filter(Path.is_dir, self.guarded if step == "good" else ()):
+            assert judge.ACCESS_ACL in os.listxattr(directory), f"lost its ACL: {directory}"
+
     def holders(self):
         """Return the directories with a store. A symlink out of one is refused for another reason."""
         return [store.partition("/")[0] for store in self.stores]
@@ -310,6 +329,7 @@ class Case:
                 ("good", "good", "crash", *(("rollback", "keep", "way back") if way_back else ()))
             )
             self.history.append(step)
+            self.arrange()
             old = self.host.installed()
             new = f"v1.{number}.0" if step in ("good", "crash") else way_back
             fails = step in ("crash", "way back")
@@ -324,6 +344,7 @@ class Case:
             running = old if fails else new
             assert (result.ok, self.host.memory.running) == (True, running), f"wrong result: {result.reason}"
             self.judge(step, running)
+            self.judge_arrangement(step)
             way_back = way_back if fails else old
             self.use()
 

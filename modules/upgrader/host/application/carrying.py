@@ -10,7 +10,7 @@ from collections.abc import Iterable
 from pathlib import Path
 
 from modules.upgrader.host.application.contents import content_of, status_of
-from modules.upgrader.host.application.permissions import Permissions
+from modules.upgrader.host.application.permissions import of_directory
 from modules.upgrader.host.application.trees import Tree
 from modules.upgrader.host.files import Files, attributes_of
 from modules.upgrader.host.pathset.database import logs_of
@@ -26,6 +26,8 @@ class Carrier:
         self._top = top
         self._source = Path(tree.at())
         self._target = Path(tree.disk.at(top))
+        self._first_names: dict[tuple[int, int], str] = {}
+        """The path under which each file with several names was first carried, by its device and inode."""
 
     def carry(self, paths: Iterable[str]) -> None:
         """Make these entries, with all that is below them, the same in both directories, durably."""
@@ -44,7 +46,7 @@ class Carrier:
         with files.syncing_in_background():
             for path in paths:
                 with files.pinned(self._source / path) as source, files.pinned(self._target / path) as target:
-                    wanted, present = _of_directory(source), _of_directory(target)
+                    wanted, present = of_directory(source), of_directory(target)
                     if wanted and present and wanted != present:
                         files.give(target, wanted.access, wanted.attributes, None)
 
@@ -66,6 +68,8 @@ class Carrier:
         status = status_of(str(source))
         if status is None or stat.S_ISSOCK(status.st_mode):
             return
+        if stat.S_ISREG(status.st_mode) and status.st_nlink > 1:
+            self._link_to_first_name(path, status)
         present = status_of(str(target))
         if present is None or not self._is_alike(path, status, present):
             self.remove(path)
@@ -73,6 +77,16 @@ class Carrier:
         if stat.S_ISDIR(status.st_mode) and target.is_dir():
             self.adopt_directories([path])
             self.carry(f"{path}/{name}" for name in sorted(os.listdir(source)))
+
+    def _link_to_first_name(self, path: str, status: os.stat_result) -> None:
+        """Make a hard link. The caller must compare it with its source, as the first name may have been swapped."""
+        first = self._first_names.setdefault((status.st_dev, status.st_ino), path)
+        if first == path:
+            return
+        self.remove(path)
+        with self._files.pinned(self._target / first) as source, self._files.pinned(self._target / path) as target:
+            self._files.hard_link(source, target)
+        self._files.sync((self._target / path).parent)
 
     def _is_alike(self, path: str, status: os.stat_result, present: os.stat_result) -> bool:
         if stat.S_ISDIR(status.st_mode):
@@ -101,22 +115,23 @@ class Carrier:
         files.sync((self._target / path).parent)
 
     def _link_text(self, path: str) -> str:
-        """Return a symlink's text for its new place, which may be at another depth."""
+        """Return a symlink's text for its new place, which may be at another depth.
+
+        One that leads into the first directory by that directory's name leads into the second.
+        """
         text = os.readlink(self._source / path)
         directory = os.path.dirname(path)
-        if os.path.isabs(text) or not f"{os.path.normpath(os.path.join(directory, text))}/".startswith("../"):
+        if not os.path.isabs(text) and not f"{os.path.normpath(os.path.join(directory, text))}/".startswith("../"):
             return text
-        return os.path.relpath(os.path.join(self._tree.top, directory, text), os.path.join(self._top, directory))
+        destination = os.path.normpath(os.path.join(self._tree.top, directory, text))
+        if f"{destination}/".startswith(f"{self._tree.top}/"):
+            destination = self._top + destination.removeprefix(self._tree.top)
+        elif os.path.isabs(text):
+            return text
+        return destination if os.path.isabs(text) else os.path.relpath(destination, os.path.join(self._top, directory))
 
     def note_left(self, digest: str) -> None:
         """Record that the first directory has nothing unique as long as it has this digest, so it may be pruned."""
         note = self._tree.layout.left_tree(self._source.name)
         self._files.directory(note.parent)
         self._files.replace(note, digest.encode())
-
-
-def _of_directory(place: Path) -> Permissions | None:
-    status = status_of(str(place))
-    if status is None or not stat.S_ISDIR(status.st_mode):
-        return None
-    return Permissions((status.st_uid, status.st_gid, stat.S_IMODE(status.st_mode)), attributes_of(place))

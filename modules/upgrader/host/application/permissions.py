@@ -7,6 +7,7 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import NamedTuple
 
+from modules.upgrader.host.application.contents import status_of
 from modules.upgrader.host.files import Attributes, Files, attributes_of, digest_of
 
 _ACL = "system.posix_acl_access"
@@ -18,6 +19,22 @@ class Permissions(NamedTuple):
 
     access: tuple[int, int, int]
     attributes: Attributes = ()
+
+
+def of_directory(place: Path) -> Permissions | None:
+    """Return a directory's permissions with all of its attributes, or None if there is no directory."""
+    status = status_of(str(place))
+    if status is None or not stat.S_ISDIR(status.st_mode):
+        return None
+    return Permissions((status.st_uid, status.st_gid, stat.S_IMODE(status.st_mode)), attributes_of(place))
+
+
+def has_other_rights(place: str, attributes: Attributes) -> bool:
+    """Return whether an entry has other ACLs or capabilities than those among these attributes."""
+    with contextlib.suppress(FileNotFoundError):  # The service is running.
+        differing = set(attributes_of(place)) ^ set(attributes)
+        return any(name.startswith(("system.", _CAPABILITY)) for name, _ in differing)
+    return False
 
 
 def taken_over(place: str, old: os.stat_result, mode: int) -> tuple[Permissions | None, bool]:

@@ -17,7 +17,7 @@ from msgspec import Struct
 from beehive.errors import RejectedError
 from modules.upgrader.host.application import release_list
 from modules.upgrader.host.application.contents import status_of
-from modules.upgrader.host.application.permissions import give_all
+from modules.upgrader.host.application.permissions import give_all, of_directory
 from modules.upgrader.host.application.survey import Survey
 from modules.upgrader.host.application.trees import WORK, Tree
 from modules.upgrader.host.files import Files, read_json
@@ -85,12 +85,12 @@ class Replacement:
             give_all(self._files, self.new, survey.permissions, survey.new)
 
     def _adopt_directories(self, new: Path, survey: Survey) -> None:
-        """Give the new release's directories the owners and modes of the installed ones.
+        """Give the new release's directories the owners, modes and ACLs of the installed ones.
 
         The service may have been allowed to write there.
         """
         for path in survey.directories:
-            if _is_real_directory(new, path) and _access(new / path) != _access(self._top / path):
+            if _is_real_directory(new, path) and of_directory(new / path) != of_directory(self._top / path):
                 self._files.adopt(new / path, self._top / path)
                 self._files.sync(new / path)
 
@@ -230,8 +230,3 @@ class Replacement:
 def _is_real_directory(top: Path, path: str) -> bool:
     """Return whether a path is a directory that is reached through no symlink."""
     return (top / path).is_dir() and not any((top / part).is_symlink() for part in (path, *ancestors(path)))
-
-
-def _access(path: Path) -> tuple[int, int, int]:
-    status = path.lstat()
-    return status.st_uid, status.st_gid, status.st_mode

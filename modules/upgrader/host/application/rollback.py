@@ -23,6 +23,7 @@ from beehive.api.remarks import (
 )
 from modules.upgrader.host.application import records, release_list
 from modules.upgrader.host.application.contents import CACHE, DIRECTORY, LINK, UNKNOWN
+from modules.upgrader.host.application.permissions import has_other_rights
 from modules.upgrader.host.application.records import TreeRecord
 from modules.upgrader.host.application.remarks import subject
 from modules.upgrader.host.application.survey import has_rows_in_log
@@ -98,6 +99,7 @@ class TreeRollback:
         """The user's entries on the disk."""
         self.missing: list[str] = []
         """The user's files that only the backup has."""
+        self.missing_directories: list[str] = []
         self.overwritten: list[str] = []
         """The files that are replaced or removed although they were changed on this host."""
         self.doubtful: list[str] = []
@@ -119,6 +121,7 @@ class TreeRollback:
         if tree.top != saved.top and (edits is Edits.UNDO or not was_carried):
             self._returned += self.missing
             self.missing = []
+            self.missing_directories = []
 
     def restores(self, path: str) -> bool:
         """Return whether the entry is made as it is in the backup."""
@@ -177,6 +180,7 @@ class TreeRollback:
         if not (entry and status) or entry.link or path not in self._restored or self._edits is Edits.UNDO:
             return
         differs = (status.st_mode, status.st_uid, status.st_gid) != (entry.mode, entry.user, entry.group)
+        differs = differs or has_other_rights(self.tree.at(path), entry.attributes)
         if differs and stat.S_IFMT(status.st_mode) == stat.S_IFMT(entry.mode):
             self._permissions_lost.append(path)
 
@@ -208,6 +212,8 @@ class TreeRollback:
         elif is_on_disk:
             self.staying[staying_before:] = [path]
             self.missing += [path] if was_file else []
+        else:
+            self.missing_directories.append(path)
 
     def _visit_file(self, path: str, status: os.stat_result | None, siblings: Mapping[str, os.stat_result]) -> None:
         saved = self.saved.content(path)

@@ -1,6 +1,7 @@
 """What a user or the service has done to a release's files is kept or named, in each kind of tree."""
 
 import os
+import shutil
 import struct
 
 import msgspec
@@ -14,6 +15,7 @@ from modules.upgrader.keadm.attempts import run_attempt
 from modules.upgrader.keadm.commands import _rollback_details
 from modules.upgrader.staging.stager import Extracted
 from tests.support.upgrader.application import TOP, Shop, lay_files
+from tests.support.upgrader.application_judge import ACCESS_ACL, DEFAULT_ACL, shut_out
 from tests.support.upgrader.broker import FIRST, SECOND, last_notes, put
 
 OLD = {"lib/app.js": "1", "lib/helper": "1", "conf/sample": "1", "state.json": "seed"}
@@ -153,3 +155,38 @@ def test_failed_upgrade_keeps_what_the_old_version_wrote_as_it_stopped(shop, dam
     upgrade(shop, manner="crash")
     assert shop.contents() == OLD | {"state.json": "flushed"}
     assert any("replaced by the release" in note for note in last_notes(shop)) == bool(damage)
+
+
+def test_acl_that_leaves_the_mode_alone_is_taken_over_or_named(shop):
+    given = {"lib": ACCESS_ACL, "conf": DEFAULT_ACL}
+    for path, kind in given.items():
+        shut_out(shop.top / path, kind)
+    upgrade(shop)
+    assert all(kind in os.listxattr(shop.top / path) for path, kind in given.items())
+    shut_out(shop.top / "lib/app.js", ACCESS_ACL)
+    assert shop.roll_back().to_version == FIRST
+    assert "permissions not carried over: " + named(shop, "lib/app.js") in last_notes(shop)
+
+
+@pytest.mark.parametrize("kind", ["absolute", "relative", "hard"])
+def test_two_names_of_a_file_stay_one_file(shop, kind):
+    site, enabled = put(shop.top / "conf/site", "own"), shop.top / "enabled"
+    if kind == "hard":
+        enabled.hardlink_to(site)
+    elif kind == "absolute":
+        enabled.symlink_to(shop.layout.origin(site.resolve()))
+    else:
+        enabled.symlink_to(f"../{shop.top.resolve().name}/conf/site")
+    for step in (upgrade, Shop.roll_back):
+        step(shop)
+        assert site.samefile(shop.layout.below(os.readlink(enabled)) if kind == "absolute" else enabled)
+
+
+def test_deleted_directory_does_not_return(shop):
+    shop.lay({"calendars/team/event": "own", "conf/lock/pid": "own"})
+    (shop.top / "calendars/empty").mkdir()
+    upgrade(shop)
+    for path in ("calendars/team", "conf/lock"):
+        shutil.rmtree(shop.top / path)
+    assert shop.roll_back(keeps_data=True).to_version == FIRST
+    assert (os.listdir(shop.top / "calendars"), os.listdir(shop.top / "conf")) == (["empty"], ["sample"])
