@@ -7,7 +7,7 @@ from functools import partial
 import anyio.to_thread
 from msgspec import Struct
 
-from beehive.api.nodeupgradejob import BACK_UP, CHECK, ROLL_BACK, UPGRADE
+from beehive.api.nodeupgradejob import BACK_UP, CHECK, ROLL_BACK, UPGRADE, Build
 from beehive.api.reasons import ReasonCode
 from beehive.api.version import is_newer
 from beehive.errors import RejectedError, UnavailableError
@@ -49,6 +49,8 @@ class Installer(Struct, frozen=True, kw_only=True):
     """The same for `keadm upgrade`. Given both versions and the staged digest, it returns the digest to install."""
     check: Callable[[Step, str], float] = lambda _step, _current: 0.0
     """Ends `Check` in a worker thread, and returns for how long the upgrade may keep the host silent."""
+    fetched_build: Callable[[Step, str], Build | None] = lambda _step, _current: None
+    """Returns what `fetch` has got without an image, if the job's other nodes must install the same."""
     has_newer_revision: Callable[[Host, str, ImageRequest | None], bool] = lambda _host, _version, _image: False
     """Returns whether the image, or else the host's repositories, have a newer revision of the running version."""
     describe_preparation: Callable[[Host], list[str]] = lambda _: []
@@ -123,7 +125,10 @@ async def _finish_check(installer: Installer, step: Step, current: str) -> Outco
         warnings = await anyio.to_thread.run_sync(_check_backup, step)
     installer_warning = await installer.fetch(step, current)
     has_image = not spec.from_backup and requests.needs_image(host, spec)
-    build = await anyio.to_thread.run_sync(stager.read_build, host.layout, version) if has_image else None
+    if has_image:
+        build = await anyio.to_thread.run_sync(stager.read_build, host.layout, version)
+    else:
+        build = await anyio.to_thread.run_sync(installer.fetched_build, step, current)
     silent_seconds = await anyio.to_thread.run_sync(installer.check, step, current)
     # The job's timeout already covers the configured soak time, so only the excess is added.
     silent_seconds += await anyio.to_thread.run_sync(host.soak) - host.config.soak

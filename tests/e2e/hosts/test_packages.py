@@ -5,6 +5,7 @@ import re
 
 import pytest
 
+from beehive.api.installation import Installation
 from tests.support.hosts.edge import NEW, OLD, PYTHON
 from tests.support.hosts.machine import wait_until
 from tests.support.hosts.packages import (
@@ -117,6 +118,32 @@ def test_packages_come_from_the_image_and_a_rollback_removes_what_they_added(hos
     assert code == 0, output
     assert host.state() == {OLD}
     assert not host.machine.path("/usr/share/extra").exists()
+
+
+@BOTH
+@pytest.mark.exhaustive
+def test_rollout_keeps_to_the_revision_of_its_first_host(host):
+    rollout = {"origin": Installation(rollout="north"), "needs_build": True}
+    give_job(host, NEW, **rollout)
+    wait_until(lambda: host.edge.agent().attempt.build, "the host reports its build", 100, host.explain)
+    rollout["builds"] = (host.edge.agent().attempt.build,)
+    tried = {file: file.read_bytes() for file in host.files(NEW)}
+    host.withdraw(NEW)
+    host.revision = 2
+    host.publish(NEW)
+    host.index()
+    give_job(host, NEW, **rollout)
+    assert "not the revision that the rollout's stages have tried" in results(host)["Check"].reason
+    assert_at(host, OLD)
+
+    for file, content in tried.items():
+        file.write_bytes(content)
+    host.index()
+    for spec, code, revision in ((rollout, "", 1), (rollout, "AlreadyAtVersion", 1), ({}, "", 2)):
+        give_job(host, NEW, **spec)
+        done = results(host)
+        assert host.edge.agent().finished[-1].report.code == code, done
+        assert host.versions() == [f"{NEW[1:]}-{revision}"] * 2, done
 
 
 @BOTH

@@ -58,6 +58,8 @@ class PackageHost(abc.ABC):
     """The host. `broker` needs the same version of `libbroker`, and its script restarts the service."""
 
     suffix: str
+    revision = 1
+    """The revision of the packages that are built from now on."""
 
     def __init__(self, forge: HostFactory, *, with_tools: bool = False, suite: str = SUITE) -> None:
         """Create the host without booting it. `with_tools` adds rpm, dnf and GnuPG."""
@@ -212,10 +214,10 @@ class DebHost(PackageHost):
     def _pack(self, name: str, number: str, files: list[str], relations: Mapping[str, str]) -> None:
         control = self.machine.path("/srv/tree/DEBIAN")
         control.mkdir()
-        version = relations.get("full_version", f"{number}-1")
+        version = relations.get("full_version", f"{number}-{self.revision}")
         fields = f"Package: {name}\nVersion: {version}\nArchitecture: all\nMaintainer: nobody\nDescription: a test\n"
         if CONFIG in files:
-            fields += f"Depends: libbroker (= {number}-1)\n"
+            fields += f"Depends: libbroker (= {number}-{self.revision})\n"
             fields += f"Pre-Depends: {relations['needs']}\n" if "needs" in relations else ""
             (control / "conffiles").write_text(f"{CONFIG}\n")
             # The old version's postrm runs when the new files are in place and the database does not know it yet.
@@ -288,10 +290,11 @@ class RpmHost(PackageHost):
             file.write_text("[main]\nname=local\nenabled=0\n")  # It would make a repository of all that is installed.
 
     def _pack(self, name: str, number: str, files: list[str], relations: Mapping[str, str]) -> None:
-        spec = f"Name: {name}\nVersion: {number}\nRelease: 1\nSummary: a test\nLicense: MIT\nAutoReqProv: no\n"
+        spec = f"Name: {name}\nVersion: {number}\nRelease: {self.revision}\n"
+        spec += "Summary: a test\nLicense: MIT\nAutoReqProv: no\n"
         scripts = ""
         if CONFIG in files:
-            spec += f"Requires: libbroker = {number}-1 {relations.get('needs', '')}\n"
+            spec += f"Requires: libbroker = {number}-{self.revision} {relations.get('needs', '')}\n"
             # The old version's preun runs when the database has both versions.
             scripts = f"%pre\n{_FAIL}%preun\n{_WAIT}%posttrans\n{_START}{relations.get('script', '')}\n"
         elif name == "libbroker":
@@ -301,7 +304,11 @@ class RpmHost(PackageHost):
         listed = "".join(f"%config {file}\n" if file == CONFIG else f"{file}\n" for file in files)
         spec += f"%description\na test\n%install\ncp -a /srv/tree/. %{{buildroot}}\n{scripts}%files\n{listed}"
         self.machine.path("/srv/package.spec").write_text(spec)
-        macros = (f"_rpmdir {REPOSITORY}", "_rpmfilename %%{NAME}-%%{VERSION}-1.rpm", "__os_install_post %{nil}")
+        macros = (
+            f"_rpmdir {REPOSITORY}",
+            "_rpmfilename %%{NAME}-%%{VERSION}-%%{RELEASE}.rpm",
+            "__os_install_post %{nil}",
+        )
         macros += ("_binary_payload w0.ufdio", "_build_id_links none")
         self.machine.run("rpmbuild", "-bb", *(f"--define={one}" for one in macros), "/srv/package.spec", timeout=300)
 

@@ -21,7 +21,7 @@ from modules.upgrader.kinds.packages.dpkg import (
     require_change,
     require_success,
 )
-from modules.upgrader.kinds.packages.model import Package, builds_of, refuse_held, refuse_removals
+from modules.upgrader.kinds.packages.model import Package, builds_of, preferring, refuse_held, refuse_removals
 
 _SETTINGS = """#clear APT::Update::Pre-Invoke;
 #clear APT::Update::Post-Invoke;
@@ -78,7 +78,9 @@ class Apt(Dpkg):
 
     # ---- Resolving and downloading ----------------------------------------------------------------------------------
 
-    def resolve(self, names: Sequence[str], version: str, offered: Mapping[Package, Path] | None) -> list[Package]:
+    def resolve(
+        self, names: Sequence[str], version: str, offered: Mapping[Package, Path] | None, bound: str = ""
+    ) -> list[Package]:
         if offered is None:
             options = self._options(online=True)
             source = "this host's repositories"
@@ -87,7 +89,7 @@ class Apt(Dpkg):
             options = [*self._options(online=False), *(f"--with-source={file}" for file in offered.values())]
             source = "the image's /packages"
             hint = ""
-        wanted = [self._choose(name, version, options, source, hint) for name in names]
+        wanted = [self._choose(name, version, options, source, hint, bound=bound) for name in names]
         output = self._simulate(wanted, options)
         if output.code or _REMOVES.search(output.text):  # apt does not say if a hold is the cause.
             self._check_holds(self._simulate(wanted, [*options, "--ignore-hold"]), names)
@@ -96,12 +98,13 @@ class Apt(Dpkg):
         planned = [Package(*match) for match in _INSTALLS.findall(output.text)]
         return list(dict.fromkeys((*planned, *wanted)))
 
-    def _choose(self, name: str, version: str, options: Sequence[str], source: str, hint: str) -> Package:
+    def _choose(
+        self, name: str, version: str, options: Sequence[str], source: str, hint: str, *, bound: str
+    ) -> Package:
         """Choose among the builds of the version as apt does among all: by priority, and then the newest."""
         offers = self._offers(name, options)
-        best = max(
-            builds_of(name, version, list(offers), source, hint), key=lambda build: offers[build.version].priority
-        )
+        builds = preferring(bound, builds_of(name, version, list(offers), source, hint))
+        best = max(builds, key=lambda build: offers[build.version].priority)
         if offers[best.version].priority < 0:
             raise _forbidden(best)
         return best

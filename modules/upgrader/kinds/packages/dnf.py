@@ -16,7 +16,7 @@ from pathlib import Path
 from beehive.errors import RejectedError, UnavailableError
 from modules.upgrader.host.services.service import COMMAND_ENVIRONMENT
 from modules.upgrader.kinds.packages.commands import Commands, Output
-from modules.upgrader.kinds.packages.model import Entry, Package, builds_of, refuse_held, refuse_removals
+from modules.upgrader.kinds.packages.model import Entry, Package, builds_of, preferring, refuse_held, refuse_removals
 from modules.upgrader.kinds.packages.rpm import Rpm, parse_packages, require_success, spec_of
 
 _SECTION = re.compile(r"^(Installing|Upgrading|Downgrading|Removing).*:\n((?>(?: .*+\n)+))", re.MULTILINE)
@@ -58,7 +58,9 @@ class Dnf(Rpm):
 
     # ---- Resolving --------------------------------------------------------------------------------------------------
 
-    def resolve(self, names: Sequence[str], version: str, offered: Mapping[Package, Path] | None) -> list[Package]:
+    def resolve(
+        self, names: Sequence[str], version: str, offered: Mapping[Package, Path] | None, bound: str = ""
+    ) -> list[Package]:
         """Return what must be installed. If a hold hides a wanted package, the plan is made again with that hold
         lifted.
 
@@ -69,6 +71,7 @@ class Dnf(Rpm):
             return self._with_dependencies(wanted, offered)
         available = self._available(names, "--refresh", *self._without_holds)
         builds = self._builds(names, version, (package for package, _ in available), "this host's repositories")
+        builds = [preferring(bound, candidates) for candidates in builds]
         repositories = {repository for _, repository in available}
         wanted = [self._choose(candidates, repositories) for candidates in builds]
         plan = self._plan(wanted)

@@ -15,7 +15,7 @@ from modules.upgrader.attempt.change import MANUAL_LIMIT
 from modules.upgrader.attempt.kind import Step
 from modules.upgrader.host.health.checks import KEADM
 from modules.upgrader.host.host import Host
-from modules.upgrader.kinds.packages import target
+from modules.upgrader.kinds.packages import revisions, target
 from modules.upgrader.kinds.packages.change import PackageChange
 from modules.upgrader.kinds.packages.programs import check_packaged_kubelet
 from modules.upgrader.kinds.packages.transactions import Packages
@@ -40,7 +40,8 @@ async def _fetch(step: Step, current: str) -> str:
         packages = target.check_target(host, spec.timeout_seconds, anyio.from_thread.check_cancelled)
         if spec.from_backup:
             return target.rollback_warning(target.fetch_rollback(host, packages, current or spec.version, spec.version))
-        transaction = target.fetch_upgrade(host, packages, current, spec.version, from_image=from_image)
+        bound = "" if from_image else revisions.bound_revision(step)
+        transaction = target.fetch_upgrade(host, packages, current, spec.version, from_image=from_image, bound=bound)
         check_packaged_kubelet(host, current, spec.version)
         return target.rollback_warning(transaction)
 
@@ -94,6 +95,7 @@ KIND = version_kind(
     Installer(
         fetch=_fetch,
         fetch_by_hand=_fetch_by_hand,
+        fetched_build=revisions.fetched_build,
         has_newer_revision=_has_newer_revision,
         describe_upgrade=_describe_upgrade,
         describe_rollback=_describe_rollback,

@@ -1,5 +1,6 @@
 """The types that the package managers share, and the mapping from a job's version to a package's. It does no I/O."""
 
+import hashlib
 import re
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from contextlib import AbstractContextManager
@@ -74,9 +75,12 @@ class Manager(Protocol):
     def cached(self, package: Package) -> list[Path]:
         """Return the files in the package manager's own cache that may hold the package."""
 
-    def resolve(self, names: Sequence[str], version: str, offered: Mapping[Package, Path] | None) -> list[Package]:
+    def resolve(
+        self, names: Sequence[str], version: str, offered: Mapping[Package, Path] | None, bound: str = ""
+    ) -> list[Package]:
         """Return what must be installed to have `names` at the job's version, from `offered` or the repositories.
 
+        In the repositories, a build whose `revision_digest` is `bound` outranks the others.
         Raises RejectedError if that would remove a package, or if the host's policy forbids it.
         """
 
@@ -147,6 +151,16 @@ def builds_of(name: str, version: str, versions: Sequence[str], source: str, hin
         return [Package(name, build) for build in builds]
     available = f"found: {join_names(dict.fromkeys(versions))}" if versions else "found no version of it"
     raise RejectedError(f"No package {name} of {version} is in {source}; {available}" + (f"; {hint}" if hint else ""))
+
+
+def revision_digest(package_version: str) -> str:
+    """Return what stands for a package's full version in a job's `status.builds`."""
+    return f"sha256:{hashlib.sha256(package_version.encode()).hexdigest()}"
+
+
+def preferring(bound: str, builds: list[Package]) -> list[Package]:
+    """Return the build with this `revision_digest`, or all of them if none has it."""
+    return [build for build in builds if revision_digest(build.version) == bound] or builds
 
 
 def refuse_removals(install: Iterable[Package], removed: Collection[str]) -> None:

@@ -52,13 +52,17 @@ def check_target(
     return packages
 
 
-def fetch_upgrade(host: Host, packages: Packages, old: str, new: str, *, from_image: bool) -> Transaction:
+def fetch_upgrade(
+    host: Host, packages: Packages, old: str, new: str, *, from_image: bool, bound: str = ""
+) -> Transaction:
     """Download everything for an upgrade and its rollback. With `from_image`, the image must have been staged."""
     name = transaction_name(host, old, new)
     files = image_files(host, new) if from_image else None
     prune(host, old, name)
     _check_space(host, new)
-    transaction = packages.fetch(name, new, files, require_previous=host.config.target.require_rollback_packages)
+    transaction = packages.fetch(
+        name, new, files, require_previous=host.config.target.require_rollback_packages, bound=bound
+    )
     _check_space(host, new)
     return transaction
 

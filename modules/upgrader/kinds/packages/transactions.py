@@ -104,14 +104,20 @@ class Packages:
         return [f"{name} {before.get(name, 'none')} -> {version}" for name, version in sorted(after.items())]
 
     def fetch(
-        self, name: str, version: str, files: Sequence[Path] | None = None, *, require_previous: bool = True
+        self,
+        name: str,
+        version: str,
+        files: Sequence[Path] | None = None,
+        *,
+        require_previous: bool = True,
+        bound: str = "",
     ) -> Transaction:
         """Download what installing the version and undoing that need, from `files` or else from the repositories."""
         with self._store.using():
             offered = None if files is None else self._describe(files)
             installed = self._manager.installed()
             install = []
-            for package in self._manager.resolve(self._names, version, offered):
+            for package in self._manager.resolve(self._names, version, offered, bound):
                 # A package that is already installed is installed again if possible, as its files may have changed.
                 is_installed = installed.get(package.name, Installed("")).version == package.version
                 try:

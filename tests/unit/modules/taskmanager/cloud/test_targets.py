@@ -5,6 +5,7 @@ from msgspec.structs import replace
 
 from beehive.api.inventory import AGENT_CONNECTED, INVENTORY, Inventory, TargetInfo, encoded
 from beehive.api.node import EDGE_LABEL, ETCD_LABEL, NodeCondition
+from beehive.api.noderollout import RELEASE_ANNOTATION
 from beehive.api.nodeupgradejob import Drain, LabelSelector
 from beehive.messages.drain import CheckDrainAccess
 from beehive.messages.etcd import QuorumEvaluated
@@ -43,11 +44,14 @@ MIXED = by_name(
 )
 
 
-def test_host_whose_packages_may_have_a_newer_revision_is_asked():
+def test_host_whose_packages_may_have_a_newer_revision_is_asked_but_not_by_a_rollout():
     nodes = by_name(host("current", EDGECORE, replace(AGENT, version="v0.2.0", revisions=True)))
     job = a_job(label_selector=LabelSelector(), target="beehive", version="v0.2.0")
     status = begun(job, nodes, online=fleet(*nodes, features={"current": FEATURES})).status
     assert phases(status) == {"current": "InProgress"}
+    job = replace(job, metadata=replace(job.metadata, annotations={RELEASE_ANNOTATION: '{"id": "a"}'}))
+    status = begun(job, nodes, online=fleet(*nodes, features={"current": FEATURES})).status
+    assert phases(status) == {"current": "Skipped/AlreadyAtVersion"}
 
 
 def test_selector_covers_edge_nodes_and_those_that_report_the_target():
