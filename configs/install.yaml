@@ -5424,7 +5424,7 @@ spec:
                           type: string
                         since:
                           description: When the rollout first saw it offered with
-                            these digests, in RFC 3339, UTC.
+                            these digests, plus any time withdrawn, in RFC 3339, UTC.
                           type: string
                         tag:
                           description: The tag of its image, if that lacks the version's
@@ -5436,6 +5436,10 @@ spec:
                           type: object
                           additionalProperties:
                             type: string
+                        until:
+                          description: For a former offer, when the source withdrew
+                            it, in RFC 3339, UTC.
+                          type: string
                       required:
                       - version
                       - since
@@ -5458,7 +5462,7 @@ spec:
                         type: string
                       since:
                         description: When the rollout first saw it offered with these
-                          digests, in RFC 3339, UTC.
+                          digests, plus any time withdrawn, in RFC 3339, UTC.
                         type: string
                       tag:
                         description: The tag of its image, if that lacks the version's
@@ -5470,6 +5474,10 @@ spec:
                         type: object
                         additionalProperties:
                           type: string
+                      until:
+                        description: For a former offer, when the source withdrew
+                          it, in RFC 3339, UTC.
+                        type: string
                     required:
                     - version
                     - since
@@ -5490,7 +5498,7 @@ spec:
                           type: string
                         since:
                           description: When the rollout first saw it offered with
-                            these digests, in RFC 3339, UTC.
+                            these digests, plus any time withdrawn, in RFC 3339, UTC.
                           type: string
                         tag:
                           description: The tag of its image, if that lacks the version's
@@ -5502,6 +5510,10 @@ spec:
                           type: object
                           additionalProperties:
                             type: string
+                        until:
+                          description: For a former offer, when the source withdrew
+                            it, in RFC 3339, UTC.
+                          type: string
                       required:
                       - version
                       - since

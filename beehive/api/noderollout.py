@@ -336,11 +336,13 @@ class Offer(Struct, frozen=True, kw_only=True, rename="camel", omit_defaults=Tru
     version: str
     """Its version."""
     since: str
-    """When the rollout first saw it offered with these digests, in RFC 3339, UTC."""
+    """When the rollout first saw it offered with these digests, plus any time withdrawn, in RFC 3339, UTC."""
     tag: str = ""
     """The tag of its image, if that lacks the version's leading v."""
     digests: dict[str, str] | None = None
     """The digests of its image by architecture, once that has been found."""
+    until: str | None = None
+    """For a former offer, when the source withdrew it, in RFC 3339, UTC."""
 
 
 class ProvedImage(Struct, frozen=True, kw_only=True, rename="camel", omit_defaults=True):

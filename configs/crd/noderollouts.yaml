@@ -1364,7 +1364,7 @@ spec:
                           type: string
                         since:
                           description: When the rollout first saw it offered with
-                            these digests, in RFC 3339, UTC.
+                            these digests, plus any time withdrawn, in RFC 3339, UTC.
                           type: string
                         tag:
                           description: The tag of its image, if that lacks the version's
@@ -1376,6 +1376,10 @@ spec:
                           type: object
                           additionalProperties:
                             type: string
+                        until:
+                          description: For a former offer, when the source withdrew
+                            it, in RFC 3339, UTC.
+                          type: string
                       required:
                       - version
                       - since
@@ -1398,7 +1402,7 @@ spec:
                         type: string
                       since:
                         description: When the rollout first saw it offered with these
-                          digests, in RFC 3339, UTC.
+                          digests, plus any time withdrawn, in RFC 3339, UTC.
                         type: string
                       tag:
                         description: The tag of its image, if that lacks the version's
@@ -1410,6 +1414,10 @@ spec:
                         type: object
                         additionalProperties:
                           type: string
+                      until:
+                        description: For a former offer, when the source withdrew
+                          it, in RFC 3339, UTC.
+                        type: string
                     required:
                     - version
                     - since
@@ -1430,7 +1438,7 @@ spec:
                           type: string
                         since:
                           description: When the rollout first saw it offered with
-                            these digests, in RFC 3339, UTC.
+                            these digests, plus any time withdrawn, in RFC 3339, UTC.
                           type: string
                         tag:
                           description: The tag of its image, if that lacks the version's
@@ -1442,6 +1450,10 @@ spec:
                           type: object
                           additionalProperties:
                             type: string
+                        until:
+                          description: For a former offer, when the source withdrew
+                            it, in RFC 3339, UTC.
+                          type: string
                       required:
                       - version
                       - since

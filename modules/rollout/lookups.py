@@ -8,7 +8,7 @@ from anyio.abc import TaskGroup
 from anyio.lowlevel import checkpoint_if_cancelled
 
 from beehive.api.version import image_tag
-from beehive.errors import BeehiveError, UnavailableError
+from beehive.errors import BeehiveError, RejectedError, UnavailableError
 from beehive.messages.images import ListTags, LookUpDigests, NoDigests, NoTags
 from beehive.module import Endpoint
 from modules.clients.oci.reference import parse_repository
@@ -60,7 +60,7 @@ class Lookups:
             try:
                 result = await self._ask(lookup)
             except BeehiveError as error:
-                result = LookupResult(error=str(error))
+                result = LookupResult(error=str(error), is_rejected=isinstance(error, RejectedError))
                 retry_after = error.retry_after if isinstance(error, UnavailableError) else None
                 delay = delay * _RETRY_SHARE if retry_after is None else max(delay, retry_after)
             await checkpoint_if_cancelled()  # The result of a forgotten lookup must not be stored.
@@ -89,5 +89,7 @@ class Lookups:
         )
         digests = await self._endpoint.ask(request, _TIMEOUT)
         if isinstance(digests, NoDigests):
+            if not digests.may_pass and digests.retry_after is None:
+                raise RejectedError(digests.reason)
             raise UnavailableError(digests.reason, digests.retry_after)
         return LookupResult(digests=digests.by_architecture or None)

@@ -60,7 +60,14 @@ def _position(status: RolloutStatus) -> tuple[object, ...]:
         # A host that keeps booting or crashing alternates between these.
         status.reason in (*_WAITS_FOR_UPGRADED, RolloutReason.TARGETS_DOWN, RolloutReason.NODES_RECOVERING),
         status.reason if status.reason in explained else None,
+        _stays_on_withdrawn(status),
     )
+
+
+def _stays_on_withdrawn(status: RolloutStatus) -> bool:
+    """Return whether the source has withdrawn a completed release, and offers no later one."""
+    releases = status.releases
+    return status.phase == api.COMPLETED and releases is not None and releases.withdrawn and not releases.offered
 
 
 def passed_at(rollout: NodeRollout) -> float:
@@ -222,7 +229,7 @@ def _find_awaited(rollout: NodeRollout, objects: Objects) -> list[Node]:
 
 
 def _judge_releases(rollout: NodeRollout, objects: Objects, now: float) -> Problem | None:
-    """Return the problem of a source that is away, or of an offer that is due and is not taken."""
+    """Return the problem of a source that is away, of a withdrawn release, or of an offer that is due and is not taken."""
     status = rollout.status
     if rollout.spec.follow is None:
         return None
@@ -231,6 +238,9 @@ def _judge_releases(rollout: NodeRollout, objects: Objects, now: float) -> Probl
         since = changed_at(rollout, api.SOURCE_AVAILABLE) if source.status == "False" else _advanced_at(rollout)
         problem = problem_of(rollout, Topic.SOURCE_UNAVAILABLE, since, source.message or "its source has not answered")
         return problem if now >= since + _SOURCE_PATIENCE else None
+    if status.releases and _stays_on_withdrawn(status) and now >= _advanced_at(rollout) + _SOURCE_PATIENCE:
+        problem = problem_of(rollout, Topic.RELEASE_BLOCKED, _advanced_at(rollout), status.releases.next)
+        return replace(problem, summary="has installed a release that is now withdrawn")
     due_at = _offer_due_at(rollout)
     if due_at is None or _is_under_way(rollout):  # A revision that stands in the offer's way is reported itself.
         return None

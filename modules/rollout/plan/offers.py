@@ -12,7 +12,8 @@ from beehive.api.version import canonical, is_any_version, same, shape_of
 from beehive.api.version_range import distribution_of, is_later, release_order
 from beehive.environment import rfc3339
 from modules.clients.oci.reference import parse_repository
-from modules.rollout.plan.model import ChannelLookup, ImageLookup, Lookup, Observed, TagsLookup
+from modules.rollout.plan.jobs import seconds
+from modules.rollout.plan.model import ChannelLookup, ImageLookup, Lookup, LookupResult, Observed, TagsLookup
 
 _MAX_OFFERS = 10
 
@@ -21,6 +22,10 @@ class SourceState(NamedTuple):
     """How the last lookups of a rollout have ended."""
 
     problem: str | None
+    lookups: tuple[Lookup, ...] = ()
+    """The lookups that show whether the source still has the goal's content."""
+    is_replaced: bool = False
+    """Whether the source has other content under the goal's version."""
 
 
 def source_of(rollout: NodeRollout) -> Lookup:
@@ -60,7 +65,7 @@ def update(
     assert follow
     source = follow.channel or follow.tags
     if releases.source != source:
-        releases = replace(releases, source=source, offered=None, former_offers=None, withdrawn=False, next="")
+        releases = replace(releases, source=source, offered=None, former_offers=None, next="")
     answer = observed.lookups.get(source_of(rollout))
     if answer is None:
         return releases, None
@@ -74,15 +79,39 @@ def update(
         }
     if not existing:  # An answer without any release is no proof that one was withdrawn.
         return releases, SourceState(_explain_nothing(rollout, answer.versions))
-    goal = releases.goal
-    is_gone = goal not in existing if follow.tags else is_later(goal, next(iter(existing)))
-    releases = replace(releases, withdrawn=is_gone and not same(goal, releases.start))
+    is_withdrawn, state = _check_goal(rollout, releases, observed, existing)
+    releases = replace(releases, withdrawn=is_withdrawn)
     if not tags:
-        return releases, SourceState(_explain_nothing(rollout, answer.versions))
-    usable = [version for version in tags if version not in refused] if follow.tags else list(tags)
-    return _renew_offers(
-        rollout, releases, observed, floor, {version: tags[version] for version in usable}
-    ), SourceState(None)
+        return releases, state._replace(problem=_explain_nothing(rollout, answer.versions))
+    usable = {version: tag for version, tag in tags.items() if follow.channel or version not in refused}
+    return _renew_offers(rollout, releases, observed, floor, usable), state
+
+
+def _check_goal(
+    rollout: NodeRollout, releases: Releases, observed: Observed, existing: Mapping[str, str]
+) -> tuple[bool, SourceState]:
+    """Return whether the goal is withdrawn. Only an offer of the same version and digests ends a withdrawal."""
+    assert rollout.spec.follow
+    goal = releases.goal
+    if same(goal, releases.start):
+        return False, SourceState(None)
+    has_moved_on = rollout.spec.follow.channel and not is_later(goal, next(iter(existing)))
+    if goal not in existing and (releases.withdrawn or not has_moved_on):
+        return True, SourceState(None)
+
+    # Once the goal has a revision, that has the digests, because a retry may replace them.
+    holder = rollout.status if same(rollout.status.version, goal) else releases.taken
+    if holder is None or not holder.digests:
+        return False, SourceState(None)
+    by_tag = image_of(rollout, goal, existing.get(goal, ""))
+    digests = observed.lookups.get(by_tag, LookupResult()).digests
+    if digests in (None, holder.digests):
+        return releases.withdrawn and digests is None, SourceState(None, (by_tag,))
+
+    # Many images are rebuilt under the same tag. That withdraws nothing while the pinned content can be pulled.
+    by_digest = image_of(rollout, goal, min(holder.digests.values()))
+    is_deleted = observed.lookups.get(by_digest, LookupResult()).is_rejected
+    return releases.withdrawn or is_deleted, SourceState(None, (by_tag, by_digest), is_replaced=True)
 
 
 def _renew_offers(
@@ -100,17 +129,29 @@ def _renew_offers(
         if release_order(offer.version)[:-1] < release_order(latest)[:-1]
         and (offer.version in tags or rollout.spec.follow.channel)
     ]
+    # A goal that was withdrawn before its revision began may be taken again, with other content.
+    taken = None if releases.withdrawn and releases.version != releases.goal else releases.goal
     offered = {}
     for offer in (
         *kept[: _MAX_OFFERS - 1],
         known.get(latest) or Offer(version=latest, since=now, tag=tags.get(latest, "")),
     ):
-        if is_later(offer.version, floor) and offer.version != releases.goal:
-            offered[offer.version] = _with_digests(rollout, offer, observed)
+        if is_later(offer.version, floor) and offer.version != taken:
+            offered[offer.version] = _with_digests(rollout, _resume(offer, observed.now), observed)
     former = [offer for version, offer in known.items() if version not in offered and is_later(version, floor)]
-    return replace(
-        releases, offered=tuple(offered.values()) or None, former_offers=tuple(former[-_MAX_OFFERS:]) or None
-    )
+    return replace(releases, offered=tuple(offered.values()) or None, former_offers=_pause(former, now))
+
+
+def _pause(former: list[Offer], now: str) -> tuple[Offer, ...] | None:
+    """Return the last withdrawn offers, each with the time at which it stopped ageing."""
+    return tuple(replace(offer, until=offer.until or now) for offer in former[-_MAX_OFFERS:]) or None
+
+
+def _resume(offer: Offer, now: float) -> Offer:
+    """Return an offer with the age that it had when it was withdrawn, because nobody has tried it since."""
+    if offer.until is None:
+        return offer
+    return replace(offer, since=rfc3339(now - seconds(offer.until) + seconds(offer.since)), until=None)
 
 
 def _with_digests(rollout: NodeRollout, offer: Offer, observed: Observed) -> Offer:

@@ -203,12 +203,12 @@ def _follow(rollout: NodeRollout, releases: Releases, claim: Claim, observed: Ob
     assert rollout.spec.follow
     refused = _list_refused(rollout)
     releases, source = offers.update(rollout, releases, observed, _find_floor(rollout, releases), refused)
-    lookups = [offers.source_of(rollout)]
+    lookups = [offers.source_of(rollout), *(source.lookups if source else ())]
     if source is None or source.problem:
         return Choice(releases, tuple(lookups), source)
     offered = releases.offered or ()
     lookups += (offers.image_of(rollout, offer.version, offer.tag) for offer in offered if offer.version not in refused)
-    explanations = [f"{releases.goal} is withdrawn, and no further node gets it"] if releases.withdrawn else []
+    explanations = _explain_withdrawal(releases, source)
     wake_at = None
 
     # Try the newest offer first. It may begin if it is not refused, has reached its minimum age, has an image for the
@@ -241,6 +241,17 @@ def _follow(rollout: NodeRollout, releases: Releases, claim: Claim, observed: Ob
             return Choice(releases, tuple(lookups), source)
         explanations.append(f"{offer.version} {obstacle}")
     return Choice(replace(releases, next=one_line("; ".join(explanations))), tuple(lookups), source, wake_at)
+
+
+def _explain_withdrawal(releases: Releases, source: offers.SourceState) -> list[str]:
+    if not releases.withdrawn:
+        return []
+    clauses = [f"{releases.goal} is withdrawn, and no further node gets it"]
+    if source.is_replaced and releases.version == releases.goal:
+        clauses.append("its tag has other content now; to install that, undo and then retry the rollout")
+    elif releases.goal in (releases.proved or ()):
+        clauses.append("no lower release is taken until you undo it")
+    return clauses
 
 
 def _list_refused(rollout: NodeRollout) -> set[str]:

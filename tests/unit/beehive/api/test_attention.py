@@ -105,6 +105,14 @@ def test_retry_of_a_rollouts_node_is_no_progress():
     assert with_progress_time(old, replace(old, updated=1), START + 9).progress_time == rfc3339(START + 9)
 
 
+def test_fleet_that_stays_on_a_withdrawn_release_is_reported_after_an_hour():
+    work = following()
+    old = replace(work.status, releases=replace(work.status.releases, offered=None))
+    new = with_progress_time(old, replace(old, releases=replace(old.releases, withdrawn=True)), START + DAY)
+    assert topics(2 * DAY, replace(work, status=old)) == topics(DAY + 50 * MINUTE, replace(work, status=new)) == []
+    assert topics(DAY + HOUR, replace(work, status=new)) == ["north ReleaseBlocked"]
+
+
 def test_agents_wait_for_servers_only_while_those_advance():
     hosts = [host(labels={CONTROL_PLANE_LABEL: ""})]
     assert topics(HOUR, following(), rollout("servers", reason="Soaking", stages=SOAK), hosts=hosts) == []

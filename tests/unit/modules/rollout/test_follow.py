@@ -382,9 +382,86 @@ def test_release_that_is_withdrawn_in_its_soak_starts_no_further_node_and_yields
     assert sim.versions() == {THIRD: 3}
 
 
+def withdrawn_in_its_soak(follow=STABLE, **spec):
+    sim = following(follow, **spec)
+    sim.look_up.digests[SECOND] = image("a")
+    offer(sim, SECOND, soaks=0)
+    offer(sim, NEW, soaks=0)
+    return sim
+
+
+def test_withdrawal_lasts_while_the_next_release_ages():
+    sim = withdrawn_in_its_soak()
+    sim.edit(follow=api.Follow(**STABLE, min_age_seconds=DAY))
+    offer(sim, THIRD)
+    assert sim.versions() == {SECOND: 1, NEW: 2}
+    sim.run(DAY)
+    settle(sim)
+    assert sim.versions() == {THIRD: 3}
+
+
+def test_withdrawal_outlasts_an_edit_of_the_source():
+    sim = withdrawn_in_its_soak()
+    sim.look_up.error = "there is no such channel"
+    sim.edit(follow=api.Follow(channel="acme/stabel"))
+    settle(sim)
+    assert sim.versions() == {SECOND: 1, NEW: 2}
+
+
+@pytest.mark.parametrize("follow", [STABLE, {"tags": ">=1.0.0"}])
+@pytest.mark.parametrize(("content", "upgraded"), [("a", 3), ("b", 1)])
+def test_withdrawal_ends_only_with_the_same_content(follow, content, upgraded):
+    sim = withdrawn_in_its_soak(follow)
+    sim.look_up.digests[SECOND] = image(content)
+    offer(sim, SECOND)
+    assert (sim.versions()[SECOND], sim.status.failure) == (upgraded, None)
+
+
+def test_undo_and_retry_take_the_content_that_has_replaced_a_withdrawal():
+    sim = withdrawn_in_its_soak()
+    sim.look_up.digests[SECOND] = image("b")
+    offer(sim, SECOND)
+    assert "undo and then retry" in sim.status.releases.next
+    for action in (actions.undo, actions.retry):
+        sim.annotate(action(sim.rollout))
+        settle(sim)
+    assert sim.versions() == {SECOND: 3}
+    assert sim.status.digests != image("a")
+
+
+def test_content_that_replaces_a_withdrawal_during_via_needs_no_command():
+    sim = withdrawn_in_its_soak(via=["v1.23.5"])
+    sim.look_up.digests[SECOND] = image("b")
+    offer(sim, SECOND)
+    assert (sim.versions(), sim.status.digests) == ({SECOND: 3}, image("b"))
+
+
+@pytest.mark.parametrize(("is_rejected", "upgraded"), [(True, 1), (False, 3)], ids=["deleted", "unanswered"])
+def test_content_that_is_deleted_between_two_lookups_is_a_withdrawal(is_rejected, upgraded):
+    sim = following()
+    source = sim.look_up
+    source.digests[SECOND] = image("a")
+    offer(sim, SECOND, soaks=0)
+    source.digests[SECOND] = image("b")
+    gone = LookupResult(error="no", is_rejected=is_rejected)
+    sim.look_up = lambda lookup: gone if image("a")["amd64"] == getattr(lookup, "tag", "") else source(lookup)
+    settle(sim)
+    assert sim.versions()[SECOND] == upgraded
+
+
+def test_time_of_a_withdrawal_is_no_age():
+    sim = following({**STABLE, "minAgeSeconds": 3 * SOAK})
+    offer(sim, SECOND, soaks=1)
+    offer(sim, NEW, soaks=5)
+    offer(sim, SECOND, soaks=1)
+    assert sim.status.version == NEW
+    sim.run(SOAK + 60)
+    assert sim.status.version == SECOND
+
+
 def test_source_that_flaps_does_not_restart_the_age():
     sim = following({**STABLE, "minAgeSeconds": 3 * SOAK})
-    for version in (SECOND, NEW) * 3:
+    for version in (SECOND, NEW) * 5:
         offer(sim, version, soaks=1)
     assert sim.versions() == {SECOND: 3}
 
