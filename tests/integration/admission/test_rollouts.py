@@ -54,6 +54,7 @@ async def test_invalid_rollouts_are_refused_with_field_and_example(own_apiserver
         for item, expected in (
             (manifest("b", template={"nodeNames": ["a"]}), 'unknown field "spec.template.nodeNames"'),
             (manifest("c", selector={"matchLabels": {"region": None}}), "region has no value"),
+            (manifest("f", follow={"tags": ">=2.0.0 <1.0.0"}), "spec.follow.tags: no version meets all of its parts"),
             (manifest("d", stages=[UNSET, REST]), "an empty selector"),
             (manifest("e", stages=[UNSET | {"size": 1}, REST]), "stages[0].selector.matchLabels: canary has no value"),
         ):
