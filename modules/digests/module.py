@@ -13,7 +13,7 @@ from beehive.messages.images import DigestsResult, ListTags, LookUpDigests, NoDi
 from beehive.module import Endpoint
 from beehive.router import Kinds
 from modules.clients.oci.layout import Layout
-from modules.clients.oci.reference import content_digest, parse_repository
+from modules.clients.oci.reference import content_digest, parse_repository, spellings
 from modules.clients.oci.registry import ImageNotFoundError, RateLimitedError
 from modules.digests.config import Config, checked
 from modules.digests.manifest import RegistryResponse, address, parse_response, repository
@@ -91,8 +91,10 @@ class DigestsModule:
     def _in_layout(self, request: LookUpDigests) -> DigestsResult:
         """Look up the digests in the OCI layout. The hub's mirror prefers it too, so nodes get the pinned image."""
         image = parse_repository(request.image)
-        tag = request.polled_tag or image_tag(request.version)
-        body = Layout(Path(self._config.layout)).manifest(image, tag)
+        layout = Layout(Path(self._config.layout))
+        tags = _possible_tags(request)
+        tag = next((tag for tag in tags if layout.has(image, tag)), tags[0])
+        body = layout.manifest(image, tag)
         return parse_response(RegistryResponse(body=body), f"layout {self._config.layout}", f"{image.name}:{tag}")
 
     async def _in_registry(self, request: LookUpDigests) -> DigestsResult:
@@ -101,16 +103,28 @@ class DigestsModule:
         if not config.allows(host):
             return NoDigests(_explain_not_allowed(host))
         name = repository(request.image)
-        tag = request.polled_tag or image_tag(request.version)
-        try:
-            response = await fetch_manifest(host, name, tag, request.token, config, self._polled.get((host, name, tag)))
-        except (RejectedError, UnavailableError) as error:
-            return NoDigests(str(error), isinstance(error, UnavailableError), _retry_after(error))
+        missing = []
+        for tag in _possible_tags(request):
+            known = self._polled.get((host, name, tag))
+            try:
+                response = await fetch_manifest(host, name, tag, request.token, config, known)
+                break
+            except ImageNotFoundError as error:
+                missing.append(str(error))
+            except (RejectedError, UnavailableError) as error:
+                return NoDigests(str(error), isinstance(error, UnavailableError), _retry_after(error))
+        else:
+            return NoDigests(missing[0])
         if request.polled_tag and response.digest == content_digest(response.body):
             self._polled[host, name, tag] = response
             if len(self._polled) > _MAX_POLLED:
                 del self._polled[next(iter(self._polled))]
         return parse_response(response, f"registry {host}", f"{name}:{tag}")
+
+
+def _possible_tags(request: LookUpDigests) -> tuple[str, ...]:
+    tag = image_tag(request.version)
+    return spellings(tag) if request.polled_tag in ("", tag) else (request.polled_tag,)
 
 
 def _retry_after(error: RejectedError | UnavailableError) -> float | None:

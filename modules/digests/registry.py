@@ -46,7 +46,7 @@ async def fetch_manifest(
     except TimeoutError:
         raise UnavailableError(f"Registry {host} did not respond within {timeout:g} s.") from None
     except registry.ImageNotFoundError:
-        raise RejectedError(f"Registry {host} has no {repository}:{tag}.") from None
+        raise registry.ImageNotFoundError(f"Registry {host} has no {repository}:{tag}.") from None
     headers = response.headers
     return RegistryResponse(headers.get("content-type", ""), headers.get("docker-content-digest", ""), body)
 

@@ -229,7 +229,7 @@ def _find_awaited(rollout: NodeRollout, objects: Objects) -> list[Node]:
 
 
 def _judge_releases(rollout: NodeRollout, objects: Objects, now: float) -> Problem | None:
-    """Return the problem of a source that is away, of a withdrawn release, or of an offer that is due and is not taken."""
+    """Return the problem of a source that is away, of a withdrawn release, or of a due offer that is not taken."""
     status = rollout.status
     if rollout.spec.follow is None:
         return None

@@ -144,6 +144,11 @@ def tag_of(version: str) -> str:
     return tag
 
 
+def spellings(tag: str) -> tuple[str, str]:
+    """Return the tags under which a version's image is looked for, in order: `v2.1.0`, and then `2.1.0`."""
+    return tag, tag.removeprefix("v")
+
+
 def in_full(image: str, version: str) -> str:
     """Return the repository and tag, such as `docker.io/kubeedge/installation-package:v1.23.0`."""
     return f"{parse_repository(image).name}:{tag_of(version)}"

@@ -53,7 +53,7 @@ class Image:
         """Return whether this tag or digest is known to belong to the image."""
         if match := _ATTACHED_TAG.fullmatch(reference):
             return self.has_subject(f"sha256:{match[1]}")
-        return reference == self._grant.tag or reference in self._own or reference in self._attached
+        return reference in self._grant.tags or reference in self._own or reference in self._attached
 
     def has_subject(self, digest: str) -> bool:
         """Return whether this is known to be the digest of the image or of one of its platforms."""
@@ -102,13 +102,21 @@ class Image:
 
     def _steps(self) -> Iterator[_Step]:
         """Yield the fetches of a search: the tag, then the image's manifests, and then their attachments."""
-        yield partial(self.manifest, self._grant.tag)
+        yield self._tagged
         yield from self._each(self._own)
         for digest in list(self._own):
             # Attachments are found under tags such as `sha256-HEX.sig`, and through the referrers API.
             yield from (partial(self.manifest, digest.replace(":", "-") + suffix) for suffix in _USUAL_SUFFIXES)
             yield partial(self.referrers, digest)
         yield from self._each(self._attached)
+
+    async def _tagged(self) -> Document:
+        """Return the document of the first of the grant's tags that exists."""
+        *preferred, last = self._grant.tags
+        for tag in preferred:
+            with contextlib.suppress(ImageNotFoundError):
+                return await self.manifest(tag)
+        return await self.manifest(last)
 
     def _each(self, digests: dict[str, None]) -> Iterator[_Step]:
         """Yield a function that fetches the manifest of each digest, including digests that those fetches add.
@@ -134,7 +142,7 @@ class Image:
             raise ImageNotFoundError(f"{source.name} has no {name}") from None
         if is_digest and document.digest != reference:
             raise RejectedError(f"{source.name} has a manifest that does not have its digest {reference}")
-        is_own = reference == self._grant.tag or reference in self._own
+        is_own = reference in self._grant.tags or reference in self._own
         self._learn(document, is_own=is_own)
         manifests = self._own if is_own else self._attached
         manifests[document.digest] = None

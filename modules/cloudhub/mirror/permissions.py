@@ -15,6 +15,7 @@ from modules.clients.oci.reference import (
     parse_pod_image,
     parse_repository,
     parse_tagged,
+    spellings,
     tag_of,
 )
 
@@ -33,6 +34,13 @@ class Grant(Struct, frozen=True):
     """The digests to which earlier jobs have bound the job's rollout. The tag may have moved since."""
     is_pull: bool = False
     """Whether the image is for an ImagePrePullJob, after which any Pod on the node can read it."""
+    is_release: bool = False
+    """Whether the tag is that of the job's version, which may also be published without its leading v."""
+
+    @property
+    def tags(self) -> tuple[str, ...]:
+        """The tags under which the image may be published."""
+        return spellings(self.tag) if self.is_release else (self.tag,)
 
 
 class _Entry(Struct, frozen=True):
@@ -105,7 +113,9 @@ def _of_upgrade(job: NodeUpgradeJob, further: Sequence[str]) -> Iterable[Grant]:
         for build in release_of(job).builds:
             builds += [check_digest(digest) for digest in (build.index, build.manifest) if digest]
         repository = parse_repository(spec.image)
-        grant = Grant(job.metadata.uid, spec.retry, repository, tag_of(spec.version), pins, tuple(builds))
+        grant = Grant(
+            job.metadata.uid, spec.retry, repository, tag_of(spec.version), pins, tuple(builds), is_release=True
+        )
     except RejectedError:
         return ()
     return grant, *_further(grant, further)

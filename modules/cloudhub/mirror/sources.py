@@ -68,7 +68,7 @@ class Sources:
         if config.layout and is_shared:
             layout = Layout(Path(config.layout))
             # The layout's tag may name another build than the pinned one, so the registry is preferred to that tag.
-            references = grant.pins if grant.pins and allowed else (*grant.pins, grant.tag)
+            references = grant.pins if grant.pins and allowed else (*grant.pins, *grant.tags)
             if await asyncio.to_thread(lambda: any(layout.has(repository, reference) for reference in references)):
                 return LayoutSource(layout, repository, self._calls)
         if allowed:

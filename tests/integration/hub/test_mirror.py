@@ -394,3 +394,15 @@ async def test_hub_without_a_mirror_announces_none(tmp_path):
             assert (await peers.receive(CloudReached)).mirror is None
         with pytest.raises(RejectedError, match=r"it is not a mirror; set cloudhub.mirror.enabled"):
             await download(cloud.url.removeprefix("https://"), node, OFFLINE)
+
+
+@pytest.mark.parametrize("has_both", [False, True])
+async def test_tag_without_v_is_served_only_in_place_of_a_missing_one(tmp_path, has_both):
+    layout = OciLayout(tmp_path / "image")
+    tags = [VERSION.removeprefix("v"), *([VERSION] if has_both else [])]
+    for tag in tags:
+        layout.add_index(tag, {"amd64": [{PROGRAM: tag.encode()}]})
+    async with mirror_hub(tmp_path, layout=str(layout.directory)) as cloud:
+        node = await cloud.node("edge-a")
+        cloud.jobs = [job(OFFLINE, WAITING)]
+        assert await download(cloud.address, node, OFFLINE) == tags[-1].encode()

@@ -186,7 +186,7 @@ async def test_same_requests_as_containerd(tmp_path_factory, monkeypatch, case):
         theirs, requests[:] = list(requests), []
         write(root, files, values | {"root": ""})
         mirrors, origins = registry_sources(root, parse_repository(image))
-        request = ImageRequest(image=image, version="v1.23.0", architecture="amd64")
+        request = ImageRequest(image=image, version="v1.23.0", tag="v1.23.0", architecture="amd64")
         with pytest.raises(BeehiveError):
             await resolve(request, [*mirrors, *origins], access=Access(attempts=1))
     assert theirs == (expected if version().startswith("1.") else ON_CONTAINERD_2.get(case, expected)), error

@@ -1,5 +1,6 @@
 """`beehive job plan`: ask the registry whether it has the job's image."""
 
+import contextlib
 import enum
 from typing import NamedTuple
 
@@ -57,12 +58,12 @@ async def _ask_registry(image: str, version: str) -> ImageCheck:
     )
     try:
         with anyio.fail_after(_TIMEOUT):
-            async with (
-                registry.opened(endpoint, repository.path) as client,
-                client.get(f"manifests/{tag}", {"Accept": ACCEPT}),
-            ):
-                return ImageCheck(ImageState.FOUND, f"The image {name} exists.")
-    except registry.ImageNotFoundError:
+            async with registry.opened(endpoint, repository.path) as client:
+                for spelling in reference.spellings(tag):
+                    with contextlib.suppress(registry.ImageNotFoundError):
+                        async with client.get(f"manifests/{spelling}", {"Accept": ACCEPT}):
+                            found = f"{reference.without_tag(image)}:{spelling}"
+                            return ImageCheck(ImageState.FOUND, f"The image {found} exists.")
         advice = "Every host without another source for it will fail its check. Publish it, or correct the version."
         return ImageCheck(ImageState.MISSING, f"Warning: the image {name} is missing. {advice}")
     except (RejectedError, UnavailableError) as error:

@@ -7,7 +7,7 @@ import msgspec
 
 from beehive.errors import RejectedError
 from modules.clients.oci import MAX_MANIFEST_BYTES
-from modules.clients.oci.reference import tag_of
+from modules.clients.oci.reference import spellings, tag_of
 
 MIB = 1024 * 1024
 
@@ -83,6 +83,10 @@ class ImageRequest(msgspec.Struct, frozen=True, kw_only=True):
     def wanted_tag(self) -> str:
         """Return the tag to resolve. Raises RejectedError if `version` has none."""
         return self.tag or tag_of(self.version)
+
+    def possible_tags(self) -> tuple[str, ...]:
+        """Return the wanted tag, and any that stands for it at a source that lacks it."""
+        return (self.tag,) if self.tag else spellings(self.wanted_tag())
 
 
 class Signature(msgspec.Struct, frozen=True):

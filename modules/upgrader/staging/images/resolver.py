@@ -34,7 +34,7 @@ async def resolve_image(images: Images, request: ImageRequest, limits: Limits) -
     if pin:
         body, declared = await _pinned(images, pin, tag)
     else:
-        body, declared = await images.document(tag)
+        body, declared = await fetch_tagged(images, request)
     top_digest = content_digest(body)
     digest = top_digest
     document = read_document(body, declared)
@@ -61,6 +61,18 @@ async def resolve_image(images: Images, request: ImageRequest, limits: Limits) -
         size=size,
     )
     return Found(image, document, config, tuple(indexes), body)
+
+
+async def fetch_tagged(images: Images, request: ImageRequest) -> tuple[bytes, str]:
+    """Fetch the document of the first possible tag that exists. If none does, raise the error for the first."""
+    first, *others = request.possible_tags()
+    try:
+        return await images.document(first)
+    except ImageNotFoundError:
+        for tag in others:
+            with contextlib.suppress(RejectedError):  # The hub of an earlier release denies this tag.
+                return await images.document(tag)
+        raise
 
 
 async def _pinned(images: Images, pin: str, tag: str) -> tuple[bytes, str]:

@@ -23,7 +23,7 @@ from modules.clients.oci.registry import ImageNotFoundError
 from modules.upgrader.staging.images.containerd import StoreImages
 from modules.upgrader.staging.images.images import Images
 from modules.upgrader.staging.images.request import Evidence, ImageRequest, Signature
-from modules.upgrader.staging.images.resolver import Found
+from modules.upgrader.staging.images.resolver import Found, fetch_tagged
 from modules.upgrader.staging.images.signatures import IN_TOTO, SIGN_PREDICATE, SignatureError, Signers, check_signed
 
 _BUNDLE: Final = "application/vnd.dev.sigstore.bundle"
@@ -68,7 +68,7 @@ async def verified(images: Images, request: ImageRequest, found: Found, required
             " an OCI layout or an OCI archive."
         )
     search = _Search(images)
-    indexes = found.indexes or await search.index_at(request.wanted_tag(), digest)
+    indexes = found.indexes or await search.index_at(request, digest)
     for subject in (*(content_digest(body) for body in indexes), digest):
         await search.collect(subject)
     evidence = Evidence(tuple(search.signatures), indexes)
@@ -91,10 +91,10 @@ class _Search:
         self.damage = ""
         self.outage: UnavailableError | None = None
 
-    async def index_at(self, tag: str, digest: str) -> tuple[bytes, ...]:
+    async def index_at(self, request: ImageRequest, digest: str) -> tuple[bytes, ...]:
         """Return the tag's index if it lists the manifest. Jobs pin manifests, while cosign signs the index."""
         with self._noting():
-            body, declared = await self._images.document(tag)
+            body, declared = await fetch_tagged(self._images, request)
             index = read_document(body, declared)
             if isinstance(index, Index) and any(entry.digest == digest for entry in index.manifests):
                 return (body,)

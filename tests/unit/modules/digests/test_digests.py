@@ -142,7 +142,8 @@ async def test_bad_response_yields_a_reason(tmp_path: Path, serve: Serve, senten
     assert isinstance(found, NoDigests)
     assert sentence in found.reason
     assert found.may_pass is may_pass
-    assert len(registry.requests) == 1
+    tags = ["v1.30.4-k3s1", "1.30.4-k3s1"] if "has no k/pack" in sentence else ["v1.30.4-k3s1"]
+    assert [request.split()[1].rpartition("/")[2] for request in registry.requests] == tags
     assert TOKEN not in found.reason
     assert found.reason.isprintable()
 
