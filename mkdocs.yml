@@ -1,4 +1,4 @@
-# `make site` builds the manual into site/. A broken link, or a page that the README does not list, fails the build.
+# `make site` builds the manual into site/. A broken link, or a page that docs/contents.md does not list, fails the build.
 site_name: Beehive
 theme: {name: readthedocs, highlightjs: false, navigation_depth: 2}
 extra_css: [site.css]

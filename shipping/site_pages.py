@@ -1,6 +1,6 @@
 """MkDocs hooks that let the same Markdown serve in the repository and as the site.
 
-The README is the site's first page, and its table of pages is the navigation. A file of the repository that a page
+The README is the site's first page, and docs/contents.md is the navigation. A file of the repository that a page
 links to is published with the site.
 """
 
@@ -25,12 +25,16 @@ def _uri_of(path: Path) -> str:
 
 
 def on_config(config: MkDocsConfig) -> None:
-    table = _README.read_text(encoding="utf-8").partition("\n## Documentation\n")[2]
-    rows = (line.strip("|").split("|") for line in table.splitlines() if line.startswith("|") and _LINK.search(line))
+    parts = (part.partition("\n") for part in (_DOCS / "contents.md").read_text(encoding="utf-8").split("\n## ")[1:])
     groups = {
-        title.strip(): [{name: _uri_of(TOP / path)} for name, path, _ in _LINK.findall(pages)] for title, pages in rows
+        title: [{name: _uri_of((_DOCS / path).resolve())} for name, path, _ in _LINK.findall(pages)]
+        for title, _, pages in parts
     }
-    config.nav = [{"Overview": "index.md"}, *({title: pages} for title, pages in groups.items())]
+    config.nav = [
+        {"Overview": "index.md"},
+        {"Contents": "contents.md"},
+        *({title: pages} for title, pages in groups.items()),
+    ]
 
 
 def on_files(files: Files, config: MkDocsConfig) -> None:

@@ -11,7 +11,6 @@ import subprocess
 import pytest
 
 from beehive_cli.demo.children import COMMAND
-from tests import TOP
 from tests.support.guides import fenced, type_guide
 from tests.support.hosts.cloud import await_target, cloud_at, register
 from tests.support.hosts.database import make_database
@@ -88,7 +87,6 @@ def test_own_service(add_host, cluster, registry, tmp_path, pytestconfig):
     put(tmp_path / "broken/broker", standin("v1.2.0", Variant.CRASHING))
     command, _, shown = fenced("own-service.md", "shell-session").removeprefix("# ").partition("\n")
     assert host.type(f"yes | {command} 2>&1") == shown
-    assert shown in (TOP / "docs/targets.md").read_text()
     await_target(cluster, "edge-7", "broker")
     kubeconfig, rewrite = cluster.directory / "kubeconfig", pytestconfig.getoption("--rewrite")
     type_guide("own-service.md", tmp_path, kubeconfig, rewrite=rewrite, push_to=registry.address)

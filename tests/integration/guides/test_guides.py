@@ -14,7 +14,7 @@ from beehive_cli.demo.children import wait_until
 from beehive_cli.demo.hosts import CONFIG
 from tests import TOP
 from tests.support.fleet import NEW, OLD, assert_runs
-from tests.support.guides import type_guide
+from tests.support.guides import titled, type_guide
 
 pytestmark = pytest.mark.timeout(900)
 
@@ -62,11 +62,10 @@ def test_upgrade_undo_and_change_a_setting(fleet, tmp_path, pytestconfig):
         60,
         "The inventory of both hosts",
     )
-    manifest = (TOP / "configs/examples/rollouts/north.yaml").read_text()
-    manifest = manifest.replace("registry.example", fleet.registry.address).replace("600", "2")
+    manifest = titled("first-rollout.md", "north.yaml").replace("registry.example", fleet.registry.address)
     (tmp_path / "north.yaml").write_text(manifest)
     with reporting_versions(fleet):
-        for guide in ("kubeedge-fleet.md", "undo.md", "change-a-setting.md"):
+        for guide in ("first-rollout.md", "undo.md", "../config-updates.md"):
             type_guide(guide, tmp_path, fleet.server.kubeconfig, rewrite=pytestconfig.getoption("--rewrite"))
     assert_runs(hosts[0], OLD, [OLD, NEW, OLD, OLD])
     assert ["heartbeat: 30" in (host.directory / CONFIG).read_text() for host in hosts] == [True, False]

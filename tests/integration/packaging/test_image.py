@@ -164,7 +164,7 @@ def test_installation_package_has_tree_and_single_file_keadm(buildah: Buildah, t
 
 @pytest.mark.exhaustive
 def test_edgecore_image_builds_as_documented(buildah: Buildah, tmp_path: Path) -> None:
-    paper, *_ = blocks("install.md", "Upgrading with a real EdgeCore")
+    paper, *_ = blocks("beside-kubeedge.md", "Upgrading with a real EdgeCore")
     (tmp_path / "Dockerfile").write_text(paper)
     shutil.copy(standin("v1.23.0"), tmp_path / "edgecore")
     buildah("tag", "package", paper.split()[1])
@@ -193,7 +193,7 @@ def test_images_are_published_for_both_architectures_as_documented(tmp_path: Pat
                 shutil.copy(artefact, clone / "dist")
         buildah.push_list([f"old-{arch}" for arch in ARCHITECTURES], f"{registry.address}/debian:bookworm-slim")
         buildah("tag", "localhost/base", "docker.io/library/python:3.11-bookworm")
-        (publish,) = blocks("platforms.md", "Publish to your registry")
+        (publish,) = blocks("releases.md", "Publish to your registry")
         here = publish.replace("registry.example", registry.address).replace("--all", "--all --tls-verify=false")
         buildah.type(here, clone, library=registry.address)
 

@@ -6,6 +6,8 @@ from collections.abc import Iterable, Iterator
 from beehive.api.crd import schema, schema_v1alpha1
 from beehive.api.kind_crd import kind_schema
 from beehive.api.kinds import OPTIONAL_KINDS, own_fields
+from beehive.api.noderebootpolicy import MANAGED_FIELDS
+from beehive.api.noderebootpolicy_crd import policy_crd
 from beehive.api.noderollout import NOT_IN_TEMPLATE
 from beehive.api.noderollout_crd import rollout_schema
 from beehive.api.openapi import Schema
@@ -24,6 +26,14 @@ A NodeRollout (`beehive.kubeedge.io/v1alpha1`, short name `nro`) is cluster-scop
 one runs. `template` has the fields of a [job's spec](nodeupgradejob.md), except
 {excluded}.
 `status.builds` is as in a job. `make docs` generates this page from the CRD.
+"""
+_POLICY_INTRODUCTION = """\
+# NodeRebootPolicy reference
+
+A NodeRebootPolicy (`beehive.kubeedge.io/v1alpha1`, short name `nrp`) is cluster-scoped. [Reboots](reboots.md) explains
+how one runs. `template` has the fields of a [NodeRebootJob](nodeupgradejob.md#noderebootjob), except
+{excluded}.
+`make docs` generates this page from the CRD.
 """
 _V1ALPHA1_INTRODUCTION = """\
 # NodeUpgradeJob v1alpha1 reference
@@ -76,6 +86,13 @@ def rollout_page() -> str:
         del status[name]
     tables = _page(_ROLLOUT_INTRODUCTION.format(excluded=_listed(NOT_IN_TEMPLATE)), whole)
     return f"{tables}\n`kubectl explain nro.status` describes the controller's own records: {_listed(_BOOKKEEPING)}.\n"
+
+
+def policy_page() -> str:
+    """Return the page for reboot policies."""
+    whole = json.loads(json.dumps(policy_crd()["spec"]["versions"][0]["schema"]["openAPIV3Schema"]))
+    del whole["properties"]["spec"]["properties"]["template"]["properties"]
+    return _page(_POLICY_INTRODUCTION.format(excluded=_listed(MANAGED_FIELDS)), whole)
 
 
 def _listed(names: Iterable[str]) -> str:

@@ -1,4 +1,4 @@
-"""Generate docs/metrics.md, reasons.md and settings.md from the code. `make docs` writes them.
+"""Generate the reference pages from the code. `make docs` writes them.
 
 A test fails if a committed page differs from the generated one.
 """
@@ -14,14 +14,14 @@ from beehive.module import ModuleSpec
 from beehive.module_metrics import COUNTER, HISTOGRAM, Metric
 from beehive.runtime import sections
 from beehive_cli.console import routes
-from tests.support.docgen import crd_reference, events, platforms, settings, state_machine
+from tests.support.docgen import commands, crd_reference, events, platforms, settings, state_machine
 
 _METRICS = """\
 # Metrics
 
 Every process, including the edge agent, serves Prometheus metrics at `/metrics` on its admin port (`runtime.admin`).
 Durations are in seconds. No metric is labelled by node. The standard `process_*` metrics are exported too.
-[Operations](operations.md) has a runbook for each alert in
+[Alerts](operations.md) has a runbook for each alert in
 `configs/prometheus/alerts.yaml`, and `configs/grafana/beehive.json` is a dashboard. `make docs` generates this page
 from the code, and a test compares it with what a real Prometheus scrapes.
 """
@@ -95,7 +95,7 @@ def reasons() -> str:
     for code, one in sorted(REASONS.items()):
         remedy = one.remedy.format(job="NAME", node="NODE").replace("run `beehive job retry NAME`", "retry")
         lines.append(f"| `{code}` | {one.phase} | {one.meaning} | {remedy} |")
-    return _REASONS + "\n".join(lines) + "\n"
+    return _REASONS + "\n".join(lines) + "\n\n" + Path(__file__).with_name("rollout_reasons.md").read_text()
 
 
 def pages(registry: Sequence[ModuleSpec]) -> dict[str, str]:
@@ -104,6 +104,8 @@ def pages(registry: Sequence[ModuleSpec]) -> dict[str, str]:
         "nodeupgradejob.md": crd_reference.page(),
         "nodeupgradejob-v1alpha1.md": crd_reference.v1alpha1_page(),
         "noderollout.md": crd_reference.rollout_page(),
+        "noderebootpolicy.md": crd_reference.policy_page(),
+        "commands.md": commands.page(),
         "design/host-state-machine.md": state_machine.page(),
         "events.md": events.page({mode: routes.declared(registry, mode) for mode in ("cloud", "hub", "edge")}),
         "metrics.md": metrics(registry),

@@ -14,6 +14,11 @@ from beehive.settings import is_struct
 _INTRODUCTION = """\
 # Settings
 
+A first installation needs only the hub's address, which is the chart value `hub.advertise`, and the repositories that
+each target may install from, which are its `allow` in `upgrader.targets`. Most change no others than these."""
+_SOURCES = """
+## Where settings come from
+
 A process reads a YAML file (`--config FILE`), then the environment, then its flags; a later source overrides an earlier
 one. Unknown settings are errors: `beehive config check FILE` lists every problem with its line, and a process that
 finds one prints the same messages and exits with code 78. `beehive config show FILE` prints the effective settings.
@@ -47,8 +52,7 @@ validates all of them and uses those of its own modules. The variables that Kube
 (`BEEHIVE_…_SERVICE_HOST`, `BEEHIVE_…_PORT=tcp://…`) are ignored. Any other unknown variable is rejected if it has a
 section's prefix or closely resembles a setting.
 
-`make docs` generates this page from the code.
-"""
+`make docs` generates this page from the code."""
 _COMMON = {
     "On hosts, in `/etc/beehive/edge.yaml` or below the chart value `agent.config`": (
         "edgehub.servers", "edgehub.proxy", "upgrader.targets", "upgrader.defaultTarget", "upgrader.images.allow",
@@ -74,10 +78,11 @@ the former names, so keep them in the file of a host whose agent may still be ro
 
 def page(sections: Mapping[str, type[Struct]]) -> str:
     """Return the text of the page. Raise KeyError with the setting's name if one has no docstring."""
-    parts = [_INTRODUCTION, "## Common settings\n\nMost installations change no others."]
+    parts = [_INTRODUCTION]
     section_of = {path: name for name, kind in sections.items() for path, *_ in _leaves(kind, name)}
     for place, paths in _COMMON.items():
         parts += [f"\n{place}:\n", *(f"* [`{path}`](#{section_of[path]})" for path in paths)]
+    parts.append(_SOURCES)
     for name, kind in sections.items():
         rows = [f"| `{path}` | {default} | {text} |" for path, default, text in _leaves(kind, name)]
         if rows:

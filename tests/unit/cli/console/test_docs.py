@@ -2,6 +2,7 @@
 
 import re
 import shlex
+import subprocess
 from collections.abc import Iterator
 from typing import Any
 
@@ -15,6 +16,7 @@ from beehive.runtime import sections
 from beehive_cli.root import beehive
 from modules.registry import MODULES
 from tests import TOP
+from tests.compat.released import RELEASES
 from tests.support.docgen.pages import declared, names
 
 PAGES = sorted([*(TOP / "docs").glob("*.md"), *(TOP / "docs/guides").glob("*.md"), TOP / "README.md"])
@@ -129,3 +131,21 @@ def test_documented_metrics_exist(name: str) -> None:
     known = {form for metric in metrics for form in (metric.name, *names(metric))}
     documented = set(re.findall(r"\bbeehive_[a-z_]+", TEXTS[name])) - {"beehive_cli"}
     assert documented - known == set()
+
+
+@pytest.mark.parametrize("commit", [*(release.commit for release in RELEASES), "HEAD"])
+def test_addresses_that_a_release_prints_still_exist(commit: str) -> None:
+    command = (
+        "git",
+        "grep",
+        "-ohE",
+        r"docs/[a-z0-9/-]+\.md(#[a-z0-9-]+)?",
+        commit,
+        "beehive",
+        "modules",
+        "cmd",
+        "configs",
+    )
+    for address in set(subprocess.check_output(command, cwd=TOP, text=True).split()):
+        file, _, anchor = address.partition("#")
+        assert anchor in {"", *anchors((TOP / file).read_text(encoding="utf-8"))}, address

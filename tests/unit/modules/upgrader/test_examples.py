@@ -12,15 +12,12 @@ from modules.upgrader.presets import PRESETS
 from modules.upgrader.targets import Targets
 from tests import TOP
 
-DOCS = TOP / "docs"
-PAGES = [
-    (DOCS / page).read_text(encoding="utf-8") for page in ("host.md", "targets.md", "upgrade-steps.md", "registries.md")
-]
-BLOCKS = [block for page in PAGES for block in re.findall(r"```yaml\n(.*?)```", page, re.DOTALL)]
+PAGE = (TOP / "docs/targets.md").read_text(encoding="utf-8")
+BLOCKS = re.findall(r"```yaml\n(.*?)```", PAGE, re.DOTALL)
 
 
 def loaded(text: str) -> Any:
-    return load(sections(MODULES), Source("host.md", text))["upgrader"]
+    return load(sections(MODULES), Source("targets.md", text))["upgrader"]
 
 
 @pytest.mark.parametrize("block", BLOCKS)
@@ -35,7 +32,7 @@ def test_own_target_example_has_the_paths_that_its_comment_names() -> None:
 
 @pytest.mark.parametrize("name", PRESETS)
 def test_table_of_presets_is_current(name: str) -> None:
-    (row,) = [line for line in PAGES[1].splitlines() if f"`{name}`" in line.partition(" | ")[0] and line[0] == "|"]
+    (row,) = [line for line in PAGE.splitlines() if f"`{name}`" in line.partition(" | ")[0] and line[0] == "|"]
     assert all(f"`{value}`" in row for value in (PRESETS[name].target.image_path, *PRESETS[name].allow))
 
 
