@@ -6,14 +6,17 @@ is a number.
 """
 
 import codecs
+import contextlib
 import json
 import re
 from collections.abc import Iterator
+from pathlib import Path
 from typing import Any, BinaryIO, NamedTuple
 
 import yaml
 
 from beehive import files
+from beehive.files import MAX_LARGE_BYTES, read_bytes
 
 MAX_BYTES = files.MAX_BYTES
 MAX_DEPTH = 100
@@ -344,3 +347,10 @@ def _merged(items: list[yaml.Node], line: int) -> list[tuple[yaml.Node, yaml.Nod
             result += [(key, value) for key, value in source.value if key.value not in known_keys]
             known_keys |= {key.value for key, _ in source.value}
     return result
+
+
+def read_yaml(path: Path | None) -> Any:
+    """Return the content of another program's YAML file, or None if it is missing or invalid."""
+    with contextlib.suppress(OSError, yaml.YAMLError, ValueError, RecursionError):
+        return yaml.safe_load(read_bytes(path, limit=MAX_LARGE_BYTES)) if path else None
+    return None

@@ -24,11 +24,11 @@ from msgspec.structs import replace
 
 from benchmarks import delivery_mirror
 from benchmarks.measure import table, write
+from modules.clients.file_digests import digest_of
+from modules.clients.images import ImageRequest, host_architecture
 from modules.upgrader.config import Config, Images, Target
-from modules.upgrader.host.files import digest_of
 from modules.upgrader.host.host import Host
 from modules.upgrader.staging import stager
-from modules.upgrader.staging.images import ImageRequest, host_architecture
 from tests.support.servers.build import build, kubernetes
 from tests.support.servers.cosign import Cosign
 from tests.support.servers.images import OciLayout

@@ -18,14 +18,12 @@ OFFERED_PARTS = (
     # The installer and the doctor must see a host as the agent does.
     "attempt.hosts",
     "attempt.record",
-    "host.*",
+    "host.interface",
     "kinds.configuration.location",
     "presets",
     "redaction",
     "targets",
     # `beehive image` must read images as a host does.
-    "staging.images",
-    "staging.images.*",
     "staging.signing",
     "staging.stager",
 )

@@ -36,6 +36,9 @@ from beehive.errors import BeehiveError, UnavailableError
 from beehive.messages.fleet import Session
 from beehive.messages.tasks import FEATURES
 from modules import upgrader
+from modules.clients.images.request import Evidence, Signature
+from modules.clients.images.signatures import Signers, check_signed
+from modules.clients.linux import resources
 from modules.rollout.plan.model import CheckResult
 from modules.taskmanager.cloud.features.drain.rules import check_access
 from modules.taskmanager.cloud.features.verification.rules import Observation
@@ -49,11 +52,9 @@ from modules.upgrader.attempt.hosts import Hosts
 from modules.upgrader.attempt.kind import Step
 from modules.upgrader.attempt.verify import baseline
 from modules.upgrader.config import Hooks, Limits, Probe, Probing
-from modules.upgrader.host.health import checks, resources
+from modules.upgrader.host.health import checks
 from modules.upgrader.host.services.service import Status
 from modules.upgrader.host.system import reboots
-from modules.upgrader.staging.images.request import Evidence, Signature
-from modules.upgrader.staging.images.signatures import Signers, check_signed
 from tests.support.decisions import attempts, kubeadm, packages
 from tests.support.decisions.table import LOCAL, row, with_directory
 from tests.support.fakes.edge_host import SCRIPT, EdgeHost, program
@@ -200,7 +201,7 @@ def trust(_root, signatures=(SIGNED,)):
 
 
 def measure(items=("mem",), text="MemTotal: 9 kB\nMemAvailable: 8 kB", error=None):
-    with mock.patch("modules.upgrader.host.health.resources.read_text", return_value=text, side_effect=error):
+    with mock.patch("modules.clients.linux.resources.read_text", return_value=text, side_effect=error):
         try:
             return getattr(checks.check_usage(items, {}, Limits()), "reason", "")
         except UnavailableError as failure:

@@ -9,11 +9,11 @@ import pytest
 from beehive.api import inventory, noderollout
 from beehive.api.node import Node
 from beehive.api.noderollout_validate import rollout_problems
+from modules.clients.images import ImageRequest
 from modules.upgrader import targets
 from modules.upgrader.config import Config, Images, Target
 from modules.upgrader.host.host import Host
 from modules.upgrader.staging import stager
-from modules.upgrader.staging.images import ImageRequest
 from tests.compat import formats
 from tests.compat.recording import padded
 from tests.compat.released import LATER

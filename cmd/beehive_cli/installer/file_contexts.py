@@ -6,8 +6,7 @@ import subprocess
 from beehive.files import read_text
 from beehive_cli.installer.host import print_progress
 from beehive_cli.installer.layout import Layout
-from modules.upgrader.host.program import selinux
-from modules.upgrader.host.services.service import COMMAND_ENVIRONMENT
+from modules.upgrader.host.interface import COMMAND_ENVIRONMENT, selinux
 
 _PROGRAMS = "/usr/local/lib/beehive/[^/]+/beehive"
 _ALIASED = _PROGRAMS.replace("/local", "")

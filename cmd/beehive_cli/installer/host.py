@@ -6,7 +6,7 @@ from pathlib import Path
 
 from beehive.errors import BeehiveError, RejectedError
 from beehive_cli.installer.layout import RECOVER, RECOVER_AGAIN, TOOL, Layout
-from modules.upgrader.host.services.systemctl_show import read_status
+from modules.upgrader.host.interface import read_status
 
 WAIT = "Wait for it, then run this again. Nothing was changed."
 

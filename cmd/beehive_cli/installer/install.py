@@ -12,7 +12,7 @@ from beehive_cli.installer.host import print_progress, systemctl
 from beehive_cli.installer.layout import AGENT, COMMANDS, PROGRAM, RECOVER, Layout, link_text
 from beehive_cli.installer.package import Package
 from modules.edgehub.config import Config as Uplink
-from modules.upgrader.host.files import Files
+from modules.upgrader.host.interface import Files
 
 PLACEHOLDER = '"cloud.example:10000"'
 """The hub's address in the shipped settings."""

@@ -7,8 +7,8 @@ from typing import NamedTuple
 from beehive.errors import RejectedError
 from beehive.files import read_text
 from beehive_cli.installer.layout import Layout
-from modules.upgrader.host.files import digest_of
-from modules.upgrader.host.names import checked_name
+from modules.clients.file_digests import digest_of
+from modules.upgrader.host.interface import checked_name
 
 
 class Package(NamedTuple):

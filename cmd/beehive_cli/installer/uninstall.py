@@ -10,10 +10,8 @@ from beehive_cli.installer import file_contexts, host, versions
 from beehive_cli.installer.layout import AGENT, COMMANDS, PROGRAM, RECOVER, RECOVER_AGAIN, TOOL, Layout, link_text
 from modules.upgrader.attempt.record import open_records
 from modules.upgrader.config import Config
-from modules.upgrader.host.files import Files
-from modules.upgrader.host.layout import Layout as UpgraderLayout
-from modules.upgrader.host.lock import Busy, Holder, take_lock
-from modules.upgrader.host.services.boot_order import own_drop_ins
+from modules.upgrader.host.interface import Busy, Files, Holder, own_drop_ins, take_lock
+from modules.upgrader.host.interface import Layout as UpgraderLayout
 
 
 def uninstall(layout: Layout, *, purge: bool) -> None:

@@ -8,10 +8,7 @@ from pathlib import Path
 
 from beehive.api.version import is_version
 from beehive_cli.installer.layout import link_text
-from modules.upgrader.host.files import Files
-from modules.upgrader.host.program import selinux
-from modules.upgrader.host.program.target import is_agent_tree
-from modules.upgrader.host.program.tree import digest_of_tree, walk
+from modules.upgrader.host.interface import Files, digest_of_tree, is_agent_tree, selinux, walk
 
 
 def switch(files: Files, lib: Path, tree: Path, version: str) -> bool:

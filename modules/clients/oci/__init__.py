@@ -30,3 +30,6 @@ LAYER_TYPES: Final = (
 )
 ACCEPT: Final = ", ".join(MANIFEST_TYPES + INDEX_TYPES)
 """The `Accept` header of a request for a manifest."""
+PROGRAMS_IN_IMAGE = "/usr/local/bin"
+RELEASE_IN_IMAGE = "/release"
+"""Where `image build` puts the single files of a user's own service, and the content of its archive or directory."""

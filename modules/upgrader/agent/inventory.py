@@ -12,6 +12,7 @@ from typing import NamedTuple
 from beehive.api.inventory import HOST_UP, Health, TargetInfo
 from beehive.errors import UnavailableError
 from beehive.messages.host import HostDescribed
+from modules.clients.images import host_architecture
 from modules.upgrader import presets
 from modules.upgrader.attempt.hosts import Hosts
 from modules.upgrader.attempt.record import all_records
@@ -22,7 +23,6 @@ from modules.upgrader.host.kubernetes import kubeadm
 from modules.upgrader.host.process_supervisor import start_ticks
 from modules.upgrader.host.system import reboots
 from modules.upgrader.host.system.ownership import foreign_owner
-from modules.upgrader.staging.images import host_architecture
 from modules.upgrader.versions.provenance import find_installation, find_withdrawn, list_changes
 from modules.upgrader.versions.prune import list_versions
 

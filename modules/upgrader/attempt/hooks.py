@@ -6,12 +6,12 @@ import shlex
 from msgspec.structs import replace
 
 from beehive.errors import RejectedError
+from modules.clients.linux.kill import kill_leftovers, mark
 from modules.upgrader.attempt.executor import Part
 from modules.upgrader.attempt.phases import TERMINAL, UNDO
 from modules.upgrader.attempt.record import Plan
 from modules.upgrader.config import Hook
 from modules.upgrader.host.execution.external import Ended, describe_end, fill_placeholders, placeholders
-from modules.upgrader.host.execution.kill import kill_leftovers, mark
 from modules.upgrader.host.execution.root_shell import RootShell, login_environment
 from modules.upgrader.host.host import Host
 from modules.upgrader.host.names import keadm_log

@@ -18,16 +18,17 @@ from msgspec.structs import replace
 from beehive.api.remarks import FILES_IN_USE, KILLED_AT_STOP, LEFT_RUNNING, WORKERS_KILLED
 from beehive.errors import RejectedError
 from beehive.text import some
+from modules.clients.linux import procfs
+from modules.clients.linux.kill import kill_processes
+from modules.clients.linux.procfs import FileSet, Process
 from modules.upgrader.attempt.change import MANUAL_LIMIT
 from modules.upgrader.attempt.executor import Part
 from modules.upgrader.attempt.phases import UNDO, Phase
 from modules.upgrader.attempt.record import Record, all_records
 from modules.upgrader.host.backups import covered
-from modules.upgrader.host.execution.kill import kill_processes
 from modules.upgrader.host.names import keadm_log
-from modules.upgrader.host.services import procfs, systemd
+from modules.upgrader.host.services import systemd
 from modules.upgrader.host.services.process import ProcessServices, boot_id
-from modules.upgrader.host.services.procfs import FileSet, Process
 from modules.upgrader.host.services.service import Service
 
 _BY_IMPORTANCE = (KILLED_AT_STOP, FILES_IN_USE, WORKERS_KILLED, LEFT_RUNNING)

@@ -13,14 +13,14 @@ from typing import Any
 
 from msgspec.structs import replace
 
+from beehive.documents import read_yaml
 from beehive.errors import UnavailableError
 from beehive.files import read_text
+from modules.clients.rancher import Options, flag
 from modules.upgrader import presets
 from modules.upgrader.config import Config, Target
-from modules.upgrader.host.files import read_yaml
 from modules.upgrader.host.health.probes import CONNECTED, HTTP, LEASE, ProbeSpec, spec_of
 from modules.upgrader.host.kubernetes import kubeadm
-from modules.upgrader.host.kubernetes.rancher import Options, flag
 from modules.upgrader.host.layout import Layout
 from modules.upgrader.host.services.service import Service, ServiceManager, Unit
 

@@ -3,7 +3,6 @@
 import contextlib
 import errno
 import fcntl
-import hashlib
 import os
 import shutil
 import stat
@@ -12,14 +11,13 @@ from collections import deque
 from collections.abc import Callable, Iterator
 from concurrent.futures import Future, ThreadPoolExecutor
 from pathlib import Path
-from typing import Any, TypeAlias, TypeVar
+from typing import TypeAlias, TypeVar
 
 import msgspec
-import yaml
 
 from beehive import files
 from beehive.files import MAX_LARGE_BYTES, read_bytes
-from modules.upgrader.host.execution import syscalls
+from modules.clients.linux import syscalls
 
 _T = TypeVar("_T")
 _CHUNK = 1024 * 1024
@@ -251,34 +249,10 @@ class _BackgroundSyncs:
             os.close(descriptor)
 
 
-def digest_of(path: Path | str) -> str:
-    """Return the `sha256:…` digest of a file, or an empty string if the path is missing or is no regular file."""
-    try:
-        if not stat.S_ISREG(os.stat(path).st_mode):  # noqa: PTH116 - a pipe or a device may never end
-            return ""
-        descriptor = os.open(path, os.O_RDONLY | os.O_CLOEXEC)
-    except (FileNotFoundError, NotADirectoryError):
-        return ""
-    try:
-        digest = hashlib.sha256()
-        while data := os.read(descriptor, _SMALL):
-            digest.update(data)
-        return f"sha256:{digest.hexdigest()}"
-    finally:
-        os.close(descriptor)
-
-
 def read_json(path: Path, wanted: type[_T]) -> _T | None:
     """Return the content of a JSON file, or None if it is missing or damaged."""
     with contextlib.suppress(OSError, msgspec.MsgspecError):
         return msgspec.json.decode(read_bytes(path, limit=MAX_LARGE_BYTES), type=wanted)
-    return None
-
-
-def read_yaml(path: Path | None) -> Any:
-    """Return the content of another program's YAML file, or None if it is missing or invalid."""
-    with contextlib.suppress(OSError, yaml.YAMLError, ValueError, RecursionError):
-        return yaml.safe_load(read_bytes(path, limit=MAX_LARGE_BYTES)) if path else None
     return None
 
 

@@ -11,12 +11,12 @@ from msgspec.structs import replace
 from beehive.api.nodeupgradejob import Build
 from beehive.backoff import doubling
 from beehive.errors import RejectedError
+from modules.clients.images import Access, ImageRequest
+from modules.clients.images.fetch import PartlyRejectedError
 from modules.clients.oci.registry import RegistryUnavailableError
 from modules.upgrader.host.health.checks import CheckFailure
 from modules.upgrader.host.host import Host
 from modules.upgrader.staging import further_images, published, stager
-from modules.upgrader.staging.images import Access, ImageRequest
-from modules.upgrader.staging.images.fetch import PartlyRejectedError
 
 REPORT_INTERVAL = 15.0
 """The minimum seconds between two reports of the bytes received. Each report costs the cloud a status write."""

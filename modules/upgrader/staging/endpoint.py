@@ -8,13 +8,13 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from beehive.errors import RejectedError, UnavailableError
+from modules.clients.images.runtime.files import RuntimeFiles, load_yaml
+from modules.clients.rancher import Options, flag, is_true
 from modules.upgrader import presets
 from modules.upgrader.config import Config, NamedTarget
 from modules.upgrader.host.discovery import kubelet_files
 from modules.upgrader.host.host import Host
-from modules.upgrader.host.kubernetes.rancher import Options, flag, is_true
 from modules.upgrader.host.layout import Layout
-from modules.upgrader.staging.images.runtime.files import RuntimeFiles, load_yaml
 from modules.upgrader.targets import Targets
 
 _CONTAINERD = "/run/containerd/containerd.sock"

@@ -16,19 +16,19 @@ from msgspec import Struct
 
 from beehive.errors import RejectedError, UnavailableError
 from beehive.files import read_bytes
+from modules.clients.file_digests import digest_of
+from modules.clients.images import Access, ImageRequest, containerd, host_architecture, image_directory
+from modules.clients.images.export import written_names
+from modules.clients.images.fetch import save
+from modules.clients.images.request import Evidence
+from modules.clients.images.signatures import check_signed
+from modules.clients.linux import resources
 from modules.clients.oci.reference import DEFAULT_HOST, Tagged, parse_tagged, tag_of
-from modules.upgrader.host.files import digest_of
-from modules.upgrader.host.health import resources
 from modules.upgrader.host.health.checks import CheckFailure, DiskSpace, check_disk_space
 from modules.upgrader.host.host import Host
 from modules.upgrader.host.services.service import COMMAND_ENVIRONMENT
 from modules.upgrader.redaction import with_last_log_line
 from modules.upgrader.staging import signing, stager
-from modules.upgrader.staging.images import Access, ImageRequest, containerd, host_architecture, image_directory
-from modules.upgrader.staging.images.export import written_names
-from modules.upgrader.staging.images.fetch import save
-from modules.upgrader.staging.images.request import Evidence
-from modules.upgrader.staging.images.signatures import check_signed
 
 _PREFIX = "beehive-"
 

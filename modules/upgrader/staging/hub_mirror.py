@@ -10,12 +10,12 @@ import msgspec
 
 from beehive.files import Files
 from beehive.messages.uplink import HubMirror
+from modules.clients.images import RegistrySource
 from modules.clients.oci.reference import Repository
 from modules.clients.oci.registry import Tls
 from modules.upgrader.config import Config
 from modules.upgrader.host.files import read_json
 from modules.upgrader.host.layout import Layout
-from modules.upgrader.staging.images import RegistrySource
 
 
 def remember(config: Config, mirror: HubMirror | None) -> None:

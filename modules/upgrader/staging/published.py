@@ -7,6 +7,7 @@ from msgspec.structs import replace
 
 from beehive.api.version import is_any_version, same
 from beehive.errors import RejectedError, UnavailableError
+from modules.clients.images import Access, ImageRequest
 from modules.clients.oci.registry import RegistryUnavailableError
 from modules.upgrader.host.application import records
 from modules.upgrader.host.application.trees import Tree, places_of, trees_of
@@ -14,7 +15,6 @@ from modules.upgrader.host.backups.covered import disk_of
 from modules.upgrader.host.health.preflight import viewer
 from modules.upgrader.host.host import Host
 from modules.upgrader.staging import stager
-from modules.upgrader.staging.images import Access, ImageRequest
 
 _log = logging.getLogger(__name__)
 

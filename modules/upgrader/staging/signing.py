@@ -6,10 +6,10 @@ The key files are read for each check, so a key can be replaced without restarti
 from pathlib import Path
 
 from beehive.errors import RejectedError
+from modules.clients.images.signatures import Signers, read_keys
 from modules.clients.oci.credentials import canonical
 from modules.clients.oci.reference import Repository, matches, parse_repository
 from modules.upgrader.config import Images
-from modules.upgrader.staging.images.signatures import Signers, read_keys
 
 _MAX_KEY_FILE = 1024 * 1024
 

@@ -16,25 +16,8 @@ from beehive.api.remarks import LEFT_OUT
 from beehive.api.version import same
 from beehive.errors import RejectedError, UnavailableError
 from beehive.text import some
-from modules.upgrader.config import Config, Images
-from modules.upgrader.host import view
-from modules.upgrader.host.application.environments import relocate_program
-from modules.upgrader.host.backups.covered import size_of_data, size_of_installed
-from modules.upgrader.host.backups.sequence import next_number
-from modules.upgrader.host.files import Files, digest_of, read_json
-from modules.upgrader.host.health import resources
-from modules.upgrader.host.health.checks import CheckFailure, DiskSpace, check_disk_space
-from modules.upgrader.host.health.preflight import viewer
-from modules.upgrader.host.host import Host
-from modules.upgrader.host.kubernetes import kubeadm
-from modules.upgrader.host.kubernetes.new_kubelet import check_kubelet
-from modules.upgrader.host.layout import KEADM, MANIFEST, RELEASE, Layout
-from modules.upgrader.host.pathset.model import shown
-from modules.upgrader.host.program.keadm import is_upstream_keadm
-from modules.upgrader.host.program.tree import combined, digest_of_all, digest_of_tree, size_of_tree, walk
-from modules.upgrader.host.program.version_probe import version_of
-from modules.upgrader.staging import hub_mirror, signing
-from modules.upgrader.staging.images import (
+from modules.clients.file_digests import digest_of
+from modules.clients.images import (
     Access,
     ArchiveSource,
     ImageRequest,
@@ -54,10 +37,28 @@ from modules.upgrader.staging.images import (
     resolve,
     runtime,
 )
-from modules.upgrader.staging.images.fetch import HubRefusedError
-from modules.upgrader.staging.images.pace import shared
-from modules.upgrader.staging.images.request import Evidence
-from modules.upgrader.staging.images.signatures import SignatureError, check_signed
+from modules.clients.images.fetch import HubRefusedError
+from modules.clients.images.pace import shared
+from modules.clients.images.request import Evidence
+from modules.clients.images.signatures import SignatureError, check_signed
+from modules.clients.linux import resources
+from modules.upgrader.config import Config, Images
+from modules.upgrader.host import view
+from modules.upgrader.host.application.environments import relocate_program
+from modules.upgrader.host.backups.covered import size_of_data, size_of_installed
+from modules.upgrader.host.backups.sequence import next_number
+from modules.upgrader.host.files import Files, read_json
+from modules.upgrader.host.health.checks import CheckFailure, DiskSpace, check_disk_space
+from modules.upgrader.host.health.preflight import viewer
+from modules.upgrader.host.host import Host
+from modules.upgrader.host.kubernetes import kubeadm
+from modules.upgrader.host.kubernetes.new_kubelet import check_kubelet
+from modules.upgrader.host.layout import KEADM, MANIFEST, RELEASE, Layout
+from modules.upgrader.host.pathset.model import shown
+from modules.upgrader.host.program.keadm import is_upstream_keadm
+from modules.upgrader.host.program.tree import combined, digest_of_all, digest_of_tree, size_of_tree, walk
+from modules.upgrader.host.program.version_probe import version_of
+from modules.upgrader.staging import hub_mirror, signing
 from modules.upgrader.staging.wanted import kubeadm_programs, wanted_files
 
 KEADM_IN_IMAGE = "/usr/local/bin/keadm"

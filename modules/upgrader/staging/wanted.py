@@ -3,14 +3,15 @@
 import contextlib
 from pathlib import Path, PurePosixPath
 
+from modules.clients.images import WantedFile
+from modules.clients.images.elf import HEADER_SIZE, machine
+from modules.clients.images.request import Policy
+from modules.clients.oci import PROGRAMS_IN_IMAGE, RELEASE_IN_IMAGE
 from modules.upgrader.host import view
 from modules.upgrader.host.host import Host
 from modules.upgrader.host.kubernetes import kubeadm
 from modules.upgrader.host.layout import Layout
-from modules.upgrader.presets import PACKAGES_IN_IMAGE, PROGRAMS_IN_IMAGE, RELEASE_IN_IMAGE
-from modules.upgrader.staging.images import WantedFile
-from modules.upgrader.staging.images.elf import HEADER_SIZE, machine
-from modules.upgrader.staging.images.request import Policy
+from modules.upgrader.presets import PACKAGES_IN_IMAGE
 
 
 def kubeadm_programs(layout: Layout) -> tuple[str, ...]:

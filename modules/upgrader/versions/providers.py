@@ -11,12 +11,12 @@ from pathlib import Path
 from msgspec.structs import replace
 
 from beehive.errors import RejectedError
+from modules.clients.file_digests import digest_of
+from modules.clients.linux.kill import kill_leftovers, mark
 from modules.upgrader.attempt.record import Plan
 from modules.upgrader.config import Provider
 from modules.upgrader.host.execution.external import describe_end, fill_placeholders, placeholders
-from modules.upgrader.host.execution.kill import kill_leftovers, mark
 from modules.upgrader.host.execution.root_shell import RootShell, login_environment
-from modules.upgrader.host.files import digest_of
 from modules.upgrader.host.health.checks import IMAGE_KEADM, KEADM
 from modules.upgrader.host.health.preflight import host_view
 from modules.upgrader.host.host import Host

@@ -20,6 +20,7 @@ from beehive.api.remarks import NEW_VOLUME, NO_LONGER_NAMED, NOT_RESTORED, REWOU
 from beehive.api.version import same
 from beehive.errors import RejectedError
 from beehive.text import some
+from modules.clients.linux.resources import disk_free
 from modules.upgrader import presets
 from modules.upgrader.host import discovery
 from modules.upgrader.host.application.rollback import Edits
@@ -30,7 +31,6 @@ from modules.upgrader.host.backups.named_paths import NamedPaths
 from modules.upgrader.host.backups.older_backups import listing_of
 from modules.upgrader.host.backups.units import misplaced_unit
 from modules.upgrader.host.health import preflight
-from modules.upgrader.host.health.resources import disk_free
 from modules.upgrader.host.host import Host
 from modules.upgrader.host.layout import JOBS_DROP_IN
 from modules.upgrader.host.names import keadm_log

@@ -11,13 +11,13 @@ from msgspec import Struct
 
 from beehive.api.version import numbers
 from beehive.errors import RejectedError, UnavailableError
+from modules.clients.rancher import Options
 from modules.upgrader import presets
 from modules.upgrader.host.execution.external import fill_placeholders
 from modules.upgrader.host.files import read_json
 from modules.upgrader.host.health.probes import COMMAND, Prober, ProbeSpec
 from modules.upgrader.host.host import Host
 from modules.upgrader.host.kubernetes.etcd_data import cluster_version
-from modules.upgrader.host.kubernetes.rancher import Options
 from modules.upgrader.host.names import keadm_log
 from modules.upgrader.host.pathset.database import copy_database
 

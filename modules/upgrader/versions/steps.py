@@ -11,6 +11,7 @@ from beehive.api.nodeupgradejob import BACK_UP, CHECK, ROLL_BACK, UPGRADE, Build
 from beehive.api.reasons import ReasonCode
 from beehive.api.version import is_newer
 from beehive.errors import RejectedError, UnavailableError
+from modules.clients.images import ImageRequest
 from modules.upgrader.attempt.change import Restorer
 from modules.upgrader.attempt.executor import Attempt, Workflow
 from modules.upgrader.attempt.kind import PREFETCH, Kind, Outcome, Step
@@ -32,7 +33,6 @@ from modules.upgrader.host.lock import Busy, take_lock
 from modules.upgrader.host.system.package_database import installed_builds
 from modules.upgrader.staging import stager
 from modules.upgrader.staging.download import Download
-from modules.upgrader.staging.images import ImageRequest
 from modules.upgrader.versions import datastore, planning, requests
 from modules.upgrader.versions.provenance import is_revised
 from modules.upgrader.versions.providers import check_provider, check_signable

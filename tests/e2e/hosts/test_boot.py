@@ -6,9 +6,10 @@ from pathlib import Path
 import pytest
 from msgspec.structs import replace
 
+from modules.clients.file_digests import digest_of
 from modules.upgrader.attempt.phases import UNDO, Phase
 from modules.upgrader.attempt.record import save_record
-from modules.upgrader.host.files import Files, digest_of
+from modules.upgrader.host.files import Files
 from tests.support.hosts.cuts import classify_host, is_settled, moments, reached
 from tests.support.hosts.edge import NEW, OLD, UID, UNIT, Edge
 from tests.support.hosts.forge import HostFactory

@@ -10,10 +10,11 @@ from pathlib import Path
 import pytest
 from msgspec.structs import replace
 
+from modules.clients.file_digests import digest_of
 from modules.upgrader.attempt.request import load_request, write_request
 from modules.upgrader.attempt.stopping import remarks_on_processes
 from modules.upgrader.config import Config
-from modules.upgrader.host.files import Files, digest_of
+from modules.upgrader.host.files import Files
 from tests.support.hosts.cuts import classify_host, is_settled
 from tests.support.hosts.edge import NEW, OLD, Edge
 from tests.support.hosts.machine import wait_until

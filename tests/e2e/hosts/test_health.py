@@ -11,9 +11,10 @@ import subprocess
 import pytest
 from msgspec.structs import replace
 
+from modules.clients.file_digests import digest_of
 from modules.upgrader.attempt.phases import Phase
 from modules.upgrader.attempt.request import load_request, write_request
-from modules.upgrader.host.files import Files, digest_of
+from modules.upgrader.host.files import Files
 from tests.support.hosts.database import make_database
 from tests.support.hosts.edge import EDGECORE, PYTHON
 from tests.support.hosts.machine import wait_until

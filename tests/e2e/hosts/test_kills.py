@@ -11,7 +11,7 @@ from dataclasses import dataclass
 import pytest
 
 from beehive.messages.tasks import TaskReport
-from modules.upgrader.host.files import digest_of
+from modules.clients.file_digests import digest_of
 from tests.support.hosts.cuts import reached
 from tests.support.hosts.edge import NEW, OLD, Edge
 from tests.support.hosts.forge import HostFactory

@@ -5,10 +5,11 @@ from collections.abc import Callable
 import pytest
 
 from beehive.messages.host import Waiting
+from modules.clients.file_digests import digest_of
 from modules.upgrader.attempt.confirmation import load_decision, wait_for
 from modules.upgrader.attempt.record import open_records
 from modules.upgrader.host.backups.backup import load_backup
-from modules.upgrader.host.files import Files, digest_of
+from modules.upgrader.host.files import Files
 from tests.support.hosts.edge import NEW, OLD, UID, Edge
 from tests.support.hosts.machine import wait_until
 from tests.support.servers.standins import Variant, standin

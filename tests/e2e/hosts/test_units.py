@@ -6,9 +6,10 @@ from collections.abc import Callable
 import msgspec
 import pytest
 
+from modules.clients.file_digests import digest_of
 from modules.upgrader.attempt.request import read_request, settings_of, write_request
 from modules.upgrader.config import Provider
-from modules.upgrader.host.files import Files, digest_of
+from modules.upgrader.host.files import Files
 from modules.upgrader.host.names import unit_key
 from tests.support.hosts.edge import NEW, OLD, UID, Edge
 from tests.support.hosts.machine import wait_until

@@ -9,9 +9,9 @@ from pathlib import Path
 
 import pytest
 
+from modules.clients.file_digests import digest_of
 from modules.upgrader.attempt.phases import Phase
 from modules.upgrader.attempt.record import Record
-from modules.upgrader.host.files import digest_of
 from tests.support.hosts.edge import NEW, OLD, UNIT, Edge
 from tests.support.hosts.machine import wait_until
 from tests.support.hosts.rounds import unit_list

@@ -9,11 +9,11 @@ from msgspec.structs import replace
 
 from beehive.errors import RejectedError
 from beehive.messages.uplink import CloudReached
+from modules.clients.images import pace
 from modules.clients.oci.registry import RegistryUnavailableError
 from modules.upgrader.host.host import Host
 from modules.upgrader.staging import further_images, hub_mirror
 from modules.upgrader.staging.download import Download
-from modules.upgrader.staging.images import pace
 from tests.support.fakes.edge_host import NEW
 from tests.support.hub.channel import anyio_backend
 from tests.support.hub.loopback import edge

@@ -14,9 +14,9 @@ import pytest
 import trustme
 
 from beehive.errors import BeehiveError
-from modules.upgrader.staging.images import Access, ImageRequest, parse_repository, resolve
-from modules.upgrader.staging.images.runtime import containerd_config, registry_sources
-from modules.upgrader.staging.images.runtime.files import RuntimeFiles
+from modules.clients.images import Access, ImageRequest, parse_repository, resolve
+from modules.clients.images.runtime import containerd_config, registry_sources
+from modules.clients.images.runtime.files import RuntimeFiles
 from tests.support.servers.containerd import containerd, for_this_version, version
 from tests.support.upgrader.fake_registry import FakeRegistry, FakeResponse
 

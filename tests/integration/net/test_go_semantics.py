@@ -4,12 +4,12 @@ import itertools
 import json
 import subprocess
 
-from modules.upgrader.staging.images import ImageRequest, LayoutSource
-from modules.upgrader.staging.images.fetch import save
-from modules.upgrader.staging.images.runtime.files import RuntimeFiles
-from modules.upgrader.staging.images.runtime.rancher import parse_registries
-from modules.upgrader.staging.images.runtime.rewrite import replace_all
-from modules.upgrader.staging.images.runtime.routes import TlsFiles
+from modules.clients.images import ImageRequest, LayoutSource
+from modules.clients.images.fetch import save
+from modules.clients.images.runtime.files import RuntimeFiles
+from modules.clients.images.runtime.rancher import parse_registries
+from modules.clients.images.runtime.rewrite import replace_all
+from modules.clients.images.runtime.routes import TlsFiles
 from tests.support.servers.build import Program, build
 from tests.support.servers.images import OciLayout
 

@@ -11,13 +11,13 @@ import pytest
 
 from beehive.errors import BeehiveError, RejectedError, UnavailableError
 from beehive.messages.uplink import CloudReached, LinkState
+from modules.clients.images import Access, ImageRequest, RegistrySource, resolve
 from modules.clients.kube.client import Client
 from modules.clients.kube.connection import Connection
 from modules.edgehub.join import join
 from modules.informer import Config
 from modules.upgrader.config import Cloud
 from modules.upgrader.keadm.cloud_report import Identity, load_identity, post
-from modules.upgrader.staging.images import Access, ImageRequest, RegistrySource, resolve
 from tests.support.hub.loopback import edge, hub, until
 from tests.support.hub.mirror import download
 from tests.support.servers.images import installation_package

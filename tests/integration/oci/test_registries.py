@@ -9,19 +9,11 @@ import subprocess
 import pytest
 
 from beehive.errors import RejectedError
+from modules.clients.images import Access, ArchiveSource, ImageRequest, RegistrySource, WantedFile, fetch, resolve
 from modules.digests.config import Config as DigestsConfig
 from modules.digests.registry import fetch_manifest
 from modules.upgrader.config import Config, Images
 from modules.upgrader.staging import stager
-from modules.upgrader.staging.images import (
-    Access,
-    ArchiveSource,
-    ImageRequest,
-    RegistrySource,
-    WantedFile,
-    fetch,
-    resolve,
-)
 from tests.support.servers.containerd import containerd
 from tests.support.servers.images import installation_package
 from tests.support.servers.registry import PASSWORD, USER, Registry

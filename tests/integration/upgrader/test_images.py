@@ -13,7 +13,7 @@ from pathlib import Path
 import pytest
 
 from beehive.errors import RejectedError, UnavailableError
-from modules.upgrader.staging.images import (
+from modules.clients.images import (
     Access,
     ArchiveSource,
     Fetched,

@@ -2,7 +2,8 @@
 
 import pytest
 
-from modules.upgrader.host.files import Files, digest_of
+from modules.clients.file_digests import digest_of
+from modules.upgrader.host.files import Files
 from modules.upgrader.keadm import main
 from tests.support.fakes.edge_host import NEW, OLD, EdgeHost, program
 from tests.support.servers.images import installation_package

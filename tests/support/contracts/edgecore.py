@@ -15,10 +15,11 @@ import pytest
 import yaml
 
 from beehive.errors import RejectedError
+from modules.clients.file_digests import digest_of
 from modules.upgrader.config import Config, Target
 from modules.upgrader.host.backups.backup import load_backup
 from modules.upgrader.host.backups.backup_writer import make_backup
-from modules.upgrader.host.files import Files, digest_of
+from modules.upgrader.host.files import Files
 from modules.upgrader.host.layout import Layout
 from modules.upgrader.host.program import buildinfo
 from modules.upgrader.host.program.keadm import is_upstream_keadm

@@ -14,16 +14,17 @@ from msgspec.structs import replace
 from beehive.config import Duration
 from beehive.journal import Journal
 from beehive.messages.tasks import TaskReport, TaskSpec
+from modules.clients.file_digests import digest_of
+from modules.clients.images import in_full
 from modules.taskmanager.edge.module import RECORD
 from modules.taskmanager.edge.state import Attempt
 from modules.taskmanager.edge.state import Record as Kept
 from modules.upgrader.attempt.record import Record, load_record
 from modules.upgrader.attempt.request import AttemptRequest, settings_of, write_request
 from modules.upgrader.config import Config, Images, Target
-from modules.upgrader.host.files import Files, digest_of
+from modules.upgrader.host.files import Files
 from modules.upgrader.host.layout import MANIFEST, Layout
 from modules.upgrader.host.names import attempt_key, unit_key
-from modules.upgrader.staging.images import in_full
 from modules.upgrader.staging.stager import Extracted
 from tests import TOP, VERSION
 from tests.support.hosts import python

@@ -3,8 +3,8 @@
 import os
 from pathlib import Path
 
+from modules.clients.file_digests import digest_of
 from modules.upgrader.attempt.record import open_records
-from modules.upgrader.host.files import digest_of
 from tests.support.hosts.database import damage
 from tests.support.hosts.edge import NEW, OLD, Edge
 from tests.support.hosts.machine import wait_until

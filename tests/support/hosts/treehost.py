@@ -5,8 +5,8 @@ import tempfile
 from functools import cache
 from pathlib import Path
 
+from modules.clients.file_digests import digest_of
 from modules.upgrader.config import Target
-from modules.upgrader.host.files import digest_of
 from modules.upgrader.host.program.tree import digest_of_tree
 from tests.support.hosts.edge import Edge
 

@@ -13,13 +13,13 @@ import msgspec
 import modules.cloudhub
 from beehive.api.nodeupgradejob import NodeUpgradeJob
 from beehive.messages.kubernetes import Jobs, ListJobs
+from modules.clients.images import Access, ImageRequest, RegistrySource, WantedFile, fetch
 from modules.clients.net import trust
 from modules.clients.oci.reference import parse_repository
 from modules.clients.oci.registry import Tls
 from modules.cloudhub import metrics
 from modules.cloudhub.config import Mirror
 from modules.edgehub import identity
-from modules.upgrader.staging.images import Access, ImageRequest, RegistrySource, WantedFile, fetch
 from tests.support.hub.loopback import Hub, Secrets, hub
 
 VERSION, PROGRAM = "v1.34.3", "/usr/local/bin/kubelet"

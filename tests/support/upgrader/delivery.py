@@ -10,10 +10,10 @@ from msgspec.structs import replace
 
 from beehive_cli.errors import run_command
 from beehive_cli.image import image
+from modules.clients.images import ImageRequest, host_architecture
 from modules.upgrader.host.host import Host
 from modules.upgrader.staging import stager
 from modules.upgrader.staging.download import Download
-from modules.upgrader.staging.images import ImageRequest, host_architecture
 from tests.support.fakes.edge_host import NEW, OLD, EdgeHost, program
 from tests.support.servers.images import Files, OciLayout
 

@@ -22,6 +22,8 @@ from msgspec.structs import asdict, replace
 
 from beehive import text
 from beehive.errors import RejectedError
+from modules.clients.images import host_architecture
+from modules.clients.oci import RELEASE_IN_IMAGE
 from modules.upgrader.config import Images
 from modules.upgrader.host.system import shared_files
 from modules.upgrader.keadm import commands, dry_run
@@ -29,8 +31,6 @@ from modules.upgrader.keadm.adding import command, own_paths, proposal
 from modules.upgrader.keadm.adding.findings import Report
 from modules.upgrader.keadm.adding.running import RunningService
 from modules.upgrader.keadm.attempts import run_attempt
-from modules.upgrader.presets import RELEASE_IN_IMAGE
-from modules.upgrader.staging.images import host_architecture
 from modules.upgrader.versions import planning
 from tests.support.upgrader import application_judge as judge
 from tests.support.upgrader import image_builder

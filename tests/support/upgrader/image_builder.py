@@ -11,7 +11,7 @@ from typing import Any
 
 import zstandard
 
-from modules.upgrader.staging.images import ImageRequest, WantedFile
+from modules.clients.images import ImageRequest, WantedFile
 
 OCI = "application/vnd.oci.image"
 DOCKER = "application/vnd.docker"

@@ -8,11 +8,11 @@ from pathlib import Path
 
 from beehive.config import Duration
 from beehive.messages.host import AttemptResult
+from modules.clients.file_digests import digest_of
 from modules.upgrader.attempt.phases import Phase
 from modules.upgrader.attempt.record import Plan, Record, load_record, open_records, save_record, unreported_records
 from modules.upgrader.config import Config, Target
 from modules.upgrader.host.backups.backup_writer import make_backup
-from modules.upgrader.host.files import digest_of
 from modules.upgrader.host.host import Host
 from modules.upgrader.host.lock import Holder, take_lock
 from modules.upgrader.host.pathset.database import copy_database

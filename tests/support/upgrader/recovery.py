@@ -5,10 +5,10 @@ from pathlib import Path
 
 import msgspec
 
+from modules.clients.file_digests import digest_of
 from modules.upgrader.attempt.phases import Phase
 from modules.upgrader.attempt.record import Plan, Record, save_record
 from modules.upgrader.host.backups.backup_writer import make_backup
-from modules.upgrader.host.files import digest_of
 from modules.upgrader.keadm import main
 from tests.support.fakes.edge_host import EdgeHost
 from tests.support.fakes.memory_host import NEW, OLD, MemoryHost

@@ -5,7 +5,7 @@ import json
 from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.asymmetric import ec
 
-from modules.upgrader.staging.images.request import Signature
+from modules.clients.images.request import Signature
 
 KEY = ec.generate_private_key(ec.SECP256R1())
 DIGEST = f"sha256:{'a' * 64}"

@@ -20,16 +20,13 @@ from beehive_cli.console.doctor.host_images import registries
 from beehive_cli.console.doctor.host_selinux import labels_and_denials
 from beehive_cli.console.output import format_duration, until
 from modules import control, upgrader
+from modules.clients.linux.resources import disk_free, disk_percent
 from modules.clients.net import trust
 from modules.clients.net.proxy import choose, for_hub
 from modules.edgehub import identity, renewal
 from modules.edgehub.clock import SET_CLOCK, hub_time
 from modules.upgrader.attempt.hosts import Hosts
-from modules.upgrader.host.backups import restorable
-from modules.upgrader.host.health import preflight
-from modules.upgrader.host.health.agent_probe import agent_link
-from modules.upgrader.host.health.resources import disk_free, disk_percent
-from modules.upgrader.host.system.shared_files import shared_paths_of
+from modules.upgrader.host.interface import agent_link, check_target, restorable, shared_paths_of
 from modules.upgrader.kinds.configuration.location import allowed_fields_that_run_programs
 from modules.upgrader.redaction import describe_error
 from modules.upgrader.staging.stager import disk_space
@@ -200,7 +197,7 @@ class HostDoctor:
         for name, host in installed.items():
             unit = f"{host.service.name}.service"
             try:
-                current = preflight.check_target(host)
+                current = check_target(host)
             except RejectedError as error:
                 problem, _, remedy = error.reason.rpartition("; ")  # A remedy, if there is one, comes last.
                 if problem:

@@ -8,12 +8,12 @@ from msgspec.structs import replace
 
 from beehive.errors import BeehiveError, RejectedError
 from beehive_cli.console.doctor.findings import Check, Finding
+from modules.clients.images import ImageRequest, RegistrySource, registry
+from modules.clients.images.request import Limits
 from modules.clients.oci.reference import parse_repository
 from modules.clients.oci.registry import ImageNotFoundError
 from modules.upgrader.attempt.hosts import Hosts
 from modules.upgrader.config import Config
-from modules.upgrader.staging.images import ImageRequest, RegistrySource, registry
-from modules.upgrader.staging.images.request import Limits
 from modules.upgrader.staging.signing import signers_of
 from modules.upgrader.staging.stager import access_of, sources_of
 

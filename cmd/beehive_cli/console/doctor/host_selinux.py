@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 
 from beehive_cli.console.doctor.findings import Check, Finding
-from modules.upgrader.host.program import selinux
+from modules.upgrader.host.interface import selinux
 
 _TAIL = 8 * 1024 * 1024
 _RECENT = 3600

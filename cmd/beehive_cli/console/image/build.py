@@ -15,11 +15,11 @@ from beehive_cli.console.image.acceptance import check_accepted
 from beehive_cli.console.image.archives import links_of_environments, modes_in
 from beehive_cli.console.image.repository import Writer, describe
 from modules.clients import oci
+from modules.clients.images.images import Images
 from modules.clients.oci.manifest import read_document
 from modules.clients.oci.model import Descriptor, Index
 from modules.clients.oci.reference import content_digest
 from modules.clients.oci.registry import ImageNotFoundError
-from modules.upgrader.staging.images.images import Images
 
 Json = dict[str, object]
 

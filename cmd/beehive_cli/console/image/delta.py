@@ -12,19 +12,19 @@ from msgspec import Struct
 
 from beehive.errors import RejectedError
 from beehive_cli.console.image.repository import Writer, describe
+from modules.clients.images import delta as artifact
+from modules.clients.images.delta import Delta, Patch
+from modules.clients.images.images import Images
+from modules.clients.images.layers import Tree
+from modules.clients.images.request import ImageRequest, Limits, WantedFile
+from modules.clients.images.resolver import Found, resolve_image
+from modules.clients.images.unpack import Layer, extract, read_layer, read_tree
 from modules.clients.oci.manifest import CONFIG, decode, read_document
 from modules.clients.oci.model import Index
 from modules.clients.oci.reference import tag_of
 from modules.clients.oci.registry import ImageNotFoundError
 from modules.upgrader import presets
 from modules.upgrader.config import Target
-from modules.upgrader.staging.images import delta as artifact
-from modules.upgrader.staging.images.delta import Delta, Patch
-from modules.upgrader.staging.images.images import Images
-from modules.upgrader.staging.images.layers import Tree
-from modules.upgrader.staging.images.request import ImageRequest, Limits, WantedFile
-from modules.upgrader.staging.images.resolver import Found, resolve_image
-from modules.upgrader.staging.images.unpack import Layer, extract, read_layer, read_tree
 from modules.upgrader.staging.stager import KEADM_IN_IMAGE
 
 _LIMITS = Limits()

@@ -21,10 +21,9 @@ from beehive.api.version import same
 from beehive.errors import RejectedError
 from beehive.text import some
 from beehive_cli.console.image.archives import files_in, links_of_environments
-from modules.upgrader.host.application.release_list import PROJECT_FILES
-from modules.upgrader.host.program.version_probe import USUAL_ARGUMENTS, guess_arguments, version_of
-from modules.upgrader.presets import PROGRAMS_IN_IMAGE, RELEASE_IN_IMAGE
-from modules.upgrader.staging.images.elf import HEADER_SIZE, architecture_in, host_architecture
+from modules.clients.images.elf import HEADER_SIZE, architecture_in, host_architecture
+from modules.clients.oci import PROGRAMS_IN_IMAGE, RELEASE_IN_IMAGE
+from modules.upgrader.host.interface import PROJECT_FILES, USUAL_ARGUMENTS, guess_arguments, version_of
 
 TIMEOUT = 30.0
 _INTERPRETED = (".jar", ".war", ".pyz", ".py", ".sh", ".js", ".mjs", ".rb", ".pl", ".php", ".dll")

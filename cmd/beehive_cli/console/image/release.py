@@ -11,7 +11,7 @@ from beehive.errors import BeehiveError, RejectedError
 from beehive_cli.console.image import archives, own_release
 from beehive_cli.console.image.own_release import TIMEOUT, Release, is_executable, runs_here
 from modules.upgrader import presets
-from modules.upgrader.host.program.version_probe import version_of
+from modules.upgrader.host.interface import version_of
 
 _REQUIRED = {"kubernetes": ("kubeadm", "kubelet", "kubectl")}
 _QUERIES = {

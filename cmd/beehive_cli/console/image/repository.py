@@ -12,15 +12,15 @@ import msgspec
 from beehive.errors import RejectedError
 from beehive.files import MAX_LARGE_BYTES, read_bytes
 from beehive_cli.console.image.logins import find_login
+from modules.clients.images.images import Images
+from modules.clients.images.layout import read_layout
+from modules.clients.images.registry import RegistryImages
+from modules.clients.images.request import Limits
+from modules.clients.images.sources import Access
 from modules.clients.oci import MANIFEST, registry
 from modules.clients.oci.layout import NAMES, is_name
 from modules.clients.oci.model import Descriptor
 from modules.clients.oci.reference import Repository, content_digest
-from modules.upgrader.staging.images.images import Images
-from modules.upgrader.staging.images.layout import read_layout
-from modules.upgrader.staging.images.registry import RegistryImages
-from modules.upgrader.staging.images.request import Limits
-from modules.upgrader.staging.images.sources import Access
 
 _, _REF_NAME = NAMES
 

@@ -16,9 +16,8 @@ from beehive_cli.installer.layout import AGENT, Layout
 from modules import control
 from modules.control.client import call
 from modules.control.requests import Status
-from modules.upgrader.host.health.agent_probe import agent_link
-from modules.upgrader.host.layout import Layout as UpgraderLayout
-from modules.upgrader.host.lock import current_holder
+from modules.upgrader.host.interface import Layout as UpgraderLayout
+from modules.upgrader.host.interface import agent_link, current_holder
 
 _POLL = 0.5
 

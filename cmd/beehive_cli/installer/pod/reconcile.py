@@ -25,7 +25,7 @@ from beehive_cli.installer.pod.trial import Trial
 from beehive_cli.installer.uninstall import uninstall
 from modules.registry import MODULES
 from modules.upgrader.config import PRESET_NAMES
-from modules.upgrader.host.files import Files
+from modules.upgrader.host.interface import Files
 from modules.upgrader.targets import enabled_file, load_enabled
 
 _GRACE = 10.0

@@ -9,7 +9,7 @@ from msgspec import Struct
 from beehive.errors import RejectedError
 from beehive.files import MAX_LARGE_BYTES, read_bytes
 from beehive_cli.installer.layout import Layout, link_text
-from modules.upgrader.host.files import Files
+from modules.upgrader.host.interface import Files
 
 
 class _Saved(Struct, frozen=True, omit_defaults=True):

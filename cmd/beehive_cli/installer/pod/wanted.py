@@ -20,10 +20,11 @@ from beehive_cli.installer.install import PLACEHOLDER, unit_files
 from beehive_cli.installer.layout import Layout
 from beehive_cli.installer.package import Package
 from beehive_cli.installer.pod.request import DesiredState
+from modules.clients.file_digests import digest_of
+from modules.clients.images.signatures import read_keys
 from modules.registry import MODULES
 from modules.upgrader.config import Images
-from modules.upgrader.host.files import digest_of, read_json
-from modules.upgrader.staging.images.signatures import read_keys
+from modules.upgrader.host.interface import read_json
 
 Wanted: TypeAlias = Mapping[Path, str | None]
 """The text of each file, or None if it should not exist."""

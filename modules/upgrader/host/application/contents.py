@@ -16,11 +16,11 @@ from pathlib import Path
 import msgspec
 
 from beehive.files import MAX_LARGE_BYTES, read_bytes
-from modules.upgrader.host.files import digest_of
+from modules.clients.file_digests import LISTED_DIRECTORY, LISTED_LINK, digest_of, listing_of
 from modules.upgrader.host.program.tree import entries_below
 
-DIRECTORY = "directory"
-LINK = "link:"
+DIRECTORY = LISTED_DIRECTORY
+LINK = LISTED_LINK
 UNKNOWN = "unknown"
 """The content of a release's file whose digest was never recorded. It equals that of no installed file."""
 CACHE = "__pycache__"
@@ -77,11 +77,6 @@ def is_code(name: str, place: str) -> bool:
         return False
     with open(os.open(place, os.O_RDONLY | os.O_NONBLOCK | os.O_NOFOLLOW), "rb") as file:
         return file.read(4).startswith((b"#!", b"\x7fELF"))
-
-
-def listing_of(staged: Path) -> Path:
-    """Return the file in which staging notes the contents of a directory that it has written."""
-    return staged.with_name(f".{staged.name}.contents")
 
 
 def staged_contents(staged: Path) -> dict[str, str]:

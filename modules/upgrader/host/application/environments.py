@@ -7,8 +7,9 @@ from collections.abc import Collection
 from pathlib import Path
 
 from beehive.files import MAX_LARGE_BYTES, read_bytes
-from modules.upgrader.host.application.contents import listing_of, staged_contents
-from modules.upgrader.host.files import Files, digest_of
+from modules.clients.file_digests import digest_of, listing_of
+from modules.upgrader.host.application.contents import staged_contents
+from modules.upgrader.host.files import Files
 
 _PYTHON_SHEBANG = re.compile(rb"#!/[^\s]*/bin/(?P<python>python[0-9.]*)(?=\s)")
 _MARKER = "pyvenv.cfg"

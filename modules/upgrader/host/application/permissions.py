@@ -7,8 +7,9 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import NamedTuple
 
+from modules.clients.file_digests import digest_of
 from modules.upgrader.host.application.contents import status_of
-from modules.upgrader.host.files import Attributes, Files, attributes_of, digest_of
+from modules.upgrader.host.files import Attributes, Files, attributes_of
 
 _ACL = "system.posix_acl_access"
 _CAPABILITY = "security.capability"

@@ -21,6 +21,7 @@ from beehive.api.remarks import (
     PERMISSIONS_LOST,
     PUT_BACK,
 )
+from modules.clients.file_digests import digest_of
 from modules.upgrader.host.application import records, release_list
 from modules.upgrader.host.application.contents import CACHE, DIRECTORY, LINK, UNKNOWN
 from modules.upgrader.host.application.permissions import has_other_rights
@@ -28,7 +29,6 @@ from modules.upgrader.host.application.records import TreeRecord
 from modules.upgrader.host.application.remarks import subject
 from modules.upgrader.host.application.survey import has_rows_in_log
 from modules.upgrader.host.application.trees import Tree
-from modules.upgrader.host.files import digest_of
 from modules.upgrader.host.pathset.database import database_of, is_database, logs_of
 from modules.upgrader.host.pathset.disk import is_within
 from modules.upgrader.host.pathset.model import Entry, verified_copy

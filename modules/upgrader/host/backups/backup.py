@@ -12,7 +12,7 @@ from msgspec.structs import replace
 from beehive.api.version import same
 from beehive.errors import RejectedError
 from beehive.files import MAX_LARGE_BYTES, read_bytes
-from modules.upgrader.host.files import digest_of
+from modules.clients.file_digests import digest_of
 from modules.upgrader.host.layout import MANIFEST, Layout
 from modules.upgrader.host.names import keadm_command
 from modules.upgrader.host.pathset.database import is_intact

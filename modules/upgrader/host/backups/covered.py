@@ -10,12 +10,12 @@ import stat
 from collections.abc import Iterable, Iterator
 from pathlib import Path
 
+from modules.clients.rancher import flag
 from modules.upgrader import presets
 from modules.upgrader.config import Target
 from modules.upgrader.host.application import release_list
 from modules.upgrader.host.application.trees import WORK
 from modules.upgrader.host.kubernetes import kubeadm
-from modules.upgrader.host.kubernetes.rancher import flag
 from modules.upgrader.host.layout import Layout
 from modules.upgrader.host.pathset.database import is_database, logs_of, may_be_log
 from modules.upgrader.host.pathset.disk import Disk

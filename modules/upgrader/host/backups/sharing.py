@@ -3,8 +3,9 @@
 from collections.abc import Sequence
 from pathlib import Path
 
+from modules.clients.file_digests import digest_of
 from modules.upgrader.host.backups.backup import read_manifest
-from modules.upgrader.host.files import Files, digest_of
+from modules.upgrader.host.files import Files
 from modules.upgrader.host.pathset.model import COPIES, entries_of
 
 

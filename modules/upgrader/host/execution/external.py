@@ -9,9 +9,10 @@ import time
 from collections.abc import Callable, Mapping, Sequence
 from typing import IO, NamedTuple
 
-from modules.upgrader.host.execution import syscalls
+from modules.clients.linux import syscalls
+from modules.clients.linux.kill import signal_name
 from modules.upgrader.host.layout import KEADM, Layout
-from modules.upgrader.host.services.service import COMMAND_ENVIRONMENT, signal_name
+from modules.upgrader.host.services.service import COMMAND_ENVIRONMENT
 from modules.upgrader.redaction import arguments_of, without_values
 
 MAX_OUTPUT = 1024 * 1024

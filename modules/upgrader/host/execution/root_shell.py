@@ -22,8 +22,8 @@ from typing import Protocol
 
 from beehive.errors import UnavailableError
 from beehive.files import read_bytes
+from modules.clients.linux import syscalls
 from modules.upgrader.config import Config
-from modules.upgrader.host.execution import syscalls
 from modules.upgrader.host.execution.external import MAX_OUTPUT, Finished, run_child
 from modules.upgrader.host.layout import Layout
 from modules.upgrader.host.services import systemd

@@ -8,8 +8,8 @@ from msgspec import Struct
 from beehive.api.reasons import ReasonCode
 from beehive.api.version import is_newer, same
 from beehive.errors import RejectedError
+from modules.clients.linux import resources
 from modules.upgrader.config import Limits
-from modules.upgrader.host.health import resources
 
 KEADM = "keadm"
 IMAGE_KEADM = "image-keadm"

@@ -8,8 +8,9 @@ from typing import Any
 from msgspec import Struct
 
 from beehive.api.version import is_newer, is_version, same
+from beehive.documents import read_yaml
 from beehive.files import read_text
-from modules.upgrader.host.files import read_json, read_yaml
+from modules.upgrader.host.files import read_json
 from modules.upgrader.host.layout import Layout
 from modules.upgrader.host.services.service import COMMAND_ENVIRONMENT
 

@@ -15,10 +15,10 @@ from pathlib import Path
 from beehive.errors import RejectedError
 from beehive.files import read_bytes
 from beehive.text import shortened
+from modules.clients.rancher import flag
 from modules.upgrader.host.health.preflight import is_kubelet, kubeadm_advice
 from modules.upgrader.host.host import Host
 from modules.upgrader.host.kubernetes import kubeadm
-from modules.upgrader.host.kubernetes.rancher import flag
 from modules.upgrader.host.program import buildinfo
 from modules.upgrader.host.program.version_probe import sandboxed_output, sealed_file
 from modules.upgrader.host.services.invocation import Invocation, next_invocation, path_of

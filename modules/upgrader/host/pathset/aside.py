@@ -8,8 +8,9 @@ import stat
 from collections.abc import Iterable
 from pathlib import Path
 
-from modules.upgrader.host.files import Files, digest_of, is_full
-from modules.upgrader.host.health.resources import disk_free
+from modules.clients.file_digests import digest_of
+from modules.clients.linux.resources import disk_free
+from modules.upgrader.host.files import Files, is_full
 
 KEPT_ROLLBACKS = 2
 _LEAST_FREE = 1024 * 1024

@@ -11,7 +11,8 @@ from pathlib import Path
 
 from msgspec import Struct
 
-from modules.upgrader.host.files import attributes_of, digest_of, same_attributes
+from modules.clients.file_digests import digest_of
+from modules.upgrader.host.files import attributes_of, same_attributes
 from modules.upgrader.host.pathset.disk import Disk, ancestors, is_within, stamp_of
 from modules.upgrader.host.pathset.model import Entry, Listing, entries_of, shown
 from modules.upgrader.host.pathset.places import find_obstacles

@@ -13,7 +13,8 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from beehive.errors import RejectedError
-from modules.upgrader.host.files import Attributes, digest_of
+from modules.clients.file_digests import digest_of
+from modules.upgrader.host.files import Attributes
 
 COPIES = "copies"
 """The directory of the copies that need no particular name."""

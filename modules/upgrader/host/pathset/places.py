@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from beehive.errors import RejectedError
-from modules.upgrader.host.files import digest_of
+from modules.clients.file_digests import digest_of
 from modules.upgrader.host.pathset.disk import Disk, is_within
 from modules.upgrader.host.pathset.model import Entry, Listing, shown
 from modules.upgrader.host.pathset.mounts import are_different

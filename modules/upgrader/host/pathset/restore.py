@@ -12,8 +12,8 @@ from pathlib import Path
 
 from msgspec.structs import replace
 
+from modules.clients.linux.resources import disk_free
 from modules.upgrader.host.files import Files, is_full
-from modules.upgrader.host.health.resources import disk_free
 from modules.upgrader.host.pathset.aside import Aside
 from modules.upgrader.host.pathset.database import logs_of
 from modules.upgrader.host.pathset.differences import Differences, has_metadata, identity_of

@@ -22,8 +22,9 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from beehive.errors import UnavailableError
-from modules.upgrader.host.execution import syscalls
-from modules.upgrader.host.files import Files, attributes_of, digest_of
+from modules.clients.file_digests import digest_of
+from modules.clients.linux import syscalls
+from modules.upgrader.host.files import Files, attributes_of
 from modules.upgrader.host.pathset import database
 from modules.upgrader.host.pathset.by_role import EntriesByRole
 from modules.upgrader.host.pathset.disk import Disk, ancestors, stamp_of

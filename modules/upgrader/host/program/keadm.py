@@ -4,8 +4,8 @@ from pathlib import Path
 
 from beehive.api.version import same
 from beehive.errors import RejectedError
+from modules.clients.file_digests import digest_of
 from modules.upgrader.host.backups.backup import Backup
-from modules.upgrader.host.files import digest_of
 from modules.upgrader.host.host import Host
 from modules.upgrader.host.layout import KEADM
 from modules.upgrader.host.names import keadm_log

@@ -5,11 +5,12 @@ from pathlib import Path
 import msgspec
 
 from beehive.errors import RejectedError
+from modules.clients.file_digests import digest_of
 from modules.upgrader.host import view
 from modules.upgrader.host.application.contents import is_code
 from modules.upgrader.host.application.records import INSTALLED, TreeRecord, digest_of_code, load
 from modules.upgrader.host.application.trees import MAIN
-from modules.upgrader.host.files import Files, digest_of, read_json
+from modules.upgrader.host.files import Files, read_json
 from modules.upgrader.host.layout import Layout
 from modules.upgrader.host.program.tree import combined, digest_of_all
 from modules.upgrader.host.system.package_database import installed_release

@@ -11,8 +11,9 @@ from typing import Protocol
 from beehive.api.version import is_version
 from beehive.errors import RejectedError
 from beehive.files import read_text
+from modules.clients.file_digests import digest_of
 from modules.upgrader.host import view
-from modules.upgrader.host.files import Files, digest_of
+from modules.upgrader.host.files import Files
 from modules.upgrader.host.layout import Layout
 from modules.upgrader.host.pathset.disk import Disk
 from modules.upgrader.host.program import selinux

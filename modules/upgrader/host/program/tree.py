@@ -6,30 +6,11 @@ import stat
 from collections.abc import Iterable, Iterator
 from pathlib import Path
 
-from modules.upgrader.host.files import Files, digest_of
+from modules.clients.file_digests import DIRECTORY, FILE, LINK, OTHER, PROGRAM, TreeDigest, digest_of
+from modules.upgrader.host.files import Files
 
 Account = tuple[int, int]
 """The IDs of a user and a group."""
-LINK = b"link"
-DIRECTORY = b"folder"
-PROGRAM = b"program"
-FILE = b"file"
-OTHER = b"other"
-"""The types of a tree's entries. These words are part of the digests that backups store."""
-
-
-class TreeDigest:
-    """The digest of a tree, whose entries must be added in the order of `walk`."""
-
-    def __init__(self) -> None:
-        self._hash = hashlib.sha256()
-
-    def add(self, name: str, kind: bytes, content: str = "") -> None:
-        """Add the entry at a relative path. `content` is the digest of a file, or the text of a symlink."""
-        self._hash.update(b"\0".join((kind, os.fsencode(name), os.fsencode(content))) + b"\n")
-
-    def __str__(self) -> str:
-        return f"sha256:{self._hash.hexdigest()}"
 
 
 def digest_of_tree(directory: Path, without: str = "") -> str:

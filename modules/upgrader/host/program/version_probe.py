@@ -19,10 +19,10 @@ from typing import NamedTuple
 from msgspec import Struct
 
 from beehive.errors import RejectedError
+from modules.clients.linux import syscalls
+from modules.clients.linux.kill import kill_group
 from modules.upgrader.config import Target
 from modules.upgrader.host import view
-from modules.upgrader.host.execution import syscalls
-from modules.upgrader.host.execution.kill import kill_group
 from modules.upgrader.host.program import buildinfo
 from modules.upgrader.host.program.version_text import any_version_in, up_to_complaint, version_in
 from modules.upgrader.host.services import script
@@ -232,7 +232,7 @@ def _output(descriptor: int, name: str, query: _Query, timeout: float) -> Printe
 
 def printed_by(launch: Launch, timeout: float, descriptors: Sequence[int] = ()) -> Printed:
     """Run a command in the sandbox. The first descriptor, if there is one, is its program. Raises RejectedError."""
-    from modules.upgrader.host.execution.sandbox import confinement  # noqa: PLC0415 - EdgeCore needs no ctypes
+    from modules.clients.linux.sandbox import confinement  # noqa: PLC0415 - EdgeCore needs no ctypes
 
     user = launch.user if os.geteuid() == 0 else None
     with confinement() as confine:

@@ -14,11 +14,11 @@ from msgspec import Struct
 
 from beehive.errors import UnavailableError
 from beehive.files import read_bytes, read_text
+from modules.clients.linux import procfs
+from modules.clients.linux.kill import without_mark
 from modules.upgrader.host import process_supervisor
-from modules.upgrader.host.execution.kill import without_mark
 from modules.upgrader.host.files import Files
 from modules.upgrader.host.names import checked_name
-from modules.upgrader.host.services import procfs
 from modules.upgrader.host.services.service import STOP_TIMEOUT, RunEnd, Service, Status, Unit, stop_limit
 from modules.upgrader.host.services.service_log import without_given_values
 

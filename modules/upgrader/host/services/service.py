@@ -1,12 +1,13 @@
 """The service manager interface. `systemd.py` and `process.py` implement it and share one contract test."""
 
-import signal as signals
 from collections.abc import Callable, Sequence
 from enum import Enum
 from pathlib import Path
 from typing import Protocol
 
 from msgspec import Struct
+
+from modules.clients.linux.kill import signal_name
 
 COMMAND_ENVIRONMENT = {
     "PATH": "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin",
@@ -200,11 +201,3 @@ def describe_exit(status: Status) -> str:
     if status.exit_code is None:
         return f"stopped{after} with an unknown exit code"
     return f"exited with code {status.exit_code}{after}"
-
-
-def signal_name(number: int) -> str:
-    """Return a signal's name. Real-time signals have none and are shown by number."""
-    try:
-        return signals.Signals(number).name
-    except ValueError:
-        return f"signal {number}"

@@ -11,9 +11,10 @@ from msgspec.structs import replace
 
 from beehive.errors import UnavailableError
 from beehive.files import read_text
-from modules.upgrader.host.execution.kill import kill_processes
+from modules.clients.linux import procfs
+from modules.clients.linux.kill import kill_processes
 from modules.upgrader.host.names import checked_name
-from modules.upgrader.host.services import procfs, run_ends
+from modules.upgrader.host.services import run_ends
 from modules.upgrader.host.services.logind import read_blockers
 from modules.upgrader.host.services.service import STOP_TIMEOUT, RunEnd, Service, Status, Unit, stop_limit
 from modules.upgrader.host.services.service_log import without_given_values

@@ -16,6 +16,7 @@ from beehive.api.target_names import name_advice, valid_name
 from beehive.api.version import same
 from beehive.config import drop_in_directory
 from beehive.errors import EXIT_FAILED, EXIT_OK, RejectedError, UnavailableError
+from modules.clients.images import host_architecture
 from modules.upgrader import presets
 from modules.upgrader.config import Config, NamedTarget, target_problems
 from modules.upgrader.host.backups import covered, restorable
@@ -33,7 +34,6 @@ from modules.upgrader.host.system.ownership import owner_of
 from modules.upgrader.keadm.adding import proposal
 from modules.upgrader.keadm.adding.findings import Report
 from modules.upgrader.keadm.adding.running import RunningService, observe
-from modules.upgrader.staging.images import host_architecture
 from modules.upgrader.targets import Targets, config_files_note
 
 _AGENT = Service("beehive-edge")

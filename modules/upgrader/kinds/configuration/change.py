@@ -13,13 +13,13 @@ from pathlib import Path
 from msgspec.structs import replace
 
 from beehive.errors import RejectedError
+from modules.clients.file_digests import digest_of
 from modules.upgrader.attempt.change import ExtraSteps, Fallbacks, Point
 from modules.upgrader.attempt.executor import Attempt, Part
 from modules.upgrader.attempt.phases import BEFORE_SWAP, Observed
 from modules.upgrader.attempt.record import Record
 from modules.upgrader.attempt.result import restart_command
 from modules.upgrader.attempt.verify import verify
-from modules.upgrader.host.files import digest_of
 from modules.upgrader.host.health.probes import ProbeSpec
 from modules.upgrader.host.services.invocation import next_invocation
 from modules.upgrader.host.services.service import Status

@@ -13,7 +13,7 @@ from ruamel.yaml.error import YAMLError
 from ruamel.yaml.representer import RoundTripRepresenter
 from ruamel.yaml.scalarstring import DoubleQuotedScalarString
 
-from modules.upgrader.host.kubernetes.rancher import BOOLEANS
+from modules.clients.rancher import BOOLEANS
 from modules.upgrader.kinds.configuration import tree
 from modules.upgrader.kinds.configuration.tree import Tree, UnusableError
 

@@ -6,8 +6,9 @@ from pathlib import Path
 
 from beehive.errors import RejectedError
 from beehive.files import MAX_LARGE_BYTES, read_bytes
+from modules.clients.file_digests import digest_of
 from modules.upgrader import presets
-from modules.upgrader.host.files import Files, digest_of
+from modules.upgrader.host.files import Files
 from modules.upgrader.host.host import Host
 from modules.upgrader.host.layout import JOBS_DROP_IN
 from modules.upgrader.host.pathset.disk import Disk

@@ -7,13 +7,13 @@ from msgspec.structs import replace
 
 from beehive.errors import RejectedError
 from beehive.files import MAX_LARGE_BYTES, read_bytes
+from modules.clients.file_digests import digest_of
 from modules.upgrader.attempt.phases import Phase
 from modules.upgrader.attempt.record import Plan, Record, all_records, load_record
 from modules.upgrader.attempt.request import AttemptRequest, plan_of
 from modules.upgrader.attempt.result import REVERT_REASON
 from modules.upgrader.attempt.state_machine import withdraw
 from modules.upgrader.attempt.transitions import Fact
-from modules.upgrader.host.files import digest_of
 from modules.upgrader.host.health import preflight
 from modules.upgrader.host.host import Host
 from modules.upgrader.host.layout import Layout

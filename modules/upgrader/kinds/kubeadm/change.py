@@ -16,10 +16,10 @@ from beehive.api.version import same
 from beehive.errors import RejectedError
 from beehive.messages.host import AttemptResult
 from beehive.text import shortened
+from modules.clients.linux.kill import kill_leftovers, mark
 from modules.upgrader.attempt.change import Change, ExtraSteps, Point
 from modules.upgrader.attempt.executor import Attempt, Part
 from modules.upgrader.attempt.phases import Observed, Phase
-from modules.upgrader.host.execution.kill import kill_leftovers, mark
 from modules.upgrader.host.execution.root_shell import RootShell
 from modules.upgrader.host.health.checks import ExplainedError
 from modules.upgrader.host.kubernetes import kubeadm

@@ -10,7 +10,8 @@ import yaml
 from beehive.api.kubeadm import NO_WAY_BACK
 from beehive.api.version import is_newer, numbers
 from beehive.errors import RejectedError
-from modules.upgrader.host.health import preflight, resources
+from modules.clients.linux import resources
+from modules.upgrader.host.health import preflight
 from modules.upgrader.host.health.checks import KEADM, DiskSpace, require_disk_space
 from modules.upgrader.host.host import Host
 from modules.upgrader.host.kubernetes import kubeadm

@@ -15,9 +15,9 @@ import yaml
 from beehive.api.version import numbers
 from beehive.errors import RejectedError
 from beehive.files import read_bytes
+from modules.clients.rancher import flag
 from modules.upgrader.host.health.checks import ExplainedError
 from modules.upgrader.host.kubernetes import kubeadm
-from modules.upgrader.host.kubernetes.rancher import flag
 from modules.upgrader.host.program.version_probe import version_of
 from modules.upgrader.kinds.kubeadm.commands import Kubeadm, run
 from modules.upgrader.kinds.kubeadm.differences import Difference, differences

@@ -13,8 +13,8 @@ from urllib.parse import urlsplit
 
 from beehive.errors import RejectedError
 from modules.clients.net import trust
+from modules.clients.rancher import flag
 from modules.upgrader.host.kubernetes import kubeadm
-from modules.upgrader.host.kubernetes.rancher import flag
 from modules.upgrader.host.layout import Layout
 
 _TIMEOUT = 120.0

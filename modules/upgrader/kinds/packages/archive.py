@@ -10,9 +10,9 @@ from collections.abc import Collection, Iterator, Sequence
 from pathlib import Path, PurePosixPath
 
 from beehive.errors import RejectedError
+from modules.clients.images.decompress import Measured, unpacked
+from modules.clients.images.tar import TarReader
 from modules.upgrader.host.services.service import COMMAND_ENVIRONMENT
-from modules.upgrader.staging.images.decompress import Measured, unpacked
-from modules.upgrader.staging.images.tar import TarReader
 
 _MAX_CONTROL_FILE = 1024**2
 _MAX_CONTROL_ARCHIVE = 32 * 1024**2

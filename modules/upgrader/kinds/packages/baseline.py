@@ -10,7 +10,8 @@ import msgspec
 from msgspec import Struct
 from msgspec.structs import replace
 
-from modules.upgrader.host.files import Attributes, Files, attributes_of, digest_of, read_json
+from modules.clients.file_digests import digest_of
+from modules.upgrader.host.files import Attributes, Files, attributes_of, read_json
 from modules.upgrader.host.pathset.disk import Disk, ancestors
 from modules.upgrader.kinds.packages.model import Entry
 

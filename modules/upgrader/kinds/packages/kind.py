@@ -11,6 +11,7 @@ import anyio.from_thread
 import anyio.to_thread
 
 from beehive.errors import RejectedError
+from modules.clients.images import ImageRequest
 from modules.upgrader.attempt.change import MANUAL_LIMIT
 from modules.upgrader.attempt.kind import Step
 from modules.upgrader.host.health.checks import KEADM
@@ -20,7 +21,6 @@ from modules.upgrader.kinds.packages.change import PackageChange
 from modules.upgrader.kinds.packages.programs import check_packaged_kubelet
 from modules.upgrader.kinds.packages.transactions import Packages
 from modules.upgrader.staging import stager
-from modules.upgrader.staging.images import ImageRequest
 from modules.upgrader.versions.steps import Installer, version_kind
 from modules.upgrader.versions.workflow import version_workflow
 

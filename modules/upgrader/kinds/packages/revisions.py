@@ -10,12 +10,12 @@ import platform
 from beehive.api.limits import MAX_ARCHITECTURES
 from beehive.api.nodeupgradejob import Build
 from beehive.errors import UnavailableError
+from modules.clients.images import host_architecture
 from modules.upgrader.attempt.kind import Step
 from modules.upgrader.host.system.ownership import owner_of
 from modules.upgrader.kinds.packages import target
 from modules.upgrader.kinds.packages.model import revision_digest
 from modules.upgrader.kinds.packages.store import Store
-from modules.upgrader.staging.images import host_architecture
 
 
 def bound_revision(step: Step) -> str:

@@ -9,7 +9,8 @@ from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, S
 from pathlib import Path
 
 from beehive.errors import RejectedError
-from modules.upgrader.host.files import Files, digest_of
+from modules.clients.file_digests import digest_of
+from modules.upgrader.host.files import Files
 from modules.upgrader.host.program.tree import walk
 from modules.upgrader.kinds.packages.commands import Commands, Output
 from modules.upgrader.kinds.packages.model import Entry, Installed, Overlap, Package

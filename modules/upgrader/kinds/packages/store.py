@@ -9,7 +9,8 @@ from pathlib import Path
 import msgspec
 from msgspec import Struct
 
-from modules.upgrader.host.files import Files, digest_of, read_json
+from modules.clients.file_digests import digest_of
+from modules.upgrader.host.files import Files, read_json
 from modules.upgrader.kinds.packages.baseline import Baseline
 from modules.upgrader.kinds.packages.model import Package
 

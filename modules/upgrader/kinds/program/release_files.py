@@ -7,6 +7,7 @@ from msgspec.structs import replace
 
 from beehive.api.remarks import EDITS_REPLACED
 from beehive.errors import RejectedError
+from modules.clients.file_digests import digest_of
 from modules.upgrader.attempt.executor import Attempt, Part
 from modules.upgrader.attempt.phases import Observed, Phase
 from modules.upgrader.host.application import records, remarks
@@ -18,7 +19,6 @@ from modules.upgrader.host.application.replacement import Replacement
 from modules.upgrader.host.application.survey import Survey, survey_all
 from modules.upgrader.host.application.trees import Tree, places_of, trees_of
 from modules.upgrader.host.backups.covered import disk_of
-from modules.upgrader.host.files import digest_of
 from modules.upgrader.host.pathset.aside import Aside
 from modules.upgrader.host.program.companions import Companions
 from modules.upgrader.host.program.tree import combined

@@ -12,9 +12,9 @@ from beehive.api.work import PULL, Pull
 from beehive.errors import RejectedError
 from beehive.messages.host import RunStep, StepDone, StepProgress, WatchStep
 from beehive.messages.logins import RegistryLogin
+from modules.clients.linux import resources
 from modules.upgrader.attempt.kind import ABORTED, Outcome, run_guarded, step_done
 from modules.upgrader.config import Config
-from modules.upgrader.host.health import resources
 from modules.upgrader.host.health.checks import CheckFailure, DiskSpace, check_disk_space, check_usage
 from modules.upgrader.host.kubernetes.cri import Cri
 from modules.upgrader.kinds.pull import through_hub

@@ -11,17 +11,17 @@ import anyio.to_thread
 from msgspec.structs import replace
 
 from beehive.errors import RejectedError
+from modules.clients.images import ImageRequest, Limits, containerd, host_architecture, resolve
+from modules.clients.images.fetch import save
+from modules.clients.linux import resources
 from modules.clients.oci.reference import PodImage
 from modules.upgrader.config import Config
-from modules.upgrader.host.health import resources
 from modules.upgrader.host.health.checks import DiskSpace, require_disk_space
 from modules.upgrader.host.layout import Layout
 from modules.upgrader.host.services.service import COMMAND_ENVIRONMENT
 from modules.upgrader.redaction import with_last_log_line
 from modules.upgrader.staging import hub_mirror, signing, stager
 from modules.upgrader.staging.endpoint import Endpoint
-from modules.upgrader.staging.images import ImageRequest, Limits, containerd, host_architecture, resolve
-from modules.upgrader.staging.images.fetch import save
 
 _LIMITS = Limits(download=sys.maxsize)
 """Only the free space limits an application's image."""

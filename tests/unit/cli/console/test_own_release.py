@@ -10,12 +10,12 @@ import pytest
 from beehive.api.remarks import LEFT_OUT
 from beehive.errors import RejectedError
 from beehive_cli.console.image import acceptance
+from modules.clients.images.request import Limits
 from modules.upgrader.config import Config, Images, NamedTarget
 from modules.upgrader.host.application.contents import staged_contents
 from modules.upgrader.host.host import Host
 from modules.upgrader.host.program.tree import digest_of_tree
 from modules.upgrader.staging import stager
-from modules.upgrader.staging.images.request import Limits
 from modules.upgrader.targets import Targets
 from tests.support.upgrader.application import lay_files
 from tests.support.upgrader.broker import put

@@ -12,6 +12,7 @@ from msgspec.structs import replace
 from beehive.config import Duration
 from beehive.errors import RejectedError
 from beehive.messages.host import StepDone
+from modules.clients.file_digests import digest_of
 from modules.upgrader.attempt import executor, inspection
 from modules.upgrader.attempt import runner as keadm_runner
 from modules.upgrader.attempt.phases import Phase
@@ -19,7 +20,6 @@ from modules.upgrader.attempt.record import Record, load_record, save_record
 from modules.upgrader.attempt.request import AttemptRequest, load_request, settings_of, write_request
 from modules.upgrader.attempt.verify import baseline
 from modules.upgrader.config import Probe, Probing, Provider, Target
-from modules.upgrader.host.files import digest_of
 from modules.upgrader.keadm.attempts import executor_of, run_request
 from modules.upgrader.versions import planning
 from tests.support.fakes.edge_host import NEW, OLD, SCRIPT, program, until

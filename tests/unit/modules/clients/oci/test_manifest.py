@@ -5,10 +5,10 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from beehive.errors import RejectedError
+from modules.clients.images.request import Limits
 from modules.clients.oci import INDEX_TYPES, MANIFEST_TYPES
 from modules.clients.oci.manifest import acceptable, architecture_of, can_run, choose, read_document
 from modules.clients.oci.model import Descriptor, Index, PartialPlatform, Platform
-from modules.upgrader.staging.images.request import Limits
 
 
 def entry(platform: str, media_type: str = MANIFEST_TYPES[0]) -> Descriptor:

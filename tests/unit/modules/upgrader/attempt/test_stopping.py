@@ -9,10 +9,10 @@ import pytest
 from msgspec.structs import replace
 
 from beehive.api.remarks import find_warnings
+from modules.clients.linux import procfs
 from modules.upgrader.attempt.record import all_records
 from modules.upgrader.attempt.stopping import remarks_on_processes
 from modules.upgrader.host.host import Host
-from modules.upgrader.host.services import procfs
 from modules.upgrader.keadm.attempts import run_attempt
 from modules.upgrader.versions import planning
 from tests.support.fakes.edge_host import NEW, OLD, SCRIPT, program, until

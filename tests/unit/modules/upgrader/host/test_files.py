@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from modules.upgrader.host.execution import syscalls
+from modules.clients.linux import syscalls
 from modules.upgrader.host.files import Files
 
 

@@ -126,7 +126,7 @@ def test_full_disk_error_lists_the_required_space(
     edge: Make, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch, rehearsed: bool
 ) -> None:
     """A manual upgrade checks for space as a job does. The database counts three times."""
-    monkeypatch.setattr("modules.upgrader.host.health.resources.disk_free", lambda _: 10 * 1024 * 1024)
+    monkeypatch.setattr("modules.clients.linux.resources.disk_free", lambda _: 10 * 1024 * 1024)
     host = edge(program(NEW))
     assert host.layout.database
     host.layout.database.write_text("7".ljust(3 << 20))

@@ -10,9 +10,9 @@ from pathlib import Path
 import pytest
 
 from beehive.errors import EXIT_FAILED, EXIT_RUNTIME
+from modules.clients.file_digests import digest_of
 from modules.upgrader.attempt.record import load_record, open_records
 from modules.upgrader.attempt.request import AttemptRequest, settings_of, write_request
-from modules.upgrader.host.files import digest_of
 from modules.upgrader.keadm import main
 from tests.support.fakes.edge_host import NEW, OLD, EdgeHost, program, until
 from tests.support.fakes.killed_keadm import run

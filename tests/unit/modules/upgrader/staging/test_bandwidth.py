@@ -8,9 +8,9 @@ import anyio
 import httpx
 import pytest
 
+from modules.clients.images import ImageRequest, pace
 from modules.upgrader.staging import stager
 from modules.upgrader.staging.download import Download
-from modules.upgrader.staging.images import ImageRequest, pace
 from tests.support.fakes.edge_host import NEW
 from tests.support.upgrader.delivery import ARCHITECTURE, configured, edgecore, old_host
 from tests.support.upgrader.fake_registry import FakeRegistry

@@ -15,11 +15,10 @@ import hdiffpatch
 import pytest
 from msgspec.structs import replace
 
+from modules.clients.images import delta as artifact
+from modules.clients.images import patch_child, patcher
+from modules.clients.linux import resources
 from modules.upgrader import metrics
-from modules.upgrader.host import patch_child
-from modules.upgrader.host.health import resources
-from modules.upgrader.staging.images import delta as artifact
-from modules.upgrader.staging.images import patcher
 from tests.support.fakes.edge_host import NEW, OLD, EdgeHost
 from tests.support.fakes.peers import alone
 from tests.support.servers.images import OciLayout, installation_package
@@ -190,7 +189,7 @@ async def test_patch_that_claims_more_memory_than_it_announced_is_stopped(
 def test_child_can_neither_write_nor_connect_nor_fork(tmp_path: Path) -> None:
     script = f"""
 import os, socket
-from modules.upgrader.host.patch_child import confine
+from modules.clients.images.patch_child import confine
 confine(50_000_000, 60)
 print(os.geteuid())
 for act in (lambda: open({str(tmp_path / "file")!r}, "w"), socket.socket, os.fork, lambda: bytearray(60_000_000)):

@@ -12,11 +12,11 @@ from msgspec.structs import replace
 
 from beehive.api.installation import TEMPORARY, Installation
 from beehive.errors import RejectedError, UnavailableError
+from modules.clients.images import architecture_of, host_architecture
 from modules.clients.oci.registry import RegistryUnavailableError
 from modules.upgrader.host.host import Host
 from modules.upgrader.staging import stager
 from modules.upgrader.staging.download import Download
-from modules.upgrader.staging.images import architecture_of, host_architecture
 from tests.support.fakes.edge_host import NEW, EdgeHost
 from tests.support.fakes.peers import alone
 from tests.support.upgrader.driver import done, upgrader

@@ -12,12 +12,12 @@ from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
 from msgspec.structs import replace
 
 from beehive.errors import RejectedError
+from modules.clients.images import Access
+from modules.clients.images.image_directory import image_names
+from modules.clients.linux import resources
 from modules.upgrader.attempt.kind import PREFETCH
-from modules.upgrader.host.health import resources
 from modules.upgrader.host.host import Host
 from modules.upgrader.staging import further_images
-from modules.upgrader.staging.images import Access
-from modules.upgrader.staging.images.image_directory import image_names
 from tests.support.fakes.edge_host import NEW, OLD, SCRIPT, program
 from tests.support.fakes.peers import alone
 from tests.support.upgrader.driver import done, upgrader

@@ -4,10 +4,10 @@ import socket
 
 import pytest
 
+from modules.clients.images.sources import LayoutSource, RegistrySource
 from modules.clients.oci.registry import RegistryUnavailableError
 from modules.upgrader.host.application import records
 from modules.upgrader.staging import published, stager
-from modules.upgrader.staging.images.sources import LayoutSource, RegistrySource
 from tests.support.upgrader import image_builder
 from tests.support.upgrader.application import Shop
 from tests.support.upgrader.broker import FIRST, SECOND

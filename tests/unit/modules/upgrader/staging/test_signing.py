@@ -14,13 +14,13 @@ from msgspec.structs import replace
 
 from beehive import config as configuration
 from beehive.errors import ConfigError, RejectedError
+from modules.clients.images import Access, RegistrySource, resolve
+from modules.clients.images.request import Evidence
+from modules.clients.images.signatures import SignatureError, Signers, check_signed
 from modules.clients.oci.registry import Tls
 from modules.upgrader.config import Config, Images, Provider, from_json, to_json
 from modules.upgrader.keadm import main
 from modules.upgrader.staging import signing
-from modules.upgrader.staging.images import Access, RegistrySource, resolve
-from modules.upgrader.staging.images.request import Evidence
-from modules.upgrader.staging.images.signatures import SignatureError, Signers, check_signed
 from modules.upgrader.targets import Targets
 from tests.support.fakes.edge_host import IMAGE, NEW, OLD
 from tests.support.fakes.peers import alone

@@ -6,12 +6,12 @@ from typing import Any
 import pytest
 
 from beehive.messages.host import StepDone
+from modules.clients.images import ImageRequest, fetch
+from modules.clients.linux import resources
 from modules.upgrader.agent.steps import StepRunner
 from modules.upgrader.attempt.kind import Step
-from modules.upgrader.host.health import resources
 from modules.upgrader.host.lock import Holder, take_lock
 from modules.upgrader.staging import stager
-from modules.upgrader.staging.images import ImageRequest, fetch
 from modules.upgrader.staging.stager import disk_space
 from modules.upgrader.versions.prune import sweep
 from tests.support.fakes.edge_host import NEW, OLD, EdgeHost, program

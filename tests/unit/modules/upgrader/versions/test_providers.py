@@ -9,12 +9,12 @@ import msgspec
 import pytest
 
 from beehive.config import Duration
+from modules.clients.file_digests import digest_of
 from modules.upgrader.attempt.executor import Executor
 from modules.upgrader.attempt.phases import Phase
 from modules.upgrader.attempt.record import Plan, Record, load_record
 from modules.upgrader.attempt.request import AttemptRequest, settings_of, write_request
 from modules.upgrader.config import Provider, from_json
-from modules.upgrader.host.files import digest_of
 from modules.upgrader.host.health.checks import check_tool
 from modules.upgrader.host.lock import Busy, Holder, current_holder, lend_lock, take_lock
 from modules.upgrader.host.names import unit_key

@@ -8,12 +8,13 @@ from pathlib import Path
 import pytest
 
 from beehive.errors import RejectedError
+from modules.clients.file_digests import digest_of
 from modules.upgrader.config import Config
 from modules.upgrader.host import files
 from modules.upgrader.host.backups.backup import backup_digests, load_backup
 from modules.upgrader.host.backups.backup_writer import make_backup
 from modules.upgrader.host.backups.covered import size_of_installed
-from modules.upgrader.host.files import Files, digest_of
+from modules.upgrader.host.files import Files
 from modules.upgrader.host.layout import Layout
 from tests.support.fakes.memory_host import KillableFiles, Killed
 from tests.support.upgrader.restoring import restore_data

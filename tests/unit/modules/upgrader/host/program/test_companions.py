@@ -8,9 +8,9 @@ import msgspec
 import pytest
 
 from beehive.errors import RejectedError
+from modules.clients.file_digests import digest_of
 from modules.upgrader.config import NamedTarget, target_problems
 from modules.upgrader.host.backups import restorable
-from modules.upgrader.host.files import digest_of
 from modules.upgrader.host.layout import MANIFEST
 from modules.upgrader.host.program.recorded import record_version, recorded_version
 from modules.upgrader.host.program.tree import digest_of_tree

@@ -8,9 +8,9 @@ from pathlib import Path
 import pytest
 
 from beehive.errors import RejectedError
+from modules.clients.linux import kill
 from modules.clients.oci import manifest
 from modules.upgrader.config import Target
-from modules.upgrader.host.execution import kill
 from modules.upgrader.host.program import version_probe
 from modules.upgrader.host.program.version_probe import runs_from, version_of, version_of_running
 from modules.upgrader.host.program.version_text import version_in

@@ -1,0 +1,44 @@
+"""What the installer, the doctor and `beehive image` may use of a host, so that they see it as the agent does."""
+
+from modules.upgrader.host.application.release_list import PROJECT_FILES
+from modules.upgrader.host.backups import restorable
+from modules.upgrader.host.files import Files, read_json
+from modules.upgrader.host.health.agent_probe import agent_link
+from modules.upgrader.host.health.preflight import check_target
+from modules.upgrader.host.layout import Layout
+from modules.upgrader.host.lock import Busy, Holder, current_holder, take_lock
+from modules.upgrader.host.names import checked_name
+from modules.upgrader.host.program import selinux
+from modules.upgrader.host.program.target import is_agent_tree
+from modules.upgrader.host.program.tree import digest_of_tree, walk
+from modules.upgrader.host.program.version_probe import USUAL_ARGUMENTS, guess_arguments, version_of
+from modules.upgrader.host.services.boot_order import own_drop_ins
+from modules.upgrader.host.services.service import COMMAND_ENVIRONMENT
+from modules.upgrader.host.services.systemctl_show import read_status
+from modules.upgrader.host.system.shared_files import shared_paths_of
+
+__all__ = [
+    "COMMAND_ENVIRONMENT",
+    "PROJECT_FILES",
+    "USUAL_ARGUMENTS",
+    "Busy",
+    "Files",
+    "Holder",
+    "Layout",
+    "agent_link",
+    "check_target",
+    "checked_name",
+    "current_holder",
+    "digest_of_tree",
+    "guess_arguments",
+    "is_agent_tree",
+    "own_drop_ins",
+    "read_json",
+    "read_status",
+    "restorable",
+    "selinux",
+    "shared_paths_of",
+    "take_lock",
+    "version_of",
+    "walk",
+]
