@@ -11,6 +11,7 @@ from beehive.config import Source, load
 from beehive.runtime import sections
 from beehive_cli.console.doctor import unattended
 from beehive_cli.console.doctor.cluster import Cluster
+from beehive_cli.console.doctor.examine import _adopt_settings
 from beehive_cli.console.doctor.findings import Check
 from modules.clients.kube.responses import Reply
 from modules.notifier.record import Receiver, encode
@@ -134,3 +135,16 @@ def test_urls_in_the_mounted_secret_are_checked_and_not_printed(directory, urls,
     assert finding.level == level
     assert text in finding.message
     assert "s3cret" not in repr(finding)
+
+
+@pytest.mark.parametrize(("updated", "level"), [(2, "unknown"), (1, "error")])
+def test_section_of_ones_own_module_is_an_error_only_if_the_pods_do_not_start_with_it(updated, level):
+    objects = {
+        "configmaps/beehive-config": {"data": {"cloud.yaml": "reporter: {prefix: done}"}},
+        "deployments/beehive": {
+            "spec": {"template": {"spec": {"containers": []}}},
+            "status": {"replicas": 2, "readyReplicas": 2, "updatedReplicas": updated},
+        },
+    }
+    (finding,) = examine(_adopt_settings, objects=objects)
+    assert (finding.level, "reporter" in finding.message) == (level, True)
