@@ -22,6 +22,7 @@ from modules.rollout.plan.classify import CHANGED, FAILED, RETURNED, SILENT, UPD
 from modules.rollout.plan.model import Step, earliest
 from modules.rollout.plan.verdicts import Finding, Verdict, judge_after_stage, judge_present_state, judge_readiness
 
+_COUNTED_IF_HELD = (Finding.RUNNING, Finding.PROVED, Finding.ASKED, Finding.BAD)
 _MAX_REMEMBERED = 1000
 """The most failed hosts of one stage whose recovery the status has room for."""
 
@@ -48,8 +49,7 @@ class Evidence:
         self._by_finding: dict[Finding, list[str]] = defaultdict(list)
         for name, verdict in verdicts.items():
             # An operator's hold lets the rollout go on without a host that is in doubt.
-            counts_if_held = verdict.finding in (Finding.BAD, Finding.PROVED, Finding.RUNNING, Finding.ASKED)
-            if counts_if_held or hold_of(snapshot.nodes[name].node) is None:
+            if verdict.finding in _COUNTED_IF_HELD or hold_of(snapshot.nodes[name].node) is None:
                 self._by_finding[verdict.finding].append(name)
 
     def find(self, *findings: Finding) -> list[str]:

@@ -13,7 +13,7 @@ from msgspec.structs import replace
 from beehive.api import proof, readiness
 from beehive.api.health import NOT_CONNECTED
 from beehive.api.inventory import Health, RunCounts
-from beehive.api.node import Node
+from beehive.api.node import Node, ready_changed_at
 from beehive.api.noderollout import NodeSoak, StageStatus
 from beehive.api.presence import Presence
 from beehive.api.skew import is_control_plane
@@ -148,10 +148,26 @@ class SoakJudge:
         self.suspected: list[str] = []
         """The nodes whose agents are asked at once, because the Node was not Ready or the host has booted."""
         self.uses_clocks = False
+        self._running = Verdict(Finding.RUNNING, due=end)
 
     def judge(self, name: str) -> Verdict:
         """Return the host's verdict. One that was bad once stays so for this soak."""
         seen = self._snapshot.nodes[name]
+        return self._running if self._is_undisturbed(name, seen) else self._judge_in_full(name, seen)
+
+    def _is_undisturbed(self, name: str, seen: ObservedNode) -> bool:
+        """Return whether the soak goes on and nothing has happened to the host. Most are so, and this is cheap."""
+        health = seen.health
+        if self._now >= self._end or name in self._stored or name in self._unhealthy:
+            return False
+        if health is None or health.usual_absence is None or health.counts or health.is_booting:
+            return False
+        if seen.presence is not Presence.PRESENT or seen.is_unusually_absent or seen.has_faulty_target:
+            return False
+        has_joined_late = seen.record is not None and seen.record.ended > self._start
+        return seen.is_ready and not has_joined_late and ready_changed_at(seen.node) <= self._start
+
+    def _judge_in_full(self, name: str, seen: ObservedNode) -> Verdict:
         health = seen.health
         start = self._start
         if seen.record and seen.record.ended > start:
