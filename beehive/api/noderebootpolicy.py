@@ -48,6 +48,8 @@ CLOSED_LABEL = f"{GROUP}/reboot-closed"
 """Marks a job that the policy has suspended in order to replace it, unlike one that a person has suspended."""
 CLEARED = f"{GROUP}/reboots-cleared"
 """The annotation that lets a policy's job start a host, while its value is the number of the job's successful hosts."""
+HALTED = "halted"
+"""The value of `CLEARED` that also takes the turn from a host that has yet to begin, such as one in a long drain."""
 RESUME = f"{GROUP}/resume"
 """The annotation with which an operator resumes a policy that has stopped. Each new value is a request."""
 

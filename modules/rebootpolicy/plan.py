@@ -15,11 +15,12 @@ from msgspec.structs import replace
 from beehive.api import noderebootpolicy as api
 from beehive.api import nodeupgradejob as job_api
 from beehive.api.kinds import REBOOTS
-from beehive.api.meta import Condition, ObjectMeta, set_condition
+from beehive.api.meta import Condition, ObjectMeta, condition, set_condition
 from beehive.api.node import Node
 from beehive.api.noderebootpolicy import HostRecord, HostSoak, NodeRebootPolicy, RebootPolicyStatus
 from beehive.api.noderollout import READY, STALLED, NodeRollout
 from beehive.api.nodeupgradejob import NodeEntry, NodeUpgradeJob, NodeUpgradeJobSpec
+from beehive.api.reasons import ReasonCode
 from beehive.api.rollout_records import selector_annotation
 from beehive.api.tolerance import tolerance
 from beehive.api.warnings import listed
@@ -36,7 +37,7 @@ _MAX_REMEMBERED = 1000
 """The most hosts that a status remembers from earlier jobs. With more, the policy stops."""
 _MAX_STUCK = 100
 _REPLACE_AFTER = 300.0
-"""Seconds for which a job stays although further hosts are due."""
+"""Seconds for which a job stays although further hosts are due, or although it is invalid."""
 
 
 class Observed(Struct, frozen=True, kw_only=True):
@@ -89,20 +90,20 @@ def decide(policy: NodeRebootPolicy, observed: Observed) -> Decision:
     newest_job = jobs.get(status.last_job)
     phase, message = _find_phase(policy, status, newest_job, due, pause_end, is_tolerated=spare_failures >= 0)
     awaited = _find_awaited(status, spare_failures)
+    refusal = _find_refusal(policy, newest_job, observed.now)
     if phase == api.REBOOTING:
-        message = awaited or _describe_rejection(observed, open_job) or message
+        message = awaited or _describe_rejection(refusal or observed.rejection, open_job) or message
     notes = [f"these {obstacle}: {listed(names)}" for obstacle, names in sorted(by_obstacle.items(), key=str)]
     status = _with_phase(policy, status, phase, "; ".join(filter(None, (message, *notes))), observed.now)
 
-    # A stopped policy keeps its jobs, because they show why it has stopped.
-    prunable = () if phase == api.STOPPED else _find_prunable(policy, jobs)
+    # A stopped policy keeps its jobs, because they show why it has stopped. So does one whose job is invalid.
+    prunable = () if phase == api.STOPPED or refusal else _find_prunable(policy, jobs)
     decision = Decision(status=status, delete=prunable, health_requests=requests)
 
-    # Close the open job if it must not go on. Its successor is created in a later pass, once it is gone.
     if open_job:
-        must_close = phase != api.REBOOTING or _is_outdated(policy, open_job, due, observed.now)
-        return _close(decision, open_job) if must_close else _clear(decision, open_job, may_go_on=awaited is None)
-    if phase != api.REBOOTING or pause_end or awaited:
+        is_outdated = _is_outdated(policy, open_job, due, observed.now)
+        return _steer(decision, open_job, spare_failures, must_close=phase != api.REBOOTING or is_outdated)
+    if phase != api.REBOOTING or pause_end or awaited or refusal:
         return decision
     return replace(decision, create=_build_job(policy, status.last_job + 1, template, due, spare_failures))
 
@@ -130,13 +131,18 @@ def _update_records(
             soak = None if is_forgiven else current.soak
             current = HostRecord(name=name, job=current.job, state=api.SETTLED, since=current.since, soak=soak)
         # A settled record is kept while its job is the newest, because the next pass would read it from that job again.
-        if current.state != api.SETTLED or current.is_resting or current.soak or current.job == last_job:
+        if current.job == last_job or _is_needed(current, observed.nodes.get(name)):
             kept.append(current)
     kept = _without_oldest(kept, last_job)
     resumed_job = last_job if is_resumed else policy.status.resumed_job
     return replace(
         policy.status, last_job=last_job, resumed=resume_request, resumed_job=resumed_job, hosts=tuple(kept) or None
     )
+
+
+def _is_needed(record: HostRecord, node: Node | None) -> bool:
+    awaits_retry = record.message and node and hosts.is_pending(node)
+    return bool(record.state != api.SETTLED or record.is_resting or record.soak or awaits_retry)
 
 
 def _without_oldest(records: list[HostRecord], last_job: int) -> list[HostRecord]:
@@ -189,6 +195,12 @@ def _find_awaited(status: RebootPolicyStatus, spare_failures: int) -> str | None
     return f"pausing between nodes until {max(ends) or 'the rebooted host has reported'}" if ends else None
 
 
+def _must_halt(status: RebootPolicyStatus, spare_failures: int) -> bool:
+    """Return whether the failed and doubtful hosts exceed the tolerance. Every soak begins without an answer."""
+    doubts = (record.soak.doubt for record in status.hosts or () if record.soak and record.failure is None)
+    return sum(doubt not in ("", soaks.UNANSWERED) for doubt in doubts) > spare_failures
+
+
 def _learn_from_job(
     stored: Sequence[HostRecord], entries: Sequence[NodeEntry], job_number: int, now: float
 ) -> dict[str, HostRecord]:
@@ -208,8 +220,9 @@ def _learn_from_job(
             records[entry.node_name] = learned
     running = {entry.node_name for entry in entries if entry.phase == job_api.IN_PROGRESS}
     waiting = {entry.node_name for entry in entries if entry.phase == job_api.PENDING}
+    waiting |= {entry.node_name for entry in entries if entry.reason_code == ReasonCode.BUDGET_EXCEEDED}
     for name, record in list(records.items()):
-        if record.state == api.IN_PROGRESS and name in waiting:  # The host has deferred its reboot.
+        if record.state == api.IN_PROGRESS and name in waiting:  # The host has deferred its reboot, or lost its turn.
             del records[name]
         elif record.state == api.IN_PROGRESS and name not in running:
             records[name] = hosts.as_lost(record, now)
@@ -217,10 +230,14 @@ def _learn_from_job(
 
 
 def _sort_pending_hosts(status: RebootPolicyStatus, observed: Observed) -> dict[str | None, list[str]]:
-    """Return the hosts with a pending reboot by their obstacle. Those that are due or in progress are under None."""
+    """Return the hosts with a pending reboot by their obstacle. Those that are due or in progress are under None.
+
+    Hosts whose last turn has failed come last, in the order of those turns, so that they cannot take every turn.
+    """
     records = {record.name: record for record in status.hosts or ()}
     by_obstacle: dict[str | None, list[str]] = defaultdict(list)
-    for name in sorted(observed.selected):
+    failed_at = {name: record.since for name, record in records.items() if record.message}
+    for name in sorted(observed.selected, key=lambda name: (failed_at.get(name, ""), name)):
         node = observed.nodes[name]
         record = records.get(name)
         if record and record.state == api.IN_PROGRESS:
@@ -296,8 +313,17 @@ def _describe_failures(failed: Sequence[HostRecord]) -> str:
     return f"the reboot of {listed([record.name for record in failed])} has failed ({failed[0].failure}); {advice}"
 
 
-def _describe_rejection(observed: Observed, open_job: NodeUpgradeJob | None) -> str | None:
-    return f"its next job was rejected: {observed.rejection}" if observed.rejection and not open_job else None
+def _find_refusal(policy: NodeRebootPolicy, job: NodeUpgradeJob | None, now: float) -> str | None:
+    """Return why the task manager has lately found a job of this template invalid, as for a drain without the right."""
+    if job is None or (job.metadata.labels or {}).get(api.TEMPLATE_LABEL) != _template_hash(policy):
+        return None
+    accepted = condition(job.status.conditions or (), "Accepted")
+    is_recent = (job.status.completion_time or "") > rfc3339(now - _REPLACE_AFTER)
+    return accepted.message if accepted and accepted.status == "False" and is_recent else None
+
+
+def _describe_rejection(reason: str | None, open_job: NodeUpgradeJob | None) -> str | None:
+    return f"its next job was rejected: {reason}" if reason and not open_job else None
 
 
 def _with_phase(
@@ -309,7 +335,7 @@ def _with_phase(
     generation = policy.metadata.generation
     conditions = status.conditions or ()
     for type_, value in ((READY, not is_stalled), (STALLED, is_stalled)):
-        condition = Condition(
+        updated = Condition(
             type=type_,
             status=str(value),
             reason=phase,
@@ -317,7 +343,7 @@ def _with_phase(
             last_transition_time=rfc3339(now),
             observed_generation=generation,
         )
-        conditions = set_condition(conditions, condition)
+        conditions = set_condition(conditions, updated)
     status = replace(status, phase=phase, waiting=waiting, observed_generation=generation, conditions=conditions)
     return replace(status, progress_time=_find_progress_time(policy.status, status, now))
 
@@ -406,9 +432,21 @@ def _is_outdated(policy: NodeRebootPolicy, job: NodeUpgradeJob, due: Sequence[st
     return has_further_hosts and is_old and not job.status.in_progress
 
 
-def _clear(decision: Decision, job: NodeUpgradeJob, *, may_go_on: bool) -> Decision:
-    """Let the job start further hosts until one more has been rebooted, or withdraw that."""
-    value = str(sum(entry.phase == job_api.SUCCESSFUL for entry in job.status.node_status or ())) if may_go_on else ""
+def _steer(decision: Decision, job: NodeUpgradeJob, spare_failures: int, *, must_close: bool) -> Decision:
+    """Halt the open job, make it wait, or let it start further hosts until one more has been rebooted.
+
+    The successor of a job that must close is created in a later pass, once that job is gone.
+    """
+    if _must_halt(decision.status, spare_failures):
+        decision = _with_clearance(decision, job, api.HALTED)
+    elif not must_close:
+        rebooted = sum(entry.phase == job_api.SUCCESSFUL for entry in job.status.node_status or ())
+        must_wait = _find_awaited(decision.status, spare_failures)
+        decision = _with_clearance(decision, job, "" if must_wait else str(rebooted))
+    return _close(decision, job) if must_close else decision
+
+
+def _with_clearance(decision: Decision, job: NodeUpgradeJob, value: str) -> Decision:
     is_stored = (job.metadata.annotations or {}).get(api.CLEARED) == value
     return decision if is_stored else replace(decision, clearance=(job, value))
 

@@ -17,7 +17,7 @@ _OBSERVED_SECONDS = 6 * proof.HOUR
 """For so long after its pause, a host that has its proof can still stop the policy."""
 _MIN_SOAK_AFTER_DOUBT = 600
 """What an unusual interruption costs at least, and the least time in which a host recovers from a later failure."""
-_UNANSWERED = "its agent has not answered"
+UNANSWERED = "its agent has not answered"
 
 
 class Judgement(NamedTuple):
@@ -99,7 +99,7 @@ def _judge_target(soak: HostSoak, name: str, health: Health, pause: int, now: fl
     began = parse_time(soak.since)
     # Without an answer, a failure is dated by the host's clock, and may be from before the reboot.
     if health.asked_at < began or (health.usual_absence is not None and health.counts is None):
-        return _Finding(doubt=_UNANSWERED, must_ask=True)
+        return _Finding(doubt=UNANSWERED, must_ask=True)
     counts = health.counts and health.counts.since_reboot
     longer_soak = max(pause, _MIN_SOAK_AFTER_DOUBT)
     if health.is_broken and not health.is_stopped:
@@ -136,7 +136,7 @@ def _judge_node(soak: HostSoak, node: Node, healths: list[Health], pause: int, n
     if lapse is readiness.Lapse.CERTAIN:
         return _Finding(failure="its Node did not stay Ready")
     if lapse or not is_ready(node):
-        return _Finding(doubt=_UNANSWERED if is_ready(node) else "its Node is not Ready", must_ask=lapse is not None)
+        return _Finding(doubt=UNANSWERED if is_ready(node) else "its Node is not Ready", must_ask=lapse is not None)
     due = parse_time(soak.since) + pause
     return _Finding(due=due if now < due else 0.0)
 

@@ -24,12 +24,11 @@ def share_nodes(
     for policy in sorted(policies, key=lambda policy: (policy.metadata.creation_timestamp or "", policy.metadata.name)):
         if policy.metadata.deletion_timestamp:
             continue
-        if api.policy_problems(policy.spec):
-            yield policy, []
-            continue
-        names = [name for name in selected(api.job_spec(policy.spec), nodes) if name not in taken]
+        # An invalid policy keeps its nodes from the others, which lack its windows and gates.
+        selection = api.job_spec(replace(policy.spec, template={}))
+        names = [name for name in selected(selection, nodes) if name not in taken]
         taken.update(names)
-        yield policy, names
+        yield policy, [] if api.policy_problems(policy.spec) else names
 
 
 def judge(policy: NodeRebootPolicy, names: Sequence[str], objects: Objects, now: float) -> Iterator[Problem]:

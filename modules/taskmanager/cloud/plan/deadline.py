@@ -16,6 +16,7 @@ from beehive.api.version import same
 from modules.taskmanager import codes
 from modules.taskmanager.cloud.features.drain.rules import is_drain_aborted
 from modules.taskmanager.cloud.features.etcd.rules import EtcdFacts, endangers_quorum
+from modules.taskmanager.cloud.features.reboot.rules import is_halted
 from modules.taskmanager.cloud.plan.gates import disconnection, ended, on_offline, supports_rollback
 from modules.taskmanager.cloud.rules.entries import deadline, moved
 from modules.taskmanager.cloud.rules.model import End, PlanContext, Start
@@ -58,7 +59,7 @@ def _expire_entry(job: NodeUpgradeJob, entry: NodeEntry, context: PlanContext) -
     """Return the InProgress entry unchanged while it still has time, and otherwise ended or requeued.
 
     A node that has not finished any action is requeued instead of failed if its window has closed, etcd now needs
-    it, or an abort has stopped its drain. That happens without waiting for the deadline if the node is still being
+    it, its policy has halted, or an abort has stopped its drain. That happens at once if the node is still being
     prepared. Otherwise it happens at the deadline, in case the node does not respond to the cancel.
     """
     name = entry.node_name
@@ -67,7 +68,7 @@ def _expire_entry(job: NodeUpgradeJob, entry: NodeEntry, context: PlanContext) -
     is_window_closed = not window_of(job, context.nodes.get(name), context.now).is_open
     is_needed_by_etcd = endangers_quorum(job, name, context.facts(EtcdFacts).quorum)
     has_lost_drain = unprepared and is_drain_aborted(job, context.nodes.get(name))
-    is_cut_short = not entry.action_flow and (is_window_closed or is_needed_by_etcd or has_lost_drain)
+    is_cut_short = not entry.action_flow and (is_window_closed or is_needed_by_etcd or has_lost_drain or is_halted(job))
 
     # `due_at` is so far the time until which the cloud itself may be the cause of the node's silence. The entry's
     # deadline counts from its assignment or last report. Once that has passed, the node still gets its full timeout

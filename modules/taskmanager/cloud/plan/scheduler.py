@@ -1,5 +1,7 @@
 """Choose the nodes to start next, within the job's concurrency and failure budget. Older jobs have priority."""
 
+from collections.abc import Iterable
+
 import msgspec
 
 from beehive.api.inventory import running_version
@@ -56,7 +58,7 @@ def assign(job: NodeUpgradeJob, entries: list[NodeEntry], context: PlanContext) 
     holder = Holder(job.metadata.uid, job.metadata.name, kind_of(job).disrupts)
     note_last_end(job, entries, context)
     note_clearance(job, entries, context)
-    for index, entry in enumerate(entries):
+    for index, entry in _in_turn(job.spec, entries):
         if slots <= 0 or budget.exceeded:
             break
 
@@ -77,6 +79,13 @@ def assign(job: NodeUpgradeJob, entries: list[NodeEntry], context: PlanContext) 
             context.taken[entry.node_name] = holder
             slots -= 1
     return notes
+
+
+def _in_turn(spec: NodeUpgradeJobSpec, entries: list[NodeEntry]) -> Iterable[tuple[int, NodeEntry]]:
+    """Return the entries with their indexes. Where one drain could use up every window, requeued nodes go last."""
+    if spec.windows and spec.drain:
+        return sorted(enumerate(entries), key=lambda item: item[1].since)
+    return enumerate(entries)
 
 
 def _waiting(entry: NodeEntry, decision: Wait, context: PlanContext) -> NodeEntry:

@@ -6,9 +6,10 @@ from msgspec.structs import replace
 
 from beehive.api import noderebootpolicy as api
 from beehive.api.attention import Objects, find_problems
+from beehive.api.attention.policies import share_nodes
 from beehive.api.installation import Installation
 from beehive.api.inventory import AGENT_CONNECTED, INVENTORY, Inventory, encoded
-from beehive.api.meta import ObjectMeta
+from beehive.api.meta import Condition, ObjectMeta
 from beehive.api.node import NodeCondition
 from beehive.api.noderollout import OWNER_SELECTOR, RolloutStatus, StageStatus
 from beehive.api.nodeupgradejob import JobStatus
@@ -62,6 +63,9 @@ class Cluster:
             if job := decision.suspend:
                 meta = replace(job.metadata, labels={**job.metadata.labels, api.CLOSED_LABEL: "true"})
                 self.jobs[meta.name] = replace(job, metadata=meta, spec=replace(job.spec, suspend=True))
+            if decision.clearance:
+                job, value = decision.clearance
+                job.metadata.annotations[api.CLEARED] = value
             for job in decision.delete:
                 del self.jobs[job.metadata.name]
             if job := decision.create:
@@ -334,3 +338,59 @@ def test_host_that_cannot_be_drained_needs_a_person_through_all_retries():
         assert (cluster.causes(), cluster.status.stuck) == (["a: DrainFailed"], 1)
     cluster.reboot("a")
     assert (cluster.causes(), cluster.status.stuck) == ([], 0)
+
+
+def test_job_is_halted_while_a_rebooted_host_is_away_but_not_for_a_pause():
+    cluster = Cluster(pauseSeconds=60, concurrency=2)
+    cluster.report("b", "InProgress")
+    cluster.report("a", "Successful")
+    assert cluster.job.metadata.annotations[api.CLEARED] == ""
+    cluster.run(61)
+    for is_up, value in ((False, api.HALTED), (True, "1")):
+        cluster.set_host("a", is_pending=False, is_up=is_up)
+        cluster.run(60)
+        assert cluster.job.metadata.annotations[api.CLEARED] == value
+
+
+def test_stopped_policy_halts_its_job_and_does_not_blame_the_host_that_loses_its_turn():
+    cluster = Cluster(concurrency=2)
+    cluster.report("b", "InProgress")
+    cluster.report("a", "Unknown", "Timeout")
+    assert cluster.job.metadata.annotations[api.CLEARED] == api.HALTED
+    cluster.report("b", "Skipped", "BudgetExceeded", job_phase="Failure")
+    assert (cluster.status.phase, cluster.status.failed) == ("Stopped", 1)
+
+
+@pytest.mark.parametrize("pause", [0, 1800, 2 * HOUR])
+def test_hosts_that_cannot_be_drained_take_turns_with_all_others(pause):
+    cluster = Cluster(pauseSeconds=pause, drain={"timeoutSeconds": HOUR})
+    for name in "abcabc":
+        assert cluster.job.spec.node_names[0] == name
+        cluster.report(name, "InProgress")
+        cluster.run(HOUR)
+        cluster.report(name, "Failure", "DrainFailed", job_phase="Failure")
+        cluster.run(pause)
+
+
+def test_invalid_job_is_explained_and_repeated_slowly_or_after_an_edit():
+    cluster = Cluster(drain={})
+    cluster.edit(history_limit=0)
+    for count in range(1, 30):
+        cluster.run(10)
+        now = rfc3339(cluster.now)
+        refusal = Condition(
+            type="Accepted", status="False", reason="Invalid", message="set allowDrain", last_transition_time=now
+        )
+        status = JobStatus(phase="Failure", reason="Invalid", completion_time=now, conditions=(refusal,))
+        cluster.jobs[cluster.job.metadata.name] = replace(cluster.job, status=status)
+        cluster.run(290)
+        assert (len(cluster.created), cluster.status.waiting) == (count, "its next job was rejected: set allowDrain")
+    assert cluster.causes() == [cluster.status.waiting]
+    cluster.edit(template={})
+    assert cluster.job.spec.drain is None
+
+
+def test_invalid_policy_does_not_hand_its_hosts_to_a_newer_one():
+    cluster = Cluster(concurrency="many")
+    newer = replace(Cluster().policy, metadata=ObjectMeta(name="rest"))
+    assert [names for _, names in share_nodes([cluster.policy, newer], cluster.nodes)] == [[], []]

@@ -4,7 +4,7 @@ The question is the task's prefetch, which is no attempt. Nothing is stored, so 
 does not answer "no" is prepared and started, and its own check then decides.
 """
 
-from collections.abc import Container, Mapping
+from collections.abc import Container, Mapping, Sequence
 from dataclasses import dataclass
 
 from beehive.api.nodeupgradejob import NodeUpgradeJob
@@ -12,8 +12,8 @@ from beehive.api.work import Reboot, work_of
 from beehive.messages.tasks import REBOOT_QUERY_FEATURE, PrefetchReport, PrefetchTask
 from modules.taskmanager import codes
 from modules.taskmanager.cloud.features.base import Obstacle, PreparationStep
-from modules.taskmanager.cloud.features.reboot.rules import NOT_REQUIRED
-from modules.taskmanager.cloud.rules.model import Plan
+from modules.taskmanager.cloud.features.reboot.rules import NOT_REQUIRED, is_halted
+from modules.taskmanager.cloud.rules.model import Plan, Start
 from modules.taskmanager.cloud.rules.ownership import Owner
 from modules.taskmanager.cloud.rules.task_spec import task_spec
 
@@ -51,6 +51,16 @@ class RebootQueries(PreparationStep):
                 self._queries[node] = _Query(owner, self._timer.now + TIMEOUT_SECONDS)
             elif query.may_need_reboot is None and query.expires_at <= self._timer.now:
                 query.may_need_reboot = True
+
+    def withdraw(self, assignments: Sequence[Start]) -> dict[Start, str]:
+        """Withdraw the hosts of a halted job that have not finished any action."""
+        states = self._cache.states
+        return {
+            start: "its policy waits for a host that it has rebooted"
+            for start in assignments
+            if is_halted(states[start.uid].job)
+            if (entry := states[start.uid].entry(start.node)) and not entry.action_flow
+        }
 
     async def act(self, plan: Plan) -> None:
         """Send the questions that are due."""

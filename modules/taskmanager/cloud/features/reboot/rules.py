@@ -3,7 +3,7 @@
 from collections.abc import Sequence
 
 from beehive.api.inventory import inventory_of
-from beehive.api.noderebootpolicy import CLEARED
+from beehive.api.noderebootpolicy import CLEARED, HALTED
 from beehive.api.nodeupgradejob import SKIPPED, SUCCESSFUL, NodeEntry, NodeUpgradeJob
 from beehive.api.work import Reboot, work_of
 from beehive.messages.tasks import REBOOT_QUERY_FEATURE
@@ -34,6 +34,11 @@ def may_reboot(job: NodeUpgradeJob, entry: NodeEntry, context: PlanContext) -> D
     return (
         Wait("its policy observes the hosts that it has rebooted") if job.metadata.uid in context.uncleared else ALLOW
     )
+
+
+def is_halted(job: NodeUpgradeJob) -> bool:
+    """Return whether the job's policy has taken back the turns of the hosts that have yet to begin."""
+    return (job.metadata.annotations or {}).get(CLEARED) == HALTED
 
 
 def note_clearance(job: NodeUpgradeJob, entries: Sequence[NodeEntry], context: PlanContext) -> None:

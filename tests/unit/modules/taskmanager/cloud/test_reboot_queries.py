@@ -1,11 +1,14 @@
 """A host whose inventory shows no pending reboot is asked at its turn, before it is cordoned and drained."""
 
 import pytest
+from msgspec.structs import replace
 
 from beehive.api.inventory import INVENTORY, Inventory, encoded
 from beehive.api.kinds import REBOOTS, decode_spec
+from beehive.api.noderebootpolicy import CLEARED, HALTED
+from beehive.environment import rfc3339
 from beehive.messages.drain import CheckDrainAccess, ListNodePods, NodePods
-from beehive.messages.kubernetes import OtherJobChanged
+from beehive.messages.kubernetes import OtherJobChanged, Rejected
 from beehive.messages.tasks import FEATURES, REBOOT_QUERY_FEATURE, PrefetchReport, PrefetchTask
 from modules.taskmanager.cloud.features.reboot.queries import TIMEOUT_SECONDS
 from tests.support.fakes.jobs import phases
@@ -25,13 +28,24 @@ class Rebooting(Cluster):
         self.peers.answer(CheckDrainAccess, lambda _: None)
         self.peers.answer(ListNodePods, lambda request: self.drained.append(request.node) or NodePods(()))
 
-    async def begin(self):
+    async def begin(self, **more):
         self.serve()
         for name in ("a", "b"):
             self.change_node(name, annotations=self.inventory)
-        spec = decode_spec(REBOOTS, {"nodeNames": ["a", "b"], "ifRequired": True, "drain": {}, "timeoutSeconds": 20})
+        fields = {"nodeNames": ["a", "b"], "ifRequired": True, "drain": {}, "timeoutSeconds": 20}
+        spec = decode_spec(REBOOTS, fields | more)
         self.peers.publish(OtherJobChanged(job=self.store.add_job("north", spec)))
         await self.advance(5)
+
+    async def block_drain(self):
+        self.peers.answer(ListNodePods, lambda _: Rejected("not now"))
+        await self.answer("a", "Done")
+
+    def clear(self, value):
+        job = self.store.jobs["north"]
+        meta = replace(job.metadata, annotations={CLEARED: value}, resource_version=self.store.next())
+        self.store.jobs["north"] = replace(job, metadata=meta)
+        self.peers.publish(OtherJobChanged(job=self.store.jobs["north"]))
 
     def asked(self):
         self.collect_sent()
@@ -70,3 +84,32 @@ async def test_released_agent_is_neither_asked_nor_drained_for_nothing(environme
     async with cluster.run_controller():
         await cluster.begin()
         assert (set(phases(cluster.status()).values()), cluster.asked()) == ({"Skipped/RebootNotRequired"}, [])
+
+
+@pytest.mark.parametrize("is_new_leader", [False, True])
+@pytest.mark.parametrize(("value", "expected"), [(HALTED, (False, [])), ("", (True, ["a#1"]))])
+async def test_draining_host_loses_its_turn_to_a_halt_but_not_to_a_pause(environment, value, expected, is_new_leader):
+    cluster = Rebooting(environment)
+    if is_new_leader:
+        cluster.open_since = environment.now()
+    async with cluster.run_controller():
+        await cluster.begin(timeoutSeconds=300)
+        await cluster.block_drain()
+        cluster.clear(value)
+        cluster.serve()
+        await cluster.advance(400 if value and is_new_leader else 10)
+        assert (cluster.is_cordoned("a"), cluster.started()) == expected
+        cluster.clear("0")
+        await cluster.advance(5)
+        await cluster.answer("a", "Done")
+        assert cluster.started() == ["a#1"]
+
+
+async def test_host_whose_drain_outlasts_a_window_goes_last_in_the_next(environment):
+    cluster = Rebooting(environment)
+    times = [rfc3339(environment.now() + seconds)[11:16] for seconds in (0, 120, 240, 480)]
+    async with cluster.run_controller():
+        await cluster.begin(windows=[{"start": times[0], "end": times[1]}, {"start": times[2], "end": times[3]}])
+        await cluster.block_drain()
+        await cluster.advance(240)
+        assert phases(cluster.status()) == {"a": "Pending", "b": "InProgress"}
