@@ -13,13 +13,18 @@ from modules.upgrader.host.layout import Layout
 
 def named_files(pid: int, directory: Path | None = None) -> Iterator[Path]:
     """Yield the real path of each word of a process's command line, by default from its own directory."""
+    return map(view.real, named_paths(pid, directory))
+
+
+def named_paths(pid: int, directory: Path | None = None) -> Iterator[Path]:
+    """Like `named_files`, but resolve no symlink."""
     with contextlib.suppress(OSError):
         for argument in os.fsdecode(read_bytes(Path(f"/proc/{pid}/cmdline"))).split("\0"):
             if argument.startswith("/"):
-                yield view.real(Path(argument))
+                yield Path(argument)
             elif argument and not argument.startswith("-"):
                 with contextlib.suppress(OSError):
-                    yield view.real((directory or Path(f"/proc/{pid}/cwd").readlink()) / argument)
+                    yield (directory or Path(f"/proc/{pid}/cwd").readlink()) / argument
 
 
 def replaced_file(pid: int, executable: Path) -> Path | None:

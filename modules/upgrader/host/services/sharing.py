@@ -1,34 +1,53 @@
-"""Finds the other services that run a target's program, and would go on with the old version after an upgrade."""
+"""Finds the other services that run a target's code, and would go on with the old version after an upgrade."""
 
 import contextlib
 import re
 from collections.abc import Iterator
+from fnmatch import fnmatchcase
 from pathlib import Path
 
 from beehive.errors import RejectedError
 from beehive.files import read_text
 from modules.upgrader.host import view
+from modules.upgrader.host.application.contents import is_code
 from modules.upgrader.host.host import Host
+from modules.upgrader.host.layout import Layout
 from modules.upgrader.host.services import script
+from modules.upgrader.host.services.command_line import directory_of
 from modules.upgrader.host.services.service import Service
 
 _UNIT = re.compile(r"/([^/\n]{1,255})\.service$", re.MULTILINE)
 
 
 def sharing_services(host: Host) -> list[str]:
-    """Return the services whose main process runs the program or a companion. Raises UnavailableError."""
-    if not (host.layout.is_own and host.has_systemd):
+    """Return the services whose main process runs code that the target replaces. Raises UnavailableError."""
+    layout = host.layout
+    if not (layout.is_own and host.has_systemd):
         return []
-    programs = {view.real(path) for path in (host.layout.executable, *host.layout.companions)}
-    sharing = []
+    programs = {view.real(path) for path in (layout.executable, *layout.companions)}
+    directories = [view.real(path) for path in _directories(layout)]
+    is_script = host.config.target.format != "elf"
+    interpreter = _binary_of(host.services.status(host.service).pid) if is_script else None
+    sharing = set()
     for pid, name in processes_of_services():
-        if name != host.service.name and not programs.isdisjoint(_files_run_by(host, pid)):
+        if name == host.service.name or name in sharing or not (binary := _binary_of(pid)):
+            continue
+        words = list(script.named_paths(pid)) if is_script else []
+        if binary == interpreter:  # The process may have replaced its command line with a title.
+            words += _named_by_unit(host, name)
+        # The Python of a virtual environment is a symlink that leads out of it, so both ends count.
+        files = {binary, *map(view.real, words), *(view.real(word.parent) / word.name for word in words)}
+        is_affected = not programs.isdisjoint(files) or (
+            any(_is_code_in(directories, file, layout) for file in files)
+            and f"{name}.service" not in host.services.dependents(host.service)  # Those are restarted anyway.
+        )
+        if is_affected:
             with contextlib.suppress(RejectedError):  # A name that Beehive cannot use is still reported.
                 status = host.services.status(Service(name))
                 if status.pid != pid or status.starting:
                     continue  # It is a client, or a task that will end.
-            sharing.append(name)
-    return sorted(set(sharing))
+            sharing.add(name)
+    return sorted(sharing)
 
 
 def processes_of_services() -> Iterator[tuple[int, str]]:
@@ -39,9 +58,35 @@ def processes_of_services() -> Iterator[tuple[int, str]]:
                 yield int(process.name), names[-1]
 
 
-def _files_run_by(host: Host, pid: int) -> Iterator[Path]:
+def _binary_of(pid: int | None) -> Path | None:
     with contextlib.suppress(OSError):
         if Path(f"/proc/{pid}/root").samefile("/"):  # In a container, the same path is another file.
-            yield Path(str(Path(f"/proc/{pid}/exe").readlink()).removesuffix(" (deleted)"))
-            if host.config.target.format != "elf":
-                yield from script.named_files(pid)
+            return Path(str(Path(f"/proc/{pid}/exe").readlink()).removesuffix(" (deleted)"))
+    return None
+
+
+def _named_by_unit(host: Host, name: str) -> list[Path]:
+    with contextlib.suppress(RejectedError):
+        unit = host.services.unit(Service(name))
+        return [Path(directory_of(unit), word) for word in unit.argv]
+    return []
+
+
+def _directories(layout: Layout) -> Iterator[Path]:
+    """Yield the places of a release's code, and that of the launchers which load a companion `site-packages`."""
+    yield from filter(None, (layout.directory, layout.link, *layout.companions))
+    for companion in layout.companions:
+        environment = companion.parent.parent.parent
+        if companion.name == "site-packages" and view.seen(environment / "pyvenv.cfg").is_file():
+            yield environment / "bin"
+
+
+def _is_code_in(directories: list[Path], file: Path, layout: Layout) -> bool:
+    if not any(map(file.is_relative_to, directories)):
+        return False
+    if any(fnmatchcase(f"{file}/", f"{view.real(Path(pattern))}/*") for pattern in layout.excluded):
+        return False
+    with contextlib.suppress(OSError):
+        place = view.seen(view.real(file))
+        return place.is_file() and is_code(str(file), str(place))
+    return False
