@@ -328,7 +328,7 @@ def _print_result(result: AttemptResult, host: Host, more: str = "") -> int:
     if result.ok and not result.reason:
         print(f"{name} is rolled back: {result.from_version} → {result.to_version}.{more}")
         return EXIT_OK
-    if result.ok and result.code != ReasonCode.HOOK_FAILED:
+    if result.ok and result.code != ReasonCode.HOOK_FAILED and not result.reason.endswith("nothing was changed"):
         print(f"Rolled back; {name} {result.to_version} is running again. {result.reason}", file=sys.stderr)
     else:
         print(result.reason, file=sys.stderr)

@@ -4,14 +4,17 @@ import io
 import re
 import sys
 from collections.abc import Callable
+from unittest import mock
 
 import pytest
 
 from beehive.messages.host import Waiting
 from modules.upgrader.attempt.confirmation import wait_for
+from modules.upgrader.attempt.result import AttemptResult
 from modules.upgrader.host.lock import Holder, take_lock
 from modules.upgrader.host.services.service import Service
 from modules.upgrader.keadm import main
+from modules.upgrader.keadm.commands import _print_result
 from tests.support.fakes.edge_host import NEW, OLD, EdgeHost, program
 from tests.support.upgrader.keadm import keadm, settings
 
@@ -201,3 +204,9 @@ def test_confirm_after_a_rejection_fails(edge: Make, capsys: pytest.CaptureFixtu
     output = capsys.readouterr()
     assert "Confirmed" not in output.out
     assert "job north was already rejected" in output.err
+
+
+def test_refusal_is_not_called_a_rollback(capsys) -> None:
+    reason = "a file is in the way; nothing was changed"
+    assert _print_result(AttemptResult("RollBack", True, reason=reason), mock.Mock()) == 1
+    assert capsys.readouterr().err == f"{reason}\n"
