@@ -37,7 +37,10 @@ class WantedFile(msgspec.Struct, frozen=True, kw_only=True):
     keeps_symlinks: bool = False
     """Whether the symlinks below a directory stay symlinks. They may then lead anywhere."""
     is_listed: bool = False
-    """Whether the digests of a directory's files are noted beside it, so that they need not be read again."""
+    """Whether the digests of a directory's files are noted beside it, so that they need not be read again.
+
+    Such a directory keeps its empty directories, and the symlinks to its own files.
+    """
 
 
 class Limits(msgspec.Struct, frozen=True, kw_only=True):

@@ -7,6 +7,7 @@ are the ones that were checked.
 
 import gzip
 import os
+import posixpath
 import stat
 import zlib
 from collections import defaultdict
@@ -144,7 +145,15 @@ def _contents(tree: Tree, directory: WantedFile, singles: Iterable[WantedFile]) 
         stays_symlink = directory.keeps_symlinks and node.kind == "symlink" and node.target and not node.contested
         is_empty_directory = node.kind == "directory" and not node.contested
         contents[name] = node if stays_symlink or is_empty_directory else tree.file_at(f"{directory.path}/{name}", node)
+        if directory.is_listed and node.kind == "symlink" and _leads_within(directory.path, name, node.target):
+            contents[name] = node  # A copy of a script would look for its modules in the wrong place.
     return contents
+
+
+def _leads_within(top: str, name: str, text: str) -> bool:
+    """Return whether the symlink at this relative path leads to its destination without leaving `top`."""
+    start = "" if text.startswith("/") else posixpath.dirname(name)
+    return not posixpath.normpath(posixpath.join(start, text.removeprefix(f"{top}/"))).startswith(("/", "../"))
 
 
 def _add_contents(directory: StagedDirectory, contents: dict[str, Node], outputs: dict[Place, list[_Output]]) -> None:

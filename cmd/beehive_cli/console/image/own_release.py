@@ -5,6 +5,8 @@ The *main* program is the one that the target runs. Its *companions* are further
 
 import contextlib
 import mmap
+import os
+import re
 import shutil
 import stat
 import sys
@@ -216,6 +218,8 @@ def _ask(file: Path, release: Release) -> _Answer:
     """Ask the program for its version, with each of the usual arguments."""
     if not (is_executable(file) and runs_here(file)):
         return _Answer(problem=f"this machine cannot run {file.name} as its hosts do")
+    if environment := _environment_of(file):
+        return _Answer(problem=f"{file.name} would load the packages of {environment}")
     needed_mode = stat.S_IROTH | stat.S_IXOTH
     if file.stat().st_mode & needed_mode != needed_mode:  # A download is not executable, so a copy is asked.
         (release.work / "copies").mkdir(exist_ok=True)
@@ -226,6 +230,14 @@ def _ask(file: Path, release: Release) -> _Answer:
     except RejectedError as error:
         return _Answer(problem=error.reason.rstrip("."))
     return _Answer(arguments, version)
+
+
+def _environment_of(file: Path) -> str | None:
+    """Return the virtual environment on this machine whose Python a launcher starts, if any."""
+    with file.open("rb") as opened:
+        shebang = re.match(rb"#! ?(/\S+)/bin/python", opened.readline(4096))
+    environment = os.fsdecode(shebang[1]) if shebang else None
+    return environment if environment and Path(environment, "pyvenv.cfg").is_file() else None
 
 
 def _advise_companions(others: Sequence[Path], release: Release) -> None:

@@ -254,10 +254,19 @@ class Survey:
         return not (is_within(path, self._covering) or os.path.lexists(self.tree.at(path)))
 
     def _is_link_of_release(self, path: str, content: str) -> bool:
-        """Return whether a symlink is from the maker's archive. The image has a copy of its destination instead."""
-        if not content.startswith(LINK) or path not in self._old.contents:
-            return False
-        return self._old.has(self.tree.destination(path) or "", self._old.contents[path])
+        """Return whether the entry gives the release's file once symlinks are followed, on the host and in the record.
+
+        An image shortens a chain of symlinks, and agents up to 0.6.0 have installed copies in their place.
+        """
+        end = path
+        seen = set()
+        while (recorded := self._old.contents.get(end, "")).startswith(LINK) and end not in seen:
+            seen.add(end)
+            end = os.path.normpath(os.path.join(os.path.dirname(end), recorded.removeprefix(LINK)))
+        if not content.startswith(LINK):
+            return content == recorded
+        destination = self.tree.destination(path) or ""
+        return bool(recorded) and (destination == end if seen else self._old.has(destination, recorded))
 
     def _may_overwrite(self, path: str, content: str) -> bool:
         """Decide on a file at a release's path that has the content of no known release."""

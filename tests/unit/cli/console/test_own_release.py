@@ -213,3 +213,23 @@ def test_program_may_be_the_launcher_of_an_environment_that_was_built_elsewhere(
     assert layout.started("v2.90").read_text() == f"#!{layout.directory}/bin/python3\necho 2.90\n"
     listed = staged_contents(layout.staged_directory("v2.90"))
     assert stager.load_extracted(layout, "v2.90").program == listed["bin/run"]
+
+
+@pytest.mark.parametrize("settings", [{"link": "/opt/a"}, {"companions": ("/opt/a/lib",)}])
+def test_symlink_to_a_file_of_the_same_tree_stays_a_symlink(tmp_path, settings):
+    put(tmp_path / "a/run", PROGRAM).chmod(0o755)
+    lay_files(tmp_path / "a", {"lib/p/tool.js": "", "lib/.bin/tool": "-> ../p/tool.js", "lib/up": "-> ../run"})
+    (tmp_path / "host/opt/a/lib").mkdir(parents=True)
+    assert build(tmp_path, tmp_path / "a") == 0
+    [staged] = staging_host(tmp_path, "/opt/a/run", **settings).layout.upgrade("v2.90").rglob("lib")
+    assert (staged / ".bin/tool").resolve() == staged / "p/tool.js"
+    assert ((staged / "up").is_symlink(), (staged / "up").read_text()) == ("link" in settings, PROGRAM)
+
+
+def test_launcher_is_not_asked_with_the_packages_of_this_machine(tmp_path, capsys):
+    lay_files(tmp_path / "old", {"pyvenv.cfg": "", "bin/python": "-> /bin/sh"})
+    put(tmp_path / "a/bin/node_exporter", f"#!{tmp_path}/old/bin/python\necho 2.80\n").chmod(0o755)
+    put(tmp_path / "a/site-packages/exporter.py", "VERSION = '2.90'")
+    assert build(tmp_path, tmp_path / "a") == 0
+    assert f"would load the packages of {tmp_path}/old" in capsys.readouterr().err
+    assert build(tmp_path, tmp_path / "a", version="2.80.1") == 1

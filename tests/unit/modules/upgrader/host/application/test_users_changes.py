@@ -190,3 +190,19 @@ def test_deleted_directory_does_not_return(shop):
         shutil.rmtree(shop.top / path)
     assert shop.roll_back(keeps_data=True).to_version == FIRST
     assert (os.listdir(shop.top / "calendars"), os.listdir(shop.top / "conf")) == (["empty"], ["sample"])
+
+
+@pytest.mark.parametrize(("installed", "expected"), [("1", "2"), ("edited", "edited")])
+def test_copy_that_an_earlier_agent_made_of_a_symlink_is_no_edit(shop, installed, expected):
+    links = {"lib/first": "-> second", "lib/second": "-> app.js"}
+    shop.lay({"lib/first": installed, "lib/second": "1"})
+    shop.publish(FIRST, OLD | links)
+    upgrade(shop, NEW | links)
+    assert (shop.top / "lib/first").read_text() == expected
+
+
+def test_chain_of_symlinks_that_the_image_has_shortened_is_no_edit(shop):
+    shop.lay({"lib/first": "-> second", "lib/second": "-> app.js"})
+    shop.publish(FIRST, OLD | {"lib/first": "-> app.js", "lib/second": "-> app.js"})
+    upgrade(shop, NEW | {"lib/first": "-> helper"})
+    assert (shop.top / "lib/first").readlink().name == "helper"
