@@ -98,7 +98,9 @@ def rollback(arguments: argparse.Namespace, config: Config) -> int:
                 datastore.require_readable(host, backup_version)
             _run_hook(arguments.pre_run)
             backup_to_restore = load_backup(host.layout, plan.backup, whole=False)
-            preview_rollback(host, backup_to_restore, Occasion.of_request(keeps_data=keeps_data))
+            preview = preview_rollback(host, backup_to_restore, Occasion.of_request(keeps_data=keeps_data))
+            for warning in preview.of_services:
+                print(f"Warning: {warning}.", file=sys.stderr)
         except BeehiveError as error:
             write_report(
                 host.files, host.layout, report("Rollback", installed, arguments.historical_version, str(error))

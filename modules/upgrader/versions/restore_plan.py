@@ -277,6 +277,8 @@ class Preview(Struct, frozen=True):
     """The database, if it would be restored. It changes until the service stops, so it counts as changed."""
     newer: Data | None
     warnings: list[str]
+    of_services: list[str]
+    """Those of the warnings that concern other services. The result does not repeat them."""
 
 
 def preview_rollback(host: Host, backup: Backup, occasion: Occasion) -> Preview:
@@ -306,7 +308,16 @@ def preview_rollback(host: Host, backup: Backup, occasion: Occasion) -> Preview:
     # A refusal has the form "cause; remedy".
     causes = [WILL_BE_REFUSED + refusal.partition("; ")[0] for refusal in planner.refusals]
     databases = [] if keeps_data else planner.databases()
-    return Preview(changes, databases, newer, [*causes, *remarks])
+    of_services = _check_other_services(host)
+    return Preview(changes, databases, newer, [*causes, *of_services, *remarks], of_services)
+
+
+def _check_other_services(host: Host) -> list[str]:
+    """Refuse to leave other services on the outgoing version. If the target is unhealthy, return a warning instead."""
+    problem = preflight.unlisted_services(host, "the replaced version")
+    if problem and host.is_healthy():
+        raise RejectedError(problem)
+    return [problem.partition("; ")[0]] if problem else []
 
 
 def outgoing_on_request(installed: str, version: str, *, is_healthy: bool) -> Outgoing:

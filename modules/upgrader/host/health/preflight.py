@@ -86,14 +86,22 @@ def _check_main_process(host: Host, unit: Unit) -> None:
         )
 
 
+def unlisted_services(host: Host, version: str) -> str | None:
+    """Return the refusal if services that `alsoRestart` does not list would stay on `version`."""
+    layout = host.layout
+    if unlisted := [name for name in sharing_services(host) if name not in layout.also_restart]:
+        return (
+            f"{', '.join(unlisted)} would go on running {version}; add `alsoRestart: "
+            f"[{', '.join((*layout.also_restart, *unlisted))}]` to {layout.setting}"
+        )
+    return None
+
+
 def _check_sharing(host: Host) -> None:
     """Require that `alsoRestart` lists all other services that run the program."""
     layout = host.layout
-    if unlisted := [name for name in sharing_services(host) if name not in layout.also_restart]:
-        raise RejectedError(
-            f"{', '.join(unlisted)} would go on running the old version; add `alsoRestart: "
-            f"[{', '.join((*layout.also_restart, *unlisted))}]` to {layout.setting}"
-        )
+    if problem := unlisted_services(host, "the old version"):
+        raise RejectedError(problem)
     if not host.has_systemd:
         return
     for name in layout.also_restart:

@@ -7,13 +7,16 @@ import struct
 import msgspec
 import pytest
 
+from beehive.errors import RejectedError
 from modules.upgrader.attempt.record import all_records
+from modules.upgrader.host.backups.backup import load_backup
 from modules.upgrader.host.layout import MANIFEST
 from modules.upgrader.host.program.recorded import record_version, recorded_version
 from modules.upgrader.host.program.tree import digest_of_all, digest_of_tree
 from modules.upgrader.keadm.attempts import run_attempt
 from modules.upgrader.keadm.commands import _rollback_details
 from modules.upgrader.staging.stager import Extracted
+from modules.upgrader.versions.restore_plan import Occasion, preview_rollback
 from tests.support.upgrader.application import TOP, Shop, lay_files
 from tests.support.upgrader.application_judge import ACCESS_ACL, DEFAULT_ACL, shut_out
 from tests.support.upgrader.broker import FIRST, SECOND, last_notes, put
@@ -206,3 +209,14 @@ def test_chain_of_symlinks_that_the_image_has_shortened_is_no_edit(shop):
     shop.publish(FIRST, OLD | {"lib/first": "-> app.js", "lib/second": "-> app.js"})
     upgrade(shop, NEW | {"lib/first": "-> helper"})
     assert (shop.top / "lib/first").readlink().name == "helper"
+
+
+def test_unlisted_worker_stops_only_the_rollback_of_a_healthy_service(shop, monkeypatch):
+    upgrade(shop)
+    monkeypatch.setattr("modules.upgrader.host.health.preflight.sharing_services", lambda _: ["worker"])
+    backup = load_backup(shop.layout, FIRST)
+    with pytest.raises(RejectedError, match=r"alsoRestart: \[worker\]"):
+        preview_rollback(shop, backup, Occasion.REQUEST)
+    monkeypatch.setattr(shop, "is_healthy", lambda: False)
+    warnings = preview_rollback(shop, backup, Occasion.REQUEST).warnings
+    assert "worker would go on running the replaced version" in warnings
