@@ -5440,6 +5440,10 @@ spec:
                           description: For a former offer, when the source withdrew
                             it, in RFC 3339, UTC.
                           type: string
+                        changingSince:
+                          description: Since when new content has kept it from reaching
+                            the minimum age, in RFC 3339, UTC.
+                          type: string
                       required:
                       - version
                       - since
@@ -5478,6 +5482,10 @@ spec:
                         description: For a former offer, when the source withdrew
                           it, in RFC 3339, UTC.
                         type: string
+                      changingSince:
+                        description: Since when new content has kept it from reaching
+                          the minimum age, in RFC 3339, UTC.
+                        type: string
                     required:
                     - version
                     - since
@@ -5513,6 +5521,10 @@ spec:
                         until:
                           description: For a former offer, when the source withdrew
                             it, in RFC 3339, UTC.
+                          type: string
+                        changingSince:
+                          description: Since when new content has kept it from reaching
+                            the minimum age, in RFC 3339, UTC.
                           type: string
                       required:
                       - version

@@ -343,6 +343,8 @@ class Offer(Struct, frozen=True, kw_only=True, rename="camel", omit_defaults=Tru
     """The digests of its image by architecture, once that has been found."""
     until: str | None = None
     """For a former offer, when the source withdrew it, in RFC 3339, UTC."""
+    changing_since: str | None = None
+    """Since when new content has kept it from reaching the minimum age, in RFC 3339, UTC."""
 
 
 class ProvedImage(Struct, frozen=True, kw_only=True, rename="camel", omit_defaults=True):

@@ -1,6 +1,7 @@
 """Read the range in `follow.tags`, as npm and Flux write it or as release 0.6.0 did.
 
 A text that `parse_range` accepts keeps that meaning. Any other has npm's, and may also have commas between its parts.
+As in Flux, a lower bound that ends with `-0` admits the pre-releases of all versions in the range.
 """
 
 import re
@@ -68,16 +69,18 @@ def _read_npm(text: str) -> TagRange | None:
     if len(text) > MAX_RANGE_LENGTH:
         return None
     alternatives = []
+    is_npm = True
     for alternative in text.split("||"):
         words = alternative.replace(",", " ").split()
         if words[1:-1] == ["-"]:
             words = [f">={words[0]}", f"<={words[-1]}"]
         words = "".join(word if word in _OPERATORS else f"{word} " for word in words).split()
+        is_npm = is_npm and not any(word.endswith("-0") and not word.startswith("<") for word in words)
         parts = list(map(_read_part, words))
         if not parts or None in parts:
             return None
         alternatives.append(tuple(bound for part in parts for bound in part or ()))
-    return TagRange(tuple(alternatives), is_npm=True)
+    return TagRange(tuple(alternatives), is_npm)
 
 
 def _read_part(word: str) -> tuple[Bound, ...] | None:
@@ -90,7 +93,10 @@ def _read_part(word: str) -> tuple[Bound, ...] | None:
     if len(written) > _FULL or not all(map(str.isdigit, written)) or (match["suffix"] and len(written) < _FULL):
         return None
     numbers = list(map(int, written))
-    lowest = canonical(_version(numbers) + match["suffix"])
+    suffix = match["suffix"]
+    if suffix == "-0":  # It stands for the lowest pre-release. The operator `<` excludes those anyway.
+        suffix = "" if match["operator"] == "<" else "-alpha"
+    lowest = canonical(_version(numbers) + suffix)
     if all_numbers(lowest) is None or pre_release_rank(lowest) is None:
         return None
     return _to_bounds(match["operator"] or "=", numbers, lowest)

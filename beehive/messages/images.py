@@ -23,6 +23,8 @@ class NoDigests(Struct, frozen=True, gc=False):
     """Whether the error is transient, so that a retry may succeed."""
     retry_after: float | None = None
     """If the registry limits its requests, the seconds for which it wants none, or 0 if it does not say."""
+    is_missing: bool = False
+    """Whether each source that may be asked has answered that it has no such image."""
 
 
 DigestsResult: TypeAlias = Digests | NoDigests

@@ -1380,6 +1380,10 @@ spec:
                           description: For a former offer, when the source withdrew
                             it, in RFC 3339, UTC.
                           type: string
+                        changingSince:
+                          description: Since when new content has kept it from reaching
+                            the minimum age, in RFC 3339, UTC.
+                          type: string
                       required:
                       - version
                       - since
@@ -1418,6 +1422,10 @@ spec:
                         description: For a former offer, when the source withdrew
                           it, in RFC 3339, UTC.
                         type: string
+                      changingSince:
+                        description: Since when new content has kept it from reaching
+                          the minimum age, in RFC 3339, UTC.
+                        type: string
                     required:
                     - version
                     - since
@@ -1453,6 +1461,10 @@ spec:
                         until:
                           description: For a former offer, when the source withdrew
                             it, in RFC 3339, UTC.
+                          type: string
+                        changingSince:
+                          description: Since when new content has kept it from reaching
+                            the minimum age, in RFC 3339, UTC.
                           type: string
                       required:
                       - version

@@ -4,6 +4,7 @@ from pathlib import Path
 
 import anyio
 import anyio.to_thread
+from msgspec.structs import replace
 
 from beehive.api.version import image_tag
 from beehive.errors import RejectedError, UnavailableError
@@ -80,11 +81,10 @@ class DigestsModule:
             return await anyio.to_thread.run_sync(self._in_layout, request, abandon_on_cancel=True)
         except ImageNotFoundError as error:
             in_registry = await self._in_registry(request)
-            return (
-                NoDigests(f"{error} Also, {in_registry.reason}", in_registry.may_pass, in_registry.retry_after)
-                if isinstance(in_registry, NoDigests)
-                else in_registry
-            )
+            if not isinstance(in_registry, NoDigests):
+                return in_registry
+            is_missing = in_registry.is_missing or not self._config.allows(address(request.host))
+            return replace(in_registry, reason=f"{error} Also, {in_registry.reason}", is_missing=is_missing)
         except (RejectedError, UnavailableError) as error:
             return NoDigests(str(error), may_pass=isinstance(error, UnavailableError))
 
@@ -114,7 +114,7 @@ class DigestsModule:
             except (RejectedError, UnavailableError) as error:
                 return NoDigests(str(error), isinstance(error, UnavailableError), _retry_after(error))
         else:
-            return NoDigests(missing[0])
+            return NoDigests(missing[0], is_missing=True)
         if request.polled_tag and response.digest == content_digest(response.body):
             self._polled[host, name, tag] = response
             if len(self._polled) > _MAX_POLLED:

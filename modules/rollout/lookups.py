@@ -8,10 +8,11 @@ from anyio.abc import TaskGroup
 from anyio.lowlevel import checkpoint_if_cancelled
 
 from beehive.api.version import image_tag
-from beehive.errors import BeehiveError, RejectedError, UnavailableError
+from beehive.errors import BeehiveError, UnavailableError
 from beehive.messages.images import ListTags, LookUpDigests, NoDigests, NoTags
 from beehive.module import Endpoint
 from modules.clients.oci.reference import parse_repository
+from modules.clients.oci.registry import ImageNotFoundError
 from modules.rollout.plan.model import ChannelLookup, Lookup, LookupResult, TagsLookup
 from modules.rollout.plan.offers import registry_of
 
@@ -60,7 +61,7 @@ class Lookups:
             try:
                 result = await self._ask(lookup)
             except BeehiveError as error:
-                result = LookupResult(error=str(error), is_rejected=isinstance(error, RejectedError))
+                result = LookupResult(error=str(error), is_missing=isinstance(error, ImageNotFoundError))
                 retry_after = error.retry_after if isinstance(error, UnavailableError) else None
                 delay = delay * _RETRY_SHARE if retry_after is None else max(delay, retry_after)
             await checkpoint_if_cancelled()  # The result of a forgotten lookup must not be stored.
@@ -89,7 +90,7 @@ class Lookups:
         )
         digests = await self._endpoint.ask(request, _TIMEOUT)
         if isinstance(digests, NoDigests):
-            if not digests.may_pass and digests.retry_after is None:
-                raise RejectedError(digests.reason)
+            if digests.is_missing:
+                raise ImageNotFoundError(digests.reason)
             raise UnavailableError(digests.reason, digests.retry_after)
         return LookupResult(digests=digests.by_architecture or None)

@@ -252,11 +252,15 @@ def _judge_releases(rollout: NodeRollout, objects: Objects, now: float) -> Probl
 
 
 def _offer_due_at(rollout: NodeRollout) -> float | None:
-    """Return when the oldest offer reaches its minimum age, or None if there is no offer."""
+    """Return when the oldest offer should reach its minimum age, or None if there is no offer."""
     releases = rollout.status.releases
     if rollout.spec.follow is None or releases is None or not releases.offered:
         return None
-    return seconds(releases.offered[0].since) + rollout.spec.follow.min_age_seconds
+    offer = releases.offered[0]
+    min_age = rollout.spec.follow.min_age_seconds
+    # A tag that is still pushed again after a whole minimum age may never reach it.
+    keeps_changing = 0 < seconds(offer.changing_since) < seconds(offer.since) - min_age
+    return seconds(offer.changing_since if keeps_changing else offer.since) + min_age
 
 
 def _is_under_way(rollout: NodeRollout) -> bool:

@@ -57,8 +57,8 @@ class LookupResult(Struct, frozen=True):
     versions: tuple[str, ...] = ()
     error: str | None = None
     digests: dict[str, str] | None = None
-    is_rejected: bool = False
-    """Whether the error is the registry's answer about an image, and no outage."""
+    is_missing: bool = False
+    """Whether the error says that there is no such image. An outage or a refused login does not."""
 
 
 class Observed(Struct, frozen=True, kw_only=True):

@@ -1,5 +1,6 @@
 """Keep the list of the releases that a rollout's source offers, each with the time since when."""
 
+import re
 from collections.abc import Container, Mapping
 from functools import lru_cache
 from typing import NamedTuple
@@ -16,6 +17,7 @@ from modules.rollout.plan.jobs import seconds
 from modules.rollout.plan.model import ChannelLookup, ImageLookup, Lookup, LookupResult, Observed, TagsLookup
 
 _MAX_OFFERS = 10
+_WORD = re.compile(r"[0-9A-Za-z]+")
 
 
 class SourceState(NamedTuple):
@@ -66,6 +68,8 @@ def update(
     source = follow.channel or follow.tags
     if releases.source != source:
         releases = replace(releases, source=source, offered=None, former_offers=None, next="")
+    if is_excluded(rollout, releases):
+        releases = replace(releases, withdrawn=True)
     answer = observed.lookups.get(source_of(rollout))
     if answer is None:
         return releases, None
@@ -84,7 +88,20 @@ def update(
     if not tags:
         return releases, state._replace(problem=_explain_nothing(rollout, answer.versions))
     usable = {version: tag for version, tag in tags.items() if follow.channel or version not in refused}
-    return _renew_offers(rollout, releases, observed, floor, usable), state
+    releases = _renew_offers(rollout, releases, observed, floor, usable)
+    if follow.tags and not (releases.offered or releases.withdrawn):
+        latest = max((releases.goal, *tags), key=release_order)
+        state = state._replace(problem=_explain_renumbered(answer.versions, latest, follow.tags))
+    return releases, state
+
+
+def is_excluded(rollout: NodeRollout, releases: Releases) -> bool:
+    """Return whether the range was edited to leave out the goal before that was proved."""
+    assert rollout.spec.follow
+    wanted = read_range(rollout.spec.follow.tags)
+    if wanted is None or wanted.has(releases.goal) or same(releases.goal, releases.start):
+        return False
+    return releases.withdrawn or releases.goal not in (releases.proved or ())
 
 
 def _check_goal(
@@ -96,7 +113,7 @@ def _check_goal(
     if same(goal, releases.start):
         return False, SourceState(None)
     has_moved_on = rollout.spec.follow.channel and not is_later(goal, next(iter(existing)))
-    if goal not in existing and (releases.withdrawn or not has_moved_on):
+    if is_excluded(rollout, releases) or (goal not in existing and (releases.withdrawn or not has_moved_on)):
         return True, SourceState(None)
 
     # Once the goal has a revision, that has the digests, because a retry may replace them.
@@ -104,13 +121,13 @@ def _check_goal(
     if holder is None or not holder.digests:
         return False, SourceState(None)
     by_tag = image_of(rollout, goal, existing.get(goal, ""))
-    digests = observed.lookups.get(by_tag, LookupResult()).digests
-    if digests in (None, holder.digests):
-        return releases.withdrawn and digests is None, SourceState(None, (by_tag,))
+    image = observed.lookups.get(by_tag, LookupResult())
+    if image.digests in (None, holder.digests):
+        return image.is_missing or (releases.withdrawn and image.digests is None), SourceState(None, (by_tag,))
 
     # Many images are rebuilt under the same tag. That withdraws nothing while the pinned content can be pulled.
     by_digest = image_of(rollout, goal, min(holder.digests.values()))
-    is_deleted = observed.lookups.get(by_digest, LookupResult()).is_rejected
+    is_deleted = observed.lookups.get(by_digest, LookupResult()).is_missing
     return releases.withdrawn or is_deleted, SourceState(None, (by_tag, by_digest), is_replaced=True)
 
 
@@ -151,7 +168,9 @@ def _resume(offer: Offer, now: float) -> Offer:
     """Return an offer with the age that it had when it was withdrawn, because nobody has tried it since."""
     if offer.until is None:
         return offer
-    return replace(offer, since=rfc3339(now - seconds(offer.until) + seconds(offer.since)), until=None)
+    return replace(
+        offer, since=rfc3339(now - seconds(offer.until) + seconds(offer.since)), until=None, changing_since=None
+    )
 
 
 def _with_digests(rollout: NodeRollout, offer: Offer, observed: Observed) -> Offer:
@@ -159,7 +178,11 @@ def _with_digests(rollout: NodeRollout, offer: Offer, observed: Observed) -> Off
     image = observed.lookups.get(image_of(rollout, offer.version, offer.tag))
     if image is None or image.digests in (None, offer.digests):
         return offer
-    return replace(offer, since=rfc3339(observed.now), digests=image.digests)
+    assert rollout.spec.follow
+    now = rfc3339(observed.now)
+    was_ageing = offer.digests and observed.now < seconds(offer.since) + rollout.spec.follow.min_age_seconds
+    changing_since = (offer.changing_since or now) if was_ageing else None
+    return replace(offer, since=now, digests=image.digests, changing_since=changing_since)
 
 
 @lru_cache(maxsize=16)  # An image may have thousands of tags, and each pass needs them.
@@ -175,6 +198,29 @@ def _select_tags(names: tuple[str, ...], example: str, range_text: str) -> tuple
         existing = {canonical(name): "" for name in alike if name.startswith("v")}
     wanted = read_range(range_text)
     return existing, {version: tag for version, tag in existing.items() if wanted and wanted.has(version)}
+
+
+@lru_cache(maxsize=16)
+def _explain_renumbered(names: tuple[str, ...], latest: str, range_text: str) -> str | None:
+    """Name a later release that is no offer only because of a number in its variant, as with `-r0` after `-r1`.
+
+    Such a number may count builds or name a platform, so only the user can say whether the release fits.
+    """
+    wanted = read_range(range_text)
+    later = (name for name in names if is_any_version(name) and is_later(name, latest) and wanted and wanted.has(name))
+    alike = [name for name in later if shape_of(name) != shape_of(latest) and _outline(name) == _outline(latest)]
+    if not alike:
+        return None
+    return (
+        f"the later tag {max(alike, key=release_order)} has another suffix than {latest}; "
+        "write it into spec.template.version, or leave it out of spec.follow.tags"
+    )
+
+
+def _outline(version: str) -> tuple[int, list[str]]:
+    """Return the version's shape, in which all words with a digit are equal."""
+    count, variant = shape_of(version)
+    return count, [word if word.isalpha() else "0" for word in _WORD.findall(variant)]
 
 
 def _explain_nothing(rollout: NodeRollout, answered: tuple[str, ...]) -> str:

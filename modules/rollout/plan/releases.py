@@ -110,7 +110,8 @@ def _carry_over(rollout: NodeRollout, claim: Claim) -> Releases | None:
     proved = _list_proved(rollout, releases) if is_own else None
     # The digests are those of the template's image, which may have been edited.
     keeps_offer = goal == releases.goal and _is_release(rollout, status.version, status.release)
-    releases = releases if keeps_offer else replace(releases, taken=None, withdrawn=False)
+    if not keeps_offer:
+        releases = replace(releases, taken=None, withdrawn=releases.withdrawn and goal == releases.goal)
     return replace(releases, start=start, goal=goal, proved=proved, via_images=_list_via_images(rollout, releases))
 
 
@@ -208,7 +209,7 @@ def _follow(rollout: NodeRollout, releases: Releases, claim: Claim, observed: Ob
         return Choice(releases, tuple(lookups), source)
     offered = releases.offered or ()
     lookups += (offers.image_of(rollout, offer.version, offer.tag) for offer in offered if offer.version not in refused)
-    explanations = _explain_withdrawal(releases, source)
+    explanations = _explain_withdrawal(rollout, releases, source)
     wake_at = None
 
     # Try the newest offer first. It may begin if it is not refused, has reached its minimum age, has an image for the
@@ -217,7 +218,8 @@ def _follow(rollout: NodeRollout, releases: Releases, claim: Claim, observed: Ob
         obstacle = _explain_refusal(rollout, offer, releases, claim, observed)
         due_at = seconds(offer.since) + rollout.spec.follow.min_age_seconds
         if obstacle is None and observed.now < due_at:
-            obstacle = f"begins at {rfc3339(due_at)} at the earliest"
+            cause = ", because its tag was pushed again" if offer.changing_since else ""
+            obstacle = f"begins at {rfc3339(due_at)} at the earliest{cause}"
             wake_at = earliest(wake_at, due_at)
         if obstacle is None:
             answer = observed.lookups.get(offers.image_of(rollout, offer.version, offer.tag))
@@ -243,11 +245,13 @@ def _follow(rollout: NodeRollout, releases: Releases, claim: Claim, observed: Ob
     return Choice(replace(releases, next=one_line("; ".join(explanations))), tuple(lookups), source, wake_at)
 
 
-def _explain_withdrawal(releases: Releases, source: offers.SourceState) -> list[str]:
+def _explain_withdrawal(rollout: NodeRollout, releases: Releases, source: offers.SourceState) -> list[str]:
     if not releases.withdrawn:
         return []
     clauses = [f"{releases.goal} is withdrawn, and no further node gets it"]
-    if source.is_replaced and releases.version == releases.goal:
+    if offers.is_excluded(rollout, releases):
+        clauses.append("it is outside spec.follow.tags")
+    elif source.is_replaced and releases.version == releases.goal:
         clauses.append("its tag has other content now; to install that, undo and then retry the rollout")
     elif releases.goal in (releases.proved or ()):
         clauses.append("no lower release is taken until you undo it")

@@ -42,7 +42,7 @@ def observe_control_plane(rollout: NodeRollout, claim: Claim) -> ControlPlane:
 
 
 def have_taken(version: str, rollout: NodeRollout, claim: Claim) -> bool:
-    """Return whether the servers have proved this version, or are this rollout's own nodes.
+    """Return whether the servers have proved this version or a later minor one, or are this rollout's own nodes.
 
     Servers without a rollout prove nothing, so they need only run it or a later one.
     """
@@ -57,7 +57,10 @@ def have_taken(version: str, rollout: NodeRollout, claim: Claim) -> bool:
 def _has_proved(rollout: NodeRollout, version: str) -> bool:
     releases = rollout.status.releases
     versions = (api.wanted_version(rollout), *((releases.proved if releases else None) or ()))
-    return any(same(version, known) for known in versions) and not _has_yet_to_prove(rollout, version)
+    minor = skew.minor_of(version) or (0, 0)
+    # Servers that have completed a later minor version will never take a patch of this one.
+    proofs = (known for known in versions if same(version, known) or (skew.minor_of(known) or minor) > minor)
+    return any(not _has_yet_to_prove(rollout, known) for known in proofs) and not _has_yet_to_prove(rollout, version)
 
 
 def _has_yet_to_prove(rollout: NodeRollout, version: str) -> bool:

@@ -10,6 +10,7 @@ from beehive.api import noderollout as api
 from beehive.api.node import is_ready, ready_changed_at
 from beehive.api.noderollout import Failure, Stage, StageStatus
 from beehive.api.rollout_reasons import RolloutReason
+from beehive.api.version import canonical
 from beehive.api.warnings import listed
 from beehive.environment import rfc3339
 from modules.rollout.plan import repairs, soak
@@ -287,7 +288,14 @@ def find_unreturned(snapshot: Snapshot) -> list[str]:
 def explain_newer(snapshot: Snapshot, names: list[str]) -> str:
     """Say why these nodes are not downgraded, and what to set."""
     if snapshot.only_moves_forward:
-        return f"these run a version after {snapshot.status.version}, and are left alone: {listed(names)}"
+        message = f"these run a version after {snapshot.status.version}, and are left alone: {listed(names)}"
+        abandoned = {revision.version for revision in snapshot.status.abandoned or ()}
+        if any(canonical(snapshot.nodes[name].version) in abandoned for name in names):
+            rollout = snapshot.rollout.metadata.name
+            message += (
+                f"; to take it off, run: beehive rollout undo {rollout}, and then: beehive rollout retry {rollout}"
+            )
+        return message
     return (
         f"allowDowngrade is false, and these run a newer version: {listed(names)}; "
         f"to downgrade them to {snapshot.status.version}, set spec.template.allowDowngrade: true"

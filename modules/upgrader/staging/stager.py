@@ -13,7 +13,7 @@ from msgspec.structs import replace
 
 from beehive.api.nodeupgradejob import DEFAULT_IMAGE, Build
 from beehive.api.remarks import LEFT_OUT
-from beehive.api.version import same
+from beehive.api.version import same, shape_of
 from beehive.errors import RejectedError, UnavailableError
 from beehive.text import some
 from modules.clients.file_digests import digest_of
@@ -289,7 +289,9 @@ def check_program(host: Host, version: str) -> None:
     """Check the extracted binary before the host is changed. Raises RejectedError unless it reports this version."""
     reported = host.version_of(host.layout.started(version), version)
     if not same(reported, version):
-        raise RejectedError(f"The program in the image reports version {reported}, not {version}")
+        omits_variant = same(reported + shape_of(version)[1], version)
+        advice = f"; to trust the tag, set {host.layout.setting}.versionArgs: []" if omits_variant else ""
+        raise RejectedError(f"The program in the image reports version {reported}, not {version}{advice}")
     for name in kubeadm_programs(host.layout):
         reported = version_of(host.layout.upgrade(version) / name, host.config.version_timeout)
         if not same(reported, version):

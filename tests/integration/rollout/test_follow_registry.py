@@ -1,6 +1,8 @@
 """What publishers do to their tags, with a real registry, a real cloud and real agents on the demo's API server."""
 
 import json
+import os
+import signal
 import time
 from contextlib import ExitStack
 
@@ -14,6 +16,8 @@ from tests.support.servers.registry import PASSWORD, USER, Registry
 
 pytestmark = [pytest.mark.system, pytest.mark.exhaustive, pytest.mark.timeout(600)]
 FIRST = "v1.0.0"
+K3S = "v1.33.4+k3s1"
+CONTROL_PLANE = "node-role.kubernetes.io/control-plane"
 TAGS = {"tags": ">=1.0.0"}
 STAGES = [{"name": "canary", "selector": {"matchLabels": {"role": "canary"}}, "approval": "Manual"}, REST]
 
@@ -56,8 +60,8 @@ class Site:
             "delete", "--tls-verify=false", f"--creds={USER}:{PASSWORD}", f"docker://{self.image}:{tag}"
         )
 
-    def add_host(self, role="canary", version=FIRST):
-        settings = {"images": {**self._access, "allow": [self.image]}}
+    def add_host(self, role="canary", version=FIRST, **target):
+        settings = {"images": {**self._access, "allow": [self.image]}, "target": target}
         host = hosts.Host(f"{self.name}-{role}", self._directory / role, self.cluster.cloud, settings)
         self._stack.callback(host.end)
         host.install(hosts.program(version, 1), 1)
@@ -69,6 +73,17 @@ class Site:
         host.join(token)
         host.start_agent()
         return host
+
+    def add_k3s_node(self, version, *, is_server=False):
+        """Register a Node without an agent. The test plays its kubelet with `show_version`."""
+        self.cluster.add_node(self.name, version)
+        self._stack.callback(self.cluster._call, "DELETE", f"/api/v1/nodes/{self.name}")
+        self.cluster.label(self.name, {"site": self.name} | ({CONTROL_PLANE: "true"} if is_server else {}))
+        self.show_version(version)
+
+    def show_version(self, version):
+        patch = {"status": {"nodeInfo": {"kubeletVersion": version}}}
+        self.cluster._call("PATCH", f"/api/v1/nodes/{self.name}/status", patch, "application/merge-patch+json")
 
     def create(self, template=(), **spec):
         template = {"version": FIRST, "image": self.image, **dict(template)}
@@ -167,3 +182,74 @@ def test_replaced_release_waits_for_an_undo_and_a_retry(site, is_gap_seen):
     site.request(actions.retry)
     site.wait(phase="Completed", done="2/2")
     assert content_on(canary) == content_on(other) == "corrected"
+
+
+def test_program_that_omits_its_variant_is_told_a_setting_that_works(site):
+    canary, other = site.add_host(versionArgs=[]), site.add_host("other")
+    site.push("v1.1.0-alpine", prints="v1.1.0", content="alpine")
+    site.create({"version": "v1.1.0-alpine"}, follow=TAGS, stages=STAGES)
+    site.wait(phase="AwaitingApproval")
+    site.request(actions.approve, "canary")
+    site.wait(phase="Failed")
+    assert (canary.starts(), other.starts()) == ([FIRST, "v1.1.0"], [FIRST])
+    assert "versionArgs" in site.cluster.rollout(site.name).status.failure.message
+
+
+def test_host_that_loses_its_version_in_a_job_does_not_jump_over_via(site):
+    host = site.add_host(version="v2.0.0")
+    site.push("v2.0.0")
+    site.create({"version": "v2.0.0"}, via=["v2.0.0"], follow=TAGS)
+    site.push("v2.0.1")
+    site.wait(phase="Completed", version="v2.0.1", done="1/1")
+    os.kill(host.agent.pid, signal.SIGSTOP)  # Its session stays, so the cloud starts it by its last report.
+    try:
+        site.push("v3.0.0")
+        site.wait(version="v3.0.0", reason="Upgrading")
+        host.stop_program()
+        (host.directory / hosts.EXECUTABLE).write_bytes(hosts.program(FIRST, 1))
+        host.start_program()
+    finally:
+        os.kill(host.agent.pid, signal.SIGCONT)
+    wait_until(lambda: site.cluster.rollout(site.name).status.reason != "Upgrading", 60, "the host's answer")
+    assert host.starts()[2:] in ([FIRST], [FIRST, "v2.0.0"], [FIRST, "v2.0.0", "v3.0.0"])
+
+
+def test_host_with_a_later_build_is_not_downgraded(site):
+    behind, ahead = site.add_host(version=K3S), site.add_host("other", "v1.33.5+k3s2")
+    site.push("v1.33.5-k3s1", prints="v1.33.5+k3s1")
+    site.create({"version": K3S}, follow=TAGS)
+    site.wait(phase="Completed", version="v1.33.5+k3s1")
+    assert (behind.starts(), ahead.starts()) == ([K3S, "v1.33.5+k3s1"], ["v1.33.5+k3s2"])
+
+
+def test_later_build_replaces_an_offer(site):
+    site.add_k3s_node(K3S)
+    site.create({"version": K3S}, follow=TAGS | {"minAgeSeconds": 3600})
+    for build in ("k3s1", "k3s2"):
+        site.push(f"v1.33.5-{build}")
+        site.wait(says=f"v1.33.5+{build} begins")
+    assert [offer.version for offer in site.cluster.rollout(site.name).status.releases.offered] == ["v1.33.5+k3s2"]
+
+
+def test_old_manifest_reaches_a_patch_of_the_running_version(site):
+    site.add_k3s_node("v1.35.1+k3s1", is_server=True)
+    site.push("v1.35.2-k3s1")
+    site.create({"version": K3S}, follow=TAGS)
+    site.wait(version="v1.35.2+k3s1")
+
+
+def test_agents_skip_a_release_that_their_servers_have_not_proved(site, servers, tmp_path):
+    with ExitStack() as stack:
+        agents = Site(servers, tmp_path, stack)
+        for each in (site, agents):
+            each.add_k3s_node(K3S, is_server=each is site)
+            each.create({"version": K3S}, follow=TAGS)
+            each.wait(phase="Completed")
+            each.push("v1.33.5-k3s1")
+        site.wait(version="v1.33.5+k3s1")
+        site.push("v1.33.6-k3s1")
+        site.wait(version="v1.33.6+k3s1")
+        site.show_version("v1.33.6+k3s1")
+        site.wait(phase="Completed")
+        agents.push("v1.33.6-k3s1")
+        agents.wait(version="v1.33.6+k3s1", revision=2)

@@ -12,7 +12,8 @@ from beehive_cli.console.rollout.releases import describe_releases
 from modules.rollout import channels, metrics
 from modules.rollout.config import Config
 from modules.rollout.plan.model import ImageLookup, LookupResult
-from tests.support.fakes.jobs import NEW, OLD
+from tests.support.attention import topics
+from tests.support.fakes.jobs import NEW, OLD, START
 from tests.support.noderollouts import REST
 from tests.support.rollout_cases import K3S_NEW, K3S_NEXT, K3S_OLD, K3S_PATCH, SOAK, add_k3s_node, k3s_cluster
 from tests.support.rollout_simulation import Simulation
@@ -36,7 +37,8 @@ class Source:
         if isinstance(lookup, ImageLookup):
             return LookupResult(
                 error="no such image" if lookup.version in self.missing_images else None,
-                digests=self.digests.get(lookup.version),
+                digests=None if lookup.version in self.missing_images else self.digests.get(lookup.version),
+                is_missing=lookup.version in self.missing_images,
             )
         return LookupResult(versions=self.versions, error=self.error)
 
@@ -436,17 +438,114 @@ def test_content_that_replaces_a_withdrawal_during_via_needs_no_command():
     assert (sim.versions(), sim.status.digests) == ({SECOND: 3}, image("b"))
 
 
-@pytest.mark.parametrize(("is_rejected", "upgraded"), [(True, 1), (False, 3)], ids=["deleted", "unanswered"])
-def test_content_that_is_deleted_between_two_lookups_is_a_withdrawal(is_rejected, upgraded):
+@pytest.mark.parametrize(("is_missing", "upgraded"), [(True, 1), (False, 3)], ids=["deleted", "unanswered"])
+def test_content_that_is_deleted_between_two_lookups_is_a_withdrawal(is_missing, upgraded):
     sim = following()
     source = sim.look_up
     source.digests[SECOND] = image("a")
     offer(sim, SECOND, soaks=0)
     source.digests[SECOND] = image("b")
-    gone = LookupResult(error="no", is_rejected=is_rejected)
+    gone = LookupResult(error="no", is_missing=is_missing)
     sim.look_up = lambda lookup: gone if image("a")["amd64"] == getattr(lookup, "tag", "") else source(lookup)
     settle(sim)
     assert sim.versions()[SECOND] == upgraded
+
+
+@pytest.mark.parametrize("error", [None, "it cannot be reached"])
+@pytest.mark.parametrize("via", [[], [SECOND]])
+def test_narrowed_range_stops_a_release_until_it_is_widened(via, error):
+    sim = following({"tags": "^1"}, via=via)
+    offer(sim, NEW, *via, THIRD, soaks=0)
+    sim.look_up.error = error
+    sim.edit(follow=api.Follow(tags=f"<{THIRD}"))
+    settle(sim)
+    assert sim.versions().get(THIRD, 0) == (0 if via else 1)
+    sim.look_up.error = None
+    sim.edit(follow=api.Follow(tags="^1"))
+    settle(sim)
+    assert sim.versions() == {THIRD: 3}
+
+
+def test_narrowed_range_leaves_a_proved_release_to_late_hosts():
+    sim = following({"tags": "^1"})
+    offer(sim, NEW, SECOND)
+    sim.edit(follow=api.Follow(tags=f"<{SECOND}"))
+    sim.add_node("late")
+    settle(sim)
+    assert sim.versions() == {SECOND: 4}
+
+
+def test_deleted_tag_withdraws_the_release_of_a_channel_until_it_returns():
+    sim = following()
+    sim.look_up.digests[SECOND] = image("a")
+    offer(sim, SECOND, soaks=0)
+    sim.look_up.missing_images.add(SECOND)
+    settle(sim)
+    assert (sim.status.reason, sim.versions()) == ("ReleaseWithdrawn", {SECOND: 1, NEW: 2})
+    sim.look_up.missing_images.clear()
+    settle(sim)
+    assert sim.versions() == {SECOND: 3}
+
+
+def test_withdrawal_outlasts_an_edit_of_the_image():
+    sim = withdrawn_in_its_soak()
+    sim.edit(follow=api.Follow(**STABLE, min_age_seconds=DAY))
+    offer(sim, THIRD)
+    sim.edit_template(image="mirror.example/acme/app")
+    settle(sim)
+    assert sim.versions() == {SECOND: 1, NEW: 2}
+
+
+def test_tag_that_never_reaches_its_age_is_reported():
+    sim = following({**STABLE, "minAgeSeconds": DAY})
+    for content in "abcde":
+        sim.look_up.digests[SECOND] = image(content)
+        offer(sim, SECOND, soaks=0)
+        sim.run(0.7 * DAY)
+        assert topics(sim.now - START, sim.rollout) == (["north ReleaseBlocked"] if content in "de" else [])
+    assert "pushed again" in sim.status.releases.next
+    sim.run(DAY)
+    assert sim.status.version == SECOND
+
+
+@pytest.mark.parametrize(
+    ("other", "is_named"),
+    [("1.2.4-debian-r0", True), ("1.2.2-debian-r0", False), ("2.0.0-debian-r0", False), ("1.2.4-alpine", False)],
+)
+def test_later_release_with_another_number_in_its_variant_is_named(other, is_named):
+    sim = Simulation(1)
+    sim.look_up = Source("1.2.3-debian-r1", other)
+    sim.apply(template={"version": "1.2.3-debian-r1"}, follow={"tags": "^1"})
+    sim.run()
+    assert (other in source_condition(sim).message, sim.status.revision) == (is_named, 1)
+
+
+def test_canary_on_a_withdrawn_higher_version_names_the_commands_that_help():
+    sim = following()
+    sim.add_node("bird", NEW, role="canary")
+    sim.apply(follow=STABLE, stages=[{**STAGES[0], "selector": {"matchLabels": {"role": "canary"}}}, REST])
+    settle(sim)
+    offer(sim, THIRD, soaks=0)
+    offer(sim, SECOND)
+    assert "beehive rollout undo north" in sim.status.waiting
+    for action in (actions.undo, actions.retry):
+        sim.annotate(action(sim.rollout))
+        settle(sim)
+    assert sim.versions() == {SECOND: 4}
+
+
+@pytest.mark.parametrize("has_failed", [False, True])
+def test_agents_take_a_patch_of_a_minor_version_that_their_servers_have_left(has_failed):
+    sim = k3s_pair()
+    if has_failed:
+        sim.failing.add("server")
+        offer(sim, K3S_PATCH)
+        sim.failing.clear()
+    sim.edit(follow=api.Follow(tags="~1.30"))
+    offer(sim, K3S_NEW)
+    sim.edit("servers", follow=None)
+    offer(sim, K3S_PATCH)
+    assert sim.versions() == {K3S_NEW: 1, K3S_OLD if has_failed else K3S_PATCH: 2}
 
 
 def test_time_of_a_withdrawal_is_no_age():

@@ -4,6 +4,7 @@ from random import Random
 
 import pytest
 
+from beehive.api.noderollout import Follow
 from modules.rollout.plan.model import ImageLookup, LookupResult
 from tests.support.noderollouts import REST
 from tests.support.rollout_simulation import Simulation
@@ -29,7 +30,7 @@ class History:
         self.sim.add_node("pi", architecture="arm64")
         self.sim.look_up, self.sim.on_start = self.answer, self.judge
         self.images, self.pushed_at, self.bad, self.failed = {}, {}, set(), set()
-        self.newest = MIGRATION
+        self.newest, self.excluded = MIGRATION, None
         for minor in (FIRST, MIGRATION):
             self.push(minor, BOTH)
 
@@ -49,6 +50,7 @@ class History:
         version = job.spec.version
         old, new = minor_of(self.sim.hosts[name].program().version), minor_of(version)
         assert old < new
+        assert version != self.excluded
         assert not old < MIGRATION < new
         assert version in self.images.keys() - self.failed
         if new > MIGRATION:
@@ -59,7 +61,7 @@ class History:
 
     def step(self):
         random = self.random
-        event = random.choice(["release", "release", "push again", "withdraw", "late host", "leader", "nothing"])
+        event = random.choice(["release", "release", "push again", "withdraw", "late host", "leader", "range"])
         if event == "release":
             self.newest += 1
             self.push(self.newest, random.choice([BOTH, BOTH, BOTH[:1]]))
@@ -73,6 +75,9 @@ class History:
             self.sim.add_node(f"late-{len(self.sim.nodes)}", name_of(random.randint(FIRST - 1, self.newest)))
         elif event == "leader":
             self.sim.change_leader()
+        elif event == "range" and self.newest > MIGRATION and self.sim.versions().get(name_of(self.newest), 0) < 2:
+            self.excluded = name_of(self.newest)
+            self.sim.edit(follow=Follow(tags=f"<{self.excluded} || >{self.excluded}", min_age_seconds=MIN_AGE))
         self.sim.run()
         self.sim.run(random.uniform(0, 3 * HOUR))
 

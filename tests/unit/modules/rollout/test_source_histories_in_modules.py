@@ -11,9 +11,9 @@ from random import Random
 
 import pytest
 
-from beehive.errors import RejectedError
 from modules.clients.oci import INDEX
 from modules.clients.oci.reference import content_digest
+from modules.clients.oci.registry import ImageNotFoundError
 from modules.digests.config import Config as DigestsConfig
 from modules.digests.manifest import RegistryResponse
 from modules.digests.module import DigestsModule
@@ -67,6 +67,7 @@ class History:
     def __init__(self, seed, directory):
         self.random, self.directory = Random(seed), directory
         self.follow = {"channel": "stable"} if seed % 2 else {"tags": "^1"}
+        self.channel_ignores_tags = seed % 4 == 3
         self.faults, self.bad, self.failed, self.violations = {}, set(), set(), []
         self.tags, self.bodies, self.ages, self.withdrawn = {}, {}, Counter(), set()
         self.newest = MIGRATION
@@ -80,7 +81,7 @@ class History:
         self.bodies[content_digest(body)] = body
 
     async def read_channel(self, name):
-        return max(self.tags, key=minor_of)
+        return name_of(self.newest) if self.channel_ignores_tags else max(self.tags, key=minor_of)
 
     async def fetch_tags(self, *_):
         return list(self.tags)
@@ -88,7 +89,7 @@ class History:
     async def fetch_manifest(self, host, repository, reference, *_):
         digest = self.tags.get(reference, reference)
         if digest not in self.bodies:
-            raise RejectedError(f"there is no {reference}")
+            raise ImageNotFoundError(f"there is no {reference}")
         return RegistryResponse(INDEX, digest, self.bodies[digest])
 
     def note_install(self, host, origin):
@@ -157,7 +158,8 @@ class History:
         )
         for event in self.random.choices(EVENTS, k=14):
             await self.play(event)
-        self.push(self.newest + 1)
+        self.newest += 1
+        self.push(self.newest)
         await self.wait(24)
         await self.cloud.kill_leader()
 
@@ -171,4 +173,4 @@ def test_hosts_get_only_real_releases_and_the_last_one_arrives(seed, tmp_path, m
     run_in_virtual_time(history.live())
     assert history.violations == []
     versions = {host.program.version for host in history.cloud.hosts.values()}
-    assert versions == {name_of(history.newest + 1)}, history.cloud.rollouts["north"].status
+    assert versions == {name_of(history.newest)}, history.cloud.rollouts["north"].status
