@@ -50,9 +50,12 @@ def suspend(name: str, where: Cluster) -> None:
 @click.argument("name")
 @where
 def resume(name: str, where: Cluster) -> None:
-    """Continue after a suspension or a failure, and try the hosts again on which a reboot did not help."""
+    """End a suspension. Without one, go on despite failed hosts, and retry those that still ask for a reboot."""
+    before = where.connect(lambda client: policies(client).get(name)).object
     where.connect(lambda client: policies(client).change(name, resume_patch, dry=False))
     click.echo(f"Reboot policy {name} is resumed.")
+    if before.spec.suspend and before.status.phase == api.STOPPED:
+        click.echo(f"It is still stopped: {one_line(before.status.waiting or '')}")
 
 
 def _listing(listed: list[NodeRebootPolicy]) -> list[str]:

@@ -15,8 +15,8 @@ from beehive.api.convert import ONLY_V1ALPHA2, V1ALPHA2, converted
 from beehive.api.immutability import change_problems
 from beehive.api.kinds import KINDS, UPGRADES, JobKind, decode_spec, kind_of
 from beehive.api.meta import ObjectMeta
-from beehive.api.noderollout import refuse_retry
 from beehive.api.nodeupgradejob import KIND, NodeUpgradeJobSpec
+from beehive.api.retries import refuse_retry
 from beehive.api.validate import printable
 from beehive.api.warnings import retry_warnings
 from beehive.errors import RejectedError

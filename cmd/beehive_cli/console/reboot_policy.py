@@ -21,9 +21,13 @@ def suspend_patch(policy: NodeRebootPolicy) -> Patch:
 
 
 def resume_patch(policy: NodeRebootPolicy) -> Patch:
-    """Return the patch that ends a suspension, and makes the controller forget the hosts' failures."""
-    patch: Patch = {"metadata": {"annotations": {api.RESUME: str(uuid.uuid4())}}}
-    return patch | {"spec": {"suspend": False}} if policy.spec.suspend else patch
+    """Return the patch that ends a suspension, or else makes the controller forget the hosts' failures.
+
+    It never does both, because a host may have failed since the operator suspended the policy.
+    """
+    if policy.spec.suspend:
+        return {"spec": {"suspend": False}}
+    return {"metadata": {"annotations": {api.RESUME: str(uuid.uuid4())}}}
 
 
 def policies(client: Client) -> Resource[NodeRebootPolicy]:

@@ -271,7 +271,9 @@ def _of_policy(policy: NodeRebootPolicy) -> Iterator[Action]:
         yield Action("suspend", "Suspend", may_patch, state, lambda: suspended, suspend)
     if policy.spec.suspend or policy.status.phase == noderebootpolicy.STOPPED:
         resumed = [f"Policy {name} will go on with the hosts whose reboot is pending."]
-        if failed := _failed_hosts(policy):
+        if policy.spec.suspend:
+            resumed = [f"Policy {name} will no longer be suspended. Any failed hosts will still count."]
+        elif failed := _failed_hosts(policy):
             resumed.append(f"It will forget that the reboot of {some(failed)} has failed.")
         resume = _patch_policy(policy, reboot_policy.resume_patch)
         yield Action("resume", "Resume", may_patch, state, lambda: resumed, resume)
@@ -283,7 +285,7 @@ def _failed_hosts(policy: NodeRebootPolicy) -> list[str]:
 
 def _policy_state(policy: NodeRebootPolicy) -> str:
     """Return a text that changes when the policy is recreated, or with the failures that a resume would forget."""
-    return "/".join((policy.metadata.uid, *_failed_hosts(policy)))
+    return "/".join((policy.metadata.uid, *(() if policy.spec.suspend else _failed_hosts(policy))))
 
 
 def _patch_policy(

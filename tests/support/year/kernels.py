@@ -16,6 +16,7 @@ from random import Random
 from msgspec.structs import replace
 
 from beehive.api.nodeupgradejob import LabelSelector
+from beehive_cli.console.reboot_policy import resume_patch, suspend_patch
 from tests.support.year import generated
 from tests.support.year.generated import NEW, Fleet, spread
 from tests.support.year.host import DAY, HOUR
@@ -72,10 +73,18 @@ class RebootedFleet(Fleet):
         began = self.cloud.environment.now()
         for _ in range(int((6 * self.soak + HOUR if self.fault else 7 * DAY) / 600)):
             await asyncio.sleep(600)
+            self._patch_policies(suspend_patch)
+            self._patch_policies(resume_patch)
             if not self.forgotten:
                 break
         self.waiting = [policy.status.waiting for policy in self.unattended.policies.values()]
         self.days = (self.cloud.environment.now() - began) / DAY
+
+    def _patch_policies(self, command):
+        """Apply an operator's command. A suspension that is ended at once must change nothing."""
+        for name, policy in self.unattended.policies.items():
+            changes = {part: replace(getattr(policy, part), **fields) for part, fields in command(policy).items()}
+            self.unattended.policies[name] = replace(policy, **changes)
 
     @property
     def forgotten(self):

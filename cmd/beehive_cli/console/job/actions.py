@@ -9,7 +9,7 @@ from typing import Any
 import anyio
 
 from beehive.api.kinds import kind_of, reference
-from beehive.api.noderollout import STOPPED_LABEL, owner_of, refuse_retry, retry_command
+from beehive.api.noderollout import STOPPED_LABEL, owner_of
 from beehive.api.nodeupgradejob import (
     COMPLETED,
     FAILURE,
@@ -19,6 +19,7 @@ from beehive.api.nodeupgradejob import (
     NodeEntry,
     NodeUpgradeJob,
 )
+from beehive.api.retries import refuse_retry, retry_command
 from beehive.api.work import summary_of
 from beehive.errors import RejectedError
 from beehive.text import some

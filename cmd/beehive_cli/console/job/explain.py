@@ -6,7 +6,7 @@ from collections.abc import Iterator, Sequence
 from beehive.api.kinds import kind_of, reference
 from beehive.api.kubeadm import KUBERNETES_TARGET
 from beehive.api.meta import condition
-from beehive.api.noderollout import PREFETCH_LABEL, STOPPED_LABEL, owner_of, retry_command
+from beehive.api.noderollout import PREFETCH_LABEL, STOPPED_LABEL, owner_of
 from beehive.api.nodeupgradejob import (
     CHECK,
     COMPLETED,
@@ -21,6 +21,7 @@ from beehive.api.nodeupgradejob import (
     NodeUpgradeJobSpec,
 )
 from beehive.api.reasons import REASONS, ReasonCode
+from beehive.api.retries import retry_command
 from beehive.api.tolerance import tolerance
 from beehive.api.work import summary_of, work_of
 from beehive.text import some

@@ -2,6 +2,7 @@
 
 from beehive.api.noderollout import UID_LABEL
 from beehive.api.nodeupgradejob import KIND, NEW, NodeUpgradeJob
+from beehive.api.retries import policy_of
 from modules.taskmanager import codes
 
 
@@ -13,9 +14,10 @@ def begins(job: NodeUpgradeJob) -> bool:
 def is_retried(job: NodeUpgradeJob) -> bool:
     """Return whether spec.retry was raised and the status does not reflect that yet.
 
-    A rollout's job is never retried, because that would erase the failures for which the rollout has stopped.
+    A job of a rollout or a policy is never retried, because its owner would lose the old result or miss the new one.
     """
-    return job.spec.retry > job.status.observed_retry and not job.spec.abort and not rollout_of(job)
+    is_raised = job.spec.retry > job.status.observed_retry
+    return is_raised and not (job.spec.abort or rollout_of(job) or policy_of(job.metadata))
 
 
 def rollout_of(job: NodeUpgradeJob) -> str:

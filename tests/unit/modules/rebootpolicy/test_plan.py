@@ -15,8 +15,11 @@ from beehive.api.noderollout import OWNER_SELECTOR, RolloutStatus, StageStatus
 from beehive.api.nodeupgradejob import JobStatus
 from beehive.api.rollout_records import INSTALLATION
 from beehive.environment import rfc3339
+from beehive.errors import RejectedError
+from beehive_cli.console.job import actions, explain
 from beehive_cli.console.reboot_policy import resume_patch
 from modules.rebootpolicy.plan import Observed, decide
+from modules.taskmanager.cloud.rules.jobs import is_retried
 from tests.support.fakes.jobs import START, a_node, an_entry
 from tests.support.noderollouts import decoded, manifest
 
@@ -108,9 +111,9 @@ class Cluster:
         return [problem.cause for problem in find_problems(objects, self.now)]
 
     def resume(self):
-        annotations = resume_patch(self.policy)["metadata"]["annotations"]
-        self.policy = replace(self.policy, metadata=replace(self.policy.metadata, annotations=annotations))
-        self.run()
+        patch = resume_patch(self.policy)
+        self.policy = replace(self.policy, metadata=replace(self.policy.metadata, **patch.get("metadata", {})))
+        self.edit(**patch.get("spec", {}))
 
 
 def test_idle_policy_writes_nothing():
@@ -163,6 +166,35 @@ def test_resume_continues_once_and_deleting_the_node_does_not():
     cluster.lose("b")
     cluster.run(HOUR)
     assert (cluster.status.phase, cluster.created) == ("Stopped", ["abc", "bc"])
+
+
+@pytest.mark.parametrize("fate", ["healthy", "never returns", "dies in its pause"])
+def test_ending_a_suspension_forgives_no_host(fate):
+    cluster = Cluster(pending="a", pauseSeconds=60)
+    if fate == "never returns":
+        cluster.lose("a")
+    else:
+        cluster.reboot("a")
+    cluster.edit(suspend=True)
+    cluster.set_host("a", is_pending=False, is_up=fate == "healthy")
+    cluster.set_host("b")
+    cluster.run(HOUR)
+    cluster.resume()
+    assert cluster.created == (["a", "b"] if fate == "healthy" else ["a"])
+    cluster.resume()
+    assert cluster.created == ["a", "b"]
+
+
+def test_hosts_are_retried_only_through_the_policy():
+    cluster = Cluster(pending="a")
+    cluster.report("a", "Failure", "DrainFailed", job_phase="Failure")
+    with pytest.raises(RejectedError, match="run: beehive reboot-policy resume monthly"):
+        actions.retry(cluster.job)
+    assert "job retry" not in " ".join(explain.reasons(cluster.job, cluster.now))
+    cluster.edit_job(retry=1)
+    assert not is_retried(cluster.job)
+    cluster.resume()
+    assert cluster.created == ["a", "a"]
 
 
 def test_failures_count_over_all_jobs():

@@ -28,7 +28,7 @@ from modules.taskmanager.cloud.features.drain.rules import (
 from modules.taskmanager.cloud.features.replicas.rules import list_elsewhere
 from modules.taskmanager.cloud.lookup import Lookup
 from modules.taskmanager.cloud.rules.model import End, Wait
-from modules.taskmanager.cloud.rules.ownership import Owner
+from modules.taskmanager.cloud.rules.ownership import Owner, is_applied
 from modules.taskmanager.cloud.rules.result import OK, Failed, Ok, Pending, Result
 from modules.taskmanager.cloud.rules.windows import window_of
 
@@ -148,15 +148,27 @@ class Drainer(PreparationStep):
     ) -> list[tuple[NodePod, str]]:
         """Evict what is left. Return the Pods that the drain now waits for, each with the reason.
 
-        Like kubectl, it evicts nothing while the job's settings forbid evicting any of the Pods. Those with a strict
-        budget go first, and the others stay until none of those is refused. They are tried all the same, because some
-        operators move a Pod in response to its eviction.
+        Like kubectl, it evicts nothing while the job's settings forbid evicting any of the Pods. On a node that
+        somebody has uncordoned, new Pods count too, and none is evicted, because it could come back.
         """
+        is_uncordoned = self._is_uncordoned(drain)
+        if is_uncordoned:
+            drain.pods = None
         pods = [pod for pod in to_evict(listed, entry.since) if drain.includes(pod, entry.since)]
         pods = [pod for pod in pods if not is_given_up(pod, settings, self._term.environment.now())]
+        if is_uncordoned:
+            return [(pod, "stays, because the node was uncordoned; cordon it to go on") for pod in pods]
         if forbidden := [(pod, why) for pod in pods if (why := objection(pod, settings))]:
             return forbidden
         drain.pods = {pod.uid for pod in pods}
+        return await self._request_evictions(drain, pods) or [(pod, _terminating(pod)) for pod in pods]
+
+    async def _request_evictions(self, drain: _NodeDrain, pods: Sequence[NodePod]) -> list[tuple[NodePod, str]]:
+        """Evict the Pods, and return those that are refused, each with the reason.
+
+        Those with a strict budget go first, and the others stay until none of those is refused. They are tried all the
+        same, because some operators move a Pod in response to its eviction.
+        """
         refused: list[tuple[NodePod, str]] = []
         for pod in sorted(pods, key=lambda pod: not pod.has_strict_budget):
             if not pod.has_strict_budget and any(other.has_strict_budget for other, _ in refused):
@@ -167,7 +179,11 @@ class Drainer(PreparationStep):
                 )
                 if not isinstance(result, Evicted):
                     refused.append((pod, f"cannot be evicted: {result.reason}"))
-        return refused or [(pod, _terminating(pod)) for pod in pods]
+        return refused
+
+    def _is_uncordoned(self, drain: _NodeDrain) -> bool:
+        node = self._cache.nodes.get(drain.node)
+        return node is not None and is_applied(node, drain.owner) and not node.spec.unschedulable
 
     def _is_current(self, drain: _NodeDrain) -> bool:
         return self._drains.get(drain.node) is drain

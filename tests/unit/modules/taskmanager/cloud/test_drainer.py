@@ -105,6 +105,27 @@ async def test_timeout_is_not_restarted_by_a_new_leader(cluster):
 
 
 @pytest.mark.virtual_time
+@pytest.mark.parametrize("is_cordoned_again", [False, True])
+async def test_node_that_is_uncordoned_in_its_drain_does_not_start_under_new_pods(cluster, is_cordoned_again):
+    cluster.protected = {"web"}
+    async with cluster.run_controller():
+        cluster.serve()
+        cluster.apply("a", drain=Drain(timeout_seconds=100))
+        await cluster.advance(11)
+        cluster.change_node("a", unschedulable=False)
+        cluster.pods = [pod("new")]
+        await cluster.advance(20)
+        assert (cluster.state(), cluster.evicted) == (("InProgress", False, []), ["db"])
+        assert "Pod shop/new stays, because the node was uncordoned" in cluster.status().waiting
+        cluster.change_node("a", unschedulable=is_cordoned_again)
+        await cluster.advance(80)
+        if is_cordoned_again:
+            assert (set(cluster.started()), cluster.pods) == ({"a#1"}, [])
+        else:
+            assert cluster.state() == ("Failure/DrainFailed", False, [])
+
+
+@pytest.mark.virtual_time
 async def test_nothing_is_evicted_while_one_pod_may_not_be(cluster):
     cluster.pods.append(pod("bare", controller=""))
     async with cluster.run_controller():
