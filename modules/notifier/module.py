@@ -9,6 +9,7 @@ import anyio
 from msgspec.structs import replace
 
 from beehive.api.attention import Objects, Problem, Topic, find_problems
+from beehive.api.attention.jobs import is_orphan
 from beehive.api.attention.model import NODE, STATED
 from beehive.environment import Environment
 from beehive.errors import BeehiveError
@@ -32,6 +33,7 @@ from beehive.module_metrics import ModuleMetrics
 from beehive.router import Kinds
 from modules.notifier import marks, metrics, notices, receivers
 from modules.notifier.config import Config
+from modules.notifier.ended_jobs import EndedJobs
 from modules.notifier.outbox import Outbox, Send
 
 _PERIOD = 30.0
@@ -80,6 +82,7 @@ class Notifier:
         self._recorded: dict[tuple[str, Topic, str], Problem] = {}
         """The problems that have got their Event."""
         self._revisions: dict[str, str] = {}
+        self._ended_jobs = EndedJobs()
         self.warning = ""
         """Why the last pass was incomplete, or an empty string."""
         self.metrics = ModuleMetrics(*metrics.ALL)
@@ -98,7 +101,9 @@ class Notifier:
             self._group.cancel_scope.cancel()
 
     def _needs_pass(self, event: Message) -> bool:
-        """Remember etcd's state, and return whether the event may make a message due."""
+        """Remember etcd's state or a job's end, and return whether the event may make a message due."""
+        if isinstance(event, JobEnded) and self._loop.leadership.is_held():
+            self._ended_jobs.add(event.job)
         if not isinstance(event, QuorumEvaluated):
             return bool(self._config.urls_file)
         before = self._quorum
@@ -130,6 +135,8 @@ class Notifier:
         objects = Objects(nodes=nodes, jobs=jobs.items, rollouts=rollouts.items, policies=policies.items)
         # A kind that may not be listed has no known objects, which does not mean that their problems have ended.
         is_complete = not any(listed.is_loading or listed.problem for listed in (rollouts, policies))
+        deleted = self._ended_jobs.find_deleted(jobs.items, self._environment.now())
+        objects = replace(objects, has_all_owners=is_complete, deleted_jobs=deleted)
         self._loop.pause = _PAUSE + _PAUSE_PER_NODE * len(nodes)
         try:
             if self._config.urls_file:
@@ -172,7 +179,10 @@ class Notifier:
 
     def _list_due(self, objects: Objects, lasting: Sequence[Problem], now: float) -> list[notices.Notice]:
         """Return the messages that the present state calls for, whether or not they have been sent."""
-        certain = {problem for problem in self._problems if problem.topic in _CERTAIN}.union(lasting)
+        # The garbage collector may be about to delete these.
+        orphans = {job.metadata.uid for job in objects.jobs if is_orphan(job, objects)}
+        certain = {problem for problem in self._problems if problem.topic in _CERTAIN and problem.uid not in orphans}
+        certain.update(lasting)
         due = [*notices.about_news(objects, self._problems, now), *notices.about_problems(self._problems, certain)]
         if self._spare_lost_at is None or now >= self._spare_lost_at + _ETCD_PATIENCE:
             due += notices.about_etcd(self._quorum)

@@ -138,7 +138,9 @@ def about_news(objects: Objects, problems: Sequence[Problem], now: float) -> lis
     broken = [problem.name for problem in problems if problem.kind == NODE]
     troubled = {problem.uid for problem in problems}
     oldest = now - NEWS_SECONDS
-    jobs = (job for job in objects.jobs if has_ended(job) and seconds(job.status.completion_time) > oldest)
+    # A person who deletes a job knows how it has ended.
+    expired = (job for job in objects.deleted_jobs if job.spec.ttl_seconds_after_finished is not None)
+    jobs = (job for job in (*objects.jobs, *expired) if has_ended(job) and seconds(job.status.completion_time) > oldest)
     return [
         *chain.from_iterable(_about_rollout(rollout, objects, broken, oldest) for rollout in objects.rollouts),
         *(_about_job(job, broken) for job in jobs if not owner_uid(job) and job.metadata.uid not in troubled),

@@ -6,6 +6,7 @@ from msgspec.structs import replace
 from beehive.api.attention import Objects, find_problems
 from beehive.api.installation import Installation
 from beehive.api.inventory import AGENT_CONNECTED, INVENTORY, Health, Inventory, TargetInfo, encoded
+from beehive.api.kinds import REBOOTS, decode_spec
 from beehive.api.meta import Condition
 from beehive.api.node import NodeCondition
 from beehive.api.noderollout import Offer, Releases, RolloutStatus, StageStatus
@@ -44,6 +45,17 @@ def with_readiness(node, status, since):
 def job(*entries, phase="InProgress", conditions=None, **spec):
     status = JobStatus(phase=phase, waiting="a: something new", conditions=conditions)
     return with_status(a_job("a", **spec), counted(status, entries or (an_entry("a", "Pending"),)))
+
+
+def ended(phase, code="", since=THEN, **spec):
+    has_failed = phase in ("Failure", "Unknown")
+    entry = an_entry("a", phase, reason_code=code, since=since)
+    work = job(entry, phase="Failure" if has_failed else "Completed", **spec)
+    return with_status(work, replace(work.status, completion_time=since))
+
+
+def reboot(*result):
+    return replace(ended(*result), kind=REBOOTS.name, spec=decode_spec(REBOOTS, {}))
 
 
 def rollout(name="north", spec=None, **status):

@@ -254,7 +254,12 @@ def _list_other_changes(objects: Objects) -> Iterator[_Change]:
                 code=record.reason_code,
                 failure=record.reason if record.result == installation.FAILED else None,
             )
-    for result in _find_last_results(objects.jobs, suspects, (*_CHANGED_NOTHING, *_NEEDED_NOTHING)):
+    for jobs in (objects.jobs, objects.deleted_jobs):  # A deleted failure must not hide a stored success.
+        yield from _list_successes(jobs, suspects, objects)
+
+
+def _list_successes(jobs: Sequence[NodeUpgradeJob], nodes: Mapping[str, Node], objects: Objects) -> Iterator[_Change]:
+    for result in _find_last_results(jobs, nodes, (*_CHANGED_NOTHING, *_NEEDED_NOTHING)):
         if result.entry.phase == SUCCESSFUL and kind_of(result.job).disrupts:
             yield _change_of(result, objects)
 

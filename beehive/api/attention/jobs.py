@@ -41,6 +41,15 @@ def owner_uid(job: NodeUpgradeJob) -> str | None:
     return labels.get(noderollout.UID_LABEL) or labels.get(noderebootpolicy.UID_LABEL)
 
 
+def is_orphan(job: NodeUpgradeJob, objects: Objects) -> bool:
+    """Return whether the job's labels name an owner that does not exist, and so cannot speak for it."""
+    uid = owner_uid(job)
+    if not uid or not objects.has_all_owners:
+        return False
+    owners: tuple[Work, ...] = (*objects.rollouts, *objects.policies)
+    return all(owner.metadata.uid != uid for owner in owners)
+
+
 def has_ended(job: NodeUpgradeJob) -> bool:
     return job.status.phase in (api.COMPLETED, api.FAILURE)
 
@@ -69,7 +78,7 @@ def judge(job: NodeUpgradeJob, objects: Objects, now: float, *, has_failed_nodes
         cause = "it is old or was restored, and starts no node until it is resumed"
         resume = f"beehive job resume {reference(job)}"
         yield problem_of(job, Topic.RESTORED, changed_at(job, "Suspended"), cause, resume)
-    elif owner_uid(job):
+    elif owner_uid(job) and not is_orphan(job, objects):
         return
     elif job.status.reason == "Invalid":
         yield problem_of(job, Topic.INVALID, changed_at(job, "Accepted"), condition_of(job, "Accepted").message)
@@ -104,10 +113,11 @@ def find_unconfirmed(objects: Objects, now: float) -> Iterator[Problem]:
     """Yield a problem for each job, or its owner, whose nodes wait for their administrators."""
     waiting = defaultdict(list)
     for job in (job for job in objects.jobs if job.status.in_progress):
+        owner = None if is_orphan(job, objects) else owner_uid(job)
         for entry in job.status.node_status or ():
             is_confirming = entry.phase == api.IN_PROGRESS and entry.reason_code == ReasonCode.WAITING_CONFIRMATION
             if is_confirming and now >= seconds(entry.since) + _CONFIRMATION_PATIENCE:
-                waiting[owner_uid(job) or job.metadata.uid].append(entry)
+                waiting[owner or job.metadata.uid].append(entry)
     for work in objects.works:
         if entries := waiting.get(work.metadata.uid):
             names = [entry.node_name for entry in entries]

@@ -83,6 +83,10 @@ class Objects(Struct, frozen=True, kw_only=True):
     """The jobs of all kinds."""
     rollouts: Sequence[NodeRollout] = ()
     policies: Sequence[NodeRebootPolicy] = ()
+    has_all_owners: bool = True
+    """Whether the lists of rollouts and policies are complete."""
+    deleted_jobs: Sequence[NodeUpgradeJob] = ()
+    """Finished jobs that the caller has seen, and that no longer exist."""
 
     @property
     def works(self) -> tuple[Work, ...]:

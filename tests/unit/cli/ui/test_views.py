@@ -196,7 +196,7 @@ def test_resume_of_a_policy_forgets_only_the_failures_that_were_shown():
 def test_policy_needs_attention_in_place_of_its_failed_job(phase, stuck, states):
     status = RebootPolicyStatus(phase=phase, stuck=stuck, progress_time=rfc3339(START))
     spec = RebootPolicySpec(selector=LabelSelector())
-    policy = NodeRebootPolicy(metadata=ObjectMeta(name="monthly"), spec=spec, status=status)
+    policy = NodeRebootPolicy(metadata=ObjectMeta(name="monthly", uid="uid"), spec=spec, status=status)
     snapshot = snapshot_of({"a": a_node("a")}, an_entry("a", "Failure"), phase="Failure")
     job = snapshot.jobs["north"]
     owned = replace(job, metadata=replace(job.metadata, labels={UID_LABEL: "uid"}))

@@ -6,7 +6,6 @@ import pytest
 from msgspec.structs import replace
 
 from beehive.api.attention import find_problems
-from beehive.api.kinds import REBOOTS, decode_spec
 from beehive.api.node import HISTORY
 from beehive.api.noderollout import UID_LABEL
 from beehive.api.nodeupgradejob import JobStatus
@@ -19,9 +18,11 @@ from tests.support.attention import (
     THEN,
     UP,
     completed,
+    ended,
     host,
     job,
     objects_of,
+    reboot,
     rollout,
     topics,
     with_readiness,
@@ -30,17 +31,6 @@ from tests.support.fakes.jobs import NEW, OLD, START, an_entry, with_status
 from tests.support.notifier import FAILURE, MINUTE, Cluster, in_virtual_time
 
 LATER = rfc3339(START + MINUTE)
-
-
-def ended(phase, code="", since=THEN, **spec):
-    has_failed = phase in ("Failure", "Unknown")
-    entry = an_entry("a", phase, reason_code=code, since=since)
-    work = job(entry, phase="Failure" if has_failed else "Completed", **spec)
-    return with_status(work, replace(work.status, completion_time=since))
-
-
-def reboot(*result):
-    return replace(ended(*result), kind=REBOOTS.name, spec=decode_spec(REBOOTS, {}))
 
 
 def told(directory, *states):

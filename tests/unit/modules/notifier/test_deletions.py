@@ -1,0 +1,89 @@
+"""The deletion of a job or of its owner hides nothing that needs a person."""
+
+import asyncio
+
+import pytest
+from msgspec.structs import replace
+
+from beehive.api.noderollout import UID_LABEL
+from beehive.messages.kubernetes import JobEnded
+from tests.support.attention import DAY, HOUR, MINUTE, OFF, ended, host, job, reboot, rollout, topics
+from tests.support.fakes.jobs import an_entry
+from tests.support.notifier import Cluster, in_virtual_time
+
+FAILED = ended("Failure", "CheckFailed")
+
+
+def owned(work, uid):
+    return replace(work, metadata=replace(work.metadata, name="job", labels={UID_LABEL: uid}))
+
+
+@pytest.mark.parametrize("is_listed", [True, False])
+def test_failure_of_an_expired_job_reaches_a_receiver_that_was_down(tmp_path, is_listed):
+    cluster = Cluster(tmp_path, urls=("dead", "chat"))
+    work = ended("Failure", "CheckFailed", ttl_seconds_after_finished=0)
+    cluster.nodes, cluster.jobs = [host()], [work] if is_listed else []
+
+    async def scenario():
+        async with cluster.leader() as peers:
+            peers.publish(JobEnded(job=work))
+            cluster.jobs = []
+            await asyncio.sleep(HOUR)
+            cluster.dead.clear()
+            await asyncio.sleep(HOUR)
+
+    in_virtual_time(scenario)
+    assert cluster.received["dead"] == ["Job north has failed"]
+    assert cluster.titles.count("Job north has failed") == 1
+
+
+@pytest.mark.parametrize("work", [ended("Successful"), reboot("Successful")], ids=["upgrade", "reboot"])
+@pytest.mark.parametrize(
+    ("node", "wait", "is_lost"),
+    [
+        (host(left=MINUTE), HOUR, True),
+        (host(health=OFF, left=MINUTE), HOUR, False),
+        (host(health=OFF, left=MINUTE), DAY + HOUR, True),
+        (host(), HOUR, False),
+    ],
+)
+def test_host_is_watched_after_its_job_is_deleted(tmp_path, work, node, wait, is_lost):
+    cluster = Cluster(tmp_path)
+    cluster.nodes, cluster.jobs = [host()], [work]
+
+    async def scenario():
+        async with cluster.leader():
+            cluster.nodes, cluster.jobs = [node], []
+            await asyncio.sleep(wait)
+
+    in_virtual_time(scenario)
+    assert cluster.titles[1:] == ["Host a has not returned"] * is_lost
+
+
+@pytest.mark.parametrize(
+    ("work", "topic"),
+    [
+        (FAILED, "Failed"),
+        (job(), "Standstill"),
+        (job(an_entry(reason_code="WaitingConfirmation")), "AwaitingConfirmation"),
+    ],
+)
+def test_job_without_its_owner_is_judged_itself(work, topic):
+    assert f"job {topic}" in topics(HOUR, owned(work, "gone"), rollout())
+    assert f"job {topic}" not in topics(HOUR, owned(work, "north"), rollout())
+
+
+@pytest.mark.parametrize(
+    ("lifetime", "is_loading", "is_told"), [(40, False, False), (300, True, False), (300, False, True)]
+)
+def test_garbage_collection_and_slow_list_make_no_orphan(tmp_path, lifetime, is_loading, is_told):
+    cluster = Cluster(tmp_path)
+    cluster.nodes, cluster.is_loading = [host()], is_loading
+
+    async def scenario():
+        async with cluster.leader():
+            for cluster.jobs in ([owned(FAILED, "gone")], []):
+                await asyncio.sleep(lifetime)
+
+    in_virtual_time(scenario)
+    assert ("Job job has failed" in cluster.titles) == is_told
