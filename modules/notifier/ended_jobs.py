@@ -1,14 +1,12 @@
-"""Remember finished jobs, because a TTL or a history limit may delete one before its consequences are told."""
+"""Remember finished jobs, because a TTL may delete one before its end is told."""
 
 from collections.abc import Sequence
 
 from beehive.api.attention.jobs import has_ended
 from beehive.api.attention.model import seconds
 from beehive.api.nodeupgradejob import NodeUpgradeJob
-from beehive.api.proof import DAY
+from modules.notifier.notices import NEWS_SECONDS
 
-_KEPT_SECONDS = 7 * DAY
-"""A host is lost only after its usual absence, which may be a long weekend."""
 _MAX_ENTRIES = 20_000
 _ENTRIES_PER_JOB = 10
 """A job's own size, counted in entries."""
@@ -29,7 +27,7 @@ class EndedJobs:
         deleted = []
         room = _MAX_ENTRIES
         for job in sorted((self._jobs[uid] for uid in gone), key=_ended_at, reverse=True):
-            if room > 0 and now < _ended_at(job) + _KEPT_SECONDS:
+            if room > 0 and now < _ended_at(job) + NEWS_SECONDS:
                 deleted.append(job)
                 room -= _ENTRIES_PER_JOB + len(job.status.node_status or ())
         self._jobs = {job.metadata.uid: job for job in (*stored, *deleted) if has_ended(job)}

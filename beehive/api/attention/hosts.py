@@ -19,6 +19,7 @@ from beehive.api.inventory import (
     running_version,
 )
 from beehive.api.kinds import kind_of, reference
+from beehive.api.last_change import last_change_on
 from beehive.api.node import Node, hold_of, is_ready, ready_changed_at
 from beehive.api.nodeupgradejob import FAILURE, KIND, SUCCESSFUL, UNKNOWN, NodeEntry, NodeUpgradeJob
 from beehive.api.reasons import ReasonCode
@@ -254,14 +255,23 @@ def _list_other_changes(objects: Objects) -> Iterator[_Change]:
                 code=record.reason_code,
                 failure=record.reason if record.result == installation.FAILED else None,
             )
-    for jobs in (objects.jobs, objects.deleted_jobs):  # A deleted failure must not hide a stored success.
-        yield from _list_successes(jobs, suspects, objects)
-
-
-def _list_successes(jobs: Sequence[NodeUpgradeJob], nodes: Mapping[str, Node], objects: Objects) -> Iterator[_Change]:
-    for result in _find_last_results(jobs, nodes, (*_CHANGED_NOTHING, *_NEEDED_NOTHING)):
+    yield from _list_of_deleted_jobs(suspects.values(), objects)
+    for result in _find_last_results(objects.jobs, suspects, (*_CHANGED_NOTHING, *_NEEDED_NOTHING)):
         if result.entry.phase == SUCCESSFUL and kind_of(result.job).disrupts:
             yield _change_of(result, objects)
+
+
+def _list_of_deleted_jobs(nodes: Iterable[Node], objects: Objects) -> Iterator[_Change]:
+    """Yield the changes that only the Nodes still record, unless a rollout has changed the target since."""
+    stored = {job.metadata.uid for job in objects.jobs}
+    for node in nodes:
+        last = last_change_on(node)
+        if last is None or last.uid in stored:
+            continue
+        later = installation_on(node, installation_key(node, last.target))
+        if later is None or later.ended < last.ended:
+            code = last.failure_code
+            yield _Change(node, last.target, last.is_of_host, f"job {last.job}", seconds(last.ended), code or "", code)
 
 
 def _judge_change(change: _Change, now: float) -> Problem | None:

@@ -5,8 +5,10 @@ import asyncio
 import pytest
 from msgspec.structs import replace
 
+from beehive.api.last_change import LAST_CHANGE
 from beehive.api.noderollout import UID_LABEL
 from beehive.messages.kubernetes import JobEnded
+from modules.taskmanager.cloud.features.cordon.rules import _record
 from tests.support.attention import DAY, HOUR, MINUTE, OFF, ended, host, job, reboot, rollout, topics
 from tests.support.fakes.jobs import an_entry
 from tests.support.notifier import Cluster, in_virtual_time
@@ -47,17 +49,18 @@ def test_failure_of_an_expired_job_reaches_a_receiver_that_was_down(tmp_path, is
         (host(), HOUR, False),
     ],
 )
-def test_host_is_watched_after_its_job_is_deleted(tmp_path, work, node, wait, is_lost):
+def test_host_is_watched_by_a_leader_that_never_saw_its_job(tmp_path, work, node, wait, is_lost):
     cluster = Cluster(tmp_path)
-    cluster.nodes, cluster.jobs = [host()], [work]
+    (record,) = _record(node, work, work.status.node_status[0])
+    annotations = node.metadata.annotations | {LAST_CHANGE: record.value}
+    cluster.nodes = [replace(node, metadata=replace(node.metadata, annotations=annotations))]
 
     async def scenario():
         async with cluster.leader():
-            cluster.nodes, cluster.jobs = [node], []
             await asyncio.sleep(wait)
 
     in_virtual_time(scenario)
-    assert cluster.titles[1:] == ["Host a has not returned"] * is_lost
+    assert cluster.titles == ["Host a has not returned"] * is_lost
 
 
 @pytest.mark.parametrize(

@@ -15,10 +15,13 @@ import msgspec
 from msgspec import Struct
 from msgspec.structs import replace
 
+from beehive.api.attention.hosts import may_have_harmed
 from beehive.api.installation import SUCCEEDED, Installation
 from beehive.api.inventory import history_key, running_version
+from beehive.api.kinds import kind_of, reference
+from beehive.api.last_change import LAST_CHANGE, LastChange
 from beehive.api.node import CORDON, KEEP_CORDONED, READY_PODS, Cordon, Node, with_history
-from beehive.api.nodeupgradejob import NodeEntry, NodeUpgradeJob
+from beehive.api.nodeupgradejob import SUCCESSFUL, NodeEntry, NodeUpgradeJob
 from beehive.api.rollout_records import installation_key, installation_of, installation_on
 from beehive.api.version import same
 from beehive.messages.kubernetes import PatchOperation
@@ -133,7 +136,7 @@ def _path(key: str) -> str:
 
 
 def record_patch(node: Node, owner: Owner | None, find_entry: FindEntry) -> Patch:
-    """Return the operations that store a rollout's installation record on the Node when its cordon changes.
+    """Return the operations that store the record of an attempt on the Node when its cordon changes.
 
     They record the attempt whose cordon ends, and then the attempt whose cordon begins. They are part of the
     cordon's patch, so the record is stored before the host gets any command.
@@ -154,16 +157,30 @@ def record_patch(node: Node, owner: Owner | None, find_entry: FindEntry) -> Patc
 
 
 def _record(node: Node, job: NodeUpgradeJob, entry: NodeEntry) -> Patch:
-    """Return the operation that stores the entry's installation record, or none if no rollout created the job."""
+    """Return the operation that stores the entry's installation record, or outside a rollout its last change."""
     record = installation_of(job, entry)
     if record is None:
-        return ()
+        return _last_change(job, entry)
     key = installation_key(node, job.spec.target)
     # The record of a rollback keeps the stage in which the node was upgraded.
     undone = installation_on(node, key) if record.rollback else None
     if undone and undone.rollout == record.rollout:
         record = replace(record, stage=undone.stage)
     return (annotate(key, msgspec.json.encode(_with_shown(record, node, job)).decode()),)
+
+
+def _last_change(job: NodeUpgradeJob, entry: NodeEntry) -> Patch:
+    if not kind_of(job).disrupts or not (entry.phase == SUCCESSFUL or may_have_harmed(entry)):
+        return ()
+    change = LastChange(
+        job=reference(job),
+        uid=job.metadata.uid,
+        ended=entry.since,
+        target=job.spec.target,
+        is_of_host=not kind_of(job).needs_target,
+        failure_code=None if entry.phase == SUCCESSFUL else entry.reason_code,
+    )
+    return (annotate(LAST_CHANGE, msgspec.json.encode(change).decode()),)
 
 
 def _with_shown(record: Installation, node: Node, job: NodeUpgradeJob) -> Installation:

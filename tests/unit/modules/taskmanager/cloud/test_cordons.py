@@ -2,10 +2,12 @@
 
 import asyncio
 from typing import Any
+from unittest.mock import ANY
 
 import msgspec
 import pytest
 
+from beehive.api.last_change import LAST_CHANGE, last_change_on
 from beehive.api.node import CORDON, HISTORY, KEEP_CORDONED
 from beehive.environment import Environment
 from beehive.messages.etcd import QuorumEvaluated
@@ -149,7 +151,9 @@ async def test_other_annotations_are_preserved(environment: Environment) -> None
         assert cluster.store.nodes["a"].metadata.annotations == {
             "theirs": "1",
             HISTORY: f"v1.21.0->v1.22.0;{OLD}->{NEW}",
+            LAST_CHANGE: ANY,
         }
+        assert last_change_on(cluster.store.nodes["a"]).uid == MINE["uid"]
 
 
 async def test_invalid_cordon_annotation_is_removed(environment: Environment) -> None:
