@@ -97,7 +97,8 @@ def decide(policy: NodeRebootPolicy, observed: Observed) -> Decision:
     status = _with_phase(policy, status, phase, "; ".join(filter(None, (message, *notes))), observed.now)
 
     # A stopped policy keeps its jobs, because they show why it has stopped. So does one whose job is invalid.
-    prunable = () if phase == api.STOPPED or refusal else _find_prunable(policy, jobs)
+    # During a pause they tell other jobs when the last host has returned, even after a change of leader.
+    prunable = () if phase == api.STOPPED or refusal or pause_end else _find_prunable(policy, jobs)
     decision = Decision(status=status, delete=prunable, health_requests=requests)
 
     if open_job:

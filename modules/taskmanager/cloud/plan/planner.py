@@ -69,7 +69,6 @@ class Planner:
             needs_api_server_version=self._context.needs_api_server_version,
             health_requests=tuple(self._context.health_requests),
             workload_questions=self._context.workload_questions,
-            other_jobs=self._context.other_jobs,
         )
 
     def _merge_reports(self, job: NodeUpgradeJob) -> None:

@@ -180,7 +180,6 @@ class Plan(Struct, frozen=True):
     health_requests: tuple[tuple[str, WatchHealth], ...] = ()
     workload_questions: Mapping[str, WorkloadQuestion] = {}
     """By UID of each job whose `waitFor` must be checked, what to check."""
-    other_jobs: Mapping[str, OtherJobs] = {}
 
 
 class Holder(Struct, frozen=True):

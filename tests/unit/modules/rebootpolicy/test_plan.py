@@ -426,3 +426,12 @@ def test_invalid_policy_does_not_hand_its_hosts_to_a_newer_one():
     cluster = Cluster(concurrency="many")
     newer = replace(Cluster().policy, metadata=ObjectMeta(name="rest"))
     assert [names for _, names in share_nodes([cluster.policy, newer], cluster.nodes)] == [[], []]
+
+
+def test_job_stays_during_its_pause_for_other_jobs_to_see():
+    cluster = Cluster(pending="a", pauseSeconds=600)
+    cluster.edit(history_limit=0)
+    cluster.report("a", "Successful", job_phase="Completed")
+    assert cluster.jobs
+    cluster.run(601)
+    assert not cluster.jobs

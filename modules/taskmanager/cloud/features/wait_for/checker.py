@@ -6,12 +6,14 @@ evaluated for a limited number of them, and if none of those may start, the next
 
 from functools import partial
 
-from beehive.api.nodeupgradejob import NodeUpgradeJobSpec
+from beehive.api.nodeupgradejob import NodeUpgradeJob, NodeUpgradeJobSpec
 from beehive.messages.workloads import ListObjects, RunQuery
 from modules.clients.expressions.evaluation import NodeVariable
 from modules.taskmanager.cloud.features.base import Feature
 from modules.taskmanager.cloud.features.wait_for.check import Sources, check, refers_to_node
+from modules.taskmanager.cloud.features.wait_for.other_jobs import end_deleted, is_long_over
 from modules.taskmanager.cloud.features.wait_for.rules import WorkloadAnswer, WorkloadFacts
+from modules.taskmanager.cloud.job_state import JobState
 from modules.taskmanager.cloud.lookup import Lookup
 from modules.taskmanager.cloud.rules.model import Plan
 from modules.taskmanager.cloud.rules.result import Ok, Result
@@ -36,7 +38,9 @@ class WorkloadChecker(Feature):
             ok_for=PERIOD_SECONDS,
             max_concurrent=_MAX_CONCURRENT_CHECKS,
         )
-        self._pause_ends: dict[str, float] = {}
+        self._existing: dict[str, JobState] = {}
+        self._deleted: list[NodeUpgradeJob] = []
+        self._longest_pause = 0
         response = self._term.requests.response
         self._sources = Sources(
             lambda selection: response(ListObjects(selection=selection)), lambda query: response(RunQuery(query=query))
@@ -44,13 +48,23 @@ class WorkloadChecker(Feature):
 
     def observe(self) -> WorkloadFacts:
         answers = {uid: result.value for uid, result in self._answers.results() if isinstance(result, Ok)}
-        return WorkloadFacts(answers, self._pause_ends)
+        self._remember_deleted()
+        return WorkloadFacts(answers, self._deleted)
+
+    def _remember_deleted(self) -> None:
+        """Keep each deleted job for as long as the pause of any job that this leader has seen could follow it."""
+        now = self._term.environment.now()
+        former = self._existing
+        self._existing = {uid: state for uid, state in self._cache.states.items() if not state.deleting}
+        for uid in self._existing.keys() - former.keys():
+            self._longest_pause = max(self._longest_pause, self._existing[uid].job.spec.pause_seconds or 0)
+        for uid in former.keys() - self._existing.keys():
+            with self._term.guarding(former[uid]):
+                self._deleted.append(end_deleted(former[uid].job, now))
+        self._deleted = [job for job in self._deleted if not is_long_over(job, self._longest_pause, now)]
 
     async def act(self, plan: Plan) -> None:
         """Begin the checks that are due. A node that has finished makes the next one due at once."""
-        self._pause_ends = {uid: end for uid, end in self._pause_ends.items() if uid in self._cache.unsettled}
-        for uid, others in plan.other_jobs.items():
-            self._pause_ends[uid] = max(others.pause_end, self._pause_ends.get(uid, 0.0))
         for uid, question in plan.workload_questions.items():
             state = self._cache.states.get(uid)
             if state is None:

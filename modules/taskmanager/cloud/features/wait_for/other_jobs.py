@@ -15,15 +15,19 @@ from beehive.api.kinds import disrupts
 from beehive.api.noderollout import OWNER_SELECTOR
 from beehive.api.nodeupgradejob import (
     FAILURE,
+    IN_PROGRESS,
     SUCCESSFUL,
     UNKNOWN,
+    JobStatus,
     LabelSelector,
     NodeEntry,
     NodeUpgradeJob,
     WaitCondition,
 )
 from beehive.api.selection import matches
-from modules.taskmanager.cloud.rules.entries import entries_of, parse_time, since
+from beehive.environment import rfc3339
+from modules.taskmanager import codes
+from modules.taskmanager.cloud.rules.entries import deadline, entries_of, parse_time, since
 from modules.taskmanager.cloud.rules.jobs import rollout_of
 from modules.taskmanager.cloud.rules.model import OtherJobs, PlanContext
 
@@ -36,7 +40,9 @@ _PROMQL_NAME = re.compile(
 _PROMQL_WORDS = {"", "and", "or", "unless", "bool", "offset", "group_left", "group_right"}
 
 
-def find_other_jobs(job: NodeUpgradeJob, entries: Sequence[NodeEntry], context: PlanContext) -> OtherJobs:
+def find_other_jobs(
+    job: NodeUpgradeJob, entries: Sequence[NodeEntry], deleted: Sequence[NodeUpgradeJob], context: PlanContext
+) -> OtherJobs:
     """Return how the jobs outside this job's rollout limit it. Of two jobs with the same gate, the stricter decides."""
     rollout = rollout_of(job)
     own = {job.metadata.uid, *(sibling.metadata.uid for sibling in context.by_rollout.get(rollout, ()))}
@@ -44,13 +50,12 @@ def find_other_jobs(job: NodeUpgradeJob, entries: Sequence[NodeEntry], context: 
     concurrency = job.spec.concurrency
     pause_end = 0.0
     busy = []
-    for other in context.jobs:
+    for other in (*context.jobs, *deleted):
         if other.metadata.uid in own:
             continue
         is_shared = _share_a_gate(job, other)
         pause = max(job.spec.pause_seconds or 0, (other.spec.pause_seconds or 0) if is_shared else 0)
-        completed = other.status.completion_time
-        if completed and parse_time(completed) + pause + _FORGET_SECONDS < context.now:
+        if is_long_over(other, pause, context.now):
             continue
         ends = _disrupted_nodes(other, context)
         for name in ends if is_shared else filter(is_selected, ends):
@@ -61,6 +66,29 @@ def find_other_jobs(job: NodeUpgradeJob, entries: Sequence[NodeEntry], context: 
             concurrency = min(concurrency, other.spec.concurrency) if is_shared else concurrency
     room = concurrency - len(busy) - sum(holder.uid in own for holder in context.taken.values())
     return OtherJobs(pause_end, min(busy, default=None), len(context.taken) + room)
+
+
+def is_long_over(job: NodeUpgradeJob, pause: int, now: float) -> bool:
+    """Return whether the job has ended too long ago to limit a job with this pause."""
+    completed = job.status.completion_time
+    return bool(completed and parse_time(completed) + pause + _FORGET_SECONDS < now)
+
+
+def end_deleted(job: NodeUpgradeJob, now: float) -> NodeUpgradeJob:
+    """Return a deleted job with a status that says only when each node's turn ends.
+
+    A host at work may be unable to stop, and its result is stored nowhere, so its turn lasts until its deadline.
+    """
+    ends = {}
+    for entry in entries_of(job.status):
+        if entry.phase in ENDED:
+            ends[entry.node_name] = since(entry)
+        elif entry.phase == IN_PROGRESS:
+            is_at_work = entry.revision and entry.reason_code != codes.WAITING
+            ends[entry.node_name] = max(now, deadline(entry, job.spec)) if is_at_work else now
+    entries = tuple(NodeEntry(node_name=name, phase=UNKNOWN, since=rfc3339(end)) for name, end in ends.items())
+    status = JobStatus(phase=FAILURE, node_status=entries, completion_time=rfc3339(max(ends.values(), default=0.0)))
+    return msgspec.structs.replace(job, status=status)
 
 
 def _disrupted_nodes(job: NodeUpgradeJob, context: PlanContext) -> dict[str, float | None]:

@@ -33,8 +33,8 @@ class WorkloadFacts(Struct, frozen=True):
     """The latest answer for each job, by its UID."""
 
     workload_answers: Mapping[str, WorkloadAnswer] = {}
-    pause_ends: Mapping[str, float] = {}
-    """The latest `OtherJobs.pause_end` of earlier plans, which holds even if the other job has been deleted."""
+    deleted_jobs: Sequence[NodeUpgradeJob] = ()
+    """The deleted jobs whose nodes may still count, as `end_deleted` returns them."""
 
 
 def workloads_ready(job: NodeUpgradeJob, entry: NodeEntry, context: PlanContext) -> Decision:
@@ -50,9 +50,8 @@ def workloads_ready(job: NodeUpgradeJob, entry: NodeEntry, context: PlanContext)
     if others.in_progress and len(context.taken) >= others.max_taken:
         return Wait(f"{others.in_progress} is in progress")
     last_end = context.last_node_ended.get(job.metadata.uid, 0.0)
-    remembered = context.facts(WorkloadFacts).pause_ends.get(job.metadata.uid, 0.0)
     # A status has whole seconds, so the node may have ended up to a second later.
-    earliest = 1 + max(last_end + (spec.pause_seconds or 0), others.pause_end, remembered)
+    earliest = 1 + max(last_end + (spec.pause_seconds or 0), others.pause_end)
     if context.now < earliest:
         is_pause = spec.pause_seconds or earliest > context.now + 1
         return Wait(f"pausing between nodes until {rfc3339(earliest)}" if is_pause else _CHECKING.reason, earliest)
@@ -103,7 +102,8 @@ def note_last_end(job: NodeUpgradeJob, entries: Sequence[NodeEntry], context: Pl
     """Note when a node of this job or its rollout last finished, and what other jobs do. `entries` are the newest."""
     if not (job.spec.wait_for or job.spec.pause_seconds):
         return
-    context.other_jobs[job.metadata.uid] = find_other_jobs(job, entries, context)
+    deleted = context.facts(WorkloadFacts).deleted_jobs
+    context.other_jobs[job.metadata.uid] = find_other_jobs(job, entries, deleted, context)
     ends = [_last_end(entries)]
     for sibling in context.by_rollout.get(rollout_of(job), ()):
         if sibling is job or not (sibling.status.successful or sibling.status.failed or sibling.status.unknown):

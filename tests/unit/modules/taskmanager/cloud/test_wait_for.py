@@ -17,7 +17,7 @@ from beehive.messages.workloads import ListObjects, Objects, QueryResult, RunQue
 from modules.clients.expressions.evaluation import Objection
 from modules.taskmanager.cloud.features.wait_for import check
 from modules.taskmanager.cloud.features.wait_for.rules import WorkloadAnswer
-from tests.support.fakes.jobs import START, a_job, a_node, phases, success
+from tests.support.fakes.jobs import START, a_job, a_node, a_report, phases, success
 from tests.support.health import CRASHED, inventory
 from tests.support.taskmanager.controller import Cluster
 from tests.support.taskmanager.planning import planned, settled, written
@@ -227,3 +227,30 @@ async def test_entry_without_objects(environment, listed, allow_empty, waiting):
         await asyncio.sleep(3)
         assert bool(cluster.started()) == (waiting is None)
         assert waiting is None or waiting in cluster.status().waiting
+
+
+@pytest.mark.virtual_time
+@pytest.mark.parametrize("is_created_later", [False, True])
+@pytest.mark.parametrize(
+    ("report", "gate", "seconds"),
+    [(success, ALERTS, 900), (a_report, ALERTS, 300 + 900), (None, ALERTS, 900), (a_report, query("backup"), 0)],
+)
+async def test_node_of_a_deleted_job_still_counts(environment, is_created_later, report, gate, seconds):
+    cluster = Cluster(environment, "a", "b")
+    async with cluster.run_controller():
+        cluster.peers.answer(RunQuery, lambda _: QueryResult(None))
+        cluster.connect("a", "b")
+        north = cluster.apply("a", wait_for=(ALERTS,), pause_seconds=900)
+        await cluster.until(cluster.started, "the first start")
+        began = environment.now()
+        if report:
+            await cluster.deliver("a", report(uid=north.metadata.uid))
+        if report is success:
+            cluster.report_node("a", north.spec.version)
+        steps = [lambda: cluster.apply("b", name="south", wait_for=(gate,)), cluster.delete]
+        for step in reversed(steps) if is_created_later else steps:
+            await cluster.advance()
+            step()
+        while "b#1" not in cluster.started() and environment.now() < began + 2000:
+            await cluster.advance()
+        assert seconds <= environment.now() - began < seconds + 30
