@@ -385,6 +385,8 @@ class Releases(Struct, frozen=True, kw_only=True, rename="camel", omit_defaults=
     """Up to 10 offers that the source has withdrawn. One that returns with the same digests keeps its age."""
     via_images: tuple[ProvedImage, ...] | None = None
     """What a node that comes late gets for each entry of via."""
+    via_offers: tuple[Offer, ...] | None = None
+    """The entries of via on the way to a followed release. They age and are pinned as it is."""
 
 
 class RolloutStatus(Struct, frozen=True, kw_only=True, rename="camel", omit_defaults=True):

@@ -1511,6 +1511,41 @@ spec:
                             - program
                       required:
                       - release
+                  viaOffers:
+                    description: The entries of via on the way to a followed release.
+                      They age and are pinned as it is.
+                    type: array
+                    items:
+                      type: object
+                      properties:
+                        version:
+                          description: Its version.
+                          type: string
+                        since:
+                          description: When the rollout first saw it offered with
+                            these digests, plus any time withdrawn, in RFC 3339, UTC.
+                          type: string
+                        tag:
+                          description: The tag of its image, if that lacks the version's
+                            leading v.
+                          type: string
+                        digests:
+                          description: The digests of its image by architecture, once
+                            that has been found.
+                          type: object
+                          additionalProperties:
+                            type: string
+                        until:
+                          description: For a former offer, when the source withdrew
+                            it, in RFC 3339, UTC.
+                          type: string
+                        changingSince:
+                          description: Since when new content has kept it from reaching
+                            the minimum age, in RFC 3339, UTC.
+                          type: string
+                      required:
+                      - version
+                      - since
                 required:
                 - start
                 - goal

@@ -27,7 +27,7 @@ from beehive.api.proof import DAY
 from beehive.api.rollout_reasons import RolloutReason
 from beehive.api.rollout_records import installation_key, installation_on
 from beehive.api.selection import matches, selected
-from beehive.api.version import same
+from beehive.api.version import is_newer, same
 from beehive.environment import rfc3339
 
 _SOURCE_PATIENCE = 3600.0
@@ -257,7 +257,11 @@ def _offer_due_at(rollout: NodeRollout) -> float | None:
     if rollout.spec.follow is None or releases is None or not releases.offered:
         return None
     offer = releases.offered[0]
-    min_age = rollout.spec.follow.min_age_seconds
+    entries = (entry for entry in releases.via_offers or () if is_newer(offer.version, entry.version))
+    return max(_aged_at(step, rollout.spec.follow.min_age_seconds) for step in (offer, *entries))
+
+
+def _aged_at(offer: api.Offer, min_age: int) -> float:
     # A tag that is still pushed again after a whole minimum age may never reach it.
     keeps_changing = 0 < seconds(offer.changing_since) < seconds(offer.since) - min_age
     return seconds(offer.changing_since if keeps_changing else offer.since) + min_age

@@ -89,6 +89,7 @@ def update(
         return releases, state._replace(problem=_explain_nothing(rollout, answer.versions))
     usable = {version: tag for version, tag in tags.items() if follow.channel or version not in refused}
     releases = _renew_offers(rollout, releases, observed, floor, usable)
+    releases = replace(releases, via_offers=_renew_via(rollout, releases, observed, existing))
     if follow.tags and not (releases.offered or releases.withdrawn):
         latest = max((releases.goal, *tags), key=release_order)
         state = state._replace(problem=_explain_renumbered(answer.versions, latest, follow.tags))
@@ -157,6 +158,23 @@ def _renew_offers(
             offered[offer.version] = _with_digests(rollout, _resume(offer, observed.now), observed)
     former = [offer for version, offer in known.items() if version not in offered and is_later(version, floor)]
     return replace(releases, offered=tuple(offered.values()) or None, former_offers=_pause(former, now))
+
+
+def _renew_via(
+    rollout: NodeRollout, releases: Releases, observed: Observed, tags: Mapping[str, str]
+) -> tuple[Offer, ...] | None:
+    """Return the entries of `via` that an offer has reached. Those up to the goal keep the digests that have aged."""
+    known = {offer.version: offer for offer in releases.via_offers or ()}
+    entries = []
+    for version in sorted(set(map(canonical, rollout.spec.via or ())), key=release_order):
+        entry = known.get(version)
+        is_reached = any(not is_later(version, offer.version) for offer in releases.offered or ())
+        if is_later(version, releases.goal) and (entry or is_reached):
+            entry = entry or Offer(version=version, since=rfc3339(observed.now), tag=tags.get(version, ""))
+            entry = _with_digests(rollout, entry, observed)
+        if entry and version not in (releases.proved or ()):
+            entries.append(entry)
+    return tuple(entries) or None
 
 
 def _pause(former: list[Offer], now: str) -> tuple[Offer, ...] | None:

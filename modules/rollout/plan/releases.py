@@ -111,7 +111,9 @@ def _carry_over(rollout: NodeRollout, claim: Claim) -> Releases | None:
     # The digests are those of the template's image, which may have been edited.
     keeps_offer = goal == releases.goal and _is_release(rollout, status.version, status.release)
     if not keeps_offer:
-        releases = replace(releases, taken=None, withdrawn=releases.withdrawn and goal == releases.goal)
+        releases = replace(
+            releases, taken=None, via_offers=None, withdrawn=releases.withdrawn and goal == releases.goal
+        )
     return replace(releases, start=start, goal=goal, proved=proved, via_images=_list_via_images(rollout, releases))
 
 
@@ -208,7 +210,25 @@ def _follow(rollout: NodeRollout, releases: Releases, claim: Claim, observed: Ob
     if source is None or source.problem:
         return Choice(releases, tuple(lookups), source)
     offered = releases.offered or ()
-    lookups += (offers.image_of(rollout, offer.version, offer.tag) for offer in offered if offer.version not in refused)
+    entries = [entry for entry in releases.via_offers or () if is_later(entry.version, releases.goal)]
+    lookups += (
+        offers.image_of(rollout, offer.version, offer.tag)
+        for offer in (*entries, *offered)
+        if offer.version not in refused
+    )
+    return _take_offer(rollout, releases, claim, observed, source, lookups)
+
+
+def _take_offer(
+    rollout: NodeRollout,
+    releases: Releases,
+    claim: Claim,
+    observed: Observed,
+    source: offers.SourceState,
+    lookups: list[Lookup],
+) -> Choice:
+    assert rollout.spec.follow
+    offered = releases.offered or ()
     explanations = _explain_withdrawal(rollout, releases, source)
     wake_at = None
 
@@ -216,21 +236,25 @@ def _follow(rollout: NodeRollout, releases: Releases, claim: Claim, observed: Ob
     # nodes, and has its turn. For each offer that may not, the first obstacle goes into the status.
     for index, offer in reversed(list(enumerate(offered))):
         obstacle = _explain_refusal(rollout, offer, releases, claim, observed)
-        due_at = seconds(offer.since) + rollout.spec.follow.min_age_seconds
+        way = _list_way(rollout, offer, releases, claim, observed)
+        youngest = max(way, key=lambda step: seconds(step.since))
+        due_at = seconds(youngest.since) + rollout.spec.follow.min_age_seconds
         if obstacle is None and observed.now < due_at:
-            cause = ", because its tag was pushed again" if offer.changing_since else ""
-            obstacle = f"begins at {rfc3339(due_at)} at the earliest{cause}"
+            obstacle = f"begins at {rfc3339(due_at)} at the earliest{_explain_age(offer, youngest)}"
             wake_at = earliest(wake_at, due_at)
-        if obstacle is None:
-            answer = observed.lookups.get(offers.image_of(rollout, offer.version, offer.tag))
+        for step in () if obstacle else way:
+            answer = observed.lookups.get(offers.image_of(rollout, step.version, step.tag))
             # An older offer must not be taken while it is unknown whether this one is available.
             if answer is None:
                 return Choice(releases, tuple(lookups))
             if answer.error:
                 source = offers.SourceState(answer.error)
-                obstacle = "begins once its image is available"
+                obstacle = _about(offer, step, "begins once its image is available")
         obstacle = obstacle or _explain_turn(rollout, offer, claim, observed.now)
-        obstacle = obstacle or _explain_uncovered(rollout, offer, releases, claim, observed, lookups)
+        for step in way:
+            obstacle = obstacle or _about(
+                offer, step, _explain_uncovered(rollout, step, releases, claim, observed, lookups)
+            )
         if obstacle is None:
             releases = replace(
                 releases,
@@ -243,6 +267,24 @@ def _follow(rollout: NodeRollout, releases: Releases, claim: Claim, observed: Ob
             return Choice(releases, tuple(lookups), source)
         explanations.append(f"{offer.version} {obstacle}")
     return Choice(replace(releases, next=one_line("; ".join(explanations))), tuple(lookups), source, wake_at)
+
+
+def _list_way(rollout: NodeRollout, offer: Offer, releases: Releases, claim: Claim, observed: Observed) -> list[Offer]:
+    """Return the offer, and the further entries of `via` that nodes would get because of it."""
+    needed = set(_list_needed(rollout, offer.version, releases, claim, observed)) - _list_refused(rollout)
+    entries = (entry for entry in releases.via_offers or () if is_later(entry.version, releases.goal))
+    return [offer, *(entry for entry in entries if entry.version in needed)]
+
+
+def _about(offer: Offer, step: Offer, obstacle: str | None) -> str | None:
+    """Word the obstacle of a step on the offer's way as one of the offer."""
+    return f"needs {step.version}, which {obstacle}" if obstacle and step is not offer else obstacle
+
+
+def _explain_age(offer: Offer, youngest: Offer) -> str:
+    if youngest is not offer:
+        return f", when {youngest.version} of spec.via has the minimum age"
+    return ", because its tag was pushed again" if offer.changing_since else ""
 
 
 def _explain_withdrawal(rollout: NodeRollout, releases: Releases, source: offers.SourceState) -> list[str]:
@@ -306,6 +348,12 @@ def _explain_refusal(
     refused = _list_refused(rollout)
     if offer.version in refused:
         return "is not taken, because it has failed or was undone"
+    for entry in _list_needed(rollout, offer.version, releases, claim, observed):
+        if entry in refused and entry != rollout.status.version:  # The current one stays failed until a retry.
+            return (
+                f"needs {entry}, which has failed or was undone; "
+                "replace that in spec.via, or write it into spec.template.version"
+            )
     base = releases.proved[-1] if releases.proved else releases.start
     if not _find_missing_minor(rollout, offer, base) or not _obeys_skew(rollout, offer, claim):
         return None
@@ -357,24 +405,34 @@ def _next_version(rollout: NodeRollout, releases: Releases, claim: Claim, observ
     """Return the first entry of `via` that the stages have yet to prove, or else the goal."""
     stored = rollout.status.releases
     status = rollout.status
-    newest_proved = releases.proved[-1] if releases.proved else None
-    steps = [
-        entry
-        for entry in map(canonical, rollout.spec.via or ())
-        if is_newer(releases.goal, entry) and (newest_proved is None or is_newer(entry, newest_proved))
-    ]
     # The rollout stays with the version that it has chosen on the way to this goal, until that has passed its stages.
     if stored and stored.goal == releases.goal and stored.target == releases.target:
         is_required = any(same(stored.version, version) for version in (releases.goal, *(rollout.spec.via or ())))
         if is_required and (status.failure or _explain_busy(rollout)):
             return stored.version
+    # An edit of the goal does not cut short the stages of an entry before it.
+    if stored and stored.start != releases.start and stored.target == releases.target:
+        is_entry = stored.version in map(canonical, rollout.spec.via or ())
+        if is_entry and is_newer(releases.goal, stored.version) and status.stage and not status.failure:
+            return stored.version
+    needed = _list_needed(rollout, releases.goal, releases, claim, observed)
+    return min(needed, key=release_order, default=releases.goal)
+
+
+def _list_needed(rollout: NodeRollout, goal: str, releases: Releases, claim: Claim, observed: Observed) -> list[str]:
+    """Return the entries of `via` that the stages must prove before this goal."""
+    newest_proved = releases.proved[-1] if releases.proved else None
+    steps = [
+        entry
+        for entry in map(canonical, rollout.spec.via or ())
+        if is_newer(goal, entry) and (newest_proved is None or is_newer(entry, newest_proved))
+    ]
     if not steps:
-        return releases.goal
+        return []
 
     # An entry is needed only if some node is still below it. Otherwise no node could prove it.
     present = _list_present_versions(rollout, claim, observed)
-    needed = (step for step in steps if any(is_newer(step, version) for version in present))
-    return min(needed, key=release_order, default=releases.goal)
+    return [step for step in steps if any(is_newer(step, version) for version in present)]
 
 
 def _list_present_versions(rollout: NodeRollout, claim: Claim, observed: Observed) -> set[str]:

@@ -185,10 +185,11 @@ def _begin_revision(
     """Return the first status of a new revision. Its number is above any that the jobs or the nodes have seen."""
     template = rollout.spec.template
     seen_revisions = (revision for revision, _, _ in _list_attempts(rollout, owned, nodes))
-    taken = rollout.status.releases.taken if rollout.status.releases else None
+    releases = rollout.status.releases
+    offers = (releases.taken, *(releases.via_offers or ())) if releases else ()
     return RolloutStatus(
         uid=status.uid,
-        digests=taken.digests if taken and same(taken.version, template.version) else None,
+        digests=next((offer.digests for offer in offers if offer and same(offer.version, template.version)), None),
         revision=max((status.revision, *seen_revisions)) + 1,
         attempt=1,
         release=api.release_id(template),

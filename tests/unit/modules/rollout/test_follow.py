@@ -633,6 +633,62 @@ def test_failed_entry_of_via_stops_the_rollout():
     assert (sim.status.phase, sim.status.version, sim.versions()) == ("Failed", NEW, {OLD: 3})
 
 
+def test_edit_of_the_goal_does_not_end_the_soak_of_an_entry():
+    sim = Simulation(1)
+    sim.apply(template={"version": SECOND}, via=[NEW], stages=STAGES)
+    sim.run()
+    sim.edit(template=replace(sim.rollout.spec.template, version=THIRD))
+    sim.run()
+    assert sim.versions() == {NEW: 1}
+    settle(sim)
+    assert sim.versions() == {THIRD: 1}
+
+
+@pytest.mark.parametrize("insists", [False, True])
+def test_undone_entry_does_not_return_with_a_later_release(insists):
+    sim = following({"tags": "^1"}, via=[THIRD])
+    offer(sim, SECOND, THIRD)
+    sim.annotate(actions.undo(sim.rollout))
+    settle(sim)
+    offer(sim, SECOND, THIRD, "v1.25.1", FOURTH)
+    assert sim.versions() == {SECOND: 3}
+    assert f"needs {THIRD}, which has failed or was undone" in sim.status.releases.next
+    if insists:
+        sim.edit(template=replace(sim.rollout.spec.template, version=THIRD))
+    else:
+        sim.edit(via=("v1.25.1",))
+    settle(sim)
+    assert sim.versions() == {FOURTH: 3}
+
+
+def test_entry_has_the_minimum_age_and_is_pinned():
+    sim = following({**STABLE, "minAgeSeconds": DAY}, via=[SECOND, THIRD])
+    sim.look_up.digests[THIRD] = image("a")
+    offer(sim, FOURTH, soaks=0)
+    sim.run(DAY / 2)
+    sim.look_up.digests[THIRD] = image("b")
+    sim.run()
+    sim.run(DAY - 60)
+    assert sim.versions() == {NEW: 3}
+    assert not topics(sim.now - START, sim.rollout)
+    sim.run(60)
+    sim.look_up.digests[THIRD] = image("c")
+    settle(sim, 4)
+    assert sim.versions() == {FOURTH: 3}
+    pins = [job.spec.image_digest_gatter.digests for job in sim.created if job.spec.version == THIRD]
+    assert pins == [image("b")] * 2
+
+
+def test_release_waits_for_the_image_of_an_entry():
+    sim = following(via=[SECOND])
+    sim.look_up.missing_images.add(SECOND)
+    offer(sim, THIRD)
+    assert sim.versions() == {NEW: 3}
+    sim.look_up.missing_images.clear()
+    settle(sim)
+    assert sim.versions() == {THIRD: 3}
+
+
 def test_late_node_gets_a_job_for_each_proved_entry():
     sim = with_via()
     settle(sim)

@@ -53,7 +53,7 @@ class History:
         assert version != self.excluded
         assert not old < MIGRATION < new
         assert version in self.images.keys() - self.failed
-        if new > MIGRATION:
+        if new >= MIGRATION:
             at, pushed_as, architectures = self.pushed_at[job.spec.image_digest_gatter.digests["amd64"]]
             assert (self.sim.now - at >= MIN_AGE, pushed_as, architectures) == (True, version, BOTH)
         self.sim.failing = set(self.sim.hosts) if version in self.bad else set()
@@ -69,6 +69,7 @@ class History:
                 self.bad.add(name_of(self.newest))
         elif event == "push again":
             self.push(self.newest, BOTH)
+            self.push(MIGRATION, BOTH)
         elif event == "withdraw" and self.newest > MIGRATION:
             self.images.pop(name_of(self.newest), None)
         elif event == "late host":
