@@ -43,6 +43,7 @@ def from_rfc3339(text: str) -> float:
     return moment.timestamp()
 
 
+@lru_cache(maxsize=1024)  # The entries of one write share their timestamp.
 def parse_time(text: str | None) -> float:
     """Return a stored RFC 3339 time in seconds since the epoch, or 0.0 if it is missing or invalid."""
     try:

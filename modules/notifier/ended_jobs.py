@@ -3,8 +3,8 @@
 from collections.abc import Sequence
 
 from beehive.api.attention.jobs import has_ended
-from beehive.api.attention.model import seconds
 from beehive.api.nodeupgradejob import NodeUpgradeJob
+from beehive.environment import parse_time
 from modules.notifier.notices import NEWS_SECONDS
 
 _MAX_ENTRIES = 20_000
@@ -35,4 +35,4 @@ class EndedJobs:
 
 
 def _ended_at(job: NodeUpgradeJob) -> float:
-    return seconds(job.status.completion_time)
+    return parse_time(job.status.completion_time)

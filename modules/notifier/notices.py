@@ -9,13 +9,14 @@ from beehive.api.attention import Objects, Problem, Severity, Topic
 from beehive.api.attention.ends import End, end_of_hosts, end_of_work
 from beehive.api.attention.hosts import is_served
 from beehive.api.attention.jobs import describe_end, has_ended, owner_uid
-from beehive.api.attention.model import MAX_HOSTS, NODE, seconds
+from beehive.api.attention.model import MAX_HOSTS, NODE
 from beehive.api.attention.rollouts import has_version, passed_at
 from beehive.api.kinds import reference
 from beehive.api.noderollout import NodeRollout, RolloutStatus
 from beehive.api.nodeupgradejob import COMPLETED, NodeUpgradeJob
 from beehive.api.selection import selected
 from beehive.api.warnings import listed
+from beehive.environment import parse_time
 from beehive.messages.etcd import QuorumEvaluated
 from beehive.text import one_line, some
 
@@ -140,7 +141,9 @@ def about_news(objects: Objects, problems: Sequence[Problem], now: float) -> lis
     oldest = now - NEWS_SECONDS
     # A person who deletes a job knows how it has ended.
     expired = (job for job in objects.deleted_jobs if job.spec.ttl_seconds_after_finished is not None)
-    jobs = (job for job in (*objects.jobs, *expired) if has_ended(job) and seconds(job.status.completion_time) > oldest)
+    jobs = (
+        job for job in (*objects.jobs, *expired) if has_ended(job) and parse_time(job.status.completion_time) > oldest
+    )
     return [
         *chain.from_iterable(_about_rollout(rollout, objects, broken, oldest) for rollout in objects.rollouts),
         *(_about_job(job, broken) for job in jobs if not owner_uid(job) and job.metadata.uid not in troubled),
@@ -156,7 +159,7 @@ def _about_rollout(rollout: NodeRollout, objects: Objects, broken: Sequence[str]
     title = f"Rollout {rollout.metadata.name} to {status.version}"
     describe = f"beehive rollout describe {rollout.metadata.name}"
     revision = str(status.revision)
-    begun_at = seconds(status.stages[0].start_time or status.progress_time)
+    begun_at = parse_time(status.stages[0].start_time or status.progress_time)
     if begun_at > oldest:
         cause = _describe_beginning(status)
         yield Notice(f"{uid}/begun", revision, f"{title} has begun", cause, describe, INFO, begun_at)
@@ -205,7 +208,7 @@ def _about_job(job: NodeUpgradeJob, broken: Sequence[str]) -> Notice:
         cause=f"{damage} {describe_end(job)}".lstrip(),
         command=f"beehive job describe {reference(job)}",
         type=SUCCESS if has_completed and has_served and not (damage or status.failed or status.unknown) else WARNING,
-        happened_at=seconds(status.completion_time),
+        happened_at=parse_time(status.completion_time),
     )
 
 

@@ -2,11 +2,12 @@
 
 from collections.abc import Iterable
 
-from beehive.api.attention.model import PATIENCE, Problem, Topic, Work, problem_of, seconds
+from beehive.api.attention.model import PATIENCE, Problem, Topic, Work, problem_of
 from beehive.api.inventory import connection_of, inventory_of
 from beehive.api.node import Node, is_ready, ready_changed_at
 from beehive.api.proof import usual_absence
 from beehive.api.warnings import listed
+from beehive.environment import parse_time
 
 _LATE_RETURN_PATIENCE = 120.0
 
@@ -20,7 +21,7 @@ def is_away(node: Node) -> bool:
 def moved_at(node: Node) -> float:
     """Return when the host last left or returned."""
     connection = connection_of(node)
-    return seconds(connection.last_transition_time if connection else ready_changed_at(node))
+    return parse_time(connection.last_transition_time if connection else ready_changed_at(node))
 
 
 def allowance(node: Node) -> float:
@@ -46,7 +47,7 @@ def has_had_time(node: Node, since: float, now: float) -> bool:
     if returned_at <= since + allowance(node):
         return now >= returned_at + PATIENCE
     if is_ready(node):  # If the Node was Ready throughout, only the agent's session is new.
-        returned_at = min(returned_at, seconds(ready_changed_at(node)))
+        returned_at = min(returned_at, parse_time(ready_changed_at(node)))
     return now >= returned_at + _LATE_RETURN_PATIENCE
 
 

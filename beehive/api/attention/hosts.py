@@ -7,7 +7,7 @@ from msgspec.structs import replace
 
 from beehive.api import installation, proof
 from beehive.api.attention import absence
-from beehive.api.attention.model import PATIENCE, Objects, Problem, Topic, problem_of, seconds
+from beehive.api.attention.model import PATIENCE, Objects, Problem, Topic, problem_of
 from beehive.api.health import health_of, may_be_unhealthy
 from beehive.api.inventory import (
     HEALTHY,
@@ -26,6 +26,7 @@ from beehive.api.reasons import ReasonCode
 from beehive.api.rollout_records import installation_key, installation_on
 from beehive.api.version import is_newer, same
 from beehive.api.work import work_of
+from beehive.environment import parse_time
 
 _NEEDED_NOTHING = (ReasonCode.ALREADY_AT_VERSION, ReasonCode.UNCHANGED, ReasonCode.REBOOT_NOT_REQUIRED)
 _CHANGED_NOTHING = (
@@ -130,7 +131,7 @@ def _is_repaired(result: Result, nodes: Mapping[str, Node]) -> bool:
     job, entry = result
     node = nodes[entry.node_name]
     health = health_of(node, job.spec.target)
-    if absence.is_away(node) and absence.moved_at(node) > seconds(entry.since) + PATIENCE:
+    if absence.is_away(node) and absence.moved_at(node) > parse_time(entry.since) + PATIENCE:
         # A host that was repaired and then switched off stays repaired.
         health = next(iter(_last_health(node, job.spec.target).values()), None)
     version = running_version(node, job.spec.target)
@@ -229,7 +230,7 @@ def _change_of(result: Result, objects: Objects) -> _Change:
         target=job.spec.target,
         is_of_host=not kind_of(job).needs_target,
         author=f"job {reference(job)}",
-        ended=seconds(entry.since),
+        ended=parse_time(entry.since),
         code=entry.reason_code,
         failure=f"{entry.reason_code}: {entry.reason}" if result.has_failed else None,
     )
@@ -251,7 +252,7 @@ def _list_other_changes(objects: Objects) -> Iterator[_Change]:
                 target=target,
                 is_of_host=False,
                 author=f"rollout {record.rollout}",
-                ended=seconds(record.ended),
+                ended=parse_time(record.ended),
                 code=record.reason_code,
                 failure=record.reason if record.result == installation.FAILED else None,
             )
@@ -271,7 +272,9 @@ def _list_of_deleted_jobs(nodes: Iterable[Node], objects: Objects) -> Iterator[_
         later = installation_on(node, installation_key(node, last.target))
         if later is None or later.ended < last.ended:
             code = last.failure_code
-            yield _Change(node, last.target, last.is_of_host, f"job {last.job}", seconds(last.ended), code or "", code)
+            yield _Change(
+                node, last.target, last.is_of_host, f"job {last.job}", parse_time(last.ended), code or "", code
+            )
 
 
 def _judge_change(change: _Change, now: float) -> Problem | None:
@@ -291,7 +294,7 @@ def _judge_change(change: _Change, now: float) -> Problem | None:
             return _problem(of_target, Topic.BROKEN, f"{target} has had {health.repeating}s in a row")
     if absence.is_away(node):
         return _judge_absence(change, now)
-    lapsed_at = seconds(ready_changed_at(node))
+    lapsed_at = parse_time(ready_changed_at(node))
     has_stayed_not_ready = not is_ready(node) and lapsed_at <= change.ended + proof.DAY
     if has_stayed_not_ready and now >= max(change.ended, lapsed_at, absence.moved_at(node)) + PATIENCE:
         return _problem(change, Topic.BROKEN, "its Node is not Ready")

@@ -19,7 +19,6 @@ from beehive.api.attention.model import (
     condition_of,
     find_reported,
     problem_of,
-    seconds,
 )
 from beehive.api.kinds import kind_of, reference
 from beehive.api.node import Node
@@ -28,6 +27,7 @@ from beehive.api.reasons import ReasonCode
 from beehive.api.rollout_records import reason_of
 from beehive.api.warnings import listed
 from beehive.api.windows import window_state
+from beehive.environment import parse_time
 
 NO_STATUS = "no controller has written its status"
 _OPEN = (api.PENDING, api.IN_PROGRESS)
@@ -83,7 +83,7 @@ def judge(job: NodeUpgradeJob, objects: Objects, now: float, *, has_failed_nodes
     elif job.status.reason == "Invalid":
         yield problem_of(job, Topic.INVALID, changed_at(job, "Accepted"), condition_of(job, "Accepted").message)
     elif job.status.phase == api.FAILURE and (has_failed_nodes or _has_found_nothing(job, objects)):
-        failure = problem_of(job, Topic.FAILED, seconds(job.status.completion_time), describe_end(job))
+        failure = problem_of(job, Topic.FAILED, parse_time(job.status.completion_time), describe_end(job))
         yield replace(failure, occurrence=str(job.status.observed_retry))
     elif not has_ended(job):
         # These conditions change when a person resumes or retries the job.
@@ -116,12 +116,12 @@ def find_unconfirmed(objects: Objects, now: float) -> Iterator[Problem]:
         owner = None if is_orphan(job, objects) else owner_uid(job)
         for entry in job.status.node_status or ():
             is_confirming = entry.phase == api.IN_PROGRESS and entry.reason_code == ReasonCode.WAITING_CONFIRMATION
-            if is_confirming and now >= seconds(entry.since) + _CONFIRMATION_PATIENCE:
+            if is_confirming and now >= parse_time(entry.since) + _CONFIRMATION_PATIENCE:
                 waiting[owner or job.metadata.uid].append(entry)
     for work in objects.works:
         if entries := waiting.get(work.metadata.uid):
             names = [entry.node_name for entry in entries]
-            since = min(seconds(entry.since) for entry in entries)
+            since = min(parse_time(entry.since) for entry in entries)
             cause = f"somebody must confirm on these hosts: {listed(names)}"
             yield problem_of(work, Topic.AWAITING_CONFIRMATION, since, cause, "beehive edge confirm").with_hosts(names)
 
@@ -155,7 +155,9 @@ def _is_suspended(work: Work, jobs: Sequence[NodeUpgradeJob]) -> bool:
 
 
 def _last_result_at(job: NodeUpgradeJob) -> float:
-    return seconds(max((entry.since for entry in job.status.node_status or () if entry.phase not in _OPEN), default=""))
+    return parse_time(
+        max((entry.since for entry in job.status.node_status or () if entry.phase not in _OPEN), default="")
+    )
 
 
 def _busy_until(jobs: Sequence[NodeUpgradeJob], entries: Sequence[NodeEntry]) -> float:
@@ -169,12 +171,12 @@ def _deadline(entry: NodeEntry, spec: NodeUpgradeJobSpec) -> float:
     timeout = spec.timeout_seconds or api.DEFAULT_TIMEOUT
     if entry.phase != api.IN_PROGRESS:
         is_downloading = spec.prefetch is not None and entry.prefetch is None
-        return seconds(entry.since) + timeout if is_downloading else 0.0
+        return parse_time(entry.since) + timeout if is_downloading else 0.0
     is_confirming = entry.reason_code == ReasonCode.WAITING_CONFIRMATION
     timeout += entry.wait_seconds or (_CONFIRMATION_SECONDS if is_confirming else 0)
     timeout += (spec.drain or api.Drain()).timeout_seconds  # The target kubernetes drains without `drain`.
     timeout += spec.verification().timeout_seconds + spec.verification().min_ready_seconds
-    return seconds(entry.since) + timeout
+    return parse_time(entry.since) + timeout
 
 
 def _could_start_any(
@@ -212,7 +214,7 @@ def _find_advancing(own: Sequence[NodeUpgradeJob], objects: Objects, now: float)
 
 
 def _pause_end(job: NodeUpgradeJob, other: NodeUpgradeJob) -> float:
-    ended_at = seconds(other.status.completion_time) if has_ended(other) else _last_result_at(other)
+    ended_at = parse_time(other.status.completion_time) if has_ended(other) else _last_result_at(other)
     return ended_at + max(job.spec.pause_seconds or 0, other.spec.pause_seconds or 0)
 
 

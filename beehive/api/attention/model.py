@@ -12,7 +12,7 @@ from beehive.api.node import Node
 from beehive.api.noderebootpolicy import NodeRebootPolicy
 from beehive.api.noderollout import NodeRollout
 from beehive.api.nodeupgradejob import NodeUpgradeJob
-from beehive.environment import from_rfc3339
+from beehive.environment import parse_time
 from beehive.text import one_line
 
 NEEDS_ATTENTION = "NeedsAttention"
@@ -177,7 +177,7 @@ def find_reported(work: Work, topic: Topic, advanced_at: float = 0.0) -> Problem
     Such a problem stands through what would only hide it for a while: a retry, a closed window or a host's night.
     """
     stored = condition_of(work, NEEDS_ATTENTION)
-    since = seconds(stored.last_transition_time)
+    since = parse_time(stored.last_transition_time)
     if stored.status != "True" or stored.reason != topic or advanced_at > since:
         return None
     return problem_of(work, topic, since, stored.message)
@@ -191,12 +191,4 @@ def condition_of(work: Work, type_: str) -> Condition:
 def changed_at(work: Work, *types: str) -> float:
     """Return when the last of these conditions changed, or else when the object was created."""
     times = (condition_of(work, type_).last_transition_time for type_ in types)
-    return max(map(seconds, (work.metadata.creation_timestamp, *times)))
-
-
-def seconds(timestamp: str | None) -> float:
-    """Parse a stored time. One that is missing or damaged is 0, so that it explains no wait."""
-    try:
-        return from_rfc3339(timestamp) if timestamp else 0.0
-    except (ValueError, OverflowError):
-        return 0.0
+    return max(map(parse_time, (work.metadata.creation_timestamp, *times)))

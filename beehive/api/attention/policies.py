@@ -7,13 +7,14 @@ from msgspec.structs import replace
 
 from beehive.api import noderebootpolicy as api
 from beehive.api.attention import absence, jobs
-from beehive.api.attention.model import PATIENCE, Objects, Problem, Topic, changed_at, problem_of, seconds
+from beehive.api.attention.model import PATIENCE, Objects, Problem, Topic, changed_at, problem_of
 from beehive.api.inventory import inventory_of
 from beehive.api.node import Node, hold_of
 from beehive.api.noderebootpolicy import NodeRebootPolicy, StuckHost
 from beehive.api.noderollout import STALLED
 from beehive.api.selection import selected
 from beehive.api.warnings import listed
+from beehive.environment import parse_time
 
 
 def share_nodes(
@@ -52,9 +53,9 @@ def _find_standstill(policy: NodeRebootPolicy, objects: Objects, now: float) -> 
     if status.phase == api.IDLE or api.policy_problems(policy.spec):
         return None
     open_jobs = jobs.open_jobs_of(policy, objects)
-    advanced_at = seconds(status.progress_time) or max(map(changed_at, open_jobs), default=changed_at(policy))
+    advanced_at = parse_time(status.progress_time) or max(map(changed_at, open_jobs), default=changed_at(policy))
     pause = api.job_spec(policy.spec).pause_seconds or 0
-    soak_end = max((seconds(record.soak.due) for record in status.hosts or () if record.soak), default=0.0)
+    soak_end = max((parse_time(record.soak.due) for record in status.hosts or () if record.soak), default=0.0)
     advanced_at = max(advanced_at, soak_end - pause)
     if open_jobs:
         problem = jobs.find_standstill(policy, open_jobs, advanced_at, objects, now)
@@ -68,10 +69,10 @@ def _find_stuck(policy: NodeRebootPolicy, now: float) -> Problem | None:
     status = policy.status
     if status.stuck and not status.stuck_hosts:  # Release 0.6.0 only counts them.
         return problem_of(policy, Topic.HOSTS_STUCK, 0.0, status.waiting)
-    stuck = [host for host in status.stuck_hosts or () if now >= seconds(host.since) + PATIENCE]
+    stuck = [host for host in status.stuck_hosts or () if now >= parse_time(host.since) + PATIENCE]
     if not stuck:
         return None
-    problem = problem_of(policy, Topic.HOSTS_STUCK, min(seconds(host.since) for host in stuck), _describe(stuck))
+    problem = problem_of(policy, Topic.HOSTS_STUCK, min(parse_time(host.since) for host in stuck), _describe(stuck))
     return problem.with_hosts(host.name for host in stuck)
 
 

@@ -17,7 +17,6 @@ from beehive.api.attention.model import (
     condition_of,
     find_reported,
     problem_of,
-    seconds,
 )
 from beehive.api.inventory import running_version
 from beehive.api.meta import condition
@@ -28,7 +27,7 @@ from beehive.api.rollout_reasons import RolloutReason
 from beehive.api.rollout_records import installation_key, installation_on
 from beehive.api.selection import matches, selected
 from beehive.api.version import is_newer, same
-from beehive.environment import rfc3339
+from beehive.environment import parse_time, rfc3339
 
 _SOURCE_PATIENCE = 3600.0
 _WAITS_FOR_UPGRADED = (RolloutReason.NODES_AWAY, RolloutReason.HEALTH_UNKNOWN)
@@ -72,7 +71,7 @@ def _stays_on_withdrawn(status: RolloutStatus) -> bool:
 
 def passed_at(rollout: NodeRollout) -> float:
     """Return when the last stage ended."""
-    return max((seconds(row.completion_time) for row in rollout.status.stages or ()), default=0.0)
+    return max((parse_time(row.completion_time) for row in rollout.status.stages or ()), default=0.0)
 
 
 def has_version(node: Node, rollout: NodeRollout) -> bool:
@@ -134,8 +133,8 @@ def _advanced_at(rollout: NodeRollout) -> float:
     """Return `progressTime`, or the nearest to it in a status that an earlier release has written."""
     status = rollout.status
     if status.progress_time:
-        return seconds(status.progress_time)
-    starts = (seconds(row.soak_start_time or row.start_time) for row in status.stages or ())
+        return parse_time(status.progress_time)
+    starts = (parse_time(row.soak_start_time or row.start_time) for row in status.stages or ())
     return max(changed_at(rollout, api.READY, api.STALLED), passed_at(rollout), *starts)
 
 
@@ -205,7 +204,7 @@ def _soak_end(rollout: NodeRollout) -> float:
     row = next((row for row in status.stages or () if row.name == status.stage), None)
     if row is None or status.reason != RolloutReason.SOAKING:
         return 0.0
-    return seconds(row.soak_end_time) or _advanced_at(rollout) + soaks.get(row.name, 0)
+    return parse_time(row.soak_end_time) or _advanced_at(rollout) + soaks.get(row.name, 0)
 
 
 def _find_awaited(rollout: NodeRollout, objects: Objects) -> list[Node]:
@@ -263,8 +262,8 @@ def _offer_due_at(rollout: NodeRollout) -> float | None:
 
 def _aged_at(offer: api.Offer, min_age: int) -> float:
     # A tag that is still pushed again after a whole minimum age may never reach it.
-    keeps_changing = 0 < seconds(offer.changing_since) < seconds(offer.since) - min_age
-    return seconds(offer.changing_since if keeps_changing else offer.since) + min_age
+    keeps_changing = 0 < parse_time(offer.changing_since) < parse_time(offer.since) - min_age
+    return parse_time(offer.changing_since if keeps_changing else offer.since) + min_age
 
 
 def _is_under_way(rollout: NodeRollout) -> bool:

@@ -25,7 +25,7 @@ from beehive.api.nodeupgradejob import (
     NodeUpgradeJobSpec,
 )
 from beehive.api.rollout_records import release_of, selector_annotation
-from beehive.environment import from_rfc3339
+from beehive.environment import parse_time
 from modules.rollout.plan.model import JobChange, Step
 
 JOB_SIZE = 500
@@ -222,7 +222,7 @@ def next_job_at(open_jobs: Sequence[OwnedJob], concurrency: int, now: float) -> 
     free = concurrency - sum(owned.job.status.in_progress for owned in open_jobs)
     if free <= 0:
         return None
-    return max(seconds(newest.status.start_time), _free_since(open_jobs, free)) + _IDLE_SECONDS
+    return max(parse_time(newest.status.start_time), _free_since(open_jobs, free)) + _IDLE_SECONDS
 
 
 def _free_since(open_jobs: Sequence[OwnedJob], free: int) -> float:
@@ -239,7 +239,7 @@ def _free_since(open_jobs: Sequence[OwnedJob], free: int) -> float:
         ends = [entry.since for entry in list_entries(owned.job) if entry.phase in (SUCCESSFUL, FAILURE, UNKNOWN)]
         last = max(ends, default="")
         freed_at += [last] * ends.count(last)
-    return seconds(sorted(freed_at)[-free]) if len(freed_at) >= free else 0.0
+    return parse_time(sorted(freed_at)[-free]) if len(freed_at) >= free else 0.0
 
 
 def change_of(owned: OwnedJob, *, close: bool, suspend: bool) -> JobChange | None:
@@ -263,11 +263,3 @@ def change_of(owned: OwnedJob, *, close: bool, suspend: bool) -> JobChange | Non
     if suspend:
         return None if job.spec.suspend else JobChange(job, SUSPEND)
     return JobChange(job, RESUME) if stopped == SUSPEND else None
-
-
-def seconds(time: str | None) -> float:
-    """Return an RFC 3339 time in seconds since the epoch, or 0.0 if it is missing or invalid."""
-    try:
-        return from_rfc3339(time or "")
-    except (ValueError, OverflowError):
-        return 0.0

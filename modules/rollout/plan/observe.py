@@ -23,8 +23,9 @@ from beehive.api.nodeupgradejob import NodeEntry
 from beehive.api.presence import Presence, find_presence, is_absent, judge_absence
 from beehive.api.rollout_records import installation_key, installation_of, installation_on
 from beehive.api.version import is_newer, same
+from beehive.environment import parse_time
 from modules.rollout.plan import retries
-from modules.rollout.plan.jobs import OwnedJob, seconds
+from modules.rollout.plan.jobs import OwnedJob
 from modules.rollout.plan.model import Observed, earliest
 
 _REPORT_DELAY = 300.0
@@ -126,7 +127,7 @@ def _with_absence(seen: ObservedNode, observed: Observed) -> ObservedNode:
     if health is None or not (health.is_booting or seen.presence in (Presence.AWAY, Presence.SILENT)):
         return seen
     has_reported = bool(observed.reported.get(seen.node.metadata.name))
-    upgraded_at = seconds(seen.record.ended) if seen.record else 0.0
+    upgraded_at = parse_time(seen.record.ended) if seen.record else 0.0
     absence = judge_absence(seen.node, health, upgraded_at, observed.now, has_reported=has_reported)
     return replace(
         seen,
@@ -200,7 +201,7 @@ def _find_freshness(
     if record is None or target is None:
         return _Freshness(is_reported=record is None)
     is_reported = target.installation is not None and target.installation.order >= record.order
-    settles_at = 0.0 if is_reported else seconds(record.ended) + _REPORT_DELAY
+    settles_at = 0.0 if is_reported else parse_time(record.ended) + _REPORT_DELAY
     is_settled = node.metadata.name in observed.online and observed.now >= settles_at
     return _Freshness(is_reported, settles_at, is_settled)
 

@@ -11,9 +11,8 @@ from beehive.api.noderollout import NodeRollout, Offer, Releases
 from beehive.api.tag_range import read_range
 from beehive.api.version import canonical, is_any_version, same, shape_of
 from beehive.api.version_range import distribution_of, is_later, release_order
-from beehive.environment import rfc3339
+from beehive.environment import parse_time, rfc3339
 from modules.clients.oci.reference import parse_repository
-from modules.rollout.plan.jobs import seconds
 from modules.rollout.plan.model import ChannelLookup, ImageLookup, Lookup, LookupResult, Observed, TagsLookup
 
 _MAX_OFFERS = 10
@@ -187,7 +186,7 @@ def _resume(offer: Offer, now: float) -> Offer:
     if offer.until is None:
         return offer
     return replace(
-        offer, since=rfc3339(now - seconds(offer.until) + seconds(offer.since)), until=None, changing_since=None
+        offer, since=rfc3339(now - parse_time(offer.until) + parse_time(offer.since)), until=None, changing_since=None
     )
 
 
@@ -198,7 +197,7 @@ def _with_digests(rollout: NodeRollout, offer: Offer, observed: Observed) -> Off
         return offer
     assert rollout.spec.follow
     now = rfc3339(observed.now)
-    was_ageing = offer.digests and observed.now < seconds(offer.since) + rollout.spec.follow.min_age_seconds
+    was_ageing = offer.digests and observed.now < parse_time(offer.since) + rollout.spec.follow.min_age_seconds
     changing_since = (offer.changing_since or now) if was_ageing else None
     return replace(offer, since=now, digests=image.digests, changing_since=changing_since)
 

@@ -12,12 +12,12 @@ from beehive.api.noderollout_validate import stored_problems, unlimited_stages
 from beehive.api.nodeupgradejob import NodeUpgradeJob
 from beehive.api.rollout_reasons import RolloutReason
 from beehive.api.warnings import listed
-from beehive.environment import rfc3339
+from beehive.environment import parse_time, rfc3339
 from beehive.text import one_line
 from modules.rollout.plan import catch_up, evidence, releases, repairs, retries, rollback, stage, summary
 from modules.rollout.plan.allocation import Share, allocate
 from modules.rollout.plan.classify import FAILED, IN_PROGRESS, RETURNED, UPDATED, Indexes, Snapshot
-from modules.rollout.plan.jobs import change_of, is_outdated, owned_jobs, seconds
+from modules.rollout.plan.jobs import change_of, is_outdated, owned_jobs
 from modules.rollout.plan.model import Claim, Decision, JobChange, Observed, Step, earliest
 from modules.rollout.plan.next_job import wait_for_jobs
 from modules.rollout.plan.prefetch import plan_prefetch
@@ -180,7 +180,9 @@ def _time_doubt(snapshot: Snapshot, status: RolloutStatus, step: Step) -> tuple[
         end = status.doubt_end_time or rfc3339(now + evidence.find_patience(snapshot, step.doubted))
     is_idle = step.reason == RolloutReason.UP_TO_DATE or status.failure is not None
     wake_at = earliest(
-        step.wake_at, seconds(end) if seconds(end) > now else None, None if is_idle else snapshot.facts.expires_at()
+        step.wake_at,
+        parse_time(end) if parse_time(end) > now else None,
+        None if is_idle else snapshot.facts.expires_at(),
     )
     return replace(status, doubt_end_time=end), replace(step, wake_at=wake_at)
 

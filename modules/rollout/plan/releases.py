@@ -28,10 +28,9 @@ from beehive.api.rollout_reasons import RolloutReason
 from beehive.api.rollout_records import installation_key, installation_on
 from beehive.api.version import canonical, image_tag, is_newer, same
 from beehive.api.version_range import is_later, release_order
-from beehive.environment import rfc3339
+from beehive.environment import parse_time, rfc3339
 from beehive.text import one_line
 from modules.rollout.plan import offers, servers
-from modules.rollout.plan.jobs import seconds
 from modules.rollout.plan.model import Claim, Lookup, LookupResult, Observed, earliest
 
 _MAX_PROVED = 50
@@ -237,8 +236,8 @@ def _take_offer(
     for index, offer in reversed(list(enumerate(offered))):
         obstacle = _explain_refusal(rollout, offer, releases, claim, observed)
         way = _list_way(rollout, offer, releases, claim, observed)
-        youngest = max(way, key=lambda step: seconds(step.since))
-        due_at = seconds(youngest.since) + rollout.spec.follow.min_age_seconds
+        youngest = max(way, key=lambda step: parse_time(step.since))
+        due_at = parse_time(youngest.since) + rollout.spec.follow.min_age_seconds
         if obstacle is None and observed.now < due_at:
             obstacle = f"begins at {rfc3339(due_at)} at the earliest{_explain_age(offer, youngest)}"
             wake_at = earliest(wake_at, due_at)
@@ -387,7 +386,7 @@ def _obeys_skew(rollout: NodeRollout, offer: Offer, claim: Claim) -> bool:
 def _explain_turn(rollout: NodeRollout, offer: Offer, claim: Claim, now: float) -> str | None:
     """Say what must happen before an available release may begin, or return None if it may begin now."""
     status = rollout.status
-    is_stuck = 0 < seconds(status.doubt_end_time) <= now or status.reason == RolloutReason.WAITING_FOR_SERVERS
+    is_stuck = 0 < parse_time(status.doubt_end_time) <= now or status.reason == RolloutReason.WAITING_FOR_SERVERS
     if busy := _explain_busy(rollout, is_stuck=is_stuck):
         return f"begins once {busy}"
     if not servers.have_taken(offer.version, rollout, claim) and _obeys_skew(rollout, offer, claim):

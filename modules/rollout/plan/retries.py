@@ -6,7 +6,7 @@ from beehive.api.inventory import connection_of
 from beehive.api.node import Node
 from beehive.api.nodeupgradejob import SKIPPED, NodeEntry
 from beehive.api.reasons import ReasonCode
-from modules.rollout.plan.jobs import seconds
+from beehive.environment import parse_time
 
 RETRIES_IN_PLACE = 5
 """For so many retries a node keeps its place in its stage. Then another takes it, as for an offline node."""
@@ -51,13 +51,13 @@ def find_retry_time(record: Installation | None) -> float | None:
     """Return when to repeat an attempt that has met a temporary fault. The delay doubles with each retry."""
     if record is None or not is_temporary(record):
         return None
-    return seconds(record.ended) + min(_MAX_DELAY, _FIRST_DELAY * 2.0 ** min(record.retries, 16))
+    return parse_time(record.ended) + min(_MAX_DELAY, _FIRST_DELAY * 2.0 ** min(record.retries, 16))
 
 
 def find_recheck_time(entry: NodeEntry) -> float | None:
     """Return when another job may ask again for a node that was skipped for a cause which the Nodes may not show."""
     delay = _SKIP_DELAYS.get(entry.reason_code) if entry.phase == SKIPPED else None
-    return None if delay is None else seconds(entry.since) + delay
+    return None if delay is None else parse_time(entry.since) + delay
 
 
 def find_report_deadline(record: Installation | None, node: Node, *, is_absent: bool) -> float | None:
@@ -78,4 +78,4 @@ def find_report_deadline(record: Installation | None, node: Node, *, is_absent: 
     if connection.status != "True":  # The Node does not show the new session yet.
         return float("inf")
     returned = connection.last_transition_time or ""
-    return seconds(returned) + _REPORT_DELAY if returned >= record.ended else None
+    return parse_time(returned) + _REPORT_DELAY if returned >= record.ended else None

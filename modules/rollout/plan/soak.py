@@ -15,11 +15,11 @@ from beehive.api.noderollout import Failure, Stage, StageStatus
 from beehive.api.rollout_reasons import RolloutReason
 from beehive.api.version import same
 from beehive.api.warnings import listed
-from beehive.environment import rfc3339
+from beehive.environment import parse_time, rfc3339
 from modules.rollout.plan.allocation import Share
 from modules.rollout.plan.classify import Snapshot
 from modules.rollout.plan.evidence import Evidence, of_stage, wait_for_absent
-from modules.rollout.plan.jobs import list_entries, seconds
+from modules.rollout.plan.jobs import list_entries
 from modules.rollout.plan.model import Step
 from modules.rollout.plan.verdicts import UNANSWERED, Finding, SoakJudge, Verdict
 
@@ -54,18 +54,18 @@ def advance(snapshot: Snapshot, share: Share, row: StageStatus, watched: Sequenc
     stage = share.stage
     now = snapshot.observed.now
     row = _apply_promotion(snapshot, stage, row, watched)
-    earliest_end = min(seconds(row.soak_start_time) + stage.soak_seconds, seconds(row.promoted_time) or math.inf)
+    earliest_end = min(parse_time(row.soak_start_time) + stage.soak_seconds, parse_time(row.promoted_time) or math.inf)
     judge = SoakJudge(snapshot, row, watched, 0 if row.promoted_time else stage.soak_seconds, earliest_end)
     verdicts = {name: judge.judge(name) for name in watched}
     evidence = of_stage(snapshot, row, share, verdicts)
     end = max(earliest_end, _expect_proof(evidence))
     if now >= end and not _needs_approval(snapshot, stage):
         # The hosts that can answer must do so once more before the stage passes.
-        asked_from = max(earliest_end, (seconds(row.asked_time) or now) - _ANSWER_DELAY)
+        asked_from = max(earliest_end, (parse_time(row.asked_time) or now) - _ANSWER_DELAY)
         evidence = of_stage(snapshot, row, share, verdicts | _find_stale(evidence, asked_from))
     row = _note_checkpoint(snapshot, stage, row) if judge.uses_clocks else row
     soak = _Soak(snapshot, stage, _record(evidence, row, end), evidence, earliest_end, end)
-    if failure := evidence.find_failure(row.name) or _check_queries(snapshot, stage, seconds(row.soak_start_time)):
+    if failure := evidence.find_failure(row.name) or _check_queries(snapshot, stage, parse_time(row.soak_start_time)):
         return Step(reason=failure.reason, row=soak.row, failure=failure), evidence
     step = next(filter(None, (rule(soak) for rule in _WAITS)), None)
     queries = tuple(check.query for check in stage.checks or ())
@@ -123,7 +123,7 @@ def _find_stale(evidence: Evidence, asked_from: float) -> dict[str, Verdict]:
 def _note_checkpoint(snapshot: Snapshot, stage: Stage, row: StageStatus) -> StageStatus:
     observed = snapshot.observed
     oldest = max(int(observed.since), observed.now - max(_ANSWER_DELAY, stage.soak_seconds / _CHECKPOINTS))
-    return replace(row, observed_time=rfc3339(observed.now)) if seconds(row.observed_time) < oldest else row
+    return replace(row, observed_time=rfc3339(observed.now)) if parse_time(row.observed_time) < oldest else row
 
 
 def _record(evidence: Evidence, row: StageStatus, end: float) -> StageStatus:
@@ -193,7 +193,7 @@ def _hosts_are_as_steady_as_before(soak: _Soak) -> Step | None:
     snapshot = soak.snapshot
     doubted = _find_doubted(soak)
     interrupted = soak.evidence.find(Finding.INTERRUPTED, Finding.REPEATING)
-    is_late = snapshot.observed.now >= (seconds(snapshot.status.doubt_end_time) or math.inf)
+    is_late = snapshot.observed.now >= (parse_time(snapshot.status.doubt_end_time) or math.inf)
     if not (doubted and interrupted and is_late):
         return None
     waiting = f"these have not proved the release: {listed(doubted)}{_explain_excess(soak)}"
@@ -256,7 +256,7 @@ def _hosts_have_answered(soak: _Soak) -> Step | None:
     unproved = _find_unproved(soak)
     if not _needs_proof(soak):
         return None
-    answers_due = seconds(soak.row.asked_time) + _ANSWER_DELAY
+    answers_due = parse_time(soak.row.asked_time) + _ANSWER_DELAY
     if soak.snapshot.observed.now < answers_due:
         return replace(
             _wait_for_unknown(soak, evidence.find(Finding.ASKED), RolloutReason.CHECKING), wake_at=answers_due

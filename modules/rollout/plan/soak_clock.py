@@ -8,8 +8,7 @@ from msgspec.structs import replace
 from beehive.api.inventory import Counts, RunCounts
 from beehive.api.noderollout import NodeSoak
 from beehive.api.presence import Presence, find_departure
-from beehive.environment import rfc3339
-from modules.rollout.plan.jobs import seconds
+from beehive.environment import parse_time, rfc3339
 from modules.rollout.plan.observe import ObservedNode
 
 
@@ -33,12 +32,12 @@ def advance(clock: NodeSoak, seen: ObservedNode, now: float, unobserved_from: fl
 
 
 def _stop(clock: NodeSoak, at: float) -> NodeSoak:
-    return replace(clock, since=None, seconds=clock.seconds + max(0, int(at - seconds(clock.since))))
+    return replace(clock, since=None, seconds=clock.seconds + max(0, int(at - parse_time(clock.since))))
 
 
 def read(clock: NodeSoak, began: float, now: float) -> RunCounts:
     """Return the counts of a clock that was first started at `began`."""
-    running = clock.seconds + (int(now) - int(seconds(clock.since)) if clock.since else 0)
+    running = clock.seconds + (int(now) - int(parse_time(clock.since)) if clock.since else 0)
     since = Counts(
         seconds=max(0, running),
         away=max(0, int(now - began) - running),

@@ -18,10 +18,9 @@ from beehive.api.noderollout import NodeSoak, StageStatus
 from beehive.api.presence import Presence
 from beehive.api.skew import is_control_plane
 from beehive.api.version import same
-from beehive.environment import rfc3339
+from beehive.environment import parse_time, rfc3339
 from modules.rollout.plan import soak_clock
 from modules.rollout.plan.classify import Snapshot
-from modules.rollout.plan.jobs import seconds
 from modules.rollout.plan.observe import ObservedNode
 
 UNANSWERED = "its agent has not answered"
@@ -66,7 +65,7 @@ def judge_present_state(snapshot: Snapshot, name: str, row: StageStatus) -> Verd
         if seen.record and snapshot.is_of_attempt(seen.record):
             return Verdict(Finding.BAD, health.failure)
         # A retry must not fail again for the same crash. The agent dates it by the cloud's clock once it was asked.
-        if health.failed_at >= seconds(row.start_time):
+        if health.failed_at >= parse_time(row.start_time):
             if health.asked_at:
                 return Verdict(Finding.BAD, health.failure)
             return Verdict(Finding.DOWN, health.failure, due=0.0 if seen.can_answer else math.inf)
@@ -126,7 +125,7 @@ def _time_recovery(
     if clock.recovered or health.usual_absence is not None:
         return clock, math.inf
     clock = replace(clock, since=None, seconds=0) if health.is_broken else soak_clock.advance(clock, seen, now, None)
-    return clock, seconds(clock.since) + length - clock.seconds if clock.since else math.inf
+    return clock, parse_time(clock.since) + length - clock.seconds if clock.since else math.inf
 
 
 class SoakJudge:
@@ -143,7 +142,7 @@ class SoakJudge:
         self._stored = {memory.name: memory for memory in row.soaks or ()}
         self._unhealthy = frozenset(row.unhealthy_nodes or ())
         self._stride = 2 ** max(0, math.ceil(math.log2(len(names) / _MAX_TIMED)))
-        observed_at = seconds(row.observed_time)
+        observed_at = parse_time(row.observed_time)
         self._unobserved_from = observed_at if 0 < observed_at < int(snapshot.observed.since) else None
         self.suspected: list[str] = []
         """The nodes whose agents are asked at once, because the Node was not Ready or the host has booted."""
@@ -214,7 +213,7 @@ class SoakJudge:
 
     def _judge_proof(self, name: str, seen: ObservedNode, start: str, *, is_suspected: bool) -> Verdict:
         health = seen.health
-        due = self._end if start == self._start else seconds(start) + self._length
+        due = self._end if start == self._start else parse_time(start) + self._length
         if health is None:  # Only its Node shows anything.
             return Verdict(Finding.PROVED if self._now >= due else Finding.RUNNING, due=due)
         memory = self._stored.get(name)
@@ -252,7 +251,7 @@ class SoakJudge:
         clock = soak_clock.advance(stored or new, seen, self._now, self._unobserved_from)
         if clock == new:
             return None, due
-        return self._apply(clock, soak_clock.read(clock, seconds(new.since), self._now), int(self._now))
+        return self._apply(clock, soak_clock.read(clock, parse_time(new.since), self._now), int(self._now))
 
     def _apply(self, memory: NodeSoak, counts: RunCounts, counted_at: float) -> tuple[NodeSoak, float]:
         """Return the memory with what the counts show, and when the host has its proof if it keeps running."""

@@ -5,11 +5,10 @@ A finished job carries no finalizer, so it can be deleted, and the CRD with it, 
 
 from beehive.api.kinds import kind_of
 from beehive.api.nodeupgradejob import NodeUpgradeJob
-from beehive.environment import from_rfc3339
+from beehive.environment import from_rfc3339, parse_time
 from beehive.messages.kubernetes import PatchOperation
 from modules.taskmanager.cloud.job_state import FinalizerRemoval, JobState
 from modules.taskmanager.cloud.rules.auto_suspension import uid_patch
-from modules.taskmanager.cloud.rules.entries import parse_time
 from modules.taskmanager.cloud.term import Term
 from modules.taskmanager.cloud.write_state import WritePhase
 from modules.taskmanager.cloud.writes import JobWriter

@@ -12,9 +12,9 @@ from beehive.api.rollout_records import release_of
 from beehive.api.selection import is_candidate, matches
 from beehive.api.version import all_numbers, is_newer, same
 from beehive.api.work import work_of
+from beehive.environment import parse_time
 from beehive.messages.tasks import TARGETS_FEATURE
 from modules.taskmanager import codes
-from modules.taskmanager.cloud.rules.entries import parse_time
 from modules.taskmanager.cloud.rules.model import ALLOW, Decision, End, PlanContext, Wait
 from modules.taskmanager.cloud.rules.targets import lacks_target, misreads_version
 

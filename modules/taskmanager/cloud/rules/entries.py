@@ -1,7 +1,6 @@
 """Helpers that count and update the node entries of a job's status."""
 
 from collections.abc import Iterable, Sequence
-from functools import lru_cache
 
 import msgspec
 
@@ -17,7 +16,7 @@ from beehive.api.nodeupgradejob import (
 )
 from beehive.api.reasons import ReasonCode
 from beehive.api.tolerance import tolerance
-from beehive.environment import from_rfc3339, rfc3339
+from beehive.environment import parse_time, rfc3339
 from modules.taskmanager import codes
 
 OPEN = (PENDING, IN_PROGRESS)
@@ -41,15 +40,6 @@ def moved(entry: NodeEntry, now: float, phase: str, code: str = "", reason: str 
 def since(entry: NodeEntry) -> float:
     """Return `entry.since` in seconds since the epoch. An invalid time gives 0.0, so the entry expires, not hangs."""
     return parse_time(entry.since)
-
-
-@lru_cache(maxsize=1024)  # the entries of one write share their timestamp
-def parse_time(text: str) -> float:
-    """Return an RFC 3339 time in seconds since the epoch, or 0.0 if it is invalid."""
-    try:
-        return from_rfc3339(text)
-    except (ValueError, OverflowError):
-        return 0.0
 
 
 def deadline(entry: NodeEntry, spec: NodeUpgradeJobSpec) -> float:

@@ -6,8 +6,9 @@ from beehive.api.kubeadm import drain_of
 from beehive.api.node import Node
 from beehive.api.nodeupgradejob import Drain, NodeEntry, NodeUpgradeJob
 from beehive.api.selection import selected
+from beehive.environment import parse_time
 from beehive.messages.drain import NodePod
-from modules.taskmanager.cloud.rules.entries import parse_time, since
+from modules.taskmanager.cloud.rules.entries import since
 from modules.taskmanager.cloud.rules.result import OK, Failed, Result
 
 _GRACE_SECONDS = 60

@@ -25,9 +25,9 @@ from beehive.api.nodeupgradejob import (
     WaitCondition,
 )
 from beehive.api.selection import matches
-from beehive.environment import rfc3339
+from beehive.environment import parse_time, rfc3339
 from modules.taskmanager import codes
-from modules.taskmanager.cloud.rules.entries import deadline, entries_of, parse_time, since
+from modules.taskmanager.cloud.rules.entries import deadline, entries_of, since
 from modules.taskmanager.cloud.rules.jobs import rollout_of
 from modules.taskmanager.cloud.rules.model import OtherJobs, PlanContext
 

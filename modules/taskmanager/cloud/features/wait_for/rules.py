@@ -7,9 +7,9 @@ from msgspec import Struct
 from beehive.api.health import health_of
 from beehive.api.kinds import kind_of
 from beehive.api.nodeupgradejob import NodeEntry, NodeUpgradeJob
-from beehive.environment import rfc3339
+from beehive.environment import parse_time, rfc3339
 from modules.taskmanager.cloud.features.wait_for.other_jobs import ENDED, find_other_jobs
-from modules.taskmanager.cloud.rules.entries import entries_of, parse_time, since
+from modules.taskmanager.cloud.rules.entries import entries_of, since
 from modules.taskmanager.cloud.rules.jobs import rollout_of
 from modules.taskmanager.cloud.rules.model import ALLOW, Decision, OtherJobs, PlanContext, Wait, WorkloadQuestion
 
