@@ -1,7 +1,7 @@
 """The NodeRebootPolicy controller, which creates and watches NodeRebootJobs and never touches a node itself.
 
-`hosts.py` and `soaks.py` judge each host and `plan.py` decides, all as pure functions. `module.py` reads and writes
-through the informer.
+`hosts.py` and `soaks.py` judge each host, `records.py` keeps the results and `plan.py` decides, all as pure functions.
+`module.py` reads and writes through the informer.
 """
 
 from msgspec import Struct

@@ -36,7 +36,8 @@ from beehive.module import Endpoint
 from beehive.module_metrics import ModuleMetrics
 from beehive.router import Kinds
 from modules.rebootpolicy import metrics
-from modules.rebootpolicy.plan import Decision, Observed, decide
+from modules.rebootpolicy.plan import Decision, decide
+from modules.rebootpolicy.records import Observed
 
 _PERIOD = 30.0
 _TIMEOUT = 70.0

@@ -18,7 +18,8 @@ from beehive.environment import rfc3339
 from beehive.errors import RejectedError
 from beehive_cli.console.job import actions, explain
 from beehive_cli.console.reboot_policy import resume_patch
-from modules.rebootpolicy.plan import Observed, decide
+from modules.rebootpolicy.plan import decide
+from modules.rebootpolicy.records import Observed
 from modules.taskmanager.cloud.rules.jobs import is_retried
 from tests.support.fakes.jobs import START, a_node, an_entry
 from tests.support.noderollouts import decoded, manifest

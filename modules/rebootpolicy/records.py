@@ -1,0 +1,198 @@
+"""Keep a policy's records of its hosts up to date, and say which hosts are due and which are awaited."""
+
+from collections import defaultdict
+from collections.abc import Mapping, Sequence
+
+from msgspec import Struct
+from msgspec.structs import replace
+
+from beehive.api import noderebootpolicy as api
+from beehive.api import nodeupgradejob as job_api
+from beehive.api.node import Node
+from beehive.api.noderebootpolicy import HostRecord, HostSoak, NodeRebootPolicy, RebootPolicyStatus
+from beehive.api.noderollout import NodeRollout
+from beehive.api.nodeupgradejob import NodeEntry, NodeUpgradeJob, NodeUpgradeJobSpec
+from beehive.api.reasons import ReasonCode
+from beehive.api.warnings import listed
+from beehive.environment import from_rfc3339, rfc3339
+from beehive.messages.health_requests import WATCH_MARGIN
+from beehive.messages.tasks import WatchHealth
+from modules.rebootpolicy import hosts, soaks
+
+_MAX_RESTING = 2000
+"""The most recent reboots that a status remembers, so that it fits into one object."""
+_MAX_STUCK = 100
+
+
+class Observed(Struct, frozen=True, kw_only=True):
+    """What the planner knows apart from the policy."""
+
+    now: float
+    nodes: Mapping[str, Node]
+    selected: Sequence[str]
+    """The nodes that the policy selects, without those of an older policy."""
+    jobs: Sequence[NodeUpgradeJob]
+    rollouts: Sequence[NodeRollout] = ()
+    reported: Mapping[str, str] = {}
+    """By connected node, the inventory of its current session."""
+    rejection: str | None = None
+    """Why the API server rejected the policy's last new job."""
+
+
+def update_records(
+    policy: NodeRebootPolicy, jobs: Mapping[int, NodeUpgradeJob], observed: Observed
+) -> RebootPolicyStatus:
+    """Return the status with the results of the newest job, the hosts' present state, and any request to resume."""
+    last_job = max((policy.status.last_job, *jobs))
+    newest_job = jobs.get(last_job)
+    entries = (newest_job.status.node_status or ()) if newest_job else ()
+    records = _learn_from_job(policy.status.hosts or (), entries, last_job, observed.now)
+    resume_request = (policy.metadata.annotations or {}).get(api.RESUME, policy.status.resumed)
+    is_resumed = resume_request != policy.status.resumed  # Each new value of the annotation is a request.
+    stored = {record.name: record for record in policy.status.hosts or ()}
+    kept = []
+    for name, record in sorted(records.items()):
+        current = hosts.refresh(record, observed.nodes, observed.now)
+        current = _with_soak(stored.get(name), current, observed)
+        if is_resumed and current.state != api.IN_PROGRESS:
+            is_forgiven = current.failure is not None or (current.soak and current.soak.doubt)
+            soak = None if is_forgiven else current.soak
+            current = HostRecord(name=name, job=current.job, state=api.SETTLED, since=current.since, soak=soak)
+        # A settled record is kept while its job is the newest, because the next pass would read it from that job again.
+        if current.job == last_job or _is_needed(current, observed.nodes.get(name)):
+            kept.append(current)
+    kept = _without_oldest(kept, last_job)
+    resumed_job = last_job if is_resumed else policy.status.resumed_job
+    return replace(
+        policy.status, last_job=last_job, resumed=resume_request, resumed_job=resumed_job, hosts=tuple(kept) or None
+    )
+
+
+def _is_needed(record: HostRecord, node: Node | None) -> bool:
+    awaits_retry = record.message and node and hosts.is_pending(node)
+    return bool(record.state != api.SETTLED or record.is_resting or record.soak or awaits_retry)
+
+
+def _without_oldest(records: list[HostRecord], last_job: int) -> list[HostRecord]:
+    settled = (record for record in records if record.state == api.SETTLED and record.job != last_job)
+    resting = [record for record in settled if record.soak is None or record.soak.is_clear]
+    forgotten = set(sorted(resting, key=lambda record: record.since)[:-_MAX_RESTING])
+    return [record for record in records if record not in forgotten]
+
+
+def _with_soak(stored: HostRecord | None, record: HostRecord, observed: Observed) -> HostRecord:
+    """Note what is broken when a host's turn is first seen, and begin its soak once it has returned."""
+    if stored and stored.job == record.job:
+        soak = stored.soak
+    else:
+        broken = soaks.list_broken(observed.nodes.get(record.name), observed.reported.get(record.name, ""))
+        soak = HostSoak(ignored=broken if record.state == api.IN_PROGRESS else ())
+    if record.state == api.POSTPONED:
+        soak = None
+    elif soak and not soak.since and record.state in (api.REBOOTED, api.SETTLED):
+        soak = replace(soak, since=rfc3339(observed.now) if stored and stored.state == api.FAILED else record.since)
+    return replace(record, soak=soak)
+
+
+def observe_rebooted(
+    policy: NodeRebootPolicy, status: RebootPolicyStatus, template: NodeUpgradeJobSpec, observed: Observed
+) -> tuple[RebootPolicyStatus, list[tuple[str, WatchHealth]]]:
+    """Return the status with a new verdict for each host that was lately rebooted, and the requests to their agents."""
+    meta = policy.metadata
+    watch = WatchHealth(job=meta.name, uid=meta.uid, target="", sent_at=observed.now, seconds=WATCH_MARGIN)
+    pause = template.pause_seconds or 0
+    records = list(status.hosts or ())
+    requests = []
+    for index, record in enumerate(records):
+        if record.soak and record.soak.since:
+            node = observed.nodes.get(record.name)
+            soak, wanted = soaks.judge(record.soak, node, observed.reported.get(record.name, ""), pause, observed.now)
+            records[index] = replace(record, soak=soak)
+            requests += [(record.name, replace(watch, target=name, needs_answer=asks)) for name, asks in wanted.items()]
+    return replace(status, hosts=tuple(records) or None), requests
+
+
+def find_awaited(status: RebootPolicyStatus, spare_failures: int) -> str | None:
+    """Say for which rebooted hosts the next one must wait. Those in doubt count against the tolerance."""
+    by_name = {record.name: record.soak for record in status.hosts or () if record.soak and record.soak.since}
+    open_soaks = {name: soak for name, soak in by_name.items() if not (soak.is_clear or soak.failure)}
+    doubts = {name: soak.doubt for name, soak in open_soaks.items() if soak.doubt}
+    if len(doubts) > max(0, spare_failures):
+        return f"waiting for the rebooted {listed(list(doubts))} ({doubts[min(doubts)]}); resume the policy to go on"
+    ends = [soak.due for soak in open_soaks.values() if not soak.doubt]
+    return f"pausing between nodes until {max(ends) or 'the rebooted host has reported'}" if ends else None
+
+
+def must_halt(status: RebootPolicyStatus, spare_failures: int) -> bool:
+    """Return whether the failed and doubtful hosts exceed the tolerance. Every soak begins without an answer."""
+    doubts = (record.soak.doubt for record in status.hosts or () if record.soak and record.failure is None)
+    return sum(doubt not in ("", soaks.UNANSWERED) for doubt in doubts) > spare_failures
+
+
+def _learn_from_job(
+    stored: Sequence[HostRecord], entries: Sequence[NodeEntry], job_number: int, now: float
+) -> dict[str, HostRecord]:
+    """Return the stored records by host, updated from the node entries of the newest job.
+
+    A result that is already recorded for this job is kept. A host that was in progress and that the job no longer
+    accounts for is recorded as failed.
+    """
+    records = {record.name: record for record in stored}
+    for entry in entries:
+        known = records.get(entry.node_name)
+        has_result = known is not None and known.job == job_number and known.state != api.IN_PROGRESS
+        if has_result:
+            continue
+        learned = hosts.record_of(entry, job_number)
+        if learned:
+            records[entry.node_name] = learned
+    running = {entry.node_name for entry in entries if entry.phase == job_api.IN_PROGRESS}
+    waiting = {entry.node_name for entry in entries if entry.phase == job_api.PENDING}
+    waiting |= {entry.node_name for entry in entries if entry.reason_code == ReasonCode.BUDGET_EXCEEDED}
+    for name, record in list(records.items()):
+        if record.state == api.IN_PROGRESS and name in waiting:  # The host has deferred its reboot, or lost its turn.
+            del records[name]
+        elif record.state == api.IN_PROGRESS and name not in running:
+            records[name] = hosts.as_lost(record, now)
+    return records
+
+
+def sort_pending_hosts(status: RebootPolicyStatus, observed: Observed) -> dict[str | None, list[str]]:
+    """Return the hosts with a pending reboot by their obstacle. Those that are due or in progress are under None.
+
+    Hosts whose last turn has failed come last, in the order of those turns, so that they cannot take every turn.
+    """
+    records = {record.name: record for record in status.hosts or ()}
+    by_obstacle: dict[str | None, list[str]] = defaultdict(list)
+    failed_at = {name: record.since for name, record in records.items() if record.message}
+    for name in sorted(observed.selected, key=lambda name: (failed_at.get(name, ""), name)):
+        node = observed.nodes[name]
+        record = records.get(name)
+        if record and record.state == api.IN_PROGRESS:
+            by_obstacle[None].append(name)
+        elif hosts.is_pending(node):
+            by_obstacle[hosts.find_obstacle(node, record, observed.rollouts)].append(name)
+    return dict(by_obstacle)
+
+
+def with_stuck_hosts(status: RebootPolicyStatus, observed: Observed) -> RebootPolicyStatus:
+    """Return the status with the hosts that need a person. Those that have failed are counted as failed alone."""
+    records = {record.name: record for record in status.hosts or ()}
+    former = {host.name: host for host in status.stuck_hosts or ()}
+    results = (
+        hosts.find_stuck(observed.nodes[name], records.get(name), former.get(name), observed.now)
+        for name in observed.selected
+    )
+    stuck = sorted(filter(None, results), key=lambda host: (host.since, host.name))
+    count = sum(host.name not in records or records[host.name].state != api.FAILED for host in stuck)
+    return replace(status, stuck=count, stuck_hosts=tuple(stuck[:_MAX_STUCK]) or None)
+
+
+def find_pause_end(status: RebootPolicyStatus, template: NodeUpgradeJobSpec, now: float) -> str | None:
+    """Return when `pauseSeconds` will have passed since the last host of the last job, or None if they have."""
+    last_result = max((record.since for record in status.hosts or ()), default="")
+    try:
+        end = from_rfc3339(last_result) + (template.pause_seconds or 0)
+    except (ValueError, OverflowError):  # No host has a result yet.
+        return None
+    return rfc3339(end) if now < end else None
