@@ -80,6 +80,8 @@ class HostSoak(Struct, frozen=True, kw_only=True, rename="camel", omit_defaults=
     """Until when its running time or a usual absence explains a wait, in RFC 3339, UTC."""
     doubt: str = ""
     """Why the policy waits for it, although it has not failed."""
+    is_interrupted: bool = False
+    """Whether it is interrupted more often than before, so that its usual absences no longer explain the wait."""
     failure: str = ""
     """How it has failed. That counts as a failed reboot."""
 

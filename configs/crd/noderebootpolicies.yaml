@@ -601,6 +601,11 @@ spec:
                           description: Why the policy waits for it, although it has
                             not failed.
                           type: string
+                        isInterrupted:
+                          description: Whether it is interrupted more often than before,
+                            so that its usual absences no longer explain the wait.
+                          type: boolean
+                          default: false
                         failure:
                           description: How it has failed. That counts as a failed
                             reboot.

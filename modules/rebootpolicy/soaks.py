@@ -91,7 +91,7 @@ def _judge_absence(
         return soak
     if absence.is_overdue:
         return replace(soak, doubt="it is away for longer than usual")
-    due = rfc3339(absence.valid_until) if absence.valid_until < math.inf else soak.due
+    due = rfc3339(absence.valid_until) if absence.valid_until < math.inf and not soak.is_interrupted else soak.due
     return replace(soak, doubt="it is away", due=due)
 
 
@@ -147,7 +147,9 @@ def _conclude(soak: HostSoak, findings: list[_Finding], now: float) -> HostSoak:
     doubt = next((finding.doubt for finding in findings if finding.doubt), "")
     due = max(finding.due for finding in findings)
     if failure or doubt:
-        return replace(soak, failure=failure or soak.failure, doubt=doubt)
+        is_interrupted = soak.is_interrupted or any(finding.doubt and finding.due for finding in findings)
+        return replace(soak, failure=failure or soak.failure, doubt=doubt, is_interrupted=is_interrupted)
+    soak = replace(soak, is_interrupted=False)
     if due:
         return replace(soak, failure="", doubt="", is_proved=False, due=rfc3339(math.ceil(due)))
     return soak if soak.is_clear else replace(soak, failure="", doubt="", is_proved=True, due=rfc3339(now))

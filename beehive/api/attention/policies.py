@@ -13,6 +13,7 @@ from beehive.api.node import Node, hold_of
 from beehive.api.noderebootpolicy import NodeRebootPolicy, StuckHost
 from beehive.api.noderollout import STALLED
 from beehive.api.selection import selected
+from beehive.api.tolerance import tolerance
 from beehive.api.warnings import listed
 from beehive.environment import parse_time
 
@@ -44,8 +45,32 @@ def judge(policy: NodeRebootPolicy, names: Sequence[str], objects: Objects, now:
         yield problem_of(policy, Topic.STANDSTILL, 0.0, cause)
     elif not policy.spec.suspend:
         nodes = [objects.nodes[name] for name in names]
-        problems = _find_standstill(policy, objects, now), _find_stuck(policy, now), _find_away(policy, nodes, now)
+        problems = (
+            _find_unproved(policy, len(names), now) or _find_standstill(policy, objects, now),
+            _find_stuck(policy, now),
+            _find_away(policy, nodes, now),
+        )
         yield from filter(None, problems)
+
+
+def _find_unproved(policy: NodeRebootPolicy, size: int, now: float) -> Problem | None:
+    """Report rebooted hosts whose interruptions hold up the others, also while those others are switched off."""
+    status = policy.status
+    if status.pending <= status.stuck or api.policy_problems(policy.spec):
+        return None
+    spec = api.job_spec(policy.spec)
+    pause = spec.pause_seconds or 0
+    # One interruption costs one more pause.
+    ends = {
+        record.name: max(parse_time(soak.due), parse_time(soak.since) + pause) + pause
+        for record in status.hosts or ()
+        if (soak := record.soak) and soak.is_interrupted and not (soak.is_proved or soak.failure)
+    }
+    overdue = [name for name, end in ends.items() if now >= end + PATIENCE]
+    if not overdue or len(overdue) + status.failed <= tolerance(spec.failure_tolerate).max_failures(size):
+        return None
+    cause = f"the rebooted {listed(overdue)} cannot prove the kernel, because of too many interruptions"
+    return problem_of(policy, Topic.STANDSTILL, min(ends.values()), f"{cause}; resume the policy to go on")
 
 
 def _find_standstill(policy: NodeRebootPolicy, objects: Objects, now: float) -> Problem | None:

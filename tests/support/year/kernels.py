@@ -88,7 +88,12 @@ class RebootedFleet(Fleet):
 
     @property
     def forgotten(self):
-        """The hosts that were neither rebooted, nor named as having booted in vain after a power cut in their turn."""
+        """The hosts that were neither rebooted, nor named as having booted in vain after a power cut in their turn.
+
+        The habits of a host without a past may hold up the others, if a person is told.
+        """
+        if not self.outcome.has_past and any("resume the policy" in message for message in self.score.messages):
+            return []
         told = " ".join(message for message in self.score.messages if "cannot reboot" in message)
         return [name for name in self.cloud.hosts if name not in self.reboots and name not in told]
 

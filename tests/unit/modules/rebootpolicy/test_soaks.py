@@ -18,6 +18,11 @@ def test_good_kernel_reaches_every_host_and_the_storage_never_loses_two():
     assert (set(fleet.reboots), fleet.during_recovery) == (set(fleet.cloud.hosts), [])
 
 
+def test_host_that_cannot_prove_the_kernel_is_told_although_the_next_is_rarely_on():
+    fleet = run_case(30, is_bad=False)
+    assert any("edge-0 cannot prove the kernel" in message for message in fleet.score.messages)
+
+
 @pytest.mark.exhaustive
 @pytest.mark.timeout(1800)
 def test_many_kernels():
