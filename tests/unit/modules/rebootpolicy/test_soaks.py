@@ -1,7 +1,12 @@
-"""The real policy, task manager and agents' monitors on generated fleets, kernels, sentinels and storage."""
+"""The soak after a reboot, in single cases and with the real modules on generated fleets and kernels."""
 
 import pytest
 
+from beehive.api.inventory import Health, Inventory, TargetInfo, encoded
+from beehive.api.noderebootpolicy import HostSoak
+from beehive.environment import rfc3339
+from modules.rebootpolicy.soaks import judge
+from tests.support.fakes.jobs import START, a_node
 from tests.support.year.kernels import EFFECTS, measure, run_case
 
 
@@ -30,3 +35,31 @@ def test_many_kernels():
     assert len(found.pop("bad kernel has shown")) > 30
     del found["went on despite any effect"]  # One interruption cannot be told from a host's habits.
     assert not any(found.values()), found
+
+
+def judged(soak, after, **health):
+    """Judge the answer of an agent without counts, so many seconds after its reboot. The pause is 600 s."""
+    health = Health(**{"state": "Healthy", "host": "Up", "asked_at": START + after, **health})
+    reported = encoded(Inventory(targets=(TargetInfo(name="broker", health=health),)))
+    return judge(soak, a_node("a"), reported, 600, START + after).soak
+
+
+@pytest.mark.parametrize("was_broken", [False, True])
+def test_only_a_target_that_worked_before_can_fail_the_reboot(was_broken):
+    soak = HostSoak(since=rfc3339(START), ignored=("broker",) * was_broken)
+    soak = judged(soak, 700, state="Down", reason="exited", failure="exited")
+    assert (soak.is_clear, soak.failure) == (was_broken, "" if was_broken else "broker exited")
+
+
+@pytest.mark.parametrize(("crashed_after", "recovers"), [(-100, True), (100, False), (800, True)])
+def test_only_a_crash_within_the_pause_stands_until_the_policy_is_resumed(crashed_after, recovers):
+    soak = HostSoak(since=rfc3339(START), is_proved=crashed_after > 600)
+    crash = {"failure": "exited", "failed_at": int(START + crashed_after)}
+    soak = judged(soak, 900, **crash)
+    assert bool(soak.failure) == (crashed_after > 0)
+    assert judged(soak, 2000, **crash).is_clear == recovers
+
+
+def test_agent_without_counts_needs_one_pause_without_an_interruption():
+    soak = HostSoak(since=rfc3339(START))
+    assert [judged(soak, after, steady_since=int(START + 500)).is_clear for after in (700, 1100)] == [False, True]
