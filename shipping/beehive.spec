@@ -12,7 +12,8 @@ order = json.loads(Path(os.environ["ORDER"]).read_text())
 has_notifier = "modules.notifier.module" in order["roots"]
 plugins = collect_submodules("apprise.plugins") if has_notifier else []
 # Apprise lists a directory to find its services, and then imports them from the executable. Empty files suffice.
-names = [Path(workpath, "plugins", plugin.split(".")[2]) for plugin in plugins if plugin.count(".") == 2]  # noqa: F821
+stems = {plugin.split(".")[2] for plugin in plugins if plugin.count(".") >= 2}
+names = [Path(workpath, "plugins", f"{stem}.py") for stem in sorted(stems)]  # noqa: F821
 for name in names:
     name.parent.mkdir(exist_ok=True)
     name.touch()
