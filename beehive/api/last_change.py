@@ -1,4 +1,7 @@
-"""A Node's record of the last job outside a rollout that may have changed its host. It outlives that job."""
+"""A Node's record of the last job that may have changed its host. It outlives that job.
+
+A rollout has a record of its own, so its jobs write this one only if other jobs' gates and pauses may need it.
+"""
 
 import contextlib
 
@@ -19,10 +22,13 @@ class LastChange(Struct, frozen=True, kw_only=True, rename="camel", omit_default
     """The job's name, after the short name of its kind unless it is an upgrade."""
     uid: str
     ended: str
+    """When its turn ended, or its deadline if the job was deleted before that."""
     target: str | None = None
     is_of_host: bool = False
     """Whether it affects all targets, as a reboot does."""
     failure_code: str | None = None
+    pause_seconds: int = 0
+    has_gate: bool = False
 
 
 def last_change_on(node: Node) -> LastChange | None:

@@ -42,6 +42,11 @@ def since(entry: NodeEntry) -> float:
     return parse_time(entry.since)
 
 
+def is_at_work(entry: NodeEntry) -> bool:
+    """Return whether the host has begun, and so may be unable to stop."""
+    return entry.phase == IN_PROGRESS and bool(entry.revision) and entry.reason_code != codes.WAITING
+
+
 def deadline(entry: NodeEntry, spec: NodeUpgradeJobSpec) -> float:
     """Return the deadline of an InProgress entry, in seconds since the epoch."""
     waits = entry.wait_seconds or (DEFAULT_CONFIRMATION_SECONDS if entry.reason_code == codes.WAITING else 0)

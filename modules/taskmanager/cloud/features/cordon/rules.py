@@ -24,7 +24,9 @@ from beehive.api.node import CORDON, KEEP_CORDONED, READY_PODS, Cordon, Node, wi
 from beehive.api.nodeupgradejob import SUCCESSFUL, NodeEntry, NodeUpgradeJob
 from beehive.api.rollout_records import installation_key, installation_of, installation_on
 from beehive.api.version import same
+from beehive.environment import rfc3339
 from beehive.messages.kubernetes import PatchOperation
+from modules.taskmanager.cloud.rules.entries import deadline, is_at_work
 from modules.taskmanager.cloud.rules.ownership import Owner, cordon_of, has_cordon, is_applied, owns_flag
 
 Patch = tuple[PatchOperation, ...]
@@ -157,7 +159,7 @@ def record_patch(node: Node, owner: Owner | None, find_entry: FindEntry) -> Patc
 
 
 def _record(node: Node, job: NodeUpgradeJob, entry: NodeEntry) -> Patch:
-    """Return the operation that stores the entry's installation record, or outside a rollout its last change."""
+    """Return the operations that store the entry's installation record, its last change, or both."""
     record = installation_of(job, entry)
     if record is None:
         return _last_change(job, entry)
@@ -166,19 +168,23 @@ def _record(node: Node, job: NodeUpgradeJob, entry: NodeEntry) -> Patch:
     undone = installation_on(node, key) if record.rollback else None
     if undone and undone.rollout == record.rollout:
         record = replace(record, stage=undone.stage)
-    return (annotate(key, msgspec.json.encode(_with_shown(record, node, job)).decode()),)
+    for_other_jobs = _last_change(job, entry) if job.spec.wait_for or job.metadata.deletion_timestamp else ()
+    return (annotate(key, msgspec.json.encode(_with_shown(record, node, job)).decode()), *for_other_jobs)
 
 
 def _last_change(job: NodeUpgradeJob, entry: NodeEntry) -> Patch:
-    if not kind_of(job).disrupts or not (entry.phase == SUCCESSFUL or may_have_harmed(entry)):
+    is_abandoned = bool(job.metadata.deletion_timestamp) and is_at_work(entry)
+    if not kind_of(job).disrupts or not (is_abandoned or entry.phase == SUCCESSFUL or may_have_harmed(entry)):
         return ()
     change = LastChange(
         job=reference(job),
         uid=job.metadata.uid,
-        ended=entry.since,
+        ended=rfc3339(deadline(entry, job.spec)) if is_abandoned else entry.since,
         target=job.spec.target,
         is_of_host=not kind_of(job).needs_target,
-        failure_code=None if entry.phase == SUCCESSFUL else entry.reason_code,
+        failure_code=entry.reason_code if may_have_harmed(entry) else None,
+        pause_seconds=job.spec.pause_seconds or 0,
+        has_gate=bool(job.spec.wait_for),
     )
     return (annotate(LAST_CHANGE, msgspec.json.encode(change).decode()),)
 

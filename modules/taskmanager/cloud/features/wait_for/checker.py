@@ -11,7 +11,7 @@ from beehive.messages.workloads import ListObjects, RunQuery
 from modules.clients.expressions.evaluation import NodeVariable
 from modules.taskmanager.cloud.features.base import Feature
 from modules.taskmanager.cloud.features.wait_for.check import Sources, check, refers_to_node
-from modules.taskmanager.cloud.features.wait_for.other_jobs import end_deleted, is_long_over
+from modules.taskmanager.cloud.features.wait_for.other_jobs import end_deleted, is_long_over, recall_deleted
 from modules.taskmanager.cloud.features.wait_for.rules import WorkloadAnswer, WorkloadFacts
 from modules.taskmanager.cloud.job_state import JobState
 from modules.taskmanager.cloud.lookup import Lookup
@@ -38,7 +38,8 @@ class WorkloadChecker(Feature):
             ok_for=PERIOD_SECONDS,
             max_concurrent=_MAX_CONCURRENT_CHECKS,
         )
-        self._existing: dict[str, JobState] = {}
+        self._existing: dict[str, JobState] | None = None
+        """The jobs of the last pass, or None before the first."""
         self._deleted: list[NodeUpgradeJob] = []
         self._longest_pause = 0
         response = self._term.requests.response
@@ -54,7 +55,7 @@ class WorkloadChecker(Feature):
     def _remember_deleted(self) -> None:
         """Keep each deleted job for as long as the pause of any job that this leader has seen could follow it."""
         now = self._term.environment.now()
-        former = self._existing
+        former = self._inherit(now) if self._existing is None else self._existing
         self._existing = {uid: state for uid, state in self._cache.states.items() if not state.deleting}
         for uid in self._existing.keys() - former.keys():
             self._longest_pause = max(self._longest_pause, self._existing[uid].job.spec.pause_seconds or 0)
@@ -62,6 +63,14 @@ class WorkloadChecker(Feature):
             with self._term.guarding(former[uid]):
                 self._deleted.append(end_deleted(former[uid].job, now))
         self._deleted = [job for job in self._deleted if not is_long_over(job, self._longest_pause, now)]
+
+    def _inherit(self, now: float) -> dict[str, JobState]:
+        """Recall the jobs that were deleted under earlier leaders, and return the stored ones."""
+        states = dict(self._cache.states)
+        self._deleted = list(filter(None, (recall_deleted(node, states, now) for node in self._cache.nodes.values())))
+        jobs = (*self._deleted, *(state.job for state in states.values()))
+        self._longest_pause = max((job.spec.pause_seconds or 0 for job in jobs), default=0)
+        return states
 
     async def act(self, plan: Plan) -> None:
         """Begin the checks that are due. A node that has finished makes the next one due at once."""

@@ -7,11 +7,14 @@ jobs cannot wait for each other.
 
 import contextlib
 import re
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Container, Sequence
 
 import msgspec
 
 from beehive.api.kinds import disrupts
+from beehive.api.last_change import last_change_on
+from beehive.api.meta import ObjectMeta
+from beehive.api.node import Node
 from beehive.api.noderollout import OWNER_SELECTOR
 from beehive.api.nodeupgradejob import (
     FAILURE,
@@ -22,18 +25,20 @@ from beehive.api.nodeupgradejob import (
     LabelSelector,
     NodeEntry,
     NodeUpgradeJob,
+    NodeUpgradeJobSpec,
     WaitCondition,
 )
+from beehive.api.proof import DAY
 from beehive.api.selection import matches
 from beehive.environment import parse_time, rfc3339
-from modules.taskmanager import codes
-from modules.taskmanager.cloud.rules.entries import deadline, entries_of, since
+from modules.taskmanager.cloud.rules.entries import deadline, entries_of, is_at_work, since
 from modules.taskmanager.cloud.rules.jobs import rollout_of
 from modules.taskmanager.cloud.rules.model import OtherJobs, PlanContext
 
 ENDED = (SUCCESSFUL, FAILURE, UNKNOWN)
 _FORGET_SECONDS = 600.0
 """After its pause and this time, no answer from before a job's end is in use any more."""
+_UNKNOWN_GATE = WaitCondition(name="")
 _PROMQL_NAME = re.compile(
     r"\{[^{}]*+\}|\b(?:by|without|on|ignoring)\s*+\([^()]*+\)|(?<![\w:.])(?P<metric>[a-zA-Z_][\w:]*+)(?!\s*+(?:\(|by\b|without\b))"
 )
@@ -84,11 +89,29 @@ def end_deleted(job: NodeUpgradeJob, now: float) -> NodeUpgradeJob:
         if entry.phase in ENDED:
             ends[entry.node_name] = since(entry)
         elif entry.phase == IN_PROGRESS:
-            is_at_work = entry.revision and entry.reason_code != codes.WAITING
-            ends[entry.node_name] = max(now, deadline(entry, job.spec)) if is_at_work else now
+            ends[entry.node_name] = max(now, deadline(entry, job.spec)) if is_at_work(entry) else now
     entries = tuple(NodeEntry(node_name=name, phase=UNKNOWN, since=rfc3339(end)) for name, end in ends.items())
     status = JobStatus(phase=FAILURE, node_status=entries, completion_time=rfc3339(max(ends.values(), default=0.0)))
     return msgspec.structs.replace(job, status=status)
+
+
+def recall_deleted(node: Node, stored: Container[str], now: float) -> NodeUpgradeJob | None:
+    """Return the Node's last job as `end_deleted` would, if that job is recent and no longer stored.
+
+    Its gates are not known, so they count as any gate. A node can edit its record, so its times are limited to a day.
+    """
+    last = last_change_on(node)
+    if last is None or last.uid in stored or abs(parse_time(last.ended) - now) > DAY:
+        return None
+    gates = (_UNKNOWN_GATE,) if last.has_gate else None
+    entry = NodeEntry(node_name=node.metadata.name, phase=UNKNOWN, since=last.ended)
+    return NodeUpgradeJob(
+        metadata=ObjectMeta(name=last.job, uid=last.uid),
+        spec=NodeUpgradeJobSpec(
+            version="", target=last.target, pause_seconds=min(last.pause_seconds, DAY), wait_for=gates
+        ),
+        status=JobStatus(phase=FAILURE, node_status=(entry,), completion_time=last.ended),
+    )
 
 
 def _disrupted_nodes(job: NodeUpgradeJob, context: PlanContext) -> dict[str, float | None]:
@@ -120,6 +143,8 @@ def _share_a_gate(job: NodeUpgradeJob, other: NodeUpgradeJob) -> bool:
 
 def _overlap(first: WaitCondition, second: WaitCondition) -> bool:
     """Return whether two entries read the same metric, or can select the same object."""
+    if second is _UNKNOWN_GATE:
+        return True
     ours, theirs = first.objects, second.objects
     if ours is None or theirs is None:
         return first.query == second.query or bool(_metrics(first.query) & _metrics(second.query))

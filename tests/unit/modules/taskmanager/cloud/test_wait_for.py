@@ -254,3 +254,29 @@ async def test_node_of_a_deleted_job_still_counts(environment, is_created_later,
         while "b#1" not in cluster.started() and environment.now() < began + 2000:
             await cluster.advance()
         assert seconds <= environment.now() - began < seconds + 30
+
+
+@pytest.mark.virtual_time
+@pytest.mark.parametrize("has_leader", [False, True])
+@pytest.mark.parametrize(("gates", "seconds"), [((ALERTS,), 300 + 900), (None, 0)])
+async def test_node_of_a_deleted_job_counts_for_the_next_leader(environment, has_leader, gates, seconds):
+    cluster = Cluster(environment, "a", "b")
+    async with cluster.run_controller():
+        cluster.peers.answer(RunQuery, lambda _: QueryResult(None))
+        cluster.connect("a", "b")
+        north = cluster.apply("a", wait_for=gates, pause_seconds=900)
+        await cluster.until(cluster.started, "the first start")
+        began = environment.now()
+        await cluster.deliver("a", a_report(uid=north.metadata.uid))
+        await cluster.advance()
+        if has_leader:
+            cluster.delete()
+            await cluster.advance()
+    if not has_leader:
+        cluster.delete_quietly(cluster.store.jobs["north"])
+    async with cluster.run_controller():
+        cluster.peers.answer(RunQuery, lambda _: QueryResult(None))
+        cluster.apply("b", name="south", wait_for=(ALERTS,))
+        while "b#1" not in cluster.started() and environment.now() < began + 2000:
+            await cluster.advance()
+        assert seconds <= environment.now() - began < seconds + 40
