@@ -11,7 +11,7 @@ from beehive.messages.drain import CheckDrainAccess, ListNodePods, NodePods
 from beehive.messages.kubernetes import OtherJobChanged, Rejected
 from beehive.messages.tasks import FEATURES, REBOOT_QUERY_FEATURE, PrefetchReport, PrefetchTask
 from modules.taskmanager.cloud.features.reboot.queries import TIMEOUT_SECONDS
-from tests.support.fakes.jobs import phases
+from tests.support.fakes.jobs import phases, success
 from tests.support.taskmanager.controller import Cluster
 
 pytestmark = pytest.mark.virtual_time
@@ -113,3 +113,18 @@ async def test_host_whose_drain_outlasts_a_window_goes_last_in_the_next(environm
         await cluster.block_drain()
         await cluster.advance(240)
         assert phases(cluster.status()) == {"a": "Pending", "b": "InProgress"}
+
+
+async def test_next_host_waits_until_the_policy_has_judged_the_last(environment):
+    cluster = Rebooting(environment)
+    async with cluster.run_controller():
+        await cluster.begin(ifRequired=False, verify={"node": "None"})
+        cluster.clear("0")
+        await cluster.deliver(
+            "a", success(uid=cluster.store.jobs["north"].metadata.uid, from_version="", to_version="")
+        )
+        await cluster.advance(60)
+        assert phases(cluster.status()) == {"a": "Successful", "b": "Pending"}
+        cluster.clear("1")
+        await cluster.advance(5)
+        assert "b#1" in cluster.started()
