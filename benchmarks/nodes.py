@@ -29,7 +29,7 @@ from tests.support.servers.build import KUBECTL, build
 COUNT, ROUNDS = 10_000, 5
 GOAL = Goal("beehive / kubectl", "beehive node list", "kubectl get nodes", 1.5, at_least=False)
 FEW, SMALL_ROUNDS = 3, 21
-SMALL_GOAL = Goal("beehive / kubectl", "beehive job list", "kubectl get nuj", 6.0, at_least=False)
+SMALL_GOAL = Goal("beehive / kubectl", "beehive job list", "kubectl get nuj", 3.5, at_least=False)
 _AT = "2027-01-01T00:00:00Z"
 _TARGETS = (TargetInfo(name="edgecore", version="v1.23.1", shown_by_node=True), TargetInfo(name="beehive", agent=True))
 
