@@ -55,7 +55,7 @@ def boot(cluster, node, job):
 def test_only_node_is_rebooted_and_beehive_returns_in_new_pods(cluster, node, job):
     shut_down(cluster, node, job, **({"drain": {}} if job == "drained" else {}))
     assert not is_cordoned(cluster)
-    # These hosts have no graceful node shutdown, which also ends the Pods for good.
+    # These hosts have no graceful node shutdown, which also ends the Pods permanently.
     cluster.api.kubectl("-n", "kubeedge", "delete", "pods", "-l", "app.kubernetes.io/component=cloud", "--force")
     boot(cluster, node, job)
 
