@@ -50,9 +50,16 @@ class Containerd:
         """Pull an image through the CRI, as the kubelet does. Return the error, or an empty string."""
         assert len(image) < 126, "each length is encoded in one byte"
         spec = bytes((0x0A, len(image))) + image.encode()
+        return self._call("PullImage", bytes((0x0A, len(spec))) + spec)
+
+    def serves_cri(self) -> bool:
+        """Return whether the CRI answers, which it does only some time after containerd has logged its start."""
+        return not self._call("ListImages", b"")
+
+    def _call(self, method: str, request: bytes) -> str:
         with grpc.insecure_channel(f"unix://{self._socket}") as channel:
             try:
-                channel.unary_unary("/runtime.v1.ImageService/PullImage")(bytes((0x0A, len(spec))) + spec, timeout=90)
+                channel.unary_unary(f"/runtime.v1.ImageService/{method}")(request, timeout=90)
             except grpc.RpcError as error:
                 return str(error.details())
         return ""
@@ -62,13 +69,15 @@ class Containerd:
 def containerd(root: Path, config: Path | None = None) -> Iterator[Containerd]:
     """Run containerd below `root`. Without a `config`, it has no CRI."""
     ready = "containerd successfully booted"
+    has_cri = config is not None
     if config is None:
         (config := root / "containerd.toml").write_text(for_this_version(_WITHOUT_CRI))
     socket = root / "run/containerd/containerd.sock"
     places = (f"--root={root}/var/lib/containerd", f"--state={socket.parent}", f"--address={socket}")
     daemon = Daemon("containerd", ["containerd", f"--config={config}", *places], root)
-    daemon.start(lambda: ready in daemon.log.read_text(), 90)
+    running = Containerd(socket)
+    daemon.start(lambda: ready in daemon.log.read_text() and (not has_cri or running.serves_cri()), 90)
     try:
-        yield Containerd(socket)
+        yield running
     finally:
         daemon.stop()

@@ -27,6 +27,7 @@ _IMAGES = "/runtime.v1.ImageService"
 _RECORDS = "/containerd.services.images.v1.Images"
 _TIMEOUT = 120.0
 """Seconds for any call but a pull. It is the kubelet's default."""
+_START_ATTEMPTS, _START_INTERVAL = 100, 1.0
 _M = TypeVar("_M", bound=BaseMessage)
 
 
@@ -185,6 +186,17 @@ class Cri:
         raise UnavailableError(f"{self._name} has not answered for {_TIMEOUT:g} s")
 
     async def _call(self, method: str, request: BaseMessage, reply: type[_M]) -> _M:
+        """Wait for a containerd that still loads its containers, as after a boot. It has no status code for that."""
+        for _ in range(_START_ATTEMPTS):
+            try:
+                return await self._call_once(method, request, reply)
+            except RejectedError as error:
+                if "server is not initialized yet" not in error.reason:
+                    raise
+            await anyio.sleep(_START_INTERVAL)
+        return await self._call_once(method, request, reply)
+
+    async def _call_once(self, method: str, request: BaseMessage, reply: type[_M]) -> _M:
         try:
             address = await anyio.Path(self.socket).resolve()  # An address has at most 107 bytes.
             async with Channel(path=str(address), codec=_Codec()) as channel:

@@ -6,9 +6,13 @@ import sys
 import pytest
 from google.protobuf.empty_pb2 import Empty
 from google.protobuf.unknown_fields import UnknownFieldSet
+from grpclib.client import UnaryUnaryMethod
+from grpclib.const import Status as Code
+from grpclib.exceptions import GRPCError
 
 from beehive.errors import RejectedError
 from modules.clients.oci.reference import parse_pod_image
+from modules.upgrader.host.kubernetes import cri
 from modules.upgrader.host.kubernetes.cri import Cri
 from modules.upgrader.host.services.process import ProcessServices
 from modules.upgrader.host.services.service import Status
@@ -93,6 +97,19 @@ async def test_pin_request_has_the_target_without_which_containerd_2_crashes(tmp
     await Cri(tmp_path, "").label_as_pinned("a")
     image = next(one.data for one in UnknownFieldSet(Empty.FromString(sent[0])) if one.field_number == 1)
     assert [one.field_number for one in UnknownFieldSet(Empty.FromString(image))] == [1, 2, 3]
+
+
+@pytest.mark.parametrize(("refusals", "result"), [(3, "no such image"), (10_000, "not initialized")])
+async def test_call_waits_for_a_containerd_that_is_starting(tmp_path, monkeypatch, refusals, result):
+    answers = iter(["server is not initialized yet"] * refusals + ["no such image"])
+
+    async def call(*_, **__):
+        raise GRPCError(Code.UNKNOWN, next(answers))
+
+    monkeypatch.setattr(UnaryUnaryMethod, "__call__", call)
+    monkeypatch.setattr(cri, "_START_INTERVAL", 0)
+    with pytest.raises(RejectedError, match=result):
+        await Cri(tmp_path, "").pull("registry.example/shop:v1", None)
 
 
 def test_agent_starts_without_the_libraries_for_pulls():
