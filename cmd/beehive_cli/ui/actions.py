@@ -280,7 +280,7 @@ def _of_policy(policy: NodeRebootPolicy) -> Iterator[Action]:
 
 
 def _failed_hosts(policy: NodeRebootPolicy) -> list[str]:
-    return [host.name for host in policy.status.hosts or () if host.state == noderebootpolicy.FAILED]
+    return [host.name for host in policy.status.hosts or () if host.failure is not None]
 
 
 def _policy_state(policy: NodeRebootPolicy) -> str:

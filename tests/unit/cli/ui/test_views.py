@@ -10,7 +10,14 @@ from beehive.api.installation import Installation
 from beehive.api.inventory import INVENTORY, Inventory, TargetInfo, encoded
 from beehive.api.meta import ObjectMeta
 from beehive.api.node import NodeCondition
-from beehive.api.noderebootpolicy import UID_LABEL, HostRecord, NodeRebootPolicy, RebootPolicySpec, RebootPolicyStatus
+from beehive.api.noderebootpolicy import (
+    UID_LABEL,
+    HostRecord,
+    HostSoak,
+    NodeRebootPolicy,
+    RebootPolicySpec,
+    RebootPolicyStatus,
+)
 from beehive.api.nodeupgradejob import JobStatus, LabelSelector
 from beehive.environment import Environment, rfc3339
 from beehive.errors import RejectedError
@@ -178,6 +185,14 @@ def with_policy(phase, *failed, suspend=False):
 def test_policy_offers_the_actions_that_would_change_it(phase, suspend, names):
     offered = actions.offered("policy", "monthly", with_policy(phase, suspend=suspend), START)
     assert [action.name for action in offered] == names
+
+
+def test_resume_of_a_policy_names_a_host_that_failed_after_its_reboot():
+    policy = with_policy("Stopped", "a").policies["monthly"]
+    host = replace(policy.status.hosts[0], state="Rebooted", soak=HostSoak(failure="broker exited"))
+    snapshot = Snapshot(policies={"monthly": replace(policy, status=replace(policy.status, hosts=(host,)))})
+    resume = actions.find(actions.ActionRequest(kind="policy", name="monthly", action="resume"), snapshot, START)
+    assert "It will forget that the reboot of a has failed." in resume.describe()
 
 
 def test_resume_of_a_policy_forgets_only_the_failures_that_were_shown():
