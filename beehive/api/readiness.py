@@ -6,13 +6,15 @@ against the release only if the host's agent answers that none of these has happ
 A lapse is a time during the soak in which a Node is not Ready, whether or not it has become Ready again.
 """
 
-from collections.abc import Sequence
+from collections.abc import Callable, Iterable
 from enum import Enum, auto
+from itertools import islice
 from typing import NamedTuple
 
 from beehive.api.health import ANSWER_INTERVAL
 from beehive.api.inventory import Health
 from beehive.api.node import Node, is_ready, ready_changed_at
+from beehive.api.skew import is_control_plane
 from beehive.environment import parse_time
 
 _CLOCK_SKEW = 30.0
@@ -20,6 +22,7 @@ _CLOCK_SKEW = 30.0
 _SETTLING = 300.0
 """Seconds that a Node has to become Ready after a boot, a change, a planned restart or a lost link."""
 _SAME_TIME = 60.0
+_COMPARED = 50
 
 
 class SoakingHost(NamedTuple):
@@ -44,8 +47,11 @@ class Lapse(Enum):
     """The agent must be asked."""
 
 
-def find_lapse(seen: SoakingHost, start: str, now: float) -> Lapse | None:
-    """Judge a Node whose soak began at `start`. One that has become Ready since reveals a lapse that no leader saw."""
+def find_lapse(seen: SoakingHost, start: str, now: float, unchanged: Callable[[], Iterable[Node]]) -> Lapse | None:
+    """Judge a Node whose soak began at `start`. One that has become Ready since reveals a lapse that no leader saw.
+
+    `unchanged` returns the Nodes whose hosts are up and lack the change. Only a control plane can cause their lapse.
+    """
     health = seen.health
     if seen.is_ready and ready_changed_at(seen.node) <= start:
         return None
@@ -63,14 +69,14 @@ def find_lapse(seen: SoakingHost, start: str, now: float) -> Lapse | None:
     if not _has_answered(seen, changed_at, now):
         return Lapse.SUSPECTED
     if _blames_release(seen, changed_at):
-        return Lapse.CERTAIN
+        return Lapse.CERTAIN if is_control_plane(seen.node) or not _is_shared(seen.node, unchanged()) else None
     return None if seen.is_ready else Lapse.SUSPECTED  # The answer excuses the Node only for now.
 
 
-def is_shared(node: Node, unchanged: Sequence[Node]) -> bool:
+def _is_shared(node: Node, unchanged: Iterable[Node]) -> bool:
     """Return whether most of these Nodes, which lack the change, have had the same lapse, as after an outage."""
     changed_at = parse_time(ready_changed_at(node))
-    offsets = [(other, parse_time(ready_changed_at(other)) - changed_at) for other in unchanged]
+    offsets = [(other, parse_time(ready_changed_at(other)) - changed_at) for other in islice(unchanged, _COMPARED)]
     # A Node that has been not Ready for long says nothing, and one that has not returned yet has the same lapse.
     earliest = -_SETTLING if is_ready(node) else -_SAME_TIME
     alike = [

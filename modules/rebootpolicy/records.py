@@ -14,7 +14,7 @@ from beehive.api.noderollout import NodeRollout
 from beehive.api.nodeupgradejob import NodeEntry, NodeUpgradeJob, NodeUpgradeJobSpec
 from beehive.api.reasons import ReasonCode
 from beehive.api.warnings import listed
-from beehive.environment import from_rfc3339, rfc3339
+from beehive.environment import parse_time, rfc3339
 from beehive.messages.health_requests import WATCH_MARGIN
 from beehive.messages.tasks import WatchHealth
 from modules.rebootpolicy import hosts, soaks
@@ -103,10 +103,16 @@ def observe_rebooted(
     pause = template.pause_seconds or 0
     records = list(status.hosts or ())
     requests = []
+    rebooted = {record.name for record in records if record.soak}
+    unchanged = [
+        observed.nodes[name] for name in observed.selected if name in observed.reported and name not in rebooted
+    ]
     for index, record in enumerate(records):
         if record.soak and record.soak.since:
             node = observed.nodes.get(record.name)
-            soak, wanted = soaks.judge(record.soak, node, observed.reported.get(record.name, ""), pause, observed.now)
+            soak, wanted = soaks.judge(
+                record.soak, node, observed.reported.get(record.name, ""), pause, observed.now, unchanged
+            )
             records[index] = replace(record, soak=soak)
             requests += [(record.name, replace(watch, target=name, needs_answer=asks)) for name, asks in wanted.items()]
     return replace(status, hosts=tuple(records) or None), requests
@@ -191,8 +197,5 @@ def with_stuck_hosts(status: RebootPolicyStatus, observed: Observed) -> RebootPo
 def find_pause_end(status: RebootPolicyStatus, template: NodeUpgradeJobSpec, now: float) -> str | None:
     """Return when `pauseSeconds` will have passed since the last host of the last job, or None if they have."""
     last_result = max((record.since for record in status.hosts or ()), default="")
-    try:
-        end = from_rfc3339(last_result) + (template.pause_seconds or 0)
-    except (ValueError, OverflowError):  # No host has a result yet.
-        return None
+    end = parse_time(last_result) + (template.pause_seconds or 0)
     return rfc3339(end) if now < end else None

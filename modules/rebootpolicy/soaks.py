@@ -1,6 +1,7 @@
 """Judge the hosts that a policy has lately rebooted, as a rollout judges upgraded ones. The pause is their soak."""
 
 import math
+from collections.abc import Sequence
 from typing import NamedTuple
 
 from msgspec.structs import replace
@@ -53,11 +54,13 @@ def _targets(node: Node | None, reported: str) -> dict[str, Health]:
     return {target.name: target.health for target in inventory.targets if target.health} if inventory else {}
 
 
-def judge(soak: HostSoak, node: Node | None, reported: str, pause: int, now: float) -> Judgement:
+def judge(
+    soak: HostSoak, node: Node | None, reported: str, pause: int, now: float, unchanged: Sequence[Node] = ()
+) -> Judgement:
     """Judge a host by the inventory of its current session, which is empty without one.
 
     A failure before the proof stands until a person resumes the policy, because the next host would get the same
-    kernel however this one has recovered.
+    kernel however this one has recovered. `unchanged` has the connected hosts that were not lately rebooted.
     """
     if soak.failure and not soak.is_proved:
         return Judgement(soak, {})
@@ -70,7 +73,7 @@ def judge(soak: HostSoak, node: Node | None, reported: str, pause: int, now: flo
     elif reported or not targets:
         observed = {name: health for name, health in targets.items() if name not in soak.ignored}
         findings = {name: _judge_target(soak, name, health, pause, now) for name, health in observed.items()}
-        of_node = _judge_node(soak, node, list(observed.values()), pause, now)
+        of_node = _judge_node(soak, node, list(observed.values()), pause, now, unchanged)
         soak = _conclude(soak, [*findings.values(), of_node], now)
         if not soak.is_clear:
             requests = {name: finding.must_ask or of_node.must_ask for name, finding in findings.items()}
@@ -127,12 +130,14 @@ def _judge_running_time(soak: HostSoak, health: Health, pause: int, now: float) 
     return _Finding() if health.asked_at >= due else _Finding(doubt=excess or "", due=due, must_ask=now >= due)
 
 
-def _judge_node(soak: HostSoak, node: Node, healths: list[Health], pause: int, now: float) -> _Finding:
+def _judge_node(
+    soak: HostSoak, node: Node, healths: list[Health], pause: int, now: float, unchanged: Sequence[Node]
+) -> _Finding:
     lapse = None
     if healths and not soak.is_proved:
         is_soaking = all(health.host == HOST_UP and not health.is_stopped for health in healths)
         host = readiness.SoakingHost(node, healths[0], is_ready(node), True, is_soaking, soak.since)
-        lapse = readiness.find_lapse(host, soak.since, now)
+        lapse = readiness.find_lapse(host, soak.since, now, lambda: unchanged)
     if lapse is readiness.Lapse.CERTAIN:
         return _Finding(failure="its Node did not stay Ready")
     if lapse or not is_ready(node):

@@ -5,7 +5,6 @@ import zlib
 from collections.abc import Sequence
 from enum import Enum
 from functools import cached_property
-from itertools import islice
 from typing import NamedTuple
 
 from msgspec.structs import replace
@@ -16,7 +15,6 @@ from beehive.api.inventory import Health, RunCounts
 from beehive.api.node import Node, ready_changed_at
 from beehive.api.noderollout import NodeSoak, StageStatus
 from beehive.api.presence import Presence
-from beehive.api.skew import is_control_plane
 from beehive.api.version import same
 from beehive.environment import parse_time, rfc3339
 from modules.rollout.plan import soak_clock
@@ -189,27 +187,17 @@ class SoakJudge:
         return verdict._replace(weight=0) if is_excused else verdict
 
     def _find_lapse(self, seen: ObservedNode, start: str) -> readiness.Lapse | None:
-        """Judge the Node. Only the release of a control plane can cause a lapse of the nodes that lack it."""
         changed_at = seen.record.ended if seen.record else None
         host = readiness.SoakingHost(
             seen.node, seen.health, seen.is_ready, seen.can_answer, seen.is_soaking, changed_at
         )
-        lapse = readiness.find_lapse(host, start, self._now)
-        if (
-            lapse is not readiness.Lapse.CERTAIN
-            or not (seen.health and seen.health.host)
-            or is_control_plane(seen.node)
-        ):
-            return lapse
-        return None if readiness.is_shared(seen.node, self._unchanged) else lapse
+        return readiness.find_lapse(host, start, self._now, lambda: self._unchanged)
 
     @cached_property
     def _unchanged(self) -> list[Node]:
-        """Some nodes whose hosts are up and run another version."""
+        """The nodes whose hosts are up and run another version."""
         present = (seen for seen in self._snapshot.nodes.values() if seen.can_answer and not seen.is_in_progress)
-        return list(
-            islice((seen.node for seen in present if not same(seen.version, self._snapshot.status.version)), 50)
-        )
+        return [seen.node for seen in present if not same(seen.version, self._snapshot.status.version)]
 
     def _judge_proof(self, name: str, seen: ObservedNode, start: str, *, is_suspected: bool) -> Verdict:
         health = seen.health

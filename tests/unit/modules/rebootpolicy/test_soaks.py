@@ -1,12 +1,16 @@
 """The soak after a reboot, in single cases and with the real modules on generated fleets and kernels."""
 
 import pytest
+from msgspec.structs import replace
 
 from beehive.api.inventory import Health, Inventory, TargetInfo, encoded
-from beehive.api.noderebootpolicy import HostSoak
+from beehive.api.meta import ObjectMeta
+from beehive.api.noderebootpolicy import HostRecord, HostSoak, NodeRebootPolicy, RebootPolicySpec, RebootPolicyStatus
+from beehive.api.nodeupgradejob import LabelSelector
 from beehive.environment import rfc3339
+from modules.rebootpolicy.records import Observed, observe_rebooted
 from modules.rebootpolicy.soaks import judge
-from tests.support.fakes.jobs import START, a_node
+from tests.support.fakes.jobs import START, a_job, a_node
 from tests.support.year.kernels import EFFECTS, measure, run_case
 
 
@@ -58,6 +62,38 @@ def test_only_a_crash_within_the_pause_stands_until_the_policy_is_resumed(crashe
     soak = judged(soak, 900, **crash)
     assert bool(soak.failure) == (crashed_after > 0)
     assert judged(soak, 2000, **crash).is_clear == recovers
+
+
+@pytest.mark.parametrize(
+    ("lapsed", "rebooted", "role", "fails"),
+    [
+        ("abc", "a", "edge", False),
+        ("a", "a", "edge", True),
+        ("abc", "abc", "edge", True),
+        ("abc", "a", "control-plane", True),
+    ],
+)
+def test_lapse_of_the_hosts_that_were_not_rebooted_excuses_a_node(lapsed, rebooted, role, fails):
+    def node(name):
+        node = a_node(name, labels={f"node-role.kubernetes.io/{role}": ""})
+        ready = replace(
+            node.status.conditions[0], last_transition_time=rfc3339(START + (400 if name in lapsed else -9000))
+        )
+        return replace(node, status=replace(node.status, conditions=(ready,)))
+
+    health = Health(state="Healthy", host="Up", asked_at=START + 700)
+    reported = dict.fromkeys("abc", encoded(Inventory(targets=(TargetInfo(name="broker", health=health),))))
+    observed = Observed(
+        now=START + 700, nodes={name: node(name) for name in "abc"}, selected="abc", jobs=(), reported=reported
+    )
+    since = rfc3339(START)
+    hosts = tuple(
+        HostRecord(name=name, job=1, state="Rebooted", since=since, soak=HostSoak(since=since)) for name in rebooted
+    )
+    policy = NodeRebootPolicy(metadata=ObjectMeta(name="monthly"), spec=RebootPolicySpec(selector=LabelSelector()))
+    status, _ = observe_rebooted(policy, RebootPolicyStatus(hosts=hosts), a_job(pause_seconds=600).spec, observed)
+    soak = status.hosts[0].soak
+    assert (soak.is_clear, soak.failure) == (not fails, "its Node did not stay Ready" if fails else "")
 
 
 def test_agent_without_counts_needs_one_pause_without_an_interruption():
