@@ -5,13 +5,10 @@ import os
 from pathlib import Path
 from socket import gethostname
 
-from beehive.config import load
 from beehive.documents import DocumentError, read_text
 from beehive.errors import RejectedError
-from beehive.runtime import sections
-from beehive_cli.serve import read
+from beehive_cli.serve import load_settings
 from modules.edgehub.config import Config as Uplink
-from modules.registry import MODULES
 
 TOKEN_VARIABLE = "BEEHIVE_JOIN_TOKEN"  # noqa: S105 - a name, not a secret
 
@@ -23,7 +20,7 @@ def own_name() -> str:
 
 def uplink(file: str | None) -> Uplink:
     """Return the `edgehub` section of the agent's settings."""
-    settings: Uplink = load(sections(MODULES), read(file, {}))["edgehub"]
+    settings: Uplink = load_settings(file, {})["edgehub"]
     return settings
 
 

@@ -7,18 +7,15 @@ from typing import Any, NamedTuple
 
 import click
 
-from beehive.config import load
 from beehive.environment import Environment
 from beehive.errors import RejectedError, UnavailableError
 from beehive.journal import Journal
 from beehive.messages.host import ConfirmationResult, GiveConfirmation
-from beehive.runtime import sections
 from beehive_cli.console.output import columns, serialized, wrapped
-from beehive_cli.serve import read
+from beehive_cli.serve import load_settings
 from modules import control, edgehub, taskmanager, upgrader
 from modules.control.client import call
 from modules.control.requests import ControlRequest, ControlResponse, Decide, Logs, Status
-from modules.registry import MODULES
 
 _SETTINGS = Path("/etc/beehive/edge.yaml")
 
@@ -52,7 +49,7 @@ class AgentAddress(NamedTuple):
     def of(cls, file: str | None, socket: Path | None) -> "AgentAddress":
         if socket:
             return cls(socket, None)
-        settings = load(sections(MODULES), read(settings_file(file), {}))
+        settings = load_settings(settings_file(file), {})
         return cls(control.socket_path(settings["control"], Path(settings["runtime"].data)), settings)
 
     def ask(self, request: ControlRequest) -> ControlResponse:

@@ -16,7 +16,7 @@ from beehive.runtime import sections
 from beehive_cli import edition
 from beehive_cli.console.output import serialized
 from beehive_cli.console.routes import mermaid, table
-from beehive_cli.serve import read, warnings
+from beehive_cli.serve import load_settings, read, warnings
 from modules.clients.net.proxy import without_credentials
 from modules.registry import MODULES
 from modules.upgrader.targets import ambiguous_enabled
@@ -102,7 +102,7 @@ def check(file: str | None, option: str | None) -> None:
 @click.option("-o", "--output", type=click.Choice(["yaml", "json"]), default="yaml", show_default=True)
 def show(file: str | None, option: str | None, output: str) -> None:
     """Print the effective settings from FILE, the environment and the defaults."""
-    settings = load(sections(MODULES), read(_one(file, option), {}))
+    settings = load_settings(_one(file, option), {})
     plain = {name: msgspec.to_builtins(section, enc_hook=_encode_duration) for name, section in settings.items()}
     for section in ("edgehub", "upgrader"):
         plain[section]["proxy"] = without_credentials(plain[section]["proxy"], "***@")

@@ -9,7 +9,6 @@ from beehive.api.limits import ON_OFFLINE
 from beehive.api.node import Node
 from beehive.api.warnings import selector_warnings, spec_warnings
 from beehive.errors import EXIT_FAILED, EXIT_OK, EXIT_USAGE
-from beehive_cli.console.installation import READABLE
 from beehive_cli.console.job import actions, build, render
 from beehive_cli.console.job import logs as job_logs
 from beehive_cli.console.job import rollback as job_rollback
@@ -206,6 +205,7 @@ def plan(output: str | None, at: float | None, where: Cluster, **flags: Any) -> 
 
 def _previews(where: Cluster, manifests: list[build.Manifest], at: float | None = None) -> list["Preview"]:
     """Return what each of these jobs would do if it were created now, or at the time `at`."""
+    from beehive_cli.console.installation import READABLE  # noqa: PLC0415
     from beehive_cli.console.job import plan_cluster  # noqa: PLC0415
 
     async def preview(client: Client) -> list["Preview"]:

@@ -2,6 +2,7 @@
 
 import asyncio
 import functools
+import os
 import re
 import sys
 from collections.abc import Awaitable, Callable, Sequence
@@ -11,19 +12,14 @@ import click
 
 from beehive.api.kinds import KINDS, reference
 from beehive.api.nodeupgradejob import KIND
-from beehive.config import load
 from beehive.environment import Environment
 from beehive.errors import BeehiveError
-from beehive.runtime import sections
-from beehive_cli.console.installation import NotInstalledError, locate
 from beehive_cli.console.job import render
 from beehive_cli.console.job.client import Jobs, StoredJob
 from beehive_cli.console.kube_client import reached
 from beehive_cli.console.output import columns, serialized
-from beehive_cli.serve import read
 from modules.clients.kube.client import Client
 from modules.clients.kube.config import Config as ApiConfig
-from modules.registry import MODULES
 from modules.taskmanager.codes import one_line
 
 T = TypeVar("T")
@@ -66,8 +62,10 @@ class Cluster(NamedTuple):
 
     def settings(self) -> dict[str, Any]:
         """Return all settings, with the cluster that these options select."""
+        from beehive_cli.serve import load_settings  # noqa: PLC0415 - it imports the settings of every module
+
         flags = {f"informer.{name}": value for name, value in self._asdict().items() if value and name != "file"}
-        settings = load(sections(MODULES), read(self.file or None, flags))
+        settings = load_settings(self.file or None, flags)
         if self.context and settings["informer"].server:
             raise click.UsageError("--context cannot be used with informer.server, which the configuration sets")
         return settings
@@ -78,6 +76,8 @@ class Cluster(NamedTuple):
         With `--config`, they are taken from that file. Otherwise the installation is looked up in the cluster. If there
         is none, raise NotInstalledError if it is `required`, and else return the settings as they are.
         """
+        from beehive_cli.console.installation import NotInstalledError, locate  # noqa: PLC0415 - as above
+
         settings = self.settings()
         if self.file:
             return settings
@@ -89,12 +89,26 @@ class Cluster(NamedTuple):
                 raise
             return settings
 
+    def _api_settings(self) -> ApiConfig:
+        """Return how to reach the cluster. The other settings are loaded only if the user has given any."""
+        command = click.get_current_context(silent=True)
+        if (
+            self.file
+            or (command and command.meta.get("--set"))
+            or any(key.startswith("BEEHIVE_") for key in os.environ)
+        ):
+            api: ApiConfig = self.settings()["informer"]
+            return api
+        return ApiConfig(
+            kubeconfig=self.kubeconfig, context=self.context, namespace=self.namespace or ApiConfig().namespace
+        )
+
     def connect(self, work: Callable[[Client], Awaitable[T]]) -> T:
         """Connect to the cluster, run `work` with its API client and return the result."""
-        settings = self.settings()
+        api = self._api_settings()
 
         async def go() -> T:
-            async with reached(settings["informer"]) as client:
+            async with reached(api) as client:
                 return await work(client)
 
         return asyncio.run(go())

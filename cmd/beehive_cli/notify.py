@@ -2,14 +2,11 @@
 
 import click
 
-from beehive.config import load
 from beehive.errors import RejectedError, UnavailableError
-from beehive.runtime import sections
-from beehive_cli.serve import read
+from beehive_cli.serve import load_settings
 from modules.notifier import Config, receivers
 from modules.notifier.notices import FAILURE, with_cluster
 from modules.notifier.urls import find_risk, read_urls
-from modules.registry import MODULES
 
 
 @click.group()
@@ -25,7 +22,7 @@ def test(file: str | None, urls_file: str | None) -> None:
 
     The message has the highest severity, so it may page whoever is on call.
     """
-    config = load(sections(MODULES), read(file, {}))["notifier"] if file or not urls_file else Config()
+    config = load_settings(file, {})["notifier"] if file or not urls_file else Config()
     urls_file = urls_file or config.urls_file
     if not urls_file:
         raise click.UsageError("give --urls-file FILE, or --config FILE with the setting notifier.urlsFile")

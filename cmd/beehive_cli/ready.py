@@ -5,12 +5,9 @@ from pathlib import Path
 
 import click
 
-from beehive.config import load
 from beehive.errors import RejectedError
 from beehive.files import read_text
-from beehive.runtime import sections
-from beehive_cli.serve import read
-from modules.registry import MODULES
+from beehive_cli.serve import load_settings
 
 
 @click.command()
@@ -18,7 +15,7 @@ from modules.registry import MODULES
 @click.option("--live", is_flag=True, help="Check liveness instead of readiness.")
 def ready(file: str | None, live: bool) -> None:
     """Check whether the local process is ready. If not, print what it waits for and exit with 1."""
-    runtime = load(sections(MODULES), read(file, {}))["runtime"]
+    runtime = load_settings(file, {})["runtime"]
     admin = runtime.admin
     host = {"0.0.0.0": "127.0.0.1", "::": "::1"}.get(admin.address, admin.address)  # noqa: S104 - nothing is bound
     port = admin.port or _assigned_port(Path(runtime.data, "admin.address"))

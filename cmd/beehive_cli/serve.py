@@ -10,7 +10,7 @@ import click
 from msgspec.structs import replace
 
 from beehive import runtime
-from beehive.config import Source, read_source, with_ambiguous, without_invalid
+from beehive.config import Source, load, read_source, with_ambiguous, without_invalid
 from beehive.errors import BeehiveError
 from beehive.module import ModuleSpec
 from beehive_cli.admin_port import avoiding_edgecore
@@ -34,6 +34,11 @@ def read(file: str | None, flags: Mapping[str, str]) -> Source:
     source = replace(source, name="the configuration" if file is None else file, environment=os.environ, flags=flags)
     source = with_ambiguous(without_invalid(runtime.sections(MODULES), source))
     return avoiding_edgecore(with_offline_after(with_mirror_layout(with_agent_proxy(source))))
+
+
+def load_settings(file: str | None, flags: Mapping[str, str]) -> dict[str, Any]:
+    """Return every module's settings. Raise ConfigError."""
+    return load(runtime.sections(MODULES), read(file, flags))
 
 
 def warnings(file: str | None, source: Source, settings: dict[str, Any], *, on_host: bool = True) -> list[str]:

@@ -32,3 +32,4 @@ def test_job_list_imports_no_models_and_leaves_the_library_whole(tmp_path):
     imported = set(done.stdout.split())
     assert "kubernetes_asyncio.config.kube_config" in imported
     assert not imported & {"kubernetes_asyncio.client.models", "urllib3", "rich", "beehive.admin", "httpx", "grpc"}
+    assert "modules.registry" not in imported

@@ -4,7 +4,7 @@ import asyncio
 import contextlib
 from collections.abc import AsyncGenerator, Callable, Collection, Mapping, Sequence
 from functools import partial
-from typing import Any
+from typing import TYPE_CHECKING, Any
 from urllib.parse import quote
 
 import msgspec
@@ -15,16 +15,16 @@ from beehive.api.node import Node
 from beehive.api.nodeupgradejob import API_VERSION, PLURAL, NodeUpgradeJob, NodeUpgradeJobSpec
 from beehive.api.validate import printable
 from beehive.errors import RejectedError
-from beehive.messages.etcd import QuorumEvaluated
-from beehive_cli.console.etcd import stored_verdict
 from beehive_cli.console.job.errors import error_for
-from beehive_cli.console.job.plan_drain import budget_warnings
 from beehive_cli.console.resource import Kind, Patch, Resource, list_items
 from modules.clients.kube.client import Client
 from modules.clients.kube.responses import is_missing
 from modules.clients.kube.server_version import get_server_version
-from modules.etcdmanager.config import Config as EtcdConfig
-from modules.rollout.config import Prometheus
+
+if TYPE_CHECKING:
+    from beehive.messages.etcd import QuorumEvaluated
+    from modules.etcdmanager.config import Config as EtcdConfig
+    from modules.rollout.config import Prometheus
 
 JOBS = f"/apis/{API_VERSION}/{PLURAL}"
 NODES = "/api/v1/nodes"
@@ -101,17 +101,21 @@ class Jobs:
         """Return all Nodes, keyed by name."""
         return {node.metadata.name: node for node in await list_items(self._client, NODE_KIND, Node)}
 
-    async def quorum(self, config: EtcdConfig, now: float) -> QuorumEvaluated:
+    async def quorum(self, config: "EtcdConfig", now: float) -> "QuorumEvaluated":
         """Return the stored verdict on etcd's quorum."""
+        from beehive_cli.console.etcd import stored_verdict  # noqa: PLC0415 - only a plan needs it
+
         return await stored_verdict(self._client, config, now)
 
     async def budget_warnings(self, drained: Collection[str]) -> list[str]:
         """Name the PodDisruptionBudgets that would make the drain of these nodes fail."""
+        from beehive_cli.console.job.plan_drain import budget_warnings  # noqa: PLC0415 - as above
+
         return await budget_warnings(self._client, drained)
 
     async def try_wait_for(
         self,
-        config: Prometheus,
+        config: "Prometheus",
         spec: NodeUpgradeJobSpec,
         names: Sequence[str],
         nodes: Mapping[str, Node],
