@@ -19,17 +19,21 @@ _MAX_WINDOW: Final = 1 << 27
 class Measured:
     """A stream wrapper that computes the digest of the data read and enforces a size limit."""
 
-    def __init__(self, read: Read, limit: int, subject: str, checkpoint: Callable[[], None]) -> None:
+    def __init__(
+        self, read: Read, limit: int, subject: str, checkpoint: Callable[[], None], *, hashes: bool = True
+    ) -> None:
         self._read = read
         self._limit = limit
         self._subject = subject
         self._checkpoint = checkpoint
+        self._hashes = hashes
         self._hash = hashlib.sha256()
         self.size = 0
 
     def read(self, count: int = CHUNK) -> bytes:
         data = self._read(count)
-        self._hash.update(data)
+        if self._hashes:
+            self._hash.update(data)
         self.size += len(data)
         if self.size > self._limit:
             raise RejectedError(f"{self._subject} has more than the {self._limit:,} bytes that are allowed.")

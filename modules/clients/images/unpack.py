@@ -1,8 +1,8 @@
 """Extracts the requested files from local layers. The functions block and are run in a worker thread.
 
 The first pass reads the names in all layers to find the member at each requested path. The second pass reads only the
-layers that contain such a member. Both passes verify the compressed and uncompressed digests, so the installed bytes
-are the ones that were checked.
+layers that contain such a member. Both passes verify the compressed digest, so the installed bytes are the ones that
+were checked. The first also verifies the uncompressed one.
 """
 
 import gzip
@@ -81,7 +81,7 @@ def extract(
         for file, node in singles.items():
             outputs[node.place].append(staging.add(_redirected(file, directories)))
         for number in sorted({layer for layer, _ in outputs}):
-            with _opened(layers[number], limits.unpacked, checkpoint) as (reader, _):
+            with _opened(layers[number], limits.unpacked, checkpoint, is_checked=True) as (reader, _):
                 _copy(reader, number, outputs)
         placed = _commit(staging, directories, list(singles), architecture)
     return Extraction(placed, _left_out(tree, files, {node.place for node in nodes}))
@@ -233,16 +233,22 @@ def _left_out(tree: Tree, files: Sequence[WantedFile], taken: set[Place]) -> tup
 
 
 @contextmanager
-def _opened(layer: Layer, limit: int, checkpoint: Checkpoint) -> Iterator[tuple[TarReader, Measured]]:
-    """Yield a tar reader for a layer, and verify the layer's digests when the context exits normally."""
+def _opened(
+    layer: Layer, limit: int, checkpoint: Checkpoint, *, is_checked: bool = False
+) -> Iterator[tuple[TarReader, Measured]]:
+    """Yield a tar reader for a layer, and verify the layer's digests when the context exits normally.
+
+    If the layer `is_checked` already, the same compressed bytes prove the same content.
+    """
     with open_extent(layer.extent) as read:
         packed = Measured(read, layer.extent.size, "A layer of the image", checkpoint)
-        plain = Measured(unpacked(packed.read), limit, "A layer of the image", checkpoint)
+        plain = Measured(unpacked(packed.read), limit, "A layer of the image", checkpoint, hashes=not is_checked)
         yield TarReader(buffered(plain.read)), plain
         plain.drain()
         packed.drain()
         packed.check(layer.digest)
-        plain.check(layer.diff_id)
+        if not is_checked:
+            plain.check(layer.diff_id)
 
 
 @contextmanager
