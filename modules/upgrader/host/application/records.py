@@ -6,6 +6,7 @@ service is down. Each backup has the record of its version.
 
 import contextlib
 import hashlib
+import io
 import json
 import os
 import stat
@@ -51,6 +52,11 @@ class TreeRecord(Struct):
         stamp = self.stamps.get(path)
         return self.contents[path] if stamp and stamp == stamp_of(status) else content_of(place, status)
 
+    def share_strings(self, contents: dict[str, str]) -> dict[str, str]:
+        """Return another release's contents, in which the paths and digests that this one has too take no memory."""
+        own = {text: text for entry in self.contents.items() for text in entry}
+        return {own.get(path, path): own.get(content, content) for path, content in contents.items()}
+
     def has(self, path: str, content: str) -> bool:
         """Return whether this content is the release's."""
         return content in (self.contents.get(path), self.adjusted.get(path))
@@ -81,7 +87,11 @@ class ReleaseRecord(Struct):
 def save(files: Files, file: Path, record: ReleaseRecord) -> None:
     """Write a record durably. Unlike msgspec, `json` can hold a name that is not UTF-8."""
     files.directory(file.parent)
-    files.replace(file, f'"{record.digest}"\n{json.dumps(record, default=msgspec.structs.asdict)}\n'.encode())
+    text = io.BytesIO()  # It is filled in pieces, because each copy of a large record takes megabytes.
+    for line in (record.digest, record):
+        text.writelines(map(str.encode, json.JSONEncoder(default=msgspec.structs.asdict).iterencode(line)))
+        text.write(b"\n")
+    files.replace(file, text.getvalue())
 
 
 def load(file: Path) -> ReleaseRecord | None:

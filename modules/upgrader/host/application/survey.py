@@ -62,6 +62,7 @@ class Survey:
         self.staged: Path = tree.staged(tree.layout.upgrade(version))
         self.new, self.launchers = tree.release(tree.layout.upgrade(version))
         self._old = record if record and not record.is_found else TreeRecord(is_found=True)
+        self.new = self._old.share_strings(self.new)
         self._former = former if former and not former.is_found else TreeRecord()
         self.found = self._old
         """The record of the installed version, with each outgoing entry as it is on this host."""

@@ -104,9 +104,10 @@ class BackupWriter:
         with writer._dropping_draft():
             if layout.link:
                 copy_tree(files, layout.link.resolve(), layout.draft / layout.program)
-            writer.update(covered.ROLES, stopped=False, source=source)
             if places_of(layout) and (record := records.of_version(layout, backup.version)):
                 records.save(files, layout.draft / records.IN_BACKUP, record)
+                del record  # That of a large release takes as much memory as the entries of its backup.
+            writer.update(covered.ROLES, stopped=False, source=source)
         return writer
 
     @classmethod
