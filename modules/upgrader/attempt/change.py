@@ -27,6 +27,8 @@ class Point(enum.Enum):
     """The last moment for a slow check, since `apply` must closely follow the proof that the service is stopped."""
     BEFORE_START = enum.auto()
     """keadm or the boot is about to start the service, in either direction. OSError is ignored."""
+    STARTED = enum.auto()
+    """The service was started with the change, and is about to be verified."""
     VERIFIED = enum.auto()
     """The service works with the change. A failure still rolls it back."""
     BEFORE_REQUESTED_RESTORE = enum.auto()

@@ -391,6 +391,7 @@ class ServiceWorkflow(Part):
     def _verify_new(self) -> None:
         if not self.record.down:
             self._note_downtime()
+        self._run_steps(Point.STARTED)
         self.verifier.verify_new(self._related.start_rest)
         self._run_steps(Point.VERIFIED)
         if self.hooks.has(AFTER_START):

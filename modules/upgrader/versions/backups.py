@@ -60,6 +60,7 @@ class Backups(Part):
             attempt.expendable = self.layout.upgrade(self.plan.to_version)
         self._writer: BackupWriter | None = None
         """The backup that this process is filling, or None. A writer must not be used after a failed update."""
+        self._known_digests: dict[int, str] = {}
         self.saves_directory = False
         """Whether the target's `directory` is saved again after the stop, as the service may write a release's file."""
         self.extra_steps: ExtraSteps = [
@@ -67,6 +68,7 @@ class Backups(Part):
             (Point.BEFORE_STOP, self._catch_up),
             (Point.STOPPED, self._complete_backup),
             (Point.BEFORE_START, self._write_expected_report),
+            (Point.STARTED, self._close_writer),
             (Point.BEFORE_REQUESTED_RESTORE, self._back_up_replaced),
             (Point.BEFORE_END, self.host.program.release),
             (Point.BEFORE_END, self._drop_draft),
@@ -251,6 +253,12 @@ class Backups(Part):
         keadm_log.warning("%s", note)
         self.record = replace(self.record.with_section(VersionSection, unsaved=note), kept=False)
 
+    def _close_writer(self) -> None:
+        """Free the memory of the backup's entries, except for what makes a restore quicker."""
+        if self._writer:
+            self._known_digests = self._writer.saver.known_digests()
+        self._writer = None
+
     def _drop_draft(self) -> None:
         self.files.remove_tree(self.layout.draft)
 
@@ -261,12 +269,13 @@ class Backups(Part):
         """
         names = (*self.record.section(VersionSection).restored, backup_to_restore(self.layout, self.record).name)
         self.record = self.record.with_section(VersionSection, restored=tuple(dict.fromkeys(names)))
-        known = self._writer.saver.known_digests() if self._writer else {}
-        self._writer = None
+        self._close_writer()
+        known, self._known_digests = self._known_digests, {}
         Restore(self.attempt, known).run(with_program=with_program)
 
     def _prune(self) -> None:
         self._writer = None
+        self._known_digests = {}
         prune_unrestored(self.files, self.layout, self.record, restored=self.attempt.is_restored)
         with contextlib.suppress(RejectedError, OSError):  # The next attempt retries the removal.
             for directory in directories_in(self.layout.aside)[:-KEPT_ROLLBACKS]:
