@@ -395,6 +395,16 @@ groups:
       description: "Run beehive etcd status, which names the member and the cause."
       runbook: docs/operations.md#beehiveetcdmemberdoubtful
       runbook_url: docs/operations.md#beehiveetcdmemberdoubtful
+  - alert: BeehiveEtcdUnhealthy
+    expr: max(beehive_etcd_healthy) == 0 or min(beehive_etcd_learners) > 0
+    for: 15m
+    labels: {severity: warning}
+    annotations:
+      summary: "etcd has been unhealthy, or has had a learner, for 15 minutes."
+      action: "Run beehive etcd status. If its report is stale, add --direct on a server."
+      description: "Run beehive etcd status. If its report is stale, add --direct on a server."
+      runbook: docs/operations.md#beehiveetcdunhealthy
+      runbook_url: docs/operations.md#beehiveetcdunhealthy
   - alert: BeehiveEtcdCertificateExpiring
     expr: min(beehive_etcd_certificate_expiry_timestamp_seconds) - time() < 30 * 86400
     for: 5m

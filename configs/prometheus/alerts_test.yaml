@@ -261,6 +261,24 @@ tests:
     - {labels: '{alertname="BeehiveEtcdMemberDoubtful"}', value: 1}
     - {labels: '{alertname="BeehiveEtcdCertificateExpiring"}', value: 1}
 - interval: 1m
+  name: etcd stays unhealthy for every observer, and then keeps a learner
+  input_series:
+  - {series: 'up{job="beehive",instance="a"}', values: '1x90'}
+  - {series: 'beehive_etcd_healthy{instance="a"}', values: '0x90'}
+  - {series: 'beehive_etcd_healthy{instance="b"}', values: '1x19 0x19 1x50'}
+  - {series: 'beehive_etcd_learners{instance="b"}', values: '0x49 1x40'}
+  promql_expr_test:
+  - {expr: 'count(ALERTS{alertstate="firing"}) or vector(0)', eval_time: 30m, exp_samples: [{labels: '{}', value: 0}]}
+  - expr: 'sum by (alertname) (ALERTS{alertstate="firing"})'
+    eval_time: 38m
+    exp_samples:
+    - {labels: '{alertname="BeehiveEtcdUnhealthy"}', value: 1}
+  - {expr: 'count(ALERTS{alertstate="firing"}) or vector(0)', eval_time: 60m, exp_samples: [{labels: '{}', value: 0}]}
+  - expr: 'sum by (alertname) (ALERTS{alertstate="firing"})'
+    eval_time: 70m
+    exp_samples:
+    - {labels: '{alertname="BeehiveEtcdUnhealthy"}', value: 1}
+- interval: 1m
   name: separate hubs
   input_series:
   - {series: 'up{job="beehive",instance="a"}', values: '1x200'}

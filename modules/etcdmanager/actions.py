@@ -105,8 +105,10 @@ def evaluate_removals(observed: ClusterSnapshot, known: Facts) -> RemovalPlan:
         elif len(claims[name]) > 1 or len(members) > 1:
             refused[node] = f"the member name {name} is ambiguous: {', '.join(claims[name])} claim it"
         elif not members:
+            if why := _why_maybe_listed(name, observed, known):
+                refused[node] = why
             # A list that no majority confirmed may be stale, so it does not prove that the member is gone.
-            if known.has_quorum and observed.fenced:
+            elif known.has_quorum and observed.fenced:
                 fulfilled[node] = name
         elif why := why_not_remove(members[0], observed, known):
             refused[node] = why
@@ -115,6 +117,19 @@ def evaluate_removals(observed: ClusterSnapshot, known: Facts) -> RemovalPlan:
             if why:
                 refused[node] = why
     return RemovalPlan(action, refused, fulfilled)
+
+
+def _why_maybe_listed(name: str, observed: ClusterSnapshot, known: Facts) -> str | None:
+    """Return why a Node's member may still be in the list, although none has the name that the Node claims."""
+    claims = nodes_of(observed)
+    names = [member.name for member in observed.members]
+    unmatched = [member for member in observed.members if member.name not in claims or names.count(member.name) > 1]
+    if not unmatched or name in known.departed:
+        return None
+    return (
+        f"no member is named {name}, and {', '.join(sorted(map(label, unmatched)))} cannot be matched to a Node; "
+        "remove this Node's member with etcdctl"
+    )
 
 
 def _removal(member: Member, node: str, observed: ClusterSnapshot, known: Facts) -> tuple[Action | None, str]:

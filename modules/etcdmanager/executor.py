@@ -78,8 +78,8 @@ class Executor:
     ) -> tuple[ProbeResult, Evaluation, tuple[str, ...]]:
         """Probe and evaluate the cluster. Raise UnavailableError if no endpoint lists the members.
 
-        Also return the errors of damaged progress records. Of the evaluation's memory only the findings are kept
-        here, because a cycle may probe several times but must count as one.
+        Also return the errors of damaged progress records. Of the evaluation's memory only the findings and IDs are
+        kept here, because a cycle may probe several times but must count as one.
         """
         self._etcd.suspects_data = any(finding.check == DATA for finding in self.memory.findings)
         began = self._environment.now()
@@ -97,7 +97,9 @@ class Executor:
             self.memory, clocks=merged(self.memory.clocks, k3s_clocks, own_clocks)
         )
         evaluation = evaluate(probed.observed, memory_with_stored_clocks, now, self.limits)
-        self.memory = msgspec.structs.replace(self.memory, findings=evaluation.memory.findings)
+        self.memory = msgspec.structs.replace(
+            self.memory, findings=evaluation.memory.findings, ids=evaluation.memory.ids
+        )
         return probed, evaluation, tuple(problem for problem in (k3s_error, own_error) if problem)
 
     async def observe(self, probed: ProbeResult, evaluation: Evaluation, problems: tuple[str, ...]) -> Result:

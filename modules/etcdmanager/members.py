@@ -64,6 +64,8 @@ class Memory(Struct, frozen=True):
     term: int = 0
     """The Raft term in which a leader was last seen. A lower term means that the cluster was rebuilt."""
     findings: tuple[Standing, ...] = ()
+    ids: Mapping[str, int] = {}
+    """The ID that was last listed under each name whose removal is requested."""
 
 
 class Evaluation(Struct, frozen=True):
@@ -95,7 +97,10 @@ def evaluate(observed: ClusterSnapshot, memory: Memory, now: float, limits: Lear
     """Evaluate a snapshot. `now` is wall-clock time."""
     known = facts(observed)
     voter_findings, standing = findings(observed, known, now, memory.findings)
-    known = replace(known, doubtful=frozenset(voter_findings))
+    ids = _last_ids(observed, memory)
+    listed = {member.id for member in observed.members}
+    departed = frozenset(name for name, member_id in ids.items() if member_id not in listed)
+    known = replace(known, doubtful=frozenset(voter_findings), departed=departed)
 
     # A term never decreases, so a lower one belongs to a new cluster, to which the memory does not apply.
     rebuilt = 0 < known.term < memory.term and bool(known.leader)
@@ -106,7 +111,7 @@ def evaluate(observed: ClusterSnapshot, memory: Memory, now: float, limits: Lear
     # the members that it still contains therefore remain `leaving`.
     leaving: frozenset[int] = frozenset()
     if not observed.fenced:
-        leaving = before.leaving & {member.id for member in observed.members}
+        leaving = before.leaving & listed
     chosen, plan = choose_action(observed, known, learner_clocks, leaving, now, limits)
 
     after = Memory(
@@ -119,9 +124,16 @@ def evaluate(observed: ClusterSnapshot, memory: Memory, now: float, limits: Lear
         states=_member_states(observed, known, before),
         term=known.term if known.leader else before.term,
         findings=standing,
+        ids=ids,
     )
     quorum_state = quorum(observed, known, voter_findings, frozenset(before.silent))
     return Evaluation(after.states, chosen, after, quorum_state, known, plan, rebuilt, voter_findings)
+
+
+def _last_ids(observed: ClusterSnapshot, before: Memory) -> dict[str, int]:
+    ids = {**before.ids, **{member.name: member.id for member in observed.members}}
+    requested = {name for node, name in observed.nodes.items() if node in observed.removals}
+    return {name: ids[name] for name in requested & ids.keys()}
 
 
 def _silence(member: Member, before: Memory) -> Unresponsive:

@@ -5,10 +5,12 @@ from modules.etcdmanager.findings import certificates
 from modules.etcdmanager.learners import lag
 from modules.etcdmanager.members import Evaluation, mismatches
 from modules.etcdmanager.quorum import orphans
+from modules.etcdmanager.report import is_healthy
 from modules.etcdmanager.snapshot import ClusterSnapshot, alarms
 
 _EXPIRY = "etcd_certificate_expiry_timestamp_seconds"
 _HELP = {
+    "etcd_healthy": "1 while this observer finds nothing for which `beehive etcd status` would fail",
     "etcd_voters": "Voters in the member list",
     "etcd_voters_living": "Voters that responded in the last probe cycle",
     "etcd_voters_doubtful": "Voters that do not count for the quorum gate because of their lag, data or connections",
@@ -39,6 +41,7 @@ def gauge_values(observed: ClusterSnapshot, evaluation: Evaluation, now: float) 
     first = min(certificates(observed).values(), default=None)
     return {
         **({_EXPIRY: first.ends} if first else {}),
+        "etcd_healthy": float(is_healthy(observed, evaluation)),
         "etcd_voters_doubtful": len(evaluation.findings),
         "etcd_voters": evaluation.quorum.voters,
         "etcd_voters_living": evaluation.quorum.responding,
@@ -62,7 +65,7 @@ def gauge_values(observed: ClusterSnapshot, evaluation: Evaluation, now: float) 
 
 def without_nodes(values: dict[str, float]) -> dict[str, float]:
     """Return the values that are meaningful before the Nodes have been listed."""
-    by_node = ("etcd_ghosts", "etcd_critical_nodes", "etcd_membership_mismatches")
+    by_node = ("etcd_healthy", "etcd_ghosts", "etcd_critical_nodes", "etcd_membership_mismatches")
     return {name: value for name, value in values.items() if name not in by_node}
 
 

@@ -19,6 +19,7 @@ from beehive.messages.kubernetes import LeadershipChanged, ListNodes
 from beehive.messages.leadership import Leadership, Transition
 from beehive.module import Endpoint
 from beehive.module_metrics import ModuleMetrics, Values
+from modules.etcdmanager.actions import RemovalPlan
 from modules.etcdmanager.client import EtcdClient
 from modules.etcdmanager.conditions import (
     OBSERVER_ANNOTATION,
@@ -118,6 +119,8 @@ class EtcdManager:
         """The Nodes of the last verdict, which stay protected while etcd cannot be probed."""
         self._findings_error = ""
         """Why the findings of earlier observers could not be read. No verdict is given until they have been."""
+        self._term = 0
+        """The Raft term in which this process last decided whether it acts."""
         self._leaderless_cycles = 0
         """The number of consecutive cycles in which etcd had no leader."""
         self._last_observing_reason = ""
@@ -185,6 +188,7 @@ class EtcdManager:
             except UnavailableError as error:
                 await self._on_unreachable(endpoint, cycle, error)
                 return
+            cycle = self._with_confirmed_mode(cycle)
             cluster_report = self._announce(endpoint, cycle, result)
             await self._writer.learner_change(endpoint, cycle.nodes, result)
             if cycle.listed and self._is_leader():
@@ -222,18 +226,23 @@ class EtcdManager:
         marked = (node for node in listed if OBSERVER_ANNOTATION in (node.metadata.annotations or {}))
         former = tuple(node for node in marked if node.metadata.name not in nodes)
 
-        observing = self._why_only_observe(nodes)
-        if observing and observing != self._last_observing_reason:
-            _log.info("only observing: %s", observing)
-        self._last_observing_reason = observing
-
         # A Node that has lost its labels may still run a member. Its annotation lets the report protect it.
         unselected = {}
         for node in listed:
             member = (node.metadata.annotations or {}).get(self.config.member_annotation)
             if member and node.metadata.name not in nodes:
                 unselected[node.metadata.name] = member
-        return _Cycle(self._environment.now(), True, nodes, former, observing, unselected)
+        return _Cycle(self._environment.now(), True, nodes, former, self._why_only_observe(nodes), unselected)
+
+    def _with_confirmed_mode(self, cycle: _Cycle) -> _Cycle:
+        """Decide again whether to only observe, because the probe may show that another observer has written."""
+        if not cycle.listed:
+            return cycle
+        observing = cycle.observing and self._why_only_observe(cycle.nodes)
+        if observing and observing != self._last_observing_reason:
+            _log.info("only observing: %s", observing)
+        self._last_observing_reason = observing
+        return msgspec.structs.replace(cycle, observing=observing)
 
     def _why_only_observe(self, nodes: Mapping[str, Node]) -> str:
         """Return why Beehive must change no member and write no condition, or an empty string if it may."""
@@ -254,9 +263,12 @@ class EtcdManager:
         executor.limits = msgspec.structs.replace(executor.limits, managed=manages_learners)
 
         names = {name: self._member_of(node) for name, node in cycle.nodes.items()}
-        removals = frozenset(name for name, node in cycle.nodes.items() if self._requests_removal(node))
+        removals = self._removal_requests(cycle, done=False)
         probed, evaluation, problems = await executor.probe_cluster(names, removals)
         acts = await self._may_act(evaluation)
+        if self.config.local_endpoint and (not acts or evaluation.facts.term != self._term):
+            self._writer.forget()  # The observer beside another etcd leader may have written since.
+        self._term = evaluation.facts.term
         if acts and not cycle.observing:
             return await executor.act(probed, evaluation, problems, self._is_leader), acts
         return await executor.observe(probed, evaluation, problems), acts
@@ -390,7 +402,7 @@ class EtcdManager:
                 await self._writer.annotate(endpoint, node, {OBSERVER_ANNOTATION: None})
         else:
             if acts:
-                await self._writer.removals(endpoint, cycle.nodes, evaluation.removals)
+                await self._writer.removals(endpoint, cycle.nodes, self._removal_results(cycle, evaluation))
             if (wanted := self._states_to_write(cycle, evaluation, acts)) is not None:
                 await self._writer.conditions(endpoint, cycle.nodes.values(), wanted)
         if acts:
@@ -427,7 +439,6 @@ class EtcdManager:
         if acts:
             return evaluation.states
         # Another server's process is responsible. Write only if etcd has no leader or the conditions are stale.
-        self._writer.forget()
         if self._leaderless_cycles >= PERIODS_UNTIL_STALE:
             return dict.fromkeys(cycle.nodes, LEADER_MISSING)
         if evaluation.facts.leader and self._are_conditions_stale(cycle):
@@ -457,14 +468,26 @@ class EtcdManager:
             return node.metadata.name
         return (node.metadata.annotations or {}).get(self.config.member_annotation, "")
 
-    def _requests_removal(self, node: Node) -> bool:
-        """Return whether the Node's annotation requests a removal. As in K3s, it is ignored once it is done.
+    def _removal_requests(self, cycle: _Cycle, *, done: bool) -> frozenset[str]:
+        """Return the Nodes whose annotation requests a removal that is done, or one that is not.
 
-        A removal is done if `removed-node-name` equals the Node's current member name.
+        As in K3s, a removal is done if `removed-node-name` equals the Node's current member name.
         """
-        values = node.metadata.annotations or {}
         prefix = self.config.annotations
-        is_requested = values.get(f"{prefix}/remove", "").lower() == "true"
-        removed_name = values.get(f"{prefix}/removed-node-name", "")
-        is_done = bool(removed_name) and removed_name == self._member_of(node)
-        return is_requested and not is_done
+        names = set()
+        for name, node in cycle.nodes.items():
+            values = node.metadata.annotations or {}
+            removed_name = values.get(f"{prefix}/removed-node-name", "")
+            is_done = bool(removed_name) and removed_name == self._member_of(node)
+            if values.get(f"{prefix}/remove", "").lower() == "true" and is_done == done:
+                names.add(name)
+        return frozenset(names)
+
+    def _removal_results(self, cycle: _Cycle, evaluation: Evaluation) -> RemovalPlan:
+        """Also refuse the requests that count as done. One may be left over, or be meant for a member that rejoined."""
+        why = (
+            "a member of this name has been removed before; to remove it again, delete the annotation "
+            f"{self.config.annotations}/removed-node-name"
+        )
+        repeated = dict.fromkeys(self._removal_requests(cycle, done=True), why)
+        return msgspec.structs.replace(evaluation.removals, refused=evaluation.removals.refused | repeated)

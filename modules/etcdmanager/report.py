@@ -148,7 +148,7 @@ def report(observed: ClusterSnapshot, evaluation: Evaluation, context: ReportCon
     return Report(
         as_of=rfc3339(context.now),
         observer=context.observer,
-        healthy=_healthy(evaluation, raised, observed),
+        healthy=is_healthy(observed, evaluation),
         voters=evaluation.quorum.voters,
         learners=len(observed.members) - evaluation.quorum.voters,
         responding=evaluation.quorum.responding,
@@ -190,11 +190,11 @@ def may_go_down(evaluation: Evaluation) -> str:
     return f"{answer}: {quorum.reason}."
 
 
-def _healthy(evaluation: Evaluation, raised: tuple[str, ...], observed: ClusterSnapshot) -> bool:
+def is_healthy(observed: ClusterSnapshot, evaluation: Evaluation) -> bool:
     """Return whether nothing needs attention. A learner does not, even if it has not started yet."""
     if not evaluation.facts.has_quorum or evaluation.quorum.unknown:
         return False
-    if raised or evaluation.findings or orphans(observed):
+    if alarms(observed) or evaluation.findings or orphans(observed):
         return False
     if not all(state.status == "True" or state.reason == "MemberIsLearner" for state in evaluation.states.values()):
         return False

@@ -159,6 +159,8 @@ class Facts(Struct, frozen=True):
     """The highest commit index that a voter reported."""
     doubtful: frozenset[int] = frozenset()
     """The voters with a finding; see `findings.py`."""
+    departed: frozenset[str] = frozenset()
+    """The names of the members that this process has seen leave the list since their removal was requested."""
 
     @property
     def needed(self) -> int:

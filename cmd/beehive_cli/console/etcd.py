@@ -134,7 +134,7 @@ def stale(report: Report, now: float) -> str | None:
         return None
     return (
         f"ObserverStale: this report is {format_age(age(report, now))} old; check that the cloud is running and can "
-        "reach etcd"
+        "reach etcd. No report can be stored while etcd takes no writes, which beehive etcd status --direct shows"
     )
 
 

@@ -167,7 +167,8 @@ async def etcd(cluster: Cluster, check: Check) -> list[Finding]:
     elif config.endpoints:
         fix = cluster.kubectl("logs deploy/beehive")
     else:
-        fix = f"start Beehive's observer on each server, or: {cluster.helm('etcd.distribution=k3s')}"
+        with_chart = cluster.helm(f"etcd.distribution={config.distribution or 'k3s'}")
+        fix = f"start Beehive's observer on each server, or: {with_chart}"
     findings = [
         check.warning(f"the observer on {pod['spec'].get('nodeName')} is not Ready: {why}", fix)
         for pod in await cluster.pods("etcd")
@@ -201,6 +202,9 @@ def _of_report(check: Check, report: Report) -> Iterator[Finding]:
     """Yield the findings of a current report."""
     yield from (check.warning(warning, _RENEW) for warning in report.warnings)
     yield from (check.warning(warning, _ETCD_STATUS) for warning in report.unobserved)
+    for line in report.members:
+        if line.role == "learner":
+            yield check.warning(f"{line.member} is a learner, so no other member can join: {line.why}", _ETCD_STATUS)
     if report.unknown == COUNTING:
         yield check.unknown(report.unknown, _ETCD_STATUS)
     elif report.unknown:

@@ -13,7 +13,7 @@ from modules.etcdmanager.learners import LearnerClock
 from modules.etcdmanager.module import EtcdManager
 from modules.etcdmanager.node_writer import REFUSED
 from modules.etcdmanager.progress import key, read_k3s, write_own
-from modules.etcdmanager.snapshot import SILENT, Probe, Progress
+from modules.etcdmanager.snapshot import SILENT, Member, Probe, Progress
 from tests.support.etcd.nodes import FakeInformer, node
 from tests.support.etcd.scripted_cluster import ScriptedCluster, cluster
 from tests.support.fakes.peers import Peers, alone
@@ -250,3 +250,29 @@ class TestRemoval:
         async with alone(EtcdManager(CONFIG, environment), environment=environment) as peers:
             await begin(peers, *FOUR[:2], again)
             assert cluster.actions == [Remove(3, "m-3", "server-3")]
+
+    async def test_request_for_a_member_that_rejoined_under_its_name_is_refused_with_the_remedy(
+        self, environment: Environment, cluster: ScriptedCluster
+    ) -> None:
+        again = node("server-3", "m-3", remove="true", removed_node_name="m-3")
+        async with alone(EtcdManager(CONFIG, environment), environment=environment) as peers:
+            side = await begin(peers, *FOUR[:2], again)
+            await asyncio.sleep(60)
+            (event,) = peers.all_of(RecordEvent)
+            assert "delete the annotation etcd.k3s.cattle.io/removed-node-name" in event.note
+            assert cluster.actions == []
+            del side.nodes["server-3"].metadata.annotations["etcd.k3s.cattle.io/removed-node-name"]
+            await asyncio.sleep(15)
+            assert cluster.actions == [Remove(3, "m-3", "server-3")]
+
+    @pytest.mark.parametrize("name", ["", "other"])
+    @pytest.mark.parametrize(("claimed", "reason"), [("m-4", "EtcdMemberRemoved"), ("m-5", "EtcdRemovalRefused")])
+    async def test_beside_a_member_without_a_node_only_a_real_removal_is_reported(
+        self, environment: Environment, cluster: ScriptedCluster, name: str, claimed: str, reason: str
+    ) -> None:
+        cluster.add(4)
+        cluster.members[5] = Member(5, name)
+        async with alone(EtcdManager(CONFIG, environment), environment=environment) as peers:
+            await begin(peers, *FOUR[:3], node("server-4", claimed, remove="true"))
+            await asyncio.sleep(60)
+            assert [event.reason for event in peers.all_of(RecordEvent)] == [reason]

@@ -203,3 +203,10 @@ def test_unchanged_cluster_gives_a_stable_report(look: ClusterSnapshot) -> None:
     }
     assert sum(bool(one.id) for one in status_report.members) == len(look.members)
     assert not status_report.healthy or evaluation.facts.has_quorum
+
+
+@EXAMPLES
+@given(looks())
+def test_a_listed_member_is_never_reported_as_removed(look: ClusterSnapshot) -> None:
+    """Each Node `s-N` runs the member N, whatever that is called, and all of these members are in the list."""
+    assert not evaluated(replace(look, removals=frozenset(look.nodes))).removals.fulfilled

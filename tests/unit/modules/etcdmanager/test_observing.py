@@ -318,7 +318,7 @@ class TestReport:
             lead(peers)
             await asyncio.sleep(16)
             assert module.gauges == {
-                "etcd_membership_mismatches": 0, "etcd_voters_doubtful": 0,
+                "etcd_membership_mismatches": 0, "etcd_voters_doubtful": 0, "etcd_healthy": 0,
                 "etcd_voters": 3, "etcd_voters_living": 2, "etcd_voters_needed": 2, "etcd_learners": 1,
                 "etcd_members_unhealthy": 2,
                 "etcd_learner_lag_entries": 0, "etcd_learner_idle_seconds": 15.0, "etcd_ghosts": 1, "etcd_alarms": 0,
@@ -343,3 +343,32 @@ class TestReport:
             assert [one.message for one in caplog.records] == [text]
             assert side.report is not None
             assert side.report.problems == (text,)
+
+
+@pytest.mark.parametrize(("leader", "term", "is_foreign"), [(2, 3, False), (1, 4, False), (0, 2, False), (1, 2, True)])
+async def test_a_write_is_another_managers_only_if_no_other_observer_can_have_acted(
+    environment: Environment, cluster: ScriptedCluster, leader: int, term: int, is_foreign: bool
+) -> None:
+    async with alone(EtcdManager(LOCAL, environment), environment=environment) as peers:
+        side = FakeInformer(*THREE)
+        side.behind(peers)
+        lead(peers)
+        await asyncio.sleep(20)
+        cluster.leader, cluster.term = leader, term
+        side.write("server-1", theirs(environment.now(), "NotAMember"))
+        await asyncio.sleep(15)
+        assert bool(side.report.observing) == is_foreign
+        assert (OBSERVER_ANNOTATION not in side.annotations("server-2")) == is_foreign
+
+
+async def test_health_gauge_shows_servers_that_a_reset_has_left_out(
+    environment: Environment, cluster: ScriptedCluster
+) -> None:
+    module = EtcdManager(CONFIG, environment)
+    async with alone(module, environment=environment) as peers:
+        FakeInformer(*THREE).behind(peers)
+        await asyncio.sleep(20)
+        assert module.gauges["etcd_healthy"] == 1
+        del cluster.members[2], cluster.members[3]
+        await asyncio.sleep(15)
+        assert module.gauges["etcd_healthy"] == 0
