@@ -27,3 +27,5 @@ class QuorumEvaluated(Event, frozen=True, kw_only=True, gc=False, tag="etcd.memb
     """When the verdict expires, in seconds since the epoch."""
     versions: tuple[str, ...] = ()
     """The version of etcd on each member. It is empty for one that did not respond."""
+    silent_nodes: tuple[str, ...] = ()
+    """The Nodes whose member is in the member list, but did not respond."""

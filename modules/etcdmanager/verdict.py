@@ -64,6 +64,7 @@ def verdict(report: Report, node_selector: Mapping[str, str], read_at: float = m
         return no_verdict(report.unknown, selector, nodes)
     observed_at = min(probed_at(report), read_at)
     critical = {*report.critical_nodes, *(name for name, row in rows if row.may_go_down == "no")}
+    responding = {name for name, row in rows if row.db_size is not None}  # Only a member's response gives its size.
     return QuorumEvaluated(
         critical_nodes=tuple(sorted(critical)),
         reason=report.unknown or report.may_go_down,
@@ -74,6 +75,7 @@ def verdict(report: Report, node_selector: Mapping[str, str], read_at: float = m
         observed_at=observed_at,
         valid_until=observed_at + lifetime(report),
         versions=tuple(row.version for row in report.members if row.id),
+        silent_nodes=tuple(sorted({name for name, row in rows if row.id} - responding)),
     )
 
 

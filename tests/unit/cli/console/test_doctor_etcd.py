@@ -18,7 +18,7 @@ from tests.support.etcd.members import NOW
 SERVER = {"metadata": {"name": "server-1", "labels": {"node-role.kubernetes.io/etcd": "true"}}}
 
 
-def examine(report, now=NOW):
+def examine(report, now=NOW, index=-1):
     async def get(path):
         if "/configmaps/" not in path:
             return Reply(404, b"{}")
@@ -29,7 +29,7 @@ def examine(report, now=NOW):
         return Reply(200, msgspec.json.encode({"items": [SERVER] if path.endswith("/nodes") else []}))
 
     cluster = Cluster(SimpleNamespace(get=get, list=list_), "kubeedge", {"etcdmanager": Config()}, "1.0.0", now)
-    return anyio.run(fleet.etcd, cluster, Check("etcd"))[-1]
+    return anyio.run(fleet.etcd, cluster, Check("etcd"))[index]
 
 
 def test_current_report_shows_that_etcd_is_observed():
@@ -52,3 +52,11 @@ def test_node_that_is_no_member_is_named():
     stray = MemberLine("server-9", "-", "", "-", "False", "NotAMember", "")
     finding = examine(replace(report, healthy=False, members=(*report.members, stray)))
     assert finding.message.endswith("; server-9 is not a member")
+
+
+def test_learner_is_a_warning():
+    report = report_of()
+    learner = MemberLine("server-4", "m-4", "4", "learner", "False", "MemberIsLearner", "")
+    finding = examine(replace(report, members=(*report.members, learner)), index=0)
+    assert finding.level == "warning"
+    assert finding.message.startswith("m-4 is a learner")

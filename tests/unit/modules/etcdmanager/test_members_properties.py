@@ -20,6 +20,7 @@ from modules.etcdmanager.snapshot import (
     majority,
     state_of,
 )
+from modules.etcdmanager.verdict import verdict
 from tests.support.etcd.members import DEAD, HUNG, NOW, answer, evaluated
 
 EXAMPLES = settings(max_examples=150, deadline=None)
@@ -210,3 +211,13 @@ def test_unchanged_cluster_gives_a_stable_report(look: ClusterSnapshot) -> None:
 def test_a_listed_member_is_never_reported_as_removed(look: ClusterSnapshot) -> None:
     """Each Node `s-N` runs the member N, whatever that is called, and all of these members are in the list."""
     assert not evaluated(replace(look, removals=frozenset(look.nodes))).removals.fulfilled
+
+
+@EXAMPLES
+@given(looks())
+def test_verdict_names_the_nodes_whose_member_is_silent(look: ClusterSnapshot) -> None:
+    silent = verdict(report(look, evaluated(look), ReportContext(NOW, "me")), {}).silent_nodes
+    for node, name in look.nodes.items():
+        states = [state_of(one, look) for one in look.members if name and one.name == name]
+        if list(look.nodes.values()).count(name) == 1:
+            assert (node in silent) == (bool(states) and ANSWERED not in states)

@@ -26,6 +26,7 @@ from beehive.api.version import same_tag
 from beehive.api.work import work_of
 from beehive.text import some
 from modules.taskmanager import codes
+from modules.taskmanager.cloud.features.etcd.rules import EtcdFacts
 from modules.taskmanager.cloud.features.verification import target_health
 from modules.taskmanager.cloud.rules.entries import moved, since
 from modules.taskmanager.cloud.rules.model import PlanContext
@@ -163,7 +164,32 @@ def _finish_if_stable(
         if not _has_passed(max(deadline, context.fleet.excused_until(entry.node_name)), context):
             return entry, message
         return _unhealthy(entry, codes.one_line(f"{message}; it was not rolled back"), context), None
+    if unverified := _await_etcd_member(job, entry, max(since(entry), until), context):
+        return unverified
     return moved(entry, context.now, SUCCESSFUL, "", entry.reason), None
+
+
+def _await_etcd_member(
+    job: NodeUpgradeJob, entry: NodeEntry, start: float, context: PlanContext
+) -> tuple[NodeEntry, str | None] | None:
+    """Keep verifying until the Node's etcd member has responded to a probe after `start`, and then return None.
+
+    A member that stays silent fails the entry without a rollback, because it may have been down before the job. While
+    nothing probes the members, this check is left out, and the quorum gate holds the other etcd Nodes.
+    """
+    verdict = context.facts(EtcdFacts).quorum
+    if entry.node_name not in (verdict.nodes or ()) or _has_passed(verdict.valid_until or 0.0, context):
+        return None
+    probed_at = verdict.observed_at or 0.0
+    if probed_at < start:
+        return entry, "waiting for the next probe of the etcd members"
+    if entry.node_name not in verdict.silent_nodes:
+        return None
+    message = "its etcd member does not respond"
+    deadline = _time_after(start, job.spec.verification().timeout_seconds, context)
+    if probed_at < max(deadline, context.fleet.excused_until(entry.node_name)):
+        return entry, message
+    return _unhealthy(entry, f"{message} (see beehive etcd status); it was not rolled back", context), None
 
 
 def node_problem(

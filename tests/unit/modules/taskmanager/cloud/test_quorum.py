@@ -86,8 +86,8 @@ async def test_next_etcd_node_needs_a_probe_after_the_previous_one_has_ended(env
     cluster = Cluster(environment, "a", "b")
     cluster.connect("a", "b")
 
-    def probed() -> None:
-        now = environment.now()
+    def probed(ago: float = 0) -> None:
+        now = environment.now() - ago
         verdict = QuorumEvaluated(critical_nodes=(), nodes=("a", "b"), voters=3, observed_at=now, valid_until=now + 900)
         cluster.peers.publish(verdict)
 
@@ -102,6 +102,8 @@ async def test_next_etcd_node_needs_a_probe_after_the_previous_one_has_ended(env
         probed()
         await cluster.advance(5)
         await cluster.deliver("a", success(uid=cluster.store.jobs["north"].metadata.uid))
+        await cluster.advance(5)
+        probed(ago=1)  # It verifies the first node, and so began before that had ended.
         await cluster.advance(60)
         assert phases(cluster.status()) == {"a": "Successful", "b": "Pending"}
         assert cluster.status().waiting == "b: waiting for the next probe of the etcd members"
@@ -125,3 +127,30 @@ async def test_started_node_is_cancelled_when_etcd_comes_to_need_it(environment:
             await cluster.until(lambda: phases(cluster.status()) == {"a": "Pending/QuorumAtRisk"}, "it is requeued")
             judge(cluster)
             await cluster.until(lambda: cluster.started() == ["a#1", "a#1"], "it starts again")
+
+
+@pytest.mark.parametrize(
+    ("silent_probes", "result"), [(0, "Successful"), (10, "Successful"), (30, "Failure/NodeUnhealthy")]
+)
+async def test_node_is_verified_only_once_its_member_responds_again(
+    environment: Environment, silent_probes: int, result: str
+) -> None:
+    cluster = with_member(environment)
+
+    async def probe(*silent: str) -> None:
+        await cluster.advance(14)
+        times = {"observed_at": environment.now(), "valid_until": environment.now() + 55}
+        cluster.peers.publish(QuorumEvaluated(critical_nodes=(), nodes=("a",), voters=3, silent_nodes=silent, **times))
+        await cluster.advance(2)
+
+    async with cluster.run_controller():
+        cluster.apply("a")
+        await probe()
+        await cluster.until(cluster.started, "it may go")
+        await cluster.deliver("a", success(uid=cluster.store.jobs["north"].metadata.uid))
+        await cluster.advance(10)
+        assert phases(cluster.status()) == {"a": "InProgress/Verifying"}
+        for _ in range(silent_probes):
+            await probe("a")
+        await probe()
+        assert phases(cluster.status()) == {"a": result}
