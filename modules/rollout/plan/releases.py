@@ -20,7 +20,7 @@ from msgspec.structs import replace
 from beehive.api import noderollout as api
 from beehive.api import skew
 from beehive.api.installation import Installation
-from beehive.api.inventory import running_version
+from beehive.api.inventory import running_version, target_of
 from beehive.api.meta import Condition, set_condition
 from beehive.api.node import hold_of, is_ready
 from beehive.api.noderollout import NodeRollout, Offer, ProvedImage, Releases, RolloutStatus
@@ -140,7 +140,8 @@ def _list_taken(rollout: NodeRollout, stored: Releases | None, claim: Claim) -> 
         goals.append(stored.goal)
     elif spec.follow and _is_release(rollout, status.version, status.release):
         goals.append(status.version)
-    is_status_lost = status.uid != rollout.metadata.uid
+    # The hosts of a restored rollout may reconnect only while it is held.
+    is_status_lost = status.uid != rollout.metadata.uid or status.is_auto_suspended
     installed = _find_last_installed(rollout, claim) if spec.follow and is_status_lost else None
     if installed:
         goals.append(installed)
@@ -153,11 +154,12 @@ def _is_release(rollout: NodeRollout, version: str, release: str) -> bool:
 
 
 def _list_records(rollout: NodeRollout, claim: Claim) -> Iterator[Installation]:
-    """Yield what the Nodes have recorded about rollouts of this name."""
+    """Yield what the Nodes and their hosts have recorded about rollouts of this name."""
+    wanted = rollout.spec.template.target
     for node in claim.nodes.values():
-        installation = installation_on(node, installation_key(node, rollout.spec.template.target))
-        if installation and installation.rollout == rollout.metadata.name:
-            yield installation
+        target = target_of(node, wanted)
+        records = (installation_on(node, installation_key(node, wanted)), target.installation if target else None)
+        yield from (entry for entry in records if entry and entry.rollout == rollout.metadata.name)
 
 
 def _find_last_installed(rollout: NodeRollout, claim: Claim) -> str | None:
@@ -251,6 +253,7 @@ def _take_offer(
                 obstacle = _about(offer, step, "begins once its image is available")
         obstacle = obstacle or _explain_turn(rollout, offer, claim, observed.now)
         for step in way:
+            obstacle = obstacle or _about(offer, step, _explain_undone(rollout, step, claim))
             obstacle = obstacle or _about(
                 offer, step, _explain_uncovered(rollout, step, releases, claim, observed, lookups)
             )
@@ -391,7 +394,11 @@ def _explain_turn(rollout: NodeRollout, offer: Offer, claim: Claim, now: float) 
         return f"begins once {busy}"
     if not servers.have_taken(offer.version, rollout, claim) and _obeys_skew(rollout, offer, claim):
         return "begins once the servers have taken it"
-    # After a restore of etcd, only the nodes remember an undo.
+    return None
+
+
+def _explain_undone(rollout: NodeRollout, offer: Offer, claim: Claim) -> str | None:
+    """Refuse a release whose undo only the nodes remember, as after a restore."""
     if any(entry.rollback and same(entry.version, offer.version) for entry in _list_records(rollout, claim)):
         return "is not taken, because nodes were rolled back from it"
     return None

@@ -184,18 +184,25 @@ def _begin_revision(
 ) -> RolloutStatus:
     """Return the first status of a new revision. Its number is above any that the jobs or the nodes have seen."""
     template = rollout.spec.template
-    seen_revisions = (revision for revision, _, _ in _list_attempts(rollout, owned, nodes))
+    last_seen = max((revision for revision, _, _ in _list_attempts(rollout, owned, nodes)), default=0)
     releases = rollout.status.releases
+    # After a restore, nodes may have the release from a revision that the status does not know.
+    may_be_behind = status.adopted and rollout.spec.follow is not None and not status.last_job
+    # A version that was only assumed until the hosts had reported is not abandoned, or an undo would take it off.
+    has_waited = status.is_auto_suspended or status.reason == RolloutReason.NO_NODE_UPGRADED
+    was_assumed = may_be_behind and has_waited and status.failure is None
+    abandoned = status.abandoned if was_assumed else _list_abandoned(status, template.version)[-_MAX_ABANDONED:]
     offers = (releases.taken, *(releases.via_offers or ())) if releases else ()
     return RolloutStatus(
         uid=status.uid,
         digests=next((offer.digests for offer in offers if offer and same(offer.version, template.version)), None),
-        revision=max((status.revision, *seen_revisions)) + 1,
+        revision=max(status.revision, last_seen) + 1,
+        adopted=may_be_behind or last_seen > status.revision,
         attempt=1,
         release=api.release_id(template),
         version=canonical(template.version),
         held=status.is_auto_suspended,
-        abandoned=_list_abandoned(status, template.version)[-_MAX_ABANDONED:] or None,
+        abandoned=abandoned or None,
         reinstall=_list_changed(nodes, template.version),
         unrecorded_version=status.unrecorded_version,
     )

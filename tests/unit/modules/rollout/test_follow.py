@@ -235,6 +235,55 @@ def test_restore_of_etcd_neither_downgrades_nor_repeats_an_undone_release(has_un
     assert (sim.status.phase, sim.status.version) == ("Completed", NEW if has_undo else SECOND)
 
 
+def lose_cluster(sim, source, backup):
+    """Leave the records only on the hosts, and bring the rollout back from a snapshot of etcd, saved YAML or Git."""
+    sim.recreate(annotations=source == "yaml")
+    for name in sim.hosts:
+        sim.register(name)
+        if source == "etcd":
+            sim.publish(name)
+    if source == "etcd":
+        sim.rollouts["north"] = backup
+    sim.reconcile()
+    sim.run()
+    if source == "yaml":
+        assert sim.status.reason == "Held"
+        sim.annotate(actions.resume(sim.rollout))
+        sim.run()
+
+
+@pytest.mark.parametrize("source", ["etcd", "yaml", "git"])
+@pytest.mark.parametrize("via", [None, [SECOND]])
+def test_undo_that_only_the_hosts_remember_holds_until_a_later_release(source, via):
+    sim = following(via=via)
+    backup = sim.rollout
+    offer(sim, THIRD, soaks=0)
+    sim.annotate(actions.undo(sim.rollout))
+    settle(sim)
+    lose_cluster(sim, source, backup)
+    settle(sim)
+    assert sim.versions() == {NEW: 3}
+    assert sim.status.reason == "Undone" or "rolled back from it" in sim.status.releases.next
+    sim.look_up.versions = (FOURTH,)
+    sim.edit(via=None)
+    settle(sim)
+    assert sim.versions() == {FOURTH: 3}
+
+
+@pytest.mark.parametrize("source", ["etcd", "yaml", "git"])
+@pytest.mark.parametrize("has_undo", [False, True])
+def test_release_that_only_its_canary_remembers_can_go_on_or_be_undone(source, has_undo):
+    sim = following()
+    backup = sim.rollout
+    offer(sim, SECOND, soaks=0)
+    lose_cluster(sim, source, backup)
+    assert (sim.status.version, sim.versions()) == (SECOND, {SECOND: 1, NEW: 2})
+    if has_undo:
+        sim.annotate(actions.undo(sim.rollout))
+    settle(sim)
+    assert sim.versions() == {NEW if has_undo else SECOND: 3}
+
+
 @pytest.mark.parametrize("loss", ["follow", "status", "object"])
 def test_rollout_keeps_its_release_after_a_loss(loss):
     sim = following()
