@@ -4054,6 +4054,11 @@ spec:
                 description: When a host's turn last ended, or the phase or the spec
                   changed, in RFC 3339, UTC.
                 type: string
+              held:
+                description: Whether the policy is stopped because it is a restored
+                  copy. `beehive reboot-policy resume` releases it.
+                type: boolean
+                default: false
             default:
               observedGeneration: -1
         x-kubernetes-validations:
@@ -7462,11 +7467,8 @@ rules:
     resources: [nodeupgradejobs/status, imageprepulljobs/status, configupdatejobs/status]
     verbs: [get, patch]
   - apiGroups: [beehive.kubeedge.io]
-    resources: [noderollouts]
+    resources: [noderollouts, noderebootpolicies]
     verbs: [get, list, watch, patch] # patch adds the annotation that tells a restored copy from its original
-  - apiGroups: [beehive.kubeedge.io]
-    resources: [noderebootpolicies]
-    verbs: [get, list, watch]
   - apiGroups: [beehive.kubeedge.io]
     resources: [noderebootjobs]
     verbs: [get, list, watch, create, patch, delete] # create: for reboot policies

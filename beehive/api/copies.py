@@ -1,4 +1,4 @@
-"""Recognise a job or a rollout that was restored from a backup.
+"""Recognise a job, a rollout or a reboot policy that was restored from a backup.
 
 Each is annotated with its UID when it starts. Backup tools keep annotations, but the restored object gets a new UID, so
 the two differ in a copy.

@@ -158,6 +158,8 @@ class RebootPolicyStatus(Struct, frozen=True, kw_only=True, rename="camel", omit
     """The 100 hosts that have been stuck for longest."""
     progress_time: str | None = None
     """When a host's turn last ended, or the phase or the spec changed, in RFC 3339, UTC."""
+    held: bool = False
+    """Whether the policy is stopped because it is a restored copy. `beehive reboot-policy resume` releases it."""
 
 
 class NodeRebootPolicy(Struct, frozen=True, kw_only=True, rename="camel"):

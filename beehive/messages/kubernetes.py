@@ -245,7 +245,7 @@ class GetConfigMap(
 
 
 class PatchObject(Request[WriteResult], frozen=True, kw_only=True, gc=False, tag="objects.patch-object"):
-    """A request to merge-patch an uncached object: the webhook's caBundle, a ConfigMap or this Pod's label."""
+    """A request to merge-patch an object past any cache, such as a ConfigMap or this Pod's label."""
 
     path: str
     """The API path, such as `/api/v1/namespaces/kubeedge/pods/beehive-0`."""

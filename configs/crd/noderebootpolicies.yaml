@@ -685,6 +685,11 @@ spec:
                 description: When a host's turn last ended, or the phase or the spec
                   changed, in RFC 3339, UTC.
                 type: string
+              held:
+                description: Whether the policy is stopped because it is a restored
+                  copy. `beehive reboot-policy resume` releases it.
+                type: boolean
+                default: false
             default:
               observedGeneration: -1
         x-kubernetes-validations:

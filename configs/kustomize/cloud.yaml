@@ -195,11 +195,8 @@ rules:
     resources: [nodeupgradejobs/status, imageprepulljobs/status, configupdatejobs/status]
     verbs: [get, patch]
   - apiGroups: [beehive.kubeedge.io]
-    resources: [noderollouts]
+    resources: [noderollouts, noderebootpolicies]
     verbs: [get, list, watch, patch] # patch adds the annotation that tells a restored copy from its original
-  - apiGroups: [beehive.kubeedge.io]
-    resources: [noderebootpolicies]
-    verbs: [get, list, watch]
   - apiGroups: [beehive.kubeedge.io]
     resources: [noderebootjobs]
     verbs: [get, list, watch, create, patch, delete] # create: for reboot policies

@@ -5,6 +5,7 @@ from collections.abc import Sequence
 
 from beehive.api import noderebootpolicy as api
 from beehive.api.attention.policies import share_nodes
+from beehive.api.copies import ORIGINAL_UID
 from beehive.api.noderebootpolicy import NodeRebootPolicy
 from beehive.environment import Environment
 from beehive.errors import InboxFullError, PeerFailedError, RequestTimeoutError, UndeliverableError
@@ -22,6 +23,7 @@ from beehive.messages.kubernetes import (
     OtherJobChanged,
     Patched,
     PatchJob,
+    PatchObject,
     PatchOperation,
     RecordEvent,
     Rejected,
@@ -79,6 +81,7 @@ class RebootPolicyModule:
         PutRebootPolicyStatus,
         CreateJob,
         PatchJob,
+        PatchObject,
         DeleteJob,
     )
 
@@ -201,6 +204,9 @@ class RebootPolicyModule:
             uid = job.metadata.uid
             version = job.metadata.resource_version
             results.append(await ask(DeleteJob(name=name, uid=uid, resource_version=version, kind=job.kind), _TIMEOUT))
+        if ORIGINAL_UID not in (meta.annotations or {}) and decision.status.phase != api.INVALID:
+            mark = {"metadata": {"uid": meta.uid, "annotations": {ORIGINAL_UID: meta.uid}}}
+            results.append(await ask(PatchObject(path=f"{api.PATH}/{meta.name}", patch=mark), _TIMEOUT))
         return results
 
     async def _store(self, policy: NodeRebootPolicy, decision: Decision) -> WriteResult:

@@ -13,6 +13,7 @@ from msgspec.structs import replace
 
 from beehive.api import noderebootpolicy as api
 from beehive.api import nodeupgradejob as job_api
+from beehive.api.copies import is_copy
 from beehive.api.kinds import REBOOTS
 from beehive.api.meta import Condition, ObjectMeta, condition, set_condition
 from beehive.api.noderebootpolicy import HostRecord, NodeRebootPolicy, RebootPolicyStatus
@@ -58,6 +59,7 @@ def decide(policy: NodeRebootPolicy, observed: Observed) -> Decision:
     """Return the policy's next status and the changes to its jobs."""
     jobs = _owned_jobs(policy, observed.jobs)
     status = update_records(policy, jobs, observed)
+    status = replace(status, held=_is_held(policy, status))
     open_job = next((job for job in jobs.values() if not _has_ended(job)), None)
     if problems := api.policy_problems(policy.spec):
         status = _with_phase(policy, status, api.INVALID, "; ".join(problems), observed.now)
@@ -99,6 +101,13 @@ def decide(policy: NodeRebootPolicy, observed: Observed) -> Decision:
 # ---- the status -----------------------------------------------------------------------------------------------------
 
 
+def _is_held(policy: NodeRebootPolicy, status: RebootPolicyStatus) -> bool:
+    """Return whether the policy was restored without the status that knew its failed hosts, and not resumed since."""
+    if not policy.status.phase:
+        return is_copy(policy.metadata)
+    return status.held and status.resumed == policy.status.resumed
+
+
 def _find_phase(
     policy: NodeRebootPolicy,
     status: RebootPolicyStatus,
@@ -111,6 +120,8 @@ def _find_phase(
     """Return the phase, and the message that explains it."""
     resume = f"run: beehive reboot-policy resume {policy.metadata.name}"
     records = status.hosts or ()
+    if status.held:
+        return api.STOPPED, f"it is a restored copy; check the hosts that were rebooted last, and {resume}"
     if not is_tolerated:
         return api.STOPPED, f"{_describe_failures(_list_failed(status))} {resume}"
     # A host stays `Rebooted` after its job only while it still asks for a reboot.

@@ -209,7 +209,7 @@ CLAIMS = {
 CLOUD = """
 * get,list,watch,patch,delete nodeupgradejobs,imageprepulljobs,configupdatejobs,noderebootjobs
 * create nodeupgradejobs,noderebootjobs
-* get,list,watch noderebootpolicies
+* get,list,watch,patch noderebootpolicies
 * get,patch nodeupgradejobs/status,imageprepulljobs/status,configupdatejobs/status
 * get,list,watch,patch noderollouts,nodes
 * patch noderollouts/status,noderebootjobs/status,noderebootpolicies/status,nodes/status

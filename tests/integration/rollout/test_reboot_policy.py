@@ -4,6 +4,7 @@ import json
 
 import pytest
 
+from beehive.api.copies import ORIGINAL_UID
 from beehive.api.inventory import AGENT_CONNECTED, INVENTORY, Inventory, encoded
 from beehive.api.kinds import REBOOTS
 from beehive.api.noderebootpolicy import PATH
@@ -54,6 +55,10 @@ def test_policy_creates_a_job_and_its_stop_is_announced(own_apiserver, registry,
                 "NodeRebootPolicy",
             )
 
+            wait_until(
+                lambda: ORIGINAL_UID in server.get(f"{PATH}/monthly")["metadata"]["annotations"], TIMEOUT, "its mark"
+            )
+            saved = server.kubectl("get", "nrp", "monthly", "-o", "yaml")
             assert beehive("reboot-policy", "suspend", "monthly", *kubeconfig).returncode == 0
             wait_until(lambda: status()["phase"] == "Suspended", TIMEOUT, "the suspension")
             wait_until(lambda: not server.get(REBOOTS.path)["items"], TIMEOUT, "the end of its job")
@@ -68,5 +73,12 @@ def test_policy_creates_a_job_and_its_stop_is_announced(own_apiserver, registry,
             wait_until(
                 lambda: "stopped" in server.get(record)["data"].get("receivers", ""), TIMEOUT, "the message's record"
             )
+
+            server.kubectl("delete", "nrp", "monthly")
+            server.kubectl("create", "-f", "-", stdin=saved)
+            wait_until(lambda: any("restored copy" in one["message"] for one in messages), TIMEOUT, "the hold")
+            assert not server.get(REBOOTS.path)["items"]
+            assert beehive("reboot-policy", "resume", "monthly", *kubeconfig).returncode == 0
+            wait_until(lambda: status()["phase"] != "Stopped", TIMEOUT, "the end of the hold")
         finally:
             fleet.end()

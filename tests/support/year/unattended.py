@@ -66,6 +66,14 @@ class Unattended:
             return RebootPolicies(tuple(self.policies.values()))
         if isinstance(request, GetConfigMap):
             return dict(self._config_map)
+        if isinstance(request, PatchObject) and "data" not in request.patch:
+            policy = self.policies[request.path.rpartition("/")[2]]
+            meta = replace(
+                policy.metadata,
+                annotations=(policy.metadata.annotations or {}) | request.patch["metadata"]["annotations"],
+            )
+            self.policies[meta.name] = replace(policy, metadata=meta)
+            return Patched()
         if isinstance(request, PatchObject):
             self._config_map |= request.patch["data"]
             return Patched()

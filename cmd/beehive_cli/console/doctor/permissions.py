@@ -35,7 +35,7 @@ _ALWAYS = (
     *(Need("patch", f"{kind.crd_name}/status") for kind in OPTIONAL_KINDS),
     Need("list watch patch", "noderollouts.beehive.kubeedge.io"),
     Need("patch", "noderollouts.beehive.kubeedge.io/status"),
-    Need("list watch", "noderebootpolicies.beehive.kubeedge.io"),
+    Need("list watch patch", "noderebootpolicies.beehive.kubeedge.io"),
     Need("patch", "noderebootpolicies.beehive.kubeedge.io/status"),
     Need("create", "noderebootjobs.beehive.kubeedge.io"),
     Need("get list watch patch", "nodes"),

@@ -7,6 +7,7 @@ from msgspec.structs import replace
 from beehive.api import noderebootpolicy as api
 from beehive.api.attention import Objects, find_problems
 from beehive.api.attention.policies import share_nodes
+from beehive.api.copies import ORIGINAL_UID
 from beehive.api.installation import Installation
 from beehive.api.inventory import AGENT_CONNECTED, INVENTORY, Inventory, encoded
 from beehive.api.meta import Condition, ObjectMeta
@@ -115,6 +116,20 @@ class Cluster:
         patch = resume_patch(self.policy)
         self.policy = replace(self.policy, metadata=replace(self.policy.metadata, **patch.get("metadata", {})))
         self.edit(**patch.get("spec", {}))
+
+
+@pytest.mark.parametrize("saved", [{}, {api.RESUME: "earlier"}])
+def test_restored_policy_reboots_nothing_until_it_is_resumed(saved):
+    cluster = Cluster(pending="")
+    meta = replace(cluster.policy.metadata, uid="copy", annotations={ORIGINAL_UID: "uid", **saved})
+    cluster.policy = api.NodeRebootPolicy(metadata=meta, spec=cluster.policy.spec)
+    cluster.set_host("a")
+    cluster.run(HOUR)
+    assert (cluster.status.phase, cluster.created) == ("Stopped", [])
+    assert "restored copy" in cluster.causes()[0]
+    meta.annotations[api.RESUME] = "now"
+    cluster.run()
+    assert (cluster.status.phase, cluster.created) == ("Rebooting", ["a"])
 
 
 def test_idle_policy_writes_nothing():
