@@ -38,7 +38,9 @@ NOT_AS_RELEASED = "no longer as in the release: "
 PERMISSIONS_LOST = "permissions not carried over: "
 PUT_BACK = "deleted on this host, and put back: "
 REWOUND = "changed since the backup, and rewound as configuration: "
+PODS_REWOUND = "EdgeCore's Pods are those of the backup, and may differ from the cluster's"
 DATA_WARNINGS = (
+    PODS_REWOUND,
     PERMISSIONS_LOST,
     PUT_BACK,
     REWOUND,

@@ -6,7 +6,7 @@ from collections.abc import Callable, Sequence
 
 from beehive.api.version import same
 from beehive.errors import RejectedError, UnavailableError
-from modules.upgrader.host.health.probes import CONNECTED, CannotRunError, NotApplicableError, ProbeSpec
+from modules.upgrader.host.health.probes import CONNECTED, LEASE, CannotRunError, NotApplicableError, ProbeSpec
 from modules.upgrader.host.host import Host
 from modules.upgrader.host.names import keadm_log
 from modules.upgrader.host.services.service import EndCause, Service, Status, describe_exit
@@ -181,6 +181,7 @@ class _Health:
         """The probes that have not passed yet, with their last error."""
         self._failures = dict.fromkeys(probes, 0)
         """Consecutive failures of each probe since it last passed."""
+        self._passed_at: dict[ProbeSpec, float] = {}
 
     def wait_until_passing(self) -> None:
         """Wait until each probe has passed once."""
@@ -221,10 +222,13 @@ class _Health:
             self._due[probe] = time.monotonic() + self._probing.period
             if error is None:
                 self._failures[probe] = 0
+                self._passed_at[probe] = time.monotonic()
                 continue
             self._failures[probe] += 1
             count = self._failures[probe]
-            if count >= self._probing.failure_threshold:
+            # After any break, such as a restart of CloudCore, EdgeCore waits for two heartbeats before it reconnects.
+            may_reconnect = probe.kind == LEASE and time.monotonic() - self._passed_at[probe] < self._probing.timeout
+            if count >= self._probing.failure_threshold and not may_reconnect:
                 _check(self._host, self._version, self._first)  # If the service has exited, report that instead.
                 raise RejectedError(f"{self._version} failed probe {probe.name} {count} times in a row: {error.reason}")
 

@@ -7,11 +7,12 @@ from typing import TYPE_CHECKING, Literal, NamedTuple
 
 from beehive.api.work import Work
 from beehive.errors import RejectedError
-from modules.upgrader.attempt.change import Restorer
+from modules.upgrader.attempt.change import Point, Restorer
 from modules.upgrader.attempt.executor import Attempt, Workflow
 from modules.upgrader.attempt.kind import Kind
 from modules.upgrader.attempt.record import Goal, all_records
 from modules.upgrader.host.layout import Layout
+from modules.upgrader.presets import EDGECORE, preset_of
 
 if TYPE_CHECKING:
     from modules.upgrader.kinds.pull.kind import PullStep
@@ -104,6 +105,8 @@ def kind_of(layout: Layout, goal: Goal) -> Kind:
 
 def workflow_of(attempt: Attempt) -> Workflow:
     """Return the workflow of the attempt's kind, for the executor."""
+    from modules.upgrader.attempt.service_workflow import ServiceWorkflow
+
     layout = attempt.host.layout
     plan = attempt.record.plan
     restorer = Restorer()
@@ -111,7 +114,17 @@ def workflow_of(attempt: Attempt) -> Workflow:
         from modules.upgrader.kinds.configuration.later_settings import LaterSettings
 
         restorer = LaterSettings(attempt)
-    return kind_of(layout, plan).workflow(attempt, restorer)
+    workflow = kind_of(layout, plan).workflow(attempt, restorer)
+    changes_edgecore = plan.changes_program and preset_of(attempt.host.config.target) == EDGECORE
+    if changes_edgecore and isinstance(workflow, ServiceWorkflow):
+        workflow.change.extra_steps.append((Point.VERIFIED, lambda: _put_back_dropped_values(attempt)))
+    return workflow
+
+
+def _put_back_dropped_values(attempt: Attempt) -> None:
+    from modules.upgrader.kinds.configuration.dropped_values import put_back
+
+    put_back(attempt)
 
 
 def installer_of(layout: Layout) -> "Installer":

@@ -12,7 +12,7 @@ from pathlib import Path
 
 from msgspec.structs import replace
 
-from beehive.api.remarks import NOT_ALL_KEPT, REPLACED_FILES, REWOUND, find_remarks
+from beehive.api.remarks import NOT_ALL_KEPT, PODS_REWOUND, REPLACED_FILES, REWOUND, find_remarks
 from beehive.api.version import numbers, same
 from beehive.errors import BeehiveError, RejectedError
 from modules.upgrader.attempt.executor import Attempt, Part
@@ -34,6 +34,8 @@ from modules.upgrader.host.pathset.restore import Restorer
 from modules.upgrader.host.program.keadm import sweep_keadm
 from modules.upgrader.host.program.target import program_of
 from modules.upgrader.host.services.service import Unit
+from modules.upgrader.presets import EDGECORE, preset_of
+from modules.upgrader.versions.edgecore_objects import carry_objects
 from modules.upgrader.versions.restore_plan import Occasion, RestorePlanner, describe_refusals, outgoing_on_request
 from modules.upgrader.versions.section import RUNNING, VersionSection
 from modules.upgrader.versions.tree_plans import Outgoing
@@ -90,13 +92,27 @@ class Restore(Part):
             raise
         if has_trees:
             self._complete_trees()
-        left = "; ".join((*self._rewound(), *self._planner.remarks()))
+        of_pods = [] if self._keep_pods() else [PODS_REWOUND]
+        left = "; ".join((*of_pods, *self._rewound(), *self._planner.remarks()))
         self.record = self.record.with_section(VersionSection, left=left)
         if problem := misplaced_unit(backup, self.host.service):
             raise RejectedError(problem)
         self._complete_unit(unit)
         if self._planner.refusals:
             self.record = replace(self.record, rollback_error=describe_refusals(self._planner.refusals))
+
+    def _keep_pods(self) -> bool:
+        """Keep the objects of the first EdgeCore database that the attempt replaced. Return False if they are lost."""
+        database = self.layout.database
+        if database is None or preset_of(self.host.config.target) != EDGECORE:
+            return True
+        disk = covered.disk_of(self.layout)
+        path = disk.real(self.layout.origin(database))
+        replaced = self._aside().directory / path.lstrip("/")
+        is_rewound = covered.DATABASE in self._changed_roles or replaced.exists()
+        if not is_rewound or disk.untrusted_link(self.layout.origin(database)):
+            return True
+        return carry_objects(replaced, Path(disk.at(path)))
 
     def _rewound(self) -> list[str]:
         """Return the recorded remark on rewound settings, which a repeated restore could no longer work out."""

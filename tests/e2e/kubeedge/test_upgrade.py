@@ -92,7 +92,11 @@ def test_real_edgecore_is_upgraded_and_taken_back(cluster, workstation, installe
     edge.type("keadm backup edge")
     workstation.type(f"beehive job create again --version {NEW} --nodes edge-7 --yes; beehive job watch again")
     assert_runs(cluster, edge, NEW)
+    cluster.run_pod("later", "edge-7")
+    of_later = 'labels."io.kubernetes.pod.name"==later'
+    later = edge.containers(of_later)
     record_property("transcript", edge.type("beehive keadm rollback edge"))
+    assert edge.containers(of_later) == later != set(), "a Pod that is newer than the backup keeps running"
     assert_runs(cluster, edge, OLD)
     assert cloudcore.displaced_sessions("edge-7") == displaced
     assert edge.containers() == containers

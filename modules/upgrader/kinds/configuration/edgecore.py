@@ -64,6 +64,12 @@ class EdgeCore(Program):
             raise RejectedError(f"EdgeCore {self.sources.version} accepts {_IGNORED[-1]}, but does not use it")
         return super().assign(own, keys, value)
 
+    def check_edit(self, before: Tree, after: Tree) -> None:
+        old, new = (_essentials(self.effective(own)) for own in (before, after))
+        for keys, value in old.items():
+            if value and value != new[keys]:
+                raise RejectedError(f"{show(keys)}: with this value, EdgeCore would no longer run this Node's Pods")
+
     def caveats(self, before: Effective, effective: Effective, fields: Sequence[Keys]) -> Iterator[str]:
         for keys in fields:
             if not self._is_known_to_exist(keys, before):
@@ -87,6 +93,21 @@ class EdgeCore(Program):
         address, port = (effective.get((*_KUBELET, name)) for name in ("address", "readOnlyPort"))
         is_served = effective.get(("modules", "edged", "enable")) and port
         return f"{listener_url('http', str(address), port)}/configz" if is_served else ""
+
+
+def _essentials(effective: Effective) -> dict[Keys, object]:
+    """Return what ties EdgeCore to its Node and its Pods. The probes follow these fields, and so cannot judge them.
+
+    EdgeCore starts no Pod until its own port answers on localhost, and CloudCore does not fill a new database.
+    """
+    switches = (("modules", module, "enable") for module in ("edged", "edgeHub"))
+    address = (*_KUBELET, "address")
+    database = ("database", "dataSource")
+    essentials: dict[Keys, object] = {
+        address: effective.get(address) in ("127.0.0.1", "::1", "0.0.0.0", "::", ""),  # noqa: S104 - nothing is bound
+        database: str(effective.get(database)).removeprefix("file:").partition("?")[0],
+    }
+    return essentials | {keys: bool(effective.get(keys)) for keys in (*switches, (*_KUBELET, "readOnlyPort"))}
 
 
 def _is_kubelet_pointer(keys: Keys) -> bool:

@@ -175,6 +175,9 @@ class Program:
             return RejectedError(f"{self.sources.name} would use {shown} instead")
         return RejectedError(f"{origin} sets {schema.show(keys)}; remove it there, or give it a value")
 
+    def check_edit(self, _before: Tree, _after: Tree) -> None:
+        """Raise RejectedError if the program would stop doing its work in a way that no probe notices."""
+
     def caveats(self, _before: Effective, _effective: Effective, _fields: Sequence[Keys]) -> Iterator[str]:
         """Yield what these rules cannot establish about the fields of a job."""
         yield f"not verified: that {self.sources.name} uses these values; Beehive knows only its file"

@@ -72,7 +72,9 @@ def edit_of(host: Host, config: ConfigPlan, program: Program, content: bytes) ->
     with name_file_in_errors(config.location.path):
         if config.restores:
             return editing.undo(content, _earlier_edit(host.layout, config), rules)
-        return editing.update(content, config.fields, rules)
+        edit = editing.update(content, config.fields, rules)
+        program.check_edit(tree.load(edit.before), tree.load(edit.after))
+        return edit
 
 
 def _earlier_edit(layout: Layout, config: ConfigPlan) -> Edit:
