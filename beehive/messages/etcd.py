@@ -28,4 +28,12 @@ class QuorumEvaluated(Event, frozen=True, kw_only=True, gc=False, tag="etcd.memb
     versions: tuple[str, ...] = ()
     """The version of etcd on each member. It is empty for one that did not respond."""
     silent_nodes: tuple[str, ...] = ()
-    """The Nodes whose member is in the member list, but did not respond."""
+    """The Nodes whose member did not respond, or is missing from the member list."""
+    doubtful_nodes: tuple[str, ...] = ()
+    """The Nodes whose member does not count towards the quorum because of a finding."""
+    spares_healthy_voter: bool = False
+    """Whether any one of the healthy voters may go down, even if other Nodes are critical."""
+
+    def lacks_spare(self) -> bool:
+        """Return whether it is known that etcd cannot do without one of its healthy voters."""
+        return self.known and bool(self.critical_nodes) and not self.spares_healthy_voter

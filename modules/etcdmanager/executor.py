@@ -63,6 +63,7 @@ class Executor:
             float(config.learner_stall_timeout), config.promotion_lag, config.promote_learners is not False
         )
         self.memory = Memory()
+        self.nodes_in_jobs: frozenset[str] = frozenset()
         self.shared: Mapping[str, str] | None = None
         """The data of the report's ConfigMap, or None until it has been read."""
 
@@ -86,6 +87,7 @@ class Executor:
         probed = await self._etcd.probe_cluster(nodes, removals, self.memory.leaving)
         now = self._environment.now()
         listing = probed.listing
+        probed = ProbeResult(msgspec.structs.replace(probed.observed, nodes_in_jobs=self.nodes_in_jobs), listing)
         # With one process on each server, add what the others have stored about their own members' links.
         if self._config.local_endpoint:
             probed = ProbeResult(with_shared_links(probed.observed, self.shared or {}, began), listing)

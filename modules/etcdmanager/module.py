@@ -11,7 +11,7 @@ from collections.abc import Iterable, Mapping
 import anyio
 import msgspec
 
-from beehive.api.node import Node
+from beehive.api.node import CORDON, Node
 from beehive.environment import Environment
 from beehive.errors import PeerFailedError, RejectedError, RequestTimeoutError, UnavailableError
 from beehive.message import Envelope
@@ -261,6 +261,9 @@ class EtcdManager:
         executor.memory = recall(executor.memory, states(cycle.conditions()))
         manages_learners = bool(self.config.promote_learners) and not cycle.observing
         executor.limits = msgspec.structs.replace(executor.limits, managed=manages_learners)
+        executor.nodes_in_jobs = frozenset(
+            name for name, node in cycle.nodes.items() if CORDON in (node.metadata.annotations or {})
+        )
 
         names = {name: self._member_of(node) for name, node in cycle.nodes.items()}
         removals = self._removal_requests(cycle, done=False)

@@ -209,7 +209,7 @@ def why_not_remove(member: Member, observed: ClusterSnapshot, known: Facts) -> s
     """Return why the member cannot be removed now, or None if it can.
 
     A remaining voter without a Node counts as unhealthy even if it responds, because nothing manages it. So does one
-    with a finding.
+    with a finding, and one that a job may be about to stop.
     """
     if not known.has_quorum:
         is_half_dead = len(known.voters) == 2 and known.responding_voters == 1
@@ -221,10 +221,12 @@ def why_not_remove(member: Member, observed: ClusterSnapshot, known: Facts) -> s
     rest = [voter for voter in known.voters if voter.id != member.id]
     if not rest:
         return "it is the only voter"
-    named = nodes_of(observed)
+    named = {name for name, nodes in nodes_of(observed).items() if observed.nodes_in_jobs.isdisjoint(nodes)}
     healthy = sum(voter.id in known.alive and voter.id not in known.doubtful and voter.name in named for voter in rest)
     if healthy < majority(len(rest)):
-        return f"{healthy} of the {len(rest)} remaining voters would be healthy, and {majority(len(rest))} are needed"
+        why = f"{healthy} of the {len(rest)} remaining voters would be healthy, and {majority(len(rest))} are needed"
+        in_jobs = ", ".join(sorted(observed.nodes_in_jobs))
+        return f"{why}; a job is in progress on {in_jobs}" if in_jobs else why
     return None
 
 

@@ -144,6 +144,8 @@ class ClusterSnapshot(Struct, frozen=True):
     """Whether the observer has a CA file for the peer ports."""
     why_not_compared: str = ""
     """Why the members' data could not be compared."""
+    nodes_in_jobs: frozenset[str] = frozenset()
+    """The Nodes on which a job is in progress, so that their members may stop at any moment."""
 
 
 class Facts(Struct, frozen=True):

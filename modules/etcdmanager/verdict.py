@@ -64,7 +64,6 @@ def verdict(report: Report, node_selector: Mapping[str, str], read_at: float = m
         return no_verdict(report.unknown, selector, nodes)
     observed_at = min(probed_at(report), read_at)
     critical = {*report.critical_nodes, *(name for name, row in rows if row.may_go_down == "no")}
-    responding = {name for name, row in rows if row.db_size is not None}  # Only a member's response gives its size.
     return QuorumEvaluated(
         critical_nodes=tuple(sorted(critical)),
         reason=report.unknown or report.may_go_down,
@@ -75,8 +74,21 @@ def verdict(report: Report, node_selector: Mapping[str, str], read_at: float = m
         observed_at=observed_at,
         valid_until=observed_at + lifetime(report),
         versions=tuple(row.version for row in report.members if row.id),
-        silent_nodes=tuple(sorted({name for name, row in rows if row.id} - responding)),
+        silent_nodes=_silent_nodes(rows),
+        doubtful_nodes=tuple(sorted({name for name, row in rows if row.is_doubtful})),
+        spares_healthy_voter=report.may_go_down.startswith("Yes"),
     )
+
+
+def _silent_nodes(rows: list[tuple[str, MemberLine]]) -> tuple[str, ...]:
+    """Return the Nodes whose member did not respond or is not listed.
+
+    A member that is not listed does not count while an orphan responds, which the Node may run or use instead.
+    """
+    responding = {name: row for name, row in rows if row.db_size is not None}  # Only a response gives the size.
+    has_orphan = any(row.node == "-" for row in responding.values())
+    expected = {name for name, row in rows if row.id or (row.member != "-" and not has_orphan)}
+    return tuple(sorted(expected - responding.keys()))
 
 
 def _nodes_of(row: MemberLine) -> set[str]:

@@ -108,8 +108,7 @@ class Notifier:
             return bool(self._config.urls_file)
         before = self._quorum
         self._quorum = event
-        lacks_spare = event.known and bool(event.critical_nodes)
-        self._spare_lost_at = (self._spare_lost_at or self._environment.now()) if lacks_spare else None
+        self._spare_lost_at = (self._spare_lost_at or self._environment.now()) if event.lacks_spare() else None
         return before is None or before.critical_nodes != event.critical_nodes
 
     async def _reconcile(self, is_stale: bool) -> bool:

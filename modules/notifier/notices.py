@@ -217,7 +217,7 @@ def about_etcd(quorum: QuorumEvaluated | None) -> Iterator[Notice]:
     if quorum is None or not quorum.known or not quorum.voters:
         return
     command = "beehive etcd status"
-    if quorum.critical_nodes:
+    if quorum.lacks_spare():
         cause = f"The quorum needs {listed(list(quorum.critical_nodes))}. {quorum.reason}"
         title = "etcd has lost its spare member"
         may_never_have_had_one = quorum.voters < 3

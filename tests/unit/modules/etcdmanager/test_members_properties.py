@@ -29,6 +29,7 @@ BUSY_PROBE = Probe(problem="busy", state=BUSY)
 FAULTS = (
     "dead", "hung", "busy", "alien", "unstarted", "disagrees", "no leader", "ex-leader", "lags", "alarm", "corrupt",
     "nameless", "namesake", "no node", "node of nothing", "two nodes", "wish", "wish", "snapshot", "told", "unfenced",
+    "job",
 )  # fmt: skip
 
 
@@ -74,6 +75,8 @@ def spoil(
     elif fault in ("snapshot", "told"):
         in_flight = frozenset({number}) if fault == "snapshot" else frozenset()
         more["progress"] = Progress(dict.fromkeys(members, 100), in_flight)
+    elif fault == "job":
+        more["nodes_in_jobs"] = frozenset({f"s-{number}"})
     elif fault == "unfenced":
         more["fenced"] = False
 
@@ -142,7 +145,8 @@ def check_orders_keep_a_live_majority(found: list[tuple[ClusterSnapshot, Evaluat
             rest = [one for one in known.voters if one.id != member.id]
             assert action.id != known.leader
             assert rest
-            assert sum(one.id in known.alive for one in rest) >= majority(len(rest))
+            staying = [one for one in rest if f"s-{one.id}" not in look.nodes_in_jobs]
+            assert sum(one.id in known.alive for one in staying) >= majority(len(rest))
         else:
             assert isinstance(action, MoveLeader)
             assert state_of(member, look) == ANSWERED
@@ -219,5 +223,5 @@ def test_verdict_names_the_nodes_whose_member_is_silent(look: ClusterSnapshot) -
     silent = verdict(report(look, evaluated(look), ReportContext(NOW, "me")), {}).silent_nodes
     for node, name in look.nodes.items():
         states = [state_of(one, look) for one in look.members if name and one.name == name]
-        if list(look.nodes.values()).count(name) == 1:
-            assert (node in silent) == (bool(states) and ANSWERED not in states)
+        if states and list(look.nodes.values()).count(name) == 1:
+            assert (node in silent) == (ANSWERED not in states)

@@ -5,7 +5,7 @@ import asyncio
 import pytest
 from msgspec.structs import replace
 
-from beehive.api.node import NodeCondition
+from beehive.api.node import CORDON, NodeCondition
 from beehive.config import Duration
 from beehive.environment import Environment
 from beehive.errors import ConfigError
@@ -336,3 +336,22 @@ async def test_probe_that_outlasts_a_renewal_is_written_unless_the_lease_was_los
             lead(peers, until=0.0 if is_lost and number % 4 == 0 else asyncio.get_running_loop().time() + 10)
             await asyncio.sleep(2)
         assert bool(side.reports) != is_lost
+
+
+@pytest.mark.parametrize(("voters", "in_job", "waits"), [(3, 2, True), (3, 3, False), (5, 2, False)])
+async def test_removal_waits_for_a_job_on_a_node_that_the_rest_would_need(
+    environment: Environment, cluster: ScriptedCluster, voters: int, in_job: int, waits: bool
+) -> None:
+    side = FakeInformer(*(node(f"server-{number}", f"m-{number}") for number in range(1, voters + 1)))
+    for number in range(4, voters + 1):
+        cluster.add(number)
+    side.nodes["server-3"].metadata.annotations["etcd.k3s.cattle.io/remove"] = "true"
+    side.nodes[f"server-{in_job}"].metadata.annotations[CORDON] = "{}"
+    async with alone(EtcdManager(CONFIG, environment), environment=environment) as peers:
+        side.behind(peers)
+        lead(peers)
+        await asyncio.sleep(60)
+        assert (3 in cluster.members) == waits
+        del side.nodes[f"server-{in_job}"].metadata.annotations[CORDON]
+        await asyncio.sleep(30)
+        assert 3 not in cluster.members

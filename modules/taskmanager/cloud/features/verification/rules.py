@@ -18,7 +18,7 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from beehive.api.inventory import target_of
-from beehive.api.kinds import kind_of
+from beehive.api.kinds import disrupts, kind_of
 from beehive.api.kubeadm import NO_WAY_BACK, upgrades_control_plane
 from beehive.api.node import READY_PODS, Node, is_ready, ready_changed_at, version_of
 from beehive.api.nodeupgradejob import DEFAULT_TIMEOUT, FAILURE, IN_PROGRESS, SUCCESSFUL, NodeEntry, NodeUpgradeJob
@@ -26,7 +26,7 @@ from beehive.api.version import same_tag
 from beehive.api.work import work_of
 from beehive.text import some
 from modules.taskmanager import codes
-from modules.taskmanager.cloud.features.etcd.rules import EtcdFacts
+from modules.taskmanager.cloud.features.etcd.rules import EtcdFacts, is_member
 from modules.taskmanager.cloud.features.verification import target_health
 from modules.taskmanager.cloud.rules.entries import moved, since
 from modules.taskmanager.cloud.rules.model import PlanContext
@@ -172,22 +172,36 @@ def _finish_if_stable(
 def _await_etcd_member(
     job: NodeUpgradeJob, entry: NodeEntry, start: float, context: PlanContext
 ) -> tuple[NodeEntry, str | None] | None:
-    """Keep verifying until the Node's etcd member has responded to a probe after `start`, and then return None.
+    """Keep verifying until a probe after `start` has found the Node's etcd member healthy, and then return None.
 
-    A member that stays silent fails the entry without a rollback, because it may have been down before the job. While
-    nothing probes the members, this check is left out, and the quorum gate holds the other etcd Nodes.
+    At the timeout the entry fails without a rollback, because the cause may be older than the job or lie elsewhere.
+    With `allowQuorumLoss`, a Node starts without a report and despite findings, so neither holds it here.
     """
+    name = entry.node_name
     verdict = context.facts(EtcdFacts).quorum
-    if entry.node_name not in (verdict.nodes or ()) or _has_passed(verdict.valid_until or 0.0, context):
+    if not is_member(name, context.nodes, verdict) or not disrupts(job.spec, context.nodes.get(name)):
         return None
-    probed_at = verdict.observed_at or 0.0
-    if probed_at < start:
-        return entry, "waiting for the next probe of the etcd members"
-    if entry.node_name not in verdict.silent_nodes:
-        return None
-    message = "its etcd member does not respond"
+    was_gated = not job.spec.allow_quorum_loss
     deadline = _time_after(start, job.spec.verification().timeout_seconds, context)
-    if probed_at < max(deadline, context.fleet.excused_until(entry.node_name)):
+    deadline = max(deadline, context.fleet.excused_until(name))
+    is_current = verdict.known if verdict.valid_until is None else not _has_passed(verdict.valid_until, context)
+    if is_current:
+        probed_at = math.inf if verdict.observed_at is None else verdict.observed_at
+        if probed_at < start:
+            return entry, "waiting for the next probe of the etcd members"
+        if name in verdict.silent_nodes:
+            message = "its etcd member is missing or does not respond"
+        elif was_gated and name in verdict.doubtful_nodes:
+            message = "its etcd member does not count towards the quorum"
+        else:
+            return None
+        is_overdue = probed_at >= deadline
+    elif was_gated:
+        message = "there is no current report on its etcd member"
+        is_overdue = _has_passed(deadline, context)
+    else:
+        return None
+    if not is_overdue:
         return entry, message
     return _unhealthy(entry, f"{message} (see beehive etcd status); it was not rolled back", context), None
 

@@ -154,3 +154,35 @@ async def test_node_is_verified_only_once_its_member_responds_again(
             await probe("a")
         await probe()
         assert phases(cluster.status()) == {"a": result}
+
+
+@pytest.mark.parametrize("trouble", ["stale", "blind", "doubtful"])
+@pytest.mark.parametrize(
+    ("allowed", "probes", "result"),
+    [(False, 10, "Successful"), (False, 30, "Failure/NodeUnhealthy"), (True, 30, "Successful")],
+)
+async def test_node_that_the_gate_checked_needs_proof_that_its_member_is_healthy(
+    environment: Environment, trouble: str, allowed: bool, probes: int, result: str
+) -> None:
+    cluster = with_member(environment)
+
+    async def probe(state: str = "healthy") -> None:
+        await cluster.advance(14)
+        fields = {"voters": 3, "observed_at": environment.now(), "valid_until": environment.now() + 55}
+        changes = {"healthy": fields, "blind": {"known": False}, "doubtful": {**fields, "doubtful_nodes": ("a",)}}
+        if state != "stale":
+            cluster.peers.publish(QuorumEvaluated(critical_nodes=(), nodes=("a",), **changes[state]))
+        await cluster.advance(2)
+
+    async with cluster.run_controller():
+        cluster.apply("a", "b", concurrency=2, allow_quorum_loss=allowed)
+        await probe()
+        await cluster.until(lambda: len(cluster.started()) == 2, "both may go")
+        await probe(trouble)
+        for name in "ab":
+            await cluster.deliver(name, success(uid=cluster.store.jobs["north"].metadata.uid))
+        for _ in range(probes):
+            await probe(trouble)
+        assert (phases(cluster.status())["a"] == "Successful") == allowed
+        await probe()
+        assert phases(cluster.status()) == {"a": result, "b": "Successful"}

@@ -108,7 +108,8 @@ def test_quorum_does_not_hold_back_the_agents_own_upgrade(target, phase):
 
 
 @pytest.mark.virtual_time
-async def test_agent_is_upgraded_without_a_cordon_and_has_its_own_history(environment):
+@pytest.mark.parametrize("role", [{}, {ETCD_LABEL: "true"}], ids=["edge", "unobserved etcd"])
+async def test_agent_is_upgraded_without_a_cordon_and_has_its_own_history(environment, role):
     cluster = Cluster(environment, "a")
     cluster.connect("a", features=FEATURES)
     async with cluster.run_controller():
@@ -117,7 +118,7 @@ async def test_agent_is_upgraded_without_a_cordon_and_has_its_own_history(enviro
         job = cluster.apply("a", target="beehive", drain=Drain())
         await cluster.advance()
         assert cluster.started() == [], "the inventory is not on the Node yet"
-        cluster.change_node("a", annotations=annotations(EDGECORE, AGENT), labels={EDGE_LABEL: ""})
+        cluster.change_node("a", annotations=annotations(EDGECORE, AGENT), labels={EDGE_LABEL: "", **role})
         await cluster.until(cluster.started, "the node starts")
         assert (cluster.sent_to_nodes[0][1].spec.target, cluster.is_cordoned("a")) == ("beehive", False)
         await cluster.deliver("a", success(uid=job.metadata.uid, from_version=OLD))
