@@ -160,6 +160,8 @@ class RebootPolicyStatus(Struct, frozen=True, kw_only=True, rename="camel", omit
     """When a host's turn last ended, or the phase or the spec changed, in RFC 3339, UTC."""
     held: bool = False
     """Whether the policy is stopped because it is a restored copy. `beehive reboot-policy resume` releases it."""
+    uid: str = ""
+    """The UID of the policy for which this status was written. It differs in a restored status."""
 
 
 class NodeRebootPolicy(Struct, frozen=True, kw_only=True, rename="camel"):

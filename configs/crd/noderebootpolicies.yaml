@@ -690,6 +690,10 @@ spec:
                   copy. `beehive reboot-policy resume` releases it.
                 type: boolean
                 default: false
+              uid:
+                description: The UID of the policy for which this status was written.
+                  It differs in a restored status.
+                type: string
             default:
               observedGeneration: -1
         x-kubernetes-validations:

@@ -59,7 +59,7 @@ def decide(policy: NodeRebootPolicy, observed: Observed) -> Decision:
     """Return the policy's next status and the changes to its jobs."""
     jobs = _owned_jobs(policy, observed.jobs)
     status = update_records(policy, jobs, observed)
-    status = replace(status, held=_is_held(policy, status))
+    status = replace(status, held=_is_held(policy, status), uid=policy.metadata.uid)
     open_job = next((job for job in jobs.values() if not _has_ended(job)), None)
     if problems := api.policy_problems(policy.spec):
         status = _with_phase(policy, status, api.INVALID, "; ".join(problems), observed.now)
@@ -102,8 +102,8 @@ def decide(policy: NodeRebootPolicy, observed: Observed) -> Decision:
 
 
 def _is_held(policy: NodeRebootPolicy, status: RebootPolicyStatus) -> bool:
-    """Return whether the policy was restored without the status that knew its failed hosts, and not resumed since."""
-    if not policy.status.phase:
+    """Return whether the policy was restored, and not resumed since. A restored status may lack failed hosts."""
+    if policy.status.uid != policy.metadata.uid:
         return is_copy(policy.metadata)
     return status.held and status.resumed == policy.status.resumed
 

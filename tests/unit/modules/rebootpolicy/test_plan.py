@@ -119,10 +119,12 @@ class Cluster:
 
 
 @pytest.mark.parametrize("saved", [{}, {api.RESUME: "earlier"}])
-def test_restored_policy_reboots_nothing_until_it_is_resumed(saved):
+@pytest.mark.parametrize("has_status", [False, True])
+def test_restored_policy_reboots_nothing_until_it_is_resumed(saved, has_status):
     cluster = Cluster(pending="")
     meta = replace(cluster.policy.metadata, uid="copy", annotations={ORIGINAL_UID: "uid", **saved})
-    cluster.policy = api.NodeRebootPolicy(metadata=meta, spec=cluster.policy.spec)
+    status = cluster.status if has_status else api.RebootPolicyStatus()
+    cluster.policy = api.NodeRebootPolicy(metadata=meta, spec=cluster.policy.spec, status=status)
     cluster.set_host("a")
     cluster.run(HOUR)
     assert (cluster.status.phase, cluster.created) == ("Stopped", [])
