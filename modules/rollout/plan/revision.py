@@ -186,8 +186,10 @@ def _begin_revision(
     template = rollout.spec.template
     last_seen = max((revision for revision, _, _ in _list_attempts(rollout, owned, nodes)), default=0)
     releases = rollout.status.releases
-    # After a restore, nodes may have the release from a revision that the status does not know.
-    may_be_behind = status.adopted and rollout.spec.follow is not None and not status.last_job
+    # After a restore, nodes may have the release from a revision that the status does not know. A job that has
+    # only skipped absent hosts has learned nothing about that.
+    has_started = status.last_job and _has_started_any(nodes, status.uid)
+    may_be_behind = status.adopted and rollout.spec.follow is not None and not has_started
     # A version that was only assumed until the hosts had reported is not abandoned, or an undo would take it off.
     has_waited = status.is_auto_suspended or status.reason == RolloutReason.NO_NODE_UPGRADED
     was_assumed = may_be_behind and has_waited and status.failure is None
@@ -206,6 +208,10 @@ def _begin_revision(
         reinstall=_list_changed(nodes, template.version),
         unrecorded_version=status.unrecorded_version,
     )
+
+
+def _has_started_any(nodes: Nodes, uid: str) -> bool:
+    return any(seen.record and seen.record.uid == uid for seen in nodes.values())
 
 
 def _list_abandoned(status: RolloutStatus, coming: str) -> tuple[Revision, ...]:

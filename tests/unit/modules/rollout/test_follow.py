@@ -244,6 +244,17 @@ def lose_cluster(sim, source, backup):
             sim.publish(name)
     if source == "etcd":
         sim.rollouts["north"] = backup
+    if source == "git before the hosts":
+        sim.online.clear()
+        sim.shows_versions = False
+        for name in sim.hosts:
+            sim.register(name)
+        settle(sim)
+        sim.online.update(sim.hosts)
+        sim.shows_versions = True
+        for name in sim.hosts:
+            sim.show_version(name)
+            sim.publish(name)
     sim.reconcile()
     sim.run()
     if source == "yaml":
@@ -252,7 +263,7 @@ def lose_cluster(sim, source, backup):
         sim.run()
 
 
-@pytest.mark.parametrize("source", ["etcd", "yaml", "git"])
+@pytest.mark.parametrize("source", ["etcd", "yaml", "git", "git before the hosts"])
 @pytest.mark.parametrize("via", [None, [SECOND]])
 def test_undo_that_only_the_hosts_remember_holds_until_a_later_release(source, via):
     sim = following(via=via)
@@ -270,7 +281,7 @@ def test_undo_that_only_the_hosts_remember_holds_until_a_later_release(source, v
     assert sim.versions() == {FOURTH: 3}
 
 
-@pytest.mark.parametrize("source", ["etcd", "yaml", "git"])
+@pytest.mark.parametrize("source", ["etcd", "yaml", "git", "git before the hosts"])
 @pytest.mark.parametrize("has_undo", [False, True])
 def test_release_that_only_its_canary_remembers_can_go_on_or_be_undone(source, has_undo):
     sim = following()
