@@ -160,7 +160,7 @@ def _about_rollout(rollout: NodeRollout, objects: Objects, broken: Sequence[str]
     describe = f"beehive rollout describe {rollout.metadata.name}"
     revision = str(status.revision)
     begun_at = parse_time(status.stages[0].start_time or status.progress_time)
-    if begun_at > oldest:
+    if begun_at > oldest and not status.is_auto_suspended:
         cause = _describe_beginning(status)
         yield Notice(f"{uid}/begun", revision, f"{title} has begun", cause, describe, INFO, begun_at)
     ended_at = passed_at(rollout)

@@ -75,9 +75,7 @@ def judge(job: NodeUpgradeJob, objects: Objects, now: float, *, has_failed_nodes
     """Yield the job's problems. `has_failed_nodes` says whether any of its failed nodes is still not repaired."""
     suspension = condition_of(job, "Suspended")
     if job.spec.suspend and suspension.reason == "Held" and not has_ended(job):
-        cause = "it is old or was restored, and starts no node until it is resumed"
-        resume = f"beehive job resume {reference(job)}"
-        yield problem_of(job, Topic.RESTORED, changed_at(job, "Suspended"), cause, resume)
+        yield _describe_held(job, objects)
     elif owner_uid(job) and not is_orphan(job, objects):
         return
     elif job.status.reason == "Invalid":
@@ -90,6 +88,16 @@ def judge(job: NodeUpgradeJob, objects: Objects, now: float, *, has_failed_nodes
         advanced_at = max(_last_result_at(job), changed_at(job, "Suspended", "Failed", "Complete"))
         if problem := find_standstill(job, (job,), advanced_at, objects, now) or _find_still_away(job, objects, now):
             yield problem
+
+
+def _describe_held(job: NodeUpgradeJob, objects: Objects) -> Problem:
+    since = changed_at(job, "Suspended")
+    if is_orphan(job, objects):
+        cause = "it belonged to an earlier rollout or policy, and would run without its checks, even after an undo"
+        problem = problem_of(job, Topic.RESTORED, since, cause, f"beehive job delete {reference(job)}")
+        return replace(problem, summary="should be deleted")
+    cause = "it is old or was restored, and starts no node until it is resumed"
+    return problem_of(job, Topic.RESTORED, since, cause, f"beehive job resume {reference(job)}")
 
 
 def _find_still_away(job: NodeUpgradeJob, objects: Objects, now: float) -> Problem | None:

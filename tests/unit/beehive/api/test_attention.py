@@ -10,7 +10,7 @@ from beehive.api.kinds import REBOOTS, decode_spec
 from beehive.api.meta import Condition
 from beehive.api.node import CONTROL_PLANE_LABEL
 from beehive.api.noderebootpolicy import NodeRebootPolicy, RebootPolicySpec
-from beehive.api.noderollout import StageStatus
+from beehive.api.noderollout import UID_LABEL, StageStatus
 from beehive.api.nodeupgradejob import DisruptionBudget, JobStatus, LabelSelector, Window
 from beehive.environment import rfc3339
 from modules.notifier import marks, notices
@@ -64,6 +64,17 @@ def test_work_is_reported_ten_minutes_after_its_explanation_has_ended(case):
     work, explained, topic = CASES[case]
     assert topics(explained + 8 * MINUTE, work) == []
     assert topics(explained + 11 * MINUTE, work) == [f"north {topic}"]
+
+
+@pytest.mark.parametrize(("labels", "verb"), [({}, "resume"), ({UID_LABEL: "lost"}, "delete")])
+def test_restored_job_is_to_be_resumed_only_if_nothing_has_owned_it(labels, verb):
+    held = Condition(type="Suspended", status="True", reason="Held", last_transition_time=THEN)
+    work = job(suspend=True)
+    work = replace(
+        work, metadata=replace(work.metadata, labels=labels), status=replace(work.status, conditions=(held,))
+    )
+    (problem,) = find_problems(objects_of(work), START)
+    assert problem.command == f"beehive job {verb} north"
 
 
 def test_suspension_explains_any_time():

@@ -32,6 +32,14 @@ def test_new_leader_sends_what_is_due_and_nothing_old(tmp_path):
     in_virtual_time(scenario)
 
 
+@pytest.mark.parametrize("held", [False, True])
+def test_held_rollout_has_not_begun(tmp_path, held):
+    cluster = Cluster(tmp_path)
+    cluster.set_status(2, held=held)
+    news = about_news(Objects(rollouts=[cluster.rollout]), [], START)
+    assert [notice.title.endswith("has begun") for notice in news] == ([] if held else [True])
+
+
 @pytest.mark.parametrize("has_record", [False, True])
 def test_slow_first_list_repeats_no_old_message(tmp_path, has_record):
     cluster = Cluster(tmp_path)
