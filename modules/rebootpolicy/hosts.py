@@ -1,5 +1,6 @@
 """Judge the hosts of a policy: which of them may be rebooted, and what has become of those that it has started."""
 
+import re
 from collections.abc import Iterable, Mapping
 
 from msgspec.structs import replace
@@ -8,13 +9,14 @@ from beehive.api import noderebootpolicy as api
 from beehive.api import noderollout
 from beehive.api import nodeupgradejob as job_api
 from beehive.api.inventory import Inventory, inventory_of, is_connected
+from beehive.api.last_change import last_change_on
 from beehive.api.node import Node, hold_of, is_ready
-from beehive.api.noderebootpolicy import HostRecord, StuckHost
+from beehive.api.noderebootpolicy import HostRecord, HostSoak, StuckHost
 from beehive.api.noderollout import NodeRollout
 from beehive.api.nodeupgradejob import NodeEntry
 from beehive.api.reasons import ReasonCode
 from beehive.api.rollout_records import installation_key, installation_on, reason_of
-from beehive.environment import rfc3339
+from beehive.environment import parse_time, rfc3339
 
 RETRY_DELAY = 3600.0
 """Seconds after which a host whose turn has ended without a reboot gets another."""
@@ -114,6 +116,19 @@ def record_of(entry: NodeEntry, job_number: int) -> HostRecord | None:
     if entry.phase == job_api.SKIPPED or entry.reason_code in _HARMLESS_FAILURES:
         return record if entry.reason_code in _ORDINARY_SKIPS else replace(record, message=reason_of(entry))
     return replace(record, state=api.FAILED, message=reason_of(entry), was_down=entry.phase == job_api.UNKNOWN)
+
+
+def recall(node: Node, policy: str, now: float) -> HostRecord | None:
+    """Return a record if the Node shows a reboot by a policy of this name, unless it is long ago and the host works."""
+    change = last_change_on(node)
+    if change is None or not re.fullmatch(r"\d++-[0-9a-f]{5}", change.job.removeprefix(f"nrj/{policy}-")):
+        return None
+    ended = min(max(0, parse_time(change.ended)), now)
+    inventory = inventory_of(node)
+    if now - ended - _REST_SECONDS > change.pause_seconds and inventory and _is_healthy(node, inventory):
+        return None
+    since = rfc3339(ended)
+    return HostRecord(name=node.metadata.name, job=0, state=api.SETTLED, since=since, soak=HostSoak(since=since))
 
 
 def as_lost(record: HostRecord, now: float) -> HostRecord:

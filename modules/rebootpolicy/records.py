@@ -46,10 +46,11 @@ def update_records(
     last_job = max((policy.status.last_job, *jobs))
     newest_job = jobs.get(last_job)
     entries = (newest_job.status.node_status or ()) if newest_job else ()
-    records = _learn_from_job(policy.status.hosts or (), entries, last_job, observed.now)
+    known = (policy.status.hosts or ()) if policy.status.phase else _recall(policy, observed)
+    records = _learn_from_job(known, entries, last_job, observed.now)
     resume_request = (policy.metadata.annotations or {}).get(api.RESUME, policy.status.resumed)
     is_resumed = resume_request != policy.status.resumed  # Each new value of the annotation is a request.
-    stored = {record.name: record for record in policy.status.hosts or ()}
+    stored = {record.name: record for record in known}
     kept = []
     for name, record in sorted(records.items()):
         current = hosts.refresh(record, observed.nodes, observed.now)
@@ -66,6 +67,12 @@ def update_records(
     return replace(
         policy.status, last_job=last_job, resumed=resume_request, resumed_job=resumed_job, hosts=tuple(kept) or None
     )
+
+
+def _recall(policy: NodeRebootPolicy, observed: Observed) -> Sequence[HostRecord]:
+    """Return a new policy's first records, which are about the hosts of a deleted policy of its name."""
+    found = (hosts.recall(observed.nodes[name], policy.metadata.name, observed.now) for name in observed.selected)
+    return sorted(filter(None, found), key=lambda record: record.since)[-_MAX_RESTING:]
 
 
 def _is_needed(record: HostRecord, node: Node | None) -> bool:

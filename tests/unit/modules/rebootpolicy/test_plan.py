@@ -10,6 +10,7 @@ from beehive.api.attention.policies import share_nodes
 from beehive.api.copies import ORIGINAL_UID
 from beehive.api.installation import Installation
 from beehive.api.inventory import AGENT_CONNECTED, INVENTORY, Inventory, encoded
+from beehive.api.last_change import LAST_CHANGE, LastChange
 from beehive.api.meta import Condition, ObjectMeta
 from beehive.api.node import NodeCondition
 from beehive.api.noderollout import OWNER_SELECTOR, RolloutStatus, StageStatus
@@ -453,3 +454,31 @@ def test_job_stays_during_its_pause_for_other_jobs_to_see():
     assert cluster.jobs
     cluster.run(601)
     assert not cluster.jobs
+
+
+@pytest.mark.parametrize(
+    ("job", "hours_ago", "is_up", "waits"),
+    [
+        ("monthly", 1, False, True),
+        ("monthly", 48, False, True),
+        ("monthly", 0, True, True),
+        ("monthly", 1, True, False),
+        ("other", 1, False, False),
+    ],
+)
+def test_recreated_policy_awaits_the_host_that_it_has_rebooted(job, hours_ago, is_up, waits):
+    cluster = Cluster(pauseSeconds=600)
+    name = cluster.job.metadata.name.replace("monthly", job)
+    change = LastChange(job=f"nrj/{name}", uid="job", ended=rfc3339(START - hours_ago * HOUR), is_of_host=True)
+    cluster.set_host(
+        "a", is_pending=False, is_up=is_up, annotations={LAST_CHANGE: msgspec.json.encode(change).decode()}
+    )
+    cluster.jobs.clear()
+    cluster.policy = api.NodeRebootPolicy(
+        metadata=replace(cluster.policy.metadata, uid="new"), spec=cluster.policy.spec
+    )
+    cluster.run()
+    assert bool(cluster.jobs) != waits
+    cluster.set_host("a", is_pending=False)
+    cluster.run(HOUR)
+    assert cluster.job.spec.node_names == ("b", "c")
