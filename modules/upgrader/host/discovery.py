@@ -22,6 +22,7 @@ from modules.upgrader.config import Config, Target
 from modules.upgrader.host.health.probes import CONNECTED, HTTP, LEASE, ProbeSpec, spec_of
 from modules.upgrader.host.kubernetes import kubeadm
 from modules.upgrader.host.layout import Layout
+from modules.upgrader.host.services.command_line import directory_of, environment_files, environment_of, expand
 from modules.upgrader.host.services.service import Service, ServiceManager, Unit
 
 _EDGECORE_PORT = 10350
@@ -55,7 +56,7 @@ def _of_edgecore(config: Config, services: ServiceManager) -> Target:
         target = replace(target, executable=_program(config, unit, presets.EDGECORE))
     if not _is(target, presets.EDGECORE):
         return target
-    config_in_unit = flag(unit.argv, "--config")
+    config_in_unit = _config_flag(unit, Layout(config))
     if has_default_config and config_in_unit.startswith("/"):
         target = replace(target, config=config_in_unit)
     if target.database == default.database and target.config:
@@ -63,6 +64,16 @@ def _of_edgecore(config: Config, services: ServiceManager) -> Target:
         database = source.removeprefix("file:").partition("?")[0]  # The source may be a URI with options.
         target = replace(target, database=database or default.database)
     return target
+
+
+def _config_flag(unit: Unit, layout: Layout) -> str:
+    """Return the file that the unit gives to EdgeCore, with its variables expanded, or an empty string."""
+    words = unit.argv
+    with contextlib.suppress(OSError):
+        words = tuple(expand(words, environment_of(unit, environment_files(unit, layout))))
+    path = flag(words, "--config")
+    is_wrapped = PurePosixPath(unit.starts).name != presets.EDGECORE  # A wrapper may change the directory.
+    return str(PurePosixPath(directory_of(unit), path)) if path and not is_wrapped else path
 
 
 def _program(config: Config, unit: Unit, name: str) -> str:

@@ -208,3 +208,18 @@ def test_disk_that_fills_during_the_soak_does_not_prevent_the_rollback(host):
         host.machine.path("/filler").unlink()
     assert host.record().result.code == "RolledBack", host.explain()
     assert outcome(host).code == "RolledBack"
+
+
+@pytest.mark.exhaustive
+def test_edgecore_that_runs_outside_its_unit_is_refused(host):
+    host.machine.run("systemctl", "stop", "edgecore")
+    host.machine.run("systemd-run", "--unit=by-hand", EDGECORE, "--config", "/etc/kubeedge/config/edgecore.yaml")
+    try:
+        dry_run = ("keadm", "upgrade", "edge", "--toVersion", NEW, "--dry-run")
+        wait_until(lambda: "runs outside" in host.machine.try_run(*dry_run).stderr, "a refusal", 120, host.explain)
+        start(host)
+        report = outcome(host)
+    finally:
+        host.machine.run("systemctl", "stop", "by-hand")
+        host.machine.run("systemctl", "start", "edgecore", "lease")
+    assert (report.code, "runs outside edgecore.service" in report.reason) == ("CheckFailed", True)

@@ -17,7 +17,7 @@ from modules.upgrader.host.kubernetes import kubeadm
 from modules.upgrader.host.pathset.disk import Disk
 from modules.upgrader.host.services.command_line import directory_of
 from modules.upgrader.host.services.service import Service, Unit
-from modules.upgrader.host.services.sharing import sharing_services
+from modules.upgrader.host.services.sharing import process_outside_unit, sharing_services
 
 _EXEC_TIMEOUT = 2.0
 """How long a process that has just started may take to execute the program, from a fork or a wrapper."""
@@ -53,6 +53,15 @@ def check_service(host: Host) -> None:
             f"{setting}.executable or runsFrom"
         )
     _check_sharing(host)
+    _check_only_edgecore(host)
+
+
+def _check_only_edgecore(host: Host) -> None:
+    """Require that no EdgeCore runs outside the unit, because it would keep the port and write to the database."""
+    is_edgecore = presets.preset_of(host.config.target) == presets.EDGECORE
+    if is_edgecore and host.has_systemd and (pid := process_outside_unit(host)):
+        name = host.service.name
+        raise RejectedError(f"EdgeCore runs outside {name}.service; end process {pid}, and run: systemctl start {name}")
 
 
 def _check_program_file(host: Host) -> None:
@@ -124,6 +133,7 @@ def is_kubelet(host: Host) -> bool:
 def check_rollback(host: Host, digest: str) -> None:
     """Require what restoring the program with this digest needs. The service may be down or run anything."""
     _check_unit(host)
+    _check_only_edgecore(host)
     if host.program.digest() != digest:
         check_replaceable(host)
 

@@ -14,7 +14,7 @@ from modules.upgrader.host.host import Host
 from modules.upgrader.host.layout import Layout
 from modules.upgrader.host.services import script
 from modules.upgrader.host.services.command_line import directory_of
-from modules.upgrader.host.services.service import Service
+from modules.upgrader.host.services.service import Service, Status
 
 _UNIT = re.compile(r"/([^/\n]{1,255})\.service$", re.MULTILINE)
 
@@ -48,6 +48,18 @@ def sharing_services(host: Host) -> list[str]:
                     continue  # It is a client, or a task that will end.
             sharing.add(name)
     return sorted(sharing)
+
+
+def process_outside_unit(host: Host) -> int | None:
+    """Return a process of the target's program that stopping the service would not end. Raises UnavailableError."""
+    program = view.real(host.layout.executable)
+    of_unit = {pid for pid, name in processes_of_services() if name == host.service.name}
+    main = host.services.status(host.service).pid  # A kubelet may move itself to another cgroup.
+    for pid in {int(process.name) for process in Path("/proc").glob("[0-9]*")} - of_unit - {main}:
+        # A younger process may be one that Beehive is asking for its version.
+        if _binary_of(pid) == program and host.age(Status(active=True, pid=pid)) > host.config.version_timeout:
+            return pid
+    return None
 
 
 def processes_of_services() -> Iterator[tuple[int, str]]:

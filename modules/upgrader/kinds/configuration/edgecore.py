@@ -1,7 +1,9 @@
 """How EdgeCore reads its configuration: it decodes its file over its defaults, and has no flags for its fields."""
 
 import functools
+import socket
 from collections.abc import Iterator, Sequence
+from pathlib import PurePosixPath
 from typing import Any
 
 from beehive.api.version import numbers
@@ -16,6 +18,7 @@ from modules.upgrader.kinds.configuration.tree import Tree
 _KUBELET = ("modules", "edged", "tailoredKubeletConfig")
 _IGNORED = (*_KUBELET, "crashLoopBackOff", "maxContainerRestartPeriod")
 """EdgeCore accepts this field, but does not hand it to its kubelet."""
+_AT_REGISTRATION = (("modules", "edged", "nodeLabels"), ("modules", "edged", "registerSchedulable"))
 
 
 @functools.cache
@@ -74,6 +77,8 @@ class EdgeCore(Program):
         for keys in fields:
             if not self._is_known_to_exist(keys, before):
                 yield f"not verified: that EdgeCore {self.sources.version} has the field {show(keys)}"
+            if keys[:3] in _AT_REGISTRATION:
+                yield f"{show(keys)} is used only when the Node is first registered"
             module = keys[:2]
             switch = (*module, "enable")
             if keys[0] == "modules" and keys != switch and effective.get(switch) is False:
@@ -99,11 +104,16 @@ def _essentials(effective: Effective) -> dict[Keys, object]:
     """Return what ties EdgeCore to its Node and its Pods. The probes follow these fields, and so cannot judge them.
 
     EdgeCore starts no Pod until its own port answers on localhost, and CloudCore does not fill a new database.
+    Containers keep the volumes of the old root directory. Under another name, EdgeCore replaces the Node's certificate.
     """
     switches = (("modules", module, "enable") for module in ("edged", "edgeHub"))
     address = (*_KUBELET, "address")
     database = ("database", "dataSource")
+    name = ("modules", "edged", "hostnameOverride")
+    volumes = ("modules", "edged", "rootDirectory")
     essentials: dict[Keys, object] = {
+        name: str(effective.get(name) or socket.gethostname()).strip().lower(),
+        volumes: PurePosixPath(str(effective.get(volumes))),
         address: effective.get(address) in ("127.0.0.1", "::1", "0.0.0.0", "::", ""),  # noqa: S104 - nothing is bound
         database: str(effective.get(database)).removeprefix("file:").partition("?")[0],
     }

@@ -198,3 +198,17 @@ def test_paths_come_from_the_host_unless_they_are_set(tmp_path):
     assert (target.executable, target.config, target.database) == ("/edgecore", "/core.yaml", "/data/edge.db")
     explicit = Target(executable="/opt/edgecore", config="/core.yaml", database="/mine.db")
     assert discovery.resolve_paths(Config(root=str(tmp_path), target=explicit), Wrapped()).target == explicit
+
+
+@pytest.mark.parametrize("arguments", ["$OPTS", "--config=${DIR}/core.yaml", "--config core.yaml"])
+def test_configuration_is_the_file_that_systemd_gives_to_edgecore(tmp_path, arguments):
+    (tmp_path / "env").write_text("OPTS=--config /opt/core.yaml\n")
+    services = Wrapped()
+    services.unit = lambda _: Unit(
+        starts="/edgecore",
+        argv=("/edgecore", *arguments.split()),
+        environment="DIR=/opt",
+        environment_files=("/env",),
+        directory="/opt",
+    )
+    assert discovery.resolve_paths(Config(root=str(tmp_path)), services).target.config == "/opt/core.yaml"

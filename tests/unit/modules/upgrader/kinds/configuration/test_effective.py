@@ -238,3 +238,26 @@ def test_values_of_any_program_keep_their_types(tmp_path, content, value, expect
     host = StoppedHost(tmp_path, "broker", {"/b": content}, executable="/x", config="/b")
     assert host.update({"c": value})[1].startswith("not verified: that broker uses")
     assert host.edited.read_text() == expected
+
+
+def edgecore(root):
+    return StoppedHost(root, "edgecore", {"/main": "modules: {edged: {hostnameOverride: a}}"}, "--config=/main")
+
+
+@pytest.mark.parametrize(
+    ("field", "same", "other"),
+    [("hostnameOverride", "A", "b"), ("hostnameOverride", "a", "null"), ("rootDirectory", "/var/lib/kubelet/", "/b")],
+)
+def test_job_cannot_move_the_identity_or_the_volumes_of_edgecore(tmp_path, field, same, other):
+    host = edgecore(tmp_path)
+    host.update({f"modules.edged.{field}": same})
+    with pytest.raises(RejectedError, match=f"{field}: with this value"):
+        host.update({f"modules.edged.{field}": other})
+
+
+@pytest.mark.parametrize(
+    ("field", "is_named"), [("nodeLabels.gpu", True), ("registerSchedulable", True), ("reportEvent", False)]
+)
+def test_field_that_does_not_reach_an_existing_node_is_named(tmp_path, field, is_named):
+    lines = edgecore(tmp_path).update({f"modules.edged.{field}": "false"})
+    assert ("only when the Node is first registered" in "".join(lines)) == is_named
