@@ -66,12 +66,16 @@ def _of_edgecore(config: Config, services: ServiceManager) -> Target:
     return target
 
 
-def _config_flag(unit: Unit, layout: Layout) -> str:
-    """Return the file that the unit gives to EdgeCore, with its variables expanded, or an empty string."""
-    words = unit.argv
+def _expanded(unit: Unit, layout: Layout) -> Unit:
+    """Return the unit with the variables in its command line substituted."""
     with contextlib.suppress(OSError):
-        words = tuple(expand(words, environment_of(unit, environment_files(unit, layout))))
-    path = flag(words, "--config")
+        return replace(unit, argv=tuple(expand(unit.argv, environment_of(unit, environment_files(unit, layout)))))
+    return unit
+
+
+def _config_flag(unit: Unit, layout: Layout) -> str:
+    """Return the file that the unit gives to EdgeCore, or an empty string."""
+    path = flag(_expanded(unit, layout).argv, "--config")
     is_wrapped = PurePosixPath(unit.starts).name != presets.EDGECORE  # A wrapper may change the directory.
     return str(PurePosixPath(directory_of(unit), path)) if path and not is_wrapped else path
 
@@ -102,6 +106,7 @@ def _of_preset(config: Config, services: ServiceManager) -> Target:
     if not target.executable:
         program = _program(config, unit, PurePosixPath(preset.executable).name)
         target = replace(target, executable=program or preset.executable)
+    unit = _expanded(unit, layout)
     is_rancher = bool(preset.data_dir)
     config_flags = ("--config", "-c") if is_rancher else ("--config",)
     config_in_unit = flag(unit.argv, *config_flags)

@@ -9,6 +9,7 @@ from datetime import UTC, datetime
 from http.server import BaseHTTPRequestHandler, HTTPServer
 
 import pytest
+from msgspec.structs import replace
 
 from beehive import config as configuration
 from beehive.errors import ConfigError, UnavailableError
@@ -17,6 +18,7 @@ from modules.upgrader.host import discovery
 from modules.upgrader.host.health.probes import LEASE, NoLeaseError, Prober, ProbeSpec, spec_of
 from modules.upgrader.host.layout import Layout
 from modules.upgrader.host.services.service import Unit
+from modules.upgrader.presets import PRESETS
 
 
 class Handler(BaseHTTPRequestHandler):
@@ -212,3 +214,13 @@ def test_configuration_is_the_file_that_systemd_gives_to_edgecore(tmp_path, argu
         directory="/opt",
     )
     assert discovery.resolve_paths(Config(root=str(tmp_path)), services).target.config == "/opt/core.yaml"
+
+
+@pytest.mark.parametrize("name", ["kubelet", "k3s"])
+def test_configuration_of_a_preset_may_come_from_a_variable(tmp_path, name):
+    services = Wrapped()
+    services.unit = lambda _: Unit(
+        starts=f"/{name}", argv=(f"/{name}", "$ARGS"), environment="ARGS=--config=/opt/own.yaml"
+    )
+    config = Config(root=str(tmp_path), target=replace(PRESETS[name].target, preset=name))
+    assert discovery.resolve_paths(config, services).target.config == "/opt/own.yaml"
