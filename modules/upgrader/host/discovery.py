@@ -61,9 +61,18 @@ def _of_edgecore(config: Config, services: ServiceManager) -> Target:
         target = replace(target, config=config_in_unit)
     if target.database == default.database and target.config:
         source = _setting(read_yaml(Layout(config).below(target.config)), "database.dataSource", "")
-        database = source.removeprefix("file:").partition("?")[0]  # The source may be a URI with options.
-        target = replace(target, database=database or default.database)
+        target = replace(target, database=database_path(source) or default.database)
     return target
+
+
+def database_path(source: str) -> str:
+    """Return the file that EdgeCore's `dataSource` names, which may be a URI with options."""
+    return source.removeprefix("file:").partition("?")[0]
+
+
+def node_name(override: object) -> str:
+    """Return the name of the Node that EdgeCore registers with this `hostnameOverride`."""
+    return str(override or socket.gethostname()).strip().lower()
 
 
 def _expanded(unit: Unit, layout: Layout) -> Unit:
@@ -214,7 +223,7 @@ def edgecore_probes(layout: Layout) -> tuple[ProbeSpec, ...]:
     address = _setting(settings, f"{kubelet}.address", "")
     probes = _healthz(address, _setting(settings, f"{kubelet}.readOnlyPort", _EDGECORE_PORT))
     if layout.database and _setting(settings, "modules.edgeHub.enable", True):
-        node = (_setting(settings, "modules.edged.hostnameOverride", "") or socket.gethostname()).strip().lower()
+        node = node_name(_setting(settings, "modules.edged.hostnameOverride", ""))
         duration = _setting(settings, f"{kubelet}.nodeLeaseDurationSeconds", 0) or _LEASE_DURATION
         probes += (ProbeSpec("cloudcore", LEASE, (str(layout.database), node), max_age=duration * _LEASE_AGE),)
     return probes

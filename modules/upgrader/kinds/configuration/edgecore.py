@@ -1,14 +1,13 @@
 """How EdgeCore reads its configuration: it decodes its file over its defaults, and has no flags for its fields."""
 
 import functools
-import socket
 from collections.abc import Iterator, Sequence
 from pathlib import PurePosixPath
 from typing import Any
 
 from beehive.api.version import numbers
 from beehive.errors import RejectedError
-from modules.upgrader.host.discovery import listener_url
+from modules.upgrader.host.discovery import database_path, listener_url, node_name
 from modules.upgrader.kinds.configuration import edgecore_fields, schema, tree
 from modules.upgrader.kinds.configuration.effective import DEFAULT, Effective, Program
 from modules.upgrader.kinds.configuration.kubelet import runtime_caveats
@@ -112,10 +111,10 @@ def _essentials(effective: Effective) -> dict[Keys, object]:
     name = ("modules", "edged", "hostnameOverride")
     volumes = ("modules", "edged", "rootDirectory")
     essentials: dict[Keys, object] = {
-        name: str(effective.get(name) or socket.gethostname()).strip().lower(),
+        name: node_name(effective.get(name)),
         volumes: PurePosixPath(str(effective.get(volumes))),
         address: effective.get(address) in ("127.0.0.1", "::1", "0.0.0.0", "::", ""),  # noqa: S104 - nothing is bound
-        database: str(effective.get(database)).removeprefix("file:").partition("?")[0],
+        database: database_path(str(effective.get(database))),
     }
     return essentials | {keys: bool(effective.get(keys)) for keys in (*switches, (*_KUBELET, "readOnlyPort"))}
 
