@@ -39,7 +39,13 @@ PERMISSIONS_LOST = "permissions not carried over: "
 PUT_BACK = "deleted on this host, and put back: "
 REWOUND = "changed since the backup, and rewound as configuration: "
 PODS_REWOUND = "EdgeCore's Pods are those of the backup, and may differ from the cluster's"
+TWINS_REWOUND = "device twins were rewound"
+VOLUMES_EMPTIED = "volumes emptied, so recreate "
+PODS_FAILED = "failed since the restart: "
 DATA_WARNINGS = (
+    TWINS_REWOUND,
+    VOLUMES_EMPTIED,
+    PODS_FAILED,
     PODS_REWOUND,
     PERMISSIONS_LOST,
     PUT_BACK,

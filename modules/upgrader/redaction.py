@@ -11,6 +11,10 @@ from beehive.text import shortened
 
 MAX_REASON = 256
 """The maximum length of a reason, in characters."""
+CRASH_LINES = 2000
+"""How many lines of a log are read for the cause of an exit, which Go prints before its stacks."""
+_GO_CAUSE = re.compile(r"panic: |fatal error: |F\d{4} ")
+_GO_FRAME = re.compile(r"\S+\.(?:go|s):\d+(?: \+0x.*)?")
 _PEM_BLOCK = re.compile(r"-----BEGIN [A-Z ]+-----.*?(-----END [A-Z ]+-----|\Z)", re.DOTALL)
 _BASE64_LINE = re.compile(r"[A-Za-z0-9+/]{60,}={0,2}|-----END [A-Z ]+-----")
 """The rest of a key whose first line is older than the lines that were read."""
@@ -116,14 +120,15 @@ def log_excerpt(log: Sequence[str]) -> tuple[str, ...]:
 def with_last_log_line(text: str, log: Sequence[str]) -> str:
     """Append the last log line, if any: `v1.23.0 exited with code 1 after 0.3 s: "cannot open database: schema 9"`.
 
-    Only the last line of a traceback or dump is kept. Secrets are redacted from the whole log first, as they may span
-    lines.
+    Only the last line of a traceback or dump is kept, or the cause that precedes Go's stacks. Secrets are redacted from
+    the whole log first, as they may span lines.
     """
     redacted = without_secrets("\n".join(log))
     lines = [line for line in map(one_line, redacted.splitlines()) if line]
     if not lines:
         return sanitised(text)
-    last = without_secrets(lines[-1])
+    causes = list(filter(_GO_CAUSE.match, lines)) if _GO_FRAME.fullmatch(lines[-1]) else []
+    last = without_secrets((causes or lines)[-1])
 
     # The text and the log line share the room. The text gets what the line leaves, but at least half.
     budget = MAX_REASON - len(': ""')

@@ -19,9 +19,9 @@ _FLAGS = {"event": str, "turned": bool, "as_upgrade": bool, "for_restore": bool}
 _ONLY_IN_MEMORY = ("work", "details", "sections", "operation", "odd_flags", "keeps_data")
 _SECTIONS = (VersionSection, ConfigSection, RebootSection)
 if hasattr(record, "Operation"):
-    from modules.upgrader.attempt.stopping import StopSection
+    from modules.upgrader.attempt import stopping
 
-    _SECTIONS += (StopSection,)
+    _SECTIONS += tuple(getattr(stopping, name) for name in ("StopSection", "PodSection") if hasattr(stopping, name))
 else:  # This file also runs with the sources of 0.4.0 and 0.5.0, whose plans have the flags themselves.
     _FLAGS = {}
 

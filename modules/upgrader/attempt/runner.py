@@ -10,6 +10,7 @@ from msgspec.structs import replace
 
 from beehive.api.nodeupgradejob import ROLL_BACK
 from beehive.api.reasons import ReasonCode
+from beehive.api.remarks import PODS_REWOUND, TWINS_REWOUND, find_remarks
 from beehive.api.version import same
 from beehive.errors import EXIT_BUSY, UnavailableError
 from beehive.messages.host import AttemptResult
@@ -159,14 +160,16 @@ class KeadmRunner:
         """Return the reason for a job's status, which has at most `MAX_REASON` characters.
 
         Its form is `cause; notes; ending`. The cause is keadm's own reason. The notes are the ignored probes and what
-        the kind adds. The ending consists of the remarks on killed or leftover processes, and the downtime.
+        the kind adds. The ending consists of the remarks on Pods, device twins and processes, and the downtime.
         """
         downtime = _describe_downtime(record, self.host.service.name)
         all_notes = (describe_ignored_probes(record), *self._notes(self.step, record, outcome))
         notes = "; ".join(filter(None, all_notes))
+        rewound = find_remarks(notes, PODS_REWOUND, TWINS_REWOUND)
+        notes = "; ".join(note for note in notes.split("; ") if note not in rewound)
 
         # The ending gets its room first, and is not cut later. Its remarks may take half of the total.
-        remarks = _fitting(remarks_on_processes(record), MAX_REASON // 2)
+        remarks = _fitting((*rewound, *remarks_on_processes(record)), MAX_REASON // 2)
         ending = "; ".join((*remarks, downtime))
 
         # The cause gives way to the notes, because the log repeats only the cause, but it keeps a quarter of the total.

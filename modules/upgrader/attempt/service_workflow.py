@@ -203,6 +203,7 @@ class ServiceWorkflow(Part):
                 self.record = replace(self.record, phase=Phase.ROLLBACK_FAILED, rollback_error=hook_failure.reason)
         if self.record.phase is not Phase.ROLLBACK_FAILED:
             self._stopping.report_leftovers()
+        self._stopping.report_pods()
         remove_cycles(self.host)  # The unit may have changed.
         result = result_of(self.record, self.host.installed_or_none(), self.host.running_or_none(), repair)
         if self._is_refused and result.ok:
@@ -267,6 +268,7 @@ class ServiceWorkflow(Part):
             self.hooks.run(BEFORE_STOP)
         self._run_steps(Point.BEFORE_STOP)
         self._stopping.note_healthy_run()
+        self._stopping.note_pods()
         self.record = replace(self.record, probes=probes, ignored_probes=ignored)
 
     def _check_uninhibited(self) -> None:

@@ -15,25 +15,29 @@ from functools import cached_property
 from msgspec import Struct
 from msgspec.structs import replace
 
-from beehive.api.remarks import FILES_IN_USE, KILLED_AT_STOP, LEFT_RUNNING, WORKERS_KILLED
+from beehive.api.remarks import FILES_IN_USE, KILLED_AT_STOP, LEFT_RUNNING, PODS_FAILED, VOLUMES_EMPTIED, WORKERS_KILLED
 from beehive.errors import RejectedError
-from beehive.text import some
+from beehive.text import shortened, some
 from modules.clients.linux import procfs
 from modules.clients.linux.kill import kill_processes
 from modules.clients.linux.procfs import FileSet, Process
 from modules.upgrader.attempt.change import MANUAL_LIMIT
+from modules.upgrader.attempt.edgecore_pods import Pod, PodSection, harmed_pods, read_pods
 from modules.upgrader.attempt.executor import Part
 from modules.upgrader.attempt.phases import UNDO, Phase
 from modules.upgrader.attempt.record import Record, all_records
 from modules.upgrader.host.backups import covered
+from modules.upgrader.host.discovery import edgecore_pod_directory
 from modules.upgrader.host.names import keadm_log
 from modules.upgrader.host.services import systemd
 from modules.upgrader.host.services.process import ProcessServices, boot_id
 from modules.upgrader.host.services.service import Service
+from modules.upgrader.presets import EDGECORE, preset_of
 
-_BY_IMPORTANCE = (KILLED_AT_STOP, FILES_IN_USE, WORKERS_KILLED, LEFT_RUNNING)
+_BY_IMPORTANCE = (PODS_FAILED, VOLUMES_EMPTIED, KILLED_AT_STOP, FILES_IN_USE, WORKERS_KILLED, LEFT_RUNNING)
 _NAMED_PROCESSES = 2
 """How many processes a remark names. All remarks of a result share 256 characters."""
+_MAX_POD_NAME = 58
 
 
 class StopSection(Struct, frozen=True):
@@ -50,9 +54,15 @@ class StopSection(Struct, frozen=True):
 
 
 def remarks_on_processes(record: Record) -> list[str]:
-    """Return the remarks on what the attempt has killed, and on what it has left running."""
+    """Return the remarks on what the attempt has killed or harmed, and on what it has left running."""
     remarks = record.section(StopSection).process_remarks
-    return [prefix + some(remarks[prefix], limit=_NAMED_PROCESSES) for prefix in _BY_IMPORTANCE if prefix in remarks]
+    return [prefix + _listed(prefix, remarks[prefix]) for prefix in _BY_IMPORTANCE if prefix in remarks]
+
+
+def _listed(prefix: str, names: Sequence[str]) -> str:
+    if prefix in (PODS_FAILED, VOLUMES_EMPTIED):
+        return some(names, lambda name: shortened(name, _MAX_POD_NAME), limit=1)
+    return some(names, limit=_NAMED_PROCESSES)
 
 
 def with_release_start(record: Record, earlier: Record) -> Record:
@@ -79,6 +89,22 @@ class Stopping(Part):
         """Record the service's current run if it is healthy, so that a rollback also gives it time to stop."""
         run = self.host.status().run if self.record.was_healthy else ""
         self.record = self.record.with_section(StopSection, healthy_run=run)
+
+    def note_pods(self) -> None:
+        """Record EdgeCore's Pods before the stop."""
+        if pods := self._pods():
+            self.record = self.record.with_section(PodSection, pods=pods)
+
+    def report_pods(self) -> None:
+        """Name the Pods that have been harmed since `note_pods`."""
+        if before := self.record.section(PodSection).pods:
+            for prefix, name in harmed_pods(before, self._pods()):
+                self._remark(prefix, [name])
+
+    def _pods(self) -> dict[str, Pod]:
+        if self.layout.database is None or preset_of(self.host.config.target) != EDGECORE:
+            return {}
+        return read_pods(self.layout.database, edgecore_pod_directory(self.layout))
 
     def note_kill(self, description: str) -> None:
         """Record that a service was killed because it did not stop in time."""

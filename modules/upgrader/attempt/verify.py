@@ -10,11 +10,10 @@ from modules.upgrader.host.health.probes import CONNECTED, LEASE, CannotRunError
 from modules.upgrader.host.host import Host
 from modules.upgrader.host.names import keadm_log
 from modules.upgrader.host.services.service import EndCause, Service, Status, describe_exit
-from modules.upgrader.redaction import with_last_log_line
+from modules.upgrader.redaction import CRASH_LINES, with_last_log_line
 
 _EXEC_POLL = 0.05
 _POLL = 0.2
-_LINES = 20
 _EXIT_TIMEOUT = 3.0
 """Seconds to wait for a stopping service, in order to report how it has ended."""
 _MAX_RESTARTS = 2
@@ -277,6 +276,6 @@ def _exit_error(host: Host, version: str, status: Status) -> RejectedError:
     while status.stopping and time.monotonic() < deadline:
         time.sleep(_EXEC_POLL)
         status = host.services.status(host.service)
-    log = host.log_tail(host.service, _LINES)
+    log = host.log_tail(host.service, CRASH_LINES)
     ending = f"was restarted {status.restarts} times" if status.restarts else describe_exit(status)
     return RejectedError(with_last_log_line(f"{version} {ending}", log))

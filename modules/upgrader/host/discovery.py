@@ -229,6 +229,12 @@ def edgecore_probes(layout: Layout) -> tuple[ProbeSpec, ...]:
     return probes
 
 
+def edgecore_pod_directory(layout: Layout) -> Path:
+    """Return the directory in which EdgeCore has the volumes of each Pod."""
+    root = _setting(read_yaml(layout.config), "modules.edged.rootDirectory", "")
+    return layout.below(root or "/var/lib/kubelet") / "pods"
+
+
 def kubelet_files(layout: Layout, argv: Sequence[str]) -> list[Path | None]:
     """Return the configuration files of a kubelet with this command line, in the order in which it applies them."""
     main = flag(argv, "--config")

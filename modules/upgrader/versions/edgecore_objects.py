@@ -11,6 +11,23 @@ from modules.upgrader.host.names import keadm_log
 from modules.upgrader.host.pathset.database import is_database, is_intact
 
 _LEASE = "SELECT value FROM meta WHERE key LIKE 'kube-node-lease/lease/%'"
+_TWINS = (
+    "SELECT id FROM device",
+    "SELECT deviceid, name, value FROM device_attr",
+    "SELECT deviceid, name, expected, actual FROM device_twin",
+)
+
+
+def device_twins(path: Path) -> set[tuple[object, ...]]:
+    """Return the devices in a stopped EdgeCore's database and their values, as far as they can be read."""
+    import sqlite3  # noqa: PLC0415 - an idle agent does not need sqlite3
+
+    if not is_database(str(path)):
+        return set()
+    uri = f"{path.absolute().as_uri()}?mode=ro&immutable=1"
+    with contextlib.suppress(sqlite3.Error), contextlib.closing(sqlite3.connect(uri, uri=True)) as database:
+        return {row for query in _TWINS for row in database.execute(query)}
+    return set()
 
 
 def carry_objects(replaced: Path, restored: Path) -> bool:

@@ -12,7 +12,7 @@ from pathlib import Path
 
 from msgspec.structs import replace
 
-from beehive.api.remarks import NOT_ALL_KEPT, PODS_REWOUND, REPLACED_FILES, REWOUND, find_remarks
+from beehive.api.remarks import NOT_ALL_KEPT, PODS_REWOUND, REPLACED_FILES, REWOUND, TWINS_REWOUND, find_remarks
 from beehive.api.version import numbers, same
 from beehive.errors import BeehiveError, RejectedError
 from modules.upgrader.attempt.executor import Attempt, Part
@@ -35,7 +35,7 @@ from modules.upgrader.host.program.keadm import sweep_keadm
 from modules.upgrader.host.program.target import program_of
 from modules.upgrader.host.services.service import Unit
 from modules.upgrader.presets import EDGECORE, preset_of
-from modules.upgrader.versions.edgecore_objects import carry_objects
+from modules.upgrader.versions.edgecore_objects import carry_objects, device_twins
 from modules.upgrader.versions.restore_plan import Occasion, RestorePlanner, describe_refusals, outgoing_on_request
 from modules.upgrader.versions.section import RUNNING, VersionSection
 from modules.upgrader.versions.tree_plans import Outgoing
@@ -92,8 +92,7 @@ class Restore(Part):
             raise
         if has_trees:
             self._complete_trees()
-        of_pods = [] if self._keep_pods() else [PODS_REWOUND]
-        left = "; ".join((*of_pods, *self._rewound(), *self._planner.remarks()))
+        left = "; ".join((*self._keep_pods(), *self._rewound(), *self._planner.remarks()))
         self.record = self.record.with_section(VersionSection, left=left)
         if problem := misplaced_unit(backup, self.host.service):
             raise RejectedError(problem)
@@ -101,18 +100,22 @@ class Restore(Part):
         if self._planner.refusals:
             self.record = replace(self.record, rollback_error=describe_refusals(self._planner.refusals))
 
-    def _keep_pods(self) -> bool:
-        """Keep the objects of the first EdgeCore database that the attempt replaced. Return False if they are lost."""
+    def _keep_pods(self) -> list[str]:
+        """Keep the objects of the first EdgeCore database that the attempt replaced. Return remarks on any loss."""
         database = self.layout.database
         if database is None or preset_of(self.host.config.target) != EDGECORE:
-            return True
+            return []
         disk = covered.disk_of(self.layout)
         path = disk.real(self.layout.origin(database))
         replaced = self._aside().directory / path.lstrip("/")
         is_rewound = covered.DATABASE in self._changed_roles or replaced.exists()
-        if not is_rewound or disk.untrusted_link(self.layout.origin(database)):
-            return True
-        return carry_objects(replaced, Path(disk.at(path)))
+        if not is_rewound:
+            return []
+        if disk.untrusted_link(self.layout.origin(database)):  # Root must not write to where it leads.
+            return [PODS_REWOUND]
+        restored = Path(disk.at(path))
+        remarks = [] if carry_objects(replaced, restored) else [PODS_REWOUND]
+        return remarks if device_twins(replaced) == device_twins(restored) else [TWINS_REWOUND, *remarks]
 
     def _rewound(self) -> list[str]:
         """Return the recorded remark on rewound settings, which a repeated restore could no longer work out."""

@@ -2,6 +2,8 @@
 
 import contextlib
 import itertools
+import json
+import os
 import sqlite3
 from types import SimpleNamespace
 
@@ -11,12 +13,15 @@ import yaml
 from beehive.api.remarks import find_warnings
 from beehive.errors import RejectedError, UnavailableError
 from modules.upgrader.attempt import verify
+from modules.upgrader.attempt.kind import Outcome
 from modules.upgrader.attempt.record import all_records
+from modules.upgrader.attempt.runner import KeadmRunner
 from modules.upgrader.config import Config
+from modules.upgrader.host.backups import covered
 from modules.upgrader.host.health.probes import HTTP, LEASE, ProbeSpec
 from modules.upgrader.keadm.attempts import run_attempt
 from modules.upgrader.versions import planning
-from modules.upgrader.versions.restore import notes_on_paths
+from modules.upgrader.versions.restore import Restore, notes_on_paths
 from tests.support.fakes.memory_host import NEW, OLD, Killed, MemoryHost
 from tests.support.upgrader.updates import preview_of
 
@@ -146,3 +151,100 @@ def test_edgecore_gets_time_to_reconnect_during_its_soak(monkeypatch, kind, outa
     health.wait_until_passing()
     with contextlib.nullcontext() if passes else pytest.raises(RejectedError, match="no answer"):
         health.soak()
+
+
+def execute(host, statement, *values):
+    with contextlib.closing(sqlite3.connect(host.layout.database)) as database, database:
+        database.execute(statement, values)
+
+
+def set_pod(host, name, phase, **metadata):
+    pod = {"metadata": {"namespace": "shop", "name": name, "uid": name, **metadata}, "status": {"phase": phase}}
+    execute(host, "REPLACE INTO meta VALUES (?, 'pod', ?)", name, json.dumps(pod))
+    execute(host, "UPDATE meta SET value = value || '+' WHERE type = 'lease'")
+
+
+def run_pod(host, name, kind="empty-dir"):
+    """Give the host a running Pod, and return its volume."""
+    host.layout.config.write_text("modules: {edged: {rootDirectory: /edged}}")
+    set_pod(host, name, "Running")
+    volume = host.layout.below(f"/edged/pods/{name}/volumes/kubernetes.io~{kind}/data")
+    volume.mkdir(parents=True)
+    os.utime(volume.parent, (1, 1))
+    return volume
+
+
+def remake(volume):
+    volume.rmdir()
+    volume.mkdir()
+
+
+def reported(host):
+    """Return the warnings that are left in the job's status beside a long cause."""
+    *_, record = all_records(host.layout).values()
+    runner = SimpleNamespace(host=host, step=None, _notes=lambda *_: notes_on_paths(host.layout, record))
+    return find_warnings(KeadmRunner._full_reason(runner, Outcome(reason="cause " * 40), record))
+
+
+@pytest.mark.parametrize("manner", ["migrates", "crash"])
+@pytest.mark.parametrize(
+    ("kind", "change", "status", "expected"),
+    [
+        ("empty-dir", remake, {"phase": "Running"}, ["volumes emptied, so recreate Pod shop/till"]),
+        ("configmap", remake, {"phase": "Running"}, ["volumes emptied, so recreate Pod shop/till"]),
+        ("empty-dir", os.rmdir, {"phase": "Failed"}, ["failed since the restart: Pod shop/till"]),
+        ("empty-dir", lambda volume: (volume / "file").touch(), {"phase": "Running"}, []),
+        ("empty-dir", os.rmdir, {"phase": "Succeeded"}, []),
+        ("empty-dir", os.rmdir, {"phase": "Failed", "deletionTimestamp": "now"}, []),
+        ("csi", remake, {"phase": "Running"}, []),
+    ],
+)
+def test_result_names_only_the_pods_that_the_restart_has_harmed(edge, manner, kind, change, status, expected):
+    host = edge(manner, lambda host: (change(volume), set_pod(host, "till", **status)))
+    volume = run_pod(host, "till", kind)
+    run_pod(host, "unharmed")
+    set_pod(host, "failed-before", "Failed")
+    run_attempt(host, host.plan())
+    assert reported(host) == expected
+
+
+@pytest.mark.parametrize(("actual", "expected"), [("20", []), ("25", ["device twins were rewound"])])
+def test_rollback_says_if_it_rewinds_device_twins_even_beside_long_pod_names(edge, actual, expected):
+    def on_start(host):
+        execute(host, "UPDATE device_twin SET actual = ?", actual)
+        for volume in volumes:
+            remake(volume)
+
+    host = edge("crash", on_start)
+    volumes = [run_pod(host, letter * 200) for letter in "abc"]
+    for table in ("device", "device_attr", "device_twin"):
+        execute(host, f"CREATE TABLE {table} (id, deviceid, name, value, expected, actual)")
+    execute(host, "INSERT INTO device_twin (deviceid, name, actual) VALUES ('oven', 'heat', '20')")
+    run_attempt(host, host.plan())
+    *of_twins, of_pods = reported(host)
+    assert of_twins == expected
+    assert of_pods.endswith("aaa and 2 more")
+
+
+def test_database_behind_an_untrusted_symlink_is_rewound_with_a_warning(edge, monkeypatch):
+    host = edge("crash")
+    keep_pods = Restore._keep_pods
+
+    def with_untrusted_link(restore):
+        with monkeypatch.context() as patch:
+            patch.setattr(type(covered.disk_of(host.layout)), "untrusted_link", lambda _, path: path)
+            return keep_pods(restore)
+
+    monkeypatch.setattr(Restore, "_keep_pods", with_untrusted_link)
+    run_attempt(host, host.plan())
+    assert stored(host) == {"old", "of_old"}
+    assert "Pods" in reported(host)[0]
+
+
+@pytest.mark.parametrize("cause", ["panic: no certificate", "fatal error: concurrent map writes"])
+@pytest.mark.parametrize("later", [[], ["cannot open the database"]])
+def test_reason_quotes_the_cause_of_go_stacks_that_end_the_log(edge, monkeypatch, cause, later):
+    log = ["starting", cause, "", "goroutine 1 [running]:", *["main.run()", "\t/src/main.go:7 +0x1d"] * 200, *later]
+    host = edge("crash")
+    monkeypatch.setattr(host, "log_tail", lambda _, lines: log[-lines:])
+    assert run_attempt(host, host.plan()).reason.endswith(f'"{later[0] if later else cause}"')
