@@ -29,7 +29,18 @@ _STEPS_PER_ENTRY: Final = 32
 class Node:
     """The entry at one path, according to the layers applied so far."""
 
-    __slots__ = ("children", "contested", "executable", "kind", "layer", "place", "size", "target", "unreadable_for")
+    __slots__ = (
+        "children",
+        "contested",
+        "executable",
+        "kind",
+        "layer",
+        "offset",
+        "place",
+        "size",
+        "target",
+        "unreadable_for",
+    )
 
     def __init__(self, kind: Kind | Literal["missing"], layer: int) -> None:
         self.kind = kind
@@ -37,6 +48,7 @@ class Node:
         """The last layer that contains this path or a path below it."""
         self.place: Place = (0, 0)
         """Where the content is in the layers."""
+        self.offset = 0
         self.size = 0
         self.executable = False
         self.unreadable_for = 0
@@ -49,6 +61,7 @@ class Node:
         """Return a node with the same content, for a hard link."""
         node = Node(self.kind, layer)
         node.place = self.place
+        node.offset = self.offset
         node.size = self.size
         node.target = self.target
         node.contested = self.contested
@@ -225,6 +238,7 @@ class Tree:
         else:
             node = Node(member.kind, layer)
         node.place = (layer, number)
+        node.offset = member.offset
         node.size = member.size
         node.target = member.target
         node.executable = member.executable

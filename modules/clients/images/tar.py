@@ -73,6 +73,8 @@ class Member(msgspec.Struct, frozen=True):
     """Whether the owner's execute bit is set."""
     unreadable_for: int = 0
     """A mask with 0o070 set if the group may not read the entry, and 0o007 set if other users may not."""
+    offset: int = 0
+    """Where its data begins in the stream."""
 
 
 class _Extras(msgspec.Struct):
@@ -92,6 +94,7 @@ class TarReader:
         """The data bytes of the current member that have not been read yet."""
         self._padding = 0
         """The bytes that follow that data and fill its last block."""
+        self._position = 0
 
     def __iter__(self) -> Iterator[Member]:
         while (block := self._next_header()) is not None:
@@ -110,7 +113,15 @@ class TarReader:
         if self._left and not data:
             raise RejectedError("A layer of the image is truncated.")
         self._left -= len(data)
+        self._position += len(data)
         return data
+
+    def skip_to(self, offset: int, size: int) -> None:
+        """Go forward to the data of a member that an earlier pass has found, without parsing the headers again."""
+        self._left = offset - self._position
+        while self._left:
+            self.read()
+        self._begin(size)
 
     def _member(self, block: bytes, extras: _Extras) -> Member:
         """Return the member that a header and its extensions describe, and prepare to read its data."""
@@ -119,7 +130,7 @@ class TarReader:
         name = extras.name or extras.pax.get("GNU.sparse.name") or extras.pax.get("path") or _name(block)
         if flag == _OLD_FILE and name.endswith("/"):
             kind = "directory"
-        if kind == "file" and any(key.startswith("GNU.sparse.") for key in extras.pax):
+        if kind == "file" and extras.pax and any(key.startswith("GNU.sparse.") for key in extras.pax):
             kind = "sparse"
         has_data = flag not in _WITHOUT_DATA and kind != "directory"
         size = _size(block, extras.pax) if has_data else 0
@@ -136,7 +147,7 @@ class TarReader:
         if not mode & stat.S_IROTH:
             unreadable_for |= stat.S_IRWXO
         is_executable = bool(mode & stat.S_IXUSR)
-        return Member(name, kind, target, size, is_executable, unreadable_for)
+        return Member(name, kind, target, size, is_executable, unreadable_for, self._position)
 
     def _begin(self, size: int) -> None:
         self._left = size
@@ -144,8 +155,8 @@ class TarReader:
 
     def _next_header(self) -> bytes | None:
         """Skip the rest of the current member, and return the next header block, or None at the end of the archive."""
-        while self.read():
-            pass
+        while self._left:
+            self.read()
         self._exactly(self._padding)
         self._begin(0)
         block = self._exactly(BLOCK, may_end=True)
@@ -161,6 +172,7 @@ class TarReader:
 
     def _exactly(self, count: int, *, may_end: bool = False) -> bytes:
         """Read exactly `count` bytes. With `may_end`, the stream may instead end before the first of them."""
+        self._position += count
         first = self._source(count) if count else b""
         if len(first) == count:
             return first

@@ -13,6 +13,8 @@ import zlib
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import ExitStack, closing, contextmanager
+from itertools import groupby
+from operator import itemgetter
 from pathlib import Path
 
 import msgspec
@@ -56,6 +58,8 @@ class Extraction(msgspec.Struct, frozen=True):
     left_out: tuple[str, ...]
 
 
+_Span = tuple[int, int, int]
+"""The index of a member's layer, and the offset and size of its data in that layer's uncompressed stream."""
 _Output = Staged | tuple[StagedDirectory, str, int]
 """Where a member goes: into a single file, or into a directory under a name and with a mode."""
 
@@ -74,15 +78,17 @@ def extract(
     _check_space(files[0].to.parent, sum(node.size for node in nodes), limits)
     # `outputs` says where to write each member. One member can have several outputs, because links become files.
     with Staging() as staging, ExitStack() as cleanup:
-        outputs: dict[Place, list[_Output]] = defaultdict(list)
+        outputs: dict[_Span, list[_Output]] = defaultdict(list)
         directories = [cleanup.enter_context(closing(StagedDirectory(file, staging.made))) for file in contents]
         for directory in directories:
             _add_contents(directory, contents[directory.wanted], outputs)
         for file, node in singles.items():
-            outputs[node.place].append(staging.add(_redirected(file, directories)))
-        for number in sorted({layer for layer, _ in outputs}):
+            outputs[_span(node)].append(staging.add(_redirected(file, directories)))
+        for number, spans in groupby(sorted(outputs), key=itemgetter(0)):
             with _opened(layers[number], limits.unpacked, checkpoint, is_checked=True) as (reader, _):
-                _copy(reader, number, outputs)
+                for span in spans:
+                    reader.skip_to(*span[1:])
+                    _copy(reader, outputs.pop(span))
         placed = _commit(staging, directories, list(singles), architecture)
     return Extraction(placed, _left_out(tree, files, {node.place for node in nodes}))
 
@@ -156,7 +162,7 @@ def _leads_within(top: str, name: str, text: str) -> bool:
     return not posixpath.normpath(posixpath.join(start, text.removeprefix(f"{top}/"))).startswith(("/", "../"))
 
 
-def _add_contents(directory: StagedDirectory, contents: dict[str, Node], outputs: dict[Place, list[_Output]]) -> None:
+def _add_contents(directory: StagedDirectory, contents: dict[str, Node], outputs: dict[_Span, list[_Output]]) -> None:
     # Other images often have modes that suit only the user of their container.
     keeps_private = f"{directory.wanted.path}/".startswith(f"{RELEASE_IN_IMAGE}/")
     for name, node in contents.items():
@@ -169,7 +175,7 @@ def _add_contents(directory: StagedDirectory, contents: dict[str, Node], outputs
         mode = 0o755 if node.executable else 0o644
         if keeps_private:
             mode &= ~node.unreadable_for
-        outputs[node.place].append((directory, name, mode))
+        outputs[_span(node)].append((directory, name, mode))
 
 
 def _redirected(file: WantedFile, directories: Iterable[StagedDirectory]) -> WantedFile:
@@ -181,23 +187,23 @@ def _redirected(file: WantedFile, directories: Iterable[StagedDirectory]) -> Wan
     return file
 
 
-def _copy(reader: TarReader, layer: int, wanted: dict[Place, list[_Output]]) -> None:
-    """Read one layer, and write each wanted member to all of its outputs."""
-    for number, _ in enumerate(reader):
-        outputs = [
-            output if isinstance(output, Staged) else FileOfDirectory(*output)
-            for output in wanted.get((layer, number), ())
-        ]
-        try:
-            while outputs and (data := reader.read()):
-                for output in outputs:
-                    output.write(data)
+def _span(node: Node) -> _Span:
+    return node.place[0], node.offset, node.size
+
+
+def _copy(reader: TarReader, wanted: list[_Output]) -> None:
+    """Write the current member to all of its outputs."""
+    outputs = [output if isinstance(output, Staged) else FileOfDirectory(*output) for output in wanted]
+    try:
+        while data := reader.read():
             for output in outputs:
-                output.complete()
-        finally:
-            for output in outputs:
-                if isinstance(output, FileOfDirectory):
-                    output.close()
+                output.write(data)
+        for output in outputs:
+            output.complete()
+    finally:
+        for output in outputs:
+            if isinstance(output, FileOfDirectory):
+                output.close()
 
 
 def _commit(
