@@ -84,7 +84,7 @@ def test_documented_installation_works(host: Bare, cluster: Cluster, registry: R
     typed(host, "mkdir whole; tar xf beehive-*.tar.gz -C whole --strip-components=2; ln -s beehive whole/kubectl-nuj")
     output = typed(host, f"PATH=/root/whole:$PATH; {first}")
     assert f"Would upgrade 1 of 1 node selected to {NEW}" in output
-    assert re.search(r"^Job first is Completed after \d+s: 1 upgraded\.$", output, re.MULTILINE)
+    assert re.search(r"^Job first is Completed after (\d+[ms])+: 1 upgraded\.$", output, re.MULTILINE)
     assert host.running() == NEW
 
     wait_until(lambda: not running_keadms(host), "the tool has ended, too", 60, host.explain)
