@@ -10,8 +10,6 @@ from beehive.api.node import Node
 from beehive.api.warnings import selector_warnings, spec_warnings
 from beehive.errors import EXIT_FAILED, EXIT_OK, EXIT_USAGE
 from beehive_cli.console.job import actions, build, render
-from beehive_cli.console.job import logs as job_logs
-from beehive_cli.console.job import rollback as job_rollback
 from beehive_cli.console.job.client import Jobs, StoredJob
 from beehive_cli.console.list_watch import Update
 from beehive_cli.console.output import columns, wrapped
@@ -138,6 +136,7 @@ def get(name: str, output: str | None, where: Cluster) -> None:
 @click.option("--all", "everything", is_flag=True, help="Show all nodes and full messages, as -o wide does.")
 def describe(name: str, output: str | None, everything: bool, where: Cluster) -> None:
     """Show a job's progress, what it is waiting for, and what to do."""
+    from beehive_cli.console.job import logs as job_logs  # noqa: PLC0415 - a list does not need it
 
     async def read(jobs: Jobs) -> tuple[StoredJob, list[job_logs.Event]]:
         return await jobs.get(name), await job_logs.events_of(jobs)
@@ -165,6 +164,8 @@ def logs(name: str, node: str, follow: bool, output: str | None, where: Cluster)
 
     With --node, it also prints the last log lines of a program whose upgrade failed there.
     """
+    from beehive_cli.console.job import logs as job_logs  # noqa: PLC0415 - a list does not need it
+
     where.do(lambda jobs: job_logs.print_history(jobs, name, job_logs.Options(node, follow, output == "json")))
 
 
@@ -401,6 +402,8 @@ def rollback(name: str, yes: bool, dry: bool, output: str | None, where: Cluster
     Each host restores its local backup, including the backup's configuration and data, and downloads nothing. Nodes
     that are NotReady but connected are included. For a ConfigUpdateJob, each host restores only the configuration.
     """
+    from beehive_cli.console.job import rollback as job_rollback  # noqa: PLC0415 - a list does not need it
+
     listed_names = flags.pop("nodes")
     new_name = flags.pop("new_name")
     keeps_data = flags.pop("keep_data")
