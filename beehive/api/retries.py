@@ -1,6 +1,7 @@
 """How a job's nodes are tried again. A rollout or a reboot policy does that in new jobs, whose results it observes."""
 
 from beehive.api import noderebootpolicy, noderollout
+from beehive.api.copies import is_copy
 from beehive.api.meta import ObjectMeta
 
 
@@ -15,6 +16,14 @@ def refuse_retry(job: ObjectMeta) -> str:
     if policy := policy_of(job):
         return f"it belongs to reboot policy {policy}, which tries hosts again in new jobs; run: {retry_command(job)}"
     return noderollout.refuse_retry(job)
+
+
+def refuse_resume(job: ObjectMeta) -> str:
+    """Return why a restored copy of an owner's job can never run, or an empty string for any other job."""
+    if not is_copy(job) or not (policy_of(job) or noderollout.owner_of(job)):
+        return ""
+    owner = "reboot policy" if policy_of(job) else "rollout"
+    return f"it is a restored copy of a {owner}'s job, and would run without its checks"
 
 
 def retry_command(job: ObjectMeta, reference: str = "") -> str:

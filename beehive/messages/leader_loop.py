@@ -35,7 +35,7 @@ class LeaderLoop:
     async def run(self, endpoint: Endpoint, handle: Callable[[Message], bool]) -> None:
         """Run until the inbox is closed.
 
-        `handle` receives every event except `LeadershipChanged` and those that already make the caches out of date.
+        `handle` receives every event except `LeadershipChanged` and `Lagged`.
         It returns whether the event makes it necessary to reconcile.
         """
         async with anyio.create_task_group() as group:
@@ -48,7 +48,10 @@ class LeaderLoop:
                     # Another process may lead between two terms, and change the objects meanwhile.
                     if transition is not Transition.RENEWED:
                         self._resync()
-                elif isinstance(event, StoreRestored | Lagged):
+                elif isinstance(event, Lagged):
+                    self._resync()
+                elif isinstance(event, StoreRestored):
+                    handle(event)
                     self._resync()
                 else:
                     needs_reconcile = handle(event)

@@ -46,6 +46,8 @@ _TIMEOUT = 70.0
 _PAUSE = 0.5
 _PAUSE_PER_NODE = 0.001
 """A pass visits every Node, so the pause between two grows with the fleet."""
+_RESTORE_SECONDS = 600.0
+"""A replica that begins to lead later than this after a restore of etcd assumes that another has held the policies."""
 _PEER_ERRORS = (RequestTimeoutError, PeerFailedError, UndeliverableError, InboxFullError)
 _CLOSE = (
     PatchOperation("add", "/spec/suspend", True),
@@ -95,6 +97,9 @@ class RebootPolicyModule:
         self._requests = HealthRequests()
         self._rebooted: set[str] = set()
         """The hosts that a policy observes."""
+        self._hold_until = 0.0
+        self._stored_since_restore: set[str] = set()
+        """The UIDs of the policies that need no hold for the last restore of etcd any more."""
         self.warning = ""
         """Why the last pass must be repeated, or an empty string."""
         self.metrics = ModuleMetrics(*metrics.ALL)
@@ -108,9 +113,15 @@ class RebootPolicyModule:
         await self._loop.run(endpoint, self._needs_pass)
 
     def _needs_pass(self, event: Message) -> bool:
+        if isinstance(event, StoreRestored):
+            self._hold_until = self._environment.now() + _RESTORE_SECONDS
+            self._stored_since_restore = set()
         if isinstance(event, InventoryReported | NodeOffline):
             return event.node in self._rebooted
         return bool(self._policies) or isinstance(event, RebootPoliciesChanged)
+
+    def _needs_hold(self, policy: NodeRebootPolicy) -> bool:
+        return self._environment.now() < self._hold_until and policy.metadata.uid not in self._stored_since_restore
 
     def _led_policies(self) -> Sequence[NodeRebootPolicy]:
         return self._policies if self._loop.leadership.is_held() else ()
@@ -158,6 +169,7 @@ class RebootPolicyModule:
                 rollouts=rollouts,
                 reported=reported,
                 rejection=self._rejections.get(policy.metadata.uid),
+                is_restored=self._needs_hold(policy),
             )
             results = await self._carry_out(policy, decide(policy, observed))
             failures = (result for result in results if isinstance(result, Rejected | Unreachable))
@@ -172,6 +184,7 @@ class RebootPolicyModule:
         """
         ask = self._endpoint.ask
         meta = policy.metadata
+        stored_since_restore = self._stored_since_restore  # A restore during the writes replaces the set.
         results = []
         if job := decision.suspend:
             name = job.metadata.name
@@ -191,6 +204,7 @@ class RebootPolicyModule:
         results.append(status_result)
         if not isinstance(status_result, Patched):
             return results
+        stored_since_restore.add(meta.uid)
         self._rejections.pop(meta.uid, None)
         if decision.create:
             creation = CreateJob(job=decision.create, owner=meta.name, owner_uid=meta.uid, owner_kind=api.KIND)

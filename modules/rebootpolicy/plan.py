@@ -59,7 +59,7 @@ def decide(policy: NodeRebootPolicy, observed: Observed) -> Decision:
     """Return the policy's next status and the changes to its jobs."""
     jobs = _owned_jobs(policy, observed.jobs)
     status = update_records(policy, jobs, observed)
-    status = replace(status, held=_is_held(policy, status), uid=policy.metadata.uid)
+    status = replace(status, held=_is_held(policy, status, observed), uid=policy.metadata.uid)
     open_job = next((job for job in jobs.values() if not _has_ended(job)), None)
     if problems := api.policy_problems(policy.spec):
         status = _with_phase(policy, status, api.INVALID, "; ".join(problems), observed.now)
@@ -101,8 +101,10 @@ def decide(policy: NodeRebootPolicy, observed: Observed) -> Decision:
 # ---- the status -----------------------------------------------------------------------------------------------------
 
 
-def _is_held(policy: NodeRebootPolicy, status: RebootPolicyStatus) -> bool:
+def _is_held(policy: NodeRebootPolicy, status: RebootPolicyStatus, observed: Observed) -> bool:
     """Return whether the policy was restored, and not resumed since. A restored status may lack failed hosts."""
+    if observed.is_restored and policy.status.phase:
+        return True
     if policy.status.uid != policy.metadata.uid:
         return is_copy(policy.metadata)
     return status.held and status.resumed == policy.status.resumed

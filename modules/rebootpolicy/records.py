@@ -37,6 +37,8 @@ class Observed(Struct, frozen=True, kw_only=True):
     """By connected node, the inventory of its current session."""
     rejection: str | None = None
     """Why the API server rejected the policy's last new job."""
+    is_restored: bool = False
+    """Whether etcd was restored since the policy's status was written."""
 
 
 def update_records(

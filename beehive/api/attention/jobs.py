@@ -24,6 +24,7 @@ from beehive.api.kinds import kind_of, reference
 from beehive.api.node import Node
 from beehive.api.nodeupgradejob import NodeEntry, NodeUpgradeJob, NodeUpgradeJobSpec
 from beehive.api.reasons import ReasonCode
+from beehive.api.retries import refuse_resume
 from beehive.api.rollout_records import reason_of
 from beehive.api.warnings import listed
 from beehive.api.windows import window_state
@@ -92,7 +93,7 @@ def judge(job: NodeUpgradeJob, objects: Objects, now: float, *, has_failed_nodes
 
 def _describe_held(job: NodeUpgradeJob, objects: Objects) -> Problem:
     since = changed_at(job, "Suspended")
-    if is_orphan(job, objects):
+    if is_orphan(job, objects) or refuse_resume(job.metadata):
         cause = "it belonged to an earlier rollout or policy, and would run without its checks, even after an undo"
         problem = problem_of(job, Topic.RESTORED, since, cause, f"beehive job delete {reference(job)}")
         return replace(problem, summary="should be deleted")

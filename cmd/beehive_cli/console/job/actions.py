@@ -19,7 +19,7 @@ from beehive.api.nodeupgradejob import (
     NodeEntry,
     NodeUpgradeJob,
 )
-from beehive.api.retries import refuse_retry, retry_command
+from beehive.api.retries import refuse_resume, refuse_retry, retry_command
 from beehive.api.work import summary_of
 from beehive.errors import RejectedError
 from beehive.text import some
@@ -43,6 +43,10 @@ def suspend(job: NodeUpgradeJob) -> Change:
 def resume(job: NodeUpgradeJob) -> Change:
     """Return the spec change that resumes the job. Raise RejectedError if it was aborted or has finished."""
     _must_not_be_aborted(job)
+    if refusal := refuse_resume(job.metadata):
+        raise RejectedError(
+            f"Job {job.metadata.name} cannot be resumed: {refusal}. Run: beehive job delete {reference(job)}"
+        )
     if (job.metadata.labels or {}).get(STOPPED_LABEL) and not ended(job):
         rollout = owner_of(job.metadata)
         raise RejectedError(

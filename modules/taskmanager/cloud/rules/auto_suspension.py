@@ -1,6 +1,6 @@
 """Suspends a job that nobody may expect to run: an old one that KubeEdge left behind, or a restored copy.
 
-One patch sets `spec.suspend` and annotations. They stay, so that a resumed job is never suspended again. The reason of
+One patch sets `spec.suspend` and annotations. They stay, so that a released job is not suspended again. The reason of
 the Suspended condition tells this from a later, ordinary suspension. That reason, the annotations and the messages say
 "held", because they are released. In the code, only a node is held.
 """
@@ -10,6 +10,7 @@ from beehive.api.copies import ORIGINAL_UID, is_copy
 from beehive.api.kinds import reference
 from beehive.api.meta import condition
 from beehive.api.nodeupgradejob import COMPLETED, FAILURE, NEW, JobStatus, NodeUpgradeJob
+from beehive.api.retries import refuse_resume
 from beehive.environment import from_rfc3339, rfc3339
 from beehive.messages.kubernetes import PatchOperation
 
@@ -33,13 +34,15 @@ def uid_patch(job: NodeUpgradeJob) -> tuple[PatchOperation, ...]:
 def needs_auto_suspension(job: NodeUpgradeJob, now: float) -> bool:
     """Return whether Beehive must suspend this unfinished job before planning it.
 
-    That applies to a restored copy, and to a job that is more than a day old when Beehive first sees it. No job is
-    suspended in this way twice.
+    That applies to a restored copy, and to a job that is more than a day old when Beehive first sees it. Only the
+    copy of a rollout's or a policy's job is suspended again, whoever has resumed it.
     """
     meta = job.metadata
     status = job.status
     if status.phase in (COMPLETED, FAILURE) or meta.deletion_timestamp:
         return False
+    if not job.spec.suspend and refuse_resume(meta):
+        return True
     if is_copy(job.metadata):
         return (meta.annotations or {}).get(HELD_UID) != meta.uid and not _has_own_status(job)
 
@@ -76,7 +79,9 @@ def shows_auto_suspension(status: JobStatus) -> bool:
 
 
 def suspension_message(job: NodeUpgradeJob) -> str:
-    """Return the message that explains why the job is suspended and how to resume it."""
+    """Return the message that explains why the job is suspended and what to do about it."""
+    if refusal := refuse_resume(job.metadata):
+        return f"held because {refusal}. It cannot be resumed, so run: beehive job delete {reference(job)}"
     old = f"it was more than {_MAX_AGE_HOURS} hours old when Beehive first saw it"
     return (
         f"held because {'it is a restored copy of an earlier job' if is_copy(job.metadata) else old}; "

@@ -4,9 +4,12 @@ import msgspec
 import pytest
 from msgspec.structs import replace
 
+from beehive.api import noderebootpolicy, noderollout
+from beehive.api.copies import ORIGINAL_UID
 from beehive.api.meta import condition
 from beehive.api.nodeupgradejob import FINALIZER, JobStatus, NodeUpgradeJobSpec
 from beehive.environment import rfc3339
+from beehive.errors import RejectedError
 from beehive.messages.kubernetes import Jobs, PatchJob, PatchNode, RecordEvent
 from beehive_cli.console.job import actions
 from beehive_cli.console.job.explain import reasons
@@ -186,3 +189,23 @@ async def test_restored_copy_is_held_until_it_is_resumed(environment, with_statu
         await cluster.advance()
         assert cluster.started()
         assert suspension(cluster) == ("False", "Running")
+
+
+@pytest.mark.parametrize(
+    "owner",
+    [(noderollout.ROLLOUT_LABEL, noderollout.UID_LABEL), (noderebootpolicy.POLICY_LABEL, noderebootpolicy.UID_LABEL)],
+    ids=["rollout", "policy"],
+)
+async def test_restored_copy_of_an_owned_job_cannot_be_resumed(environment, owner):
+    cluster = left_over(environment, begun=False, age=0)
+    job = cluster.store.jobs["north"]
+    metadata = replace(job.metadata, labels=dict.fromkeys(owner, "earlier"), annotations={ORIGINAL_UID: "another"})
+    cluster.store.jobs["north"] = replace(job, metadata=metadata)
+    async with cluster.run_controller():
+        await cluster.advance(60)
+        cluster.edit("north", suspend=False)
+        await cluster.advance(60)
+        assert (touched(cluster), suspension(cluster)) == (False, ("True", "Held"))
+        assert cluster.status().waiting.endswith("beehive job delete north")
+        with pytest.raises(RejectedError, match="beehive job delete north"):
+            actions.resume(cluster.store.jobs["north"])
