@@ -8,9 +8,12 @@ import contextlib
 import msgspec
 from msgspec import Struct
 
+from beehive.api.inventory import is_disruptive
 from beehive.api.node import Node
+from beehive.environment import parse_time
 
 LAST_CHANGE = "beehive/last-change"
+_MAX_SECONDS_AHEAD = 2 * 86400
 _MAX_LENGTH = 1024
 """A node can edit its own annotations."""
 
@@ -37,3 +40,15 @@ def last_change_on(node: Node) -> LastChange | None:
     with contextlib.suppress(msgspec.MsgspecError, ValueError, RecursionError):
         return msgspec.json.decode(text, type=LastChange) if 0 < len(text) <= _MAX_LENGTH else None
     return None
+
+
+def disrupted_until(node: Node, now: float) -> float:
+    """Return until when the Node's last job could stop its services, or 0.0 if no plausible record says so.
+
+    That is in the future if the job was deleted while the host was at work, although the cordon is gone then.
+    """
+    last = last_change_on(node)
+    if last is None or not (last.is_of_host or is_disruptive(node, last.target)):
+        return 0.0
+    ended = parse_time(last.ended)
+    return ended if ended <= now + _MAX_SECONDS_AHEAD else 0.0

@@ -44,6 +44,7 @@ class Metrics(Struct, frozen=True):
     compacted: int
     """The revision of its last compaction, or 0."""
     started: float
+    is_learner: bool = False
 
 
 class Flags(Struct, frozen=True):
@@ -130,6 +131,7 @@ async def metrics(url: str, config: Config, seconds: float) -> Metrics:
             heartbeats=Sample(asked, anyio.current_time(), heartbeat_bytes),
             compacted=max(0, value(b"etcd_debugging_mvcc_compact_revision")),
             started=value(b"process_start_time_seconds"),
+            is_learner=bool(value(b"etcd_server_is_learner")),
         )
     except (IndexError, ValueError, OverflowError):
         raise UnavailableError(f"{url}/metrics does not show the metrics of an etcd member") from None

@@ -153,6 +153,8 @@ def _of_member(member: Member, observed: ClusterSnapshot, known: Facts, now: flo
         yield Finding("it still runs with --force-new-cluster", prevents_restarts=True, check=_FLAGS)
     if responds and known.leader and not follows:
         yield Finding("it does not follow the leader")
+    if inspection.is_learner:
+        yield Finding("it is listed as a voter, but its metrics show a learner; remove it and add it again")
     if inspection.behind:
         yield Finding(inspection.behind)
     yield from _missing_links(member, observed, known)

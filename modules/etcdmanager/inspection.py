@@ -111,6 +111,7 @@ class Inspector:
                 forces_new_cluster=reading.flags.forces_new_cluster if reading.flags else None,
                 links=links[member_id],
                 is_local=reading.is_local,
+                is_learner=bool(reading.metrics and reading.metrics.is_learner),
             )
         return replace(observed, inspections=inspections, why_not_compared=compared.problem)
 

@@ -11,6 +11,7 @@ from collections.abc import Iterable, Mapping
 import anyio
 import msgspec
 
+from beehive.api.last_change import disrupted_until
 from beehive.api.node import CORDON, Node
 from beehive.environment import Environment
 from beehive.errors import PeerFailedError, RejectedError, RequestTimeoutError, UnavailableError
@@ -19,7 +20,7 @@ from beehive.messages.kubernetes import LeadershipChanged, ListNodes
 from beehive.messages.leadership import Leadership, Transition
 from beehive.module import Endpoint
 from beehive.module_metrics import ModuleMetrics, Values
-from modules.etcdmanager.actions import RemovalPlan
+from modules.etcdmanager.actions import RemovalPlan, Remove
 from modules.etcdmanager.client import EtcdClient
 from modules.etcdmanager.conditions import (
     OBSERVER_ANNOTATION,
@@ -34,7 +35,15 @@ from modules.etcdmanager.config import Config, effective
 from modules.etcdmanager.distributions import OWN_NAME, own_manager
 from modules.etcdmanager.errors import RefusedError
 from modules.etcdmanager.executor import Executor, Result
-from modules.etcdmanager.members import LEADER_MISSING, OBSERVER_STALE, Evaluation, MemberState, mismatches, recall
+from modules.etcdmanager.members import (
+    LEADER_MISSING,
+    OBSERVER_STALE,
+    VOTER,
+    Evaluation,
+    MemberState,
+    mismatches,
+    recall,
+)
 from modules.etcdmanager.metrics import METRICS, gauge_values, unreachable_values, without_nodes
 from modules.etcdmanager.node_writer import NodeWriter
 from modules.etcdmanager.reader import ACCEPTS, ASKS, SENDS, stored_data, stored_report
@@ -119,6 +128,8 @@ class EtcdManager:
         """The Nodes of the last verdict, which stay protected while etcd cannot be probed."""
         self._findings_error = ""
         """Why the findings of earlier observers could not be read. No verdict is given until they have been."""
+        self._earlier_removals: frozenset[str] = frozenset()
+        """The Nodes whose removal was already requested in the previous probe."""
         self._term = 0
         """The Raft term in which this process last decided whether it acts."""
         self._leaderless_cycles = 0
@@ -262,7 +273,9 @@ class EtcdManager:
         manages_learners = bool(self.config.promote_learners) and not cycle.observing
         executor.limits = msgspec.structs.replace(executor.limits, managed=manages_learners)
         executor.nodes_in_jobs = frozenset(
-            name for name, node in cycle.nodes.items() if CORDON in (node.metadata.annotations or {})
+            name
+            for name, node in cycle.nodes.items()
+            if CORDON in (node.metadata.annotations or {}) or disrupted_until(node, cycle.began) > cycle.began
         )
 
         names = {name: self._member_of(node) for name, node in cycle.nodes.items()}
@@ -272,7 +285,10 @@ class EtcdManager:
         if self.config.local_endpoint and (not acts or evaluation.facts.term != self._term):
             self._writer.forget()  # The observer beside another etcd leader may have written since.
         self._term = evaluation.facts.term
-        if acts and not cycle.observing:
+        # A job may still start on a report that counts the leaving voter. One period later, its Node shows that job.
+        is_early = isinstance(evaluation.action, Remove) and evaluation.action.node not in self._earlier_removals
+        self._earlier_removals = removals
+        if acts and not cycle.observing and not is_early:
             return await executor.act(probed, evaluation, problems, self._is_leader), acts
         return await executor.observe(probed, evaluation, problems), acts
 
@@ -334,6 +350,7 @@ class EtcdManager:
             self.config.node_selector if cycle.listed else {},
             cycle.observing,
             cycle.unselected,
+            frozenset(name for name, node in cycle.nodes.items() if self._was_removed(node)),
         )
 
     def _report_failed_cycle(self, endpoint: Endpoint, why: str) -> None:
@@ -406,6 +423,7 @@ class EtcdManager:
         else:
             if acts:
                 await self._writer.removals(endpoint, cycle.nodes, self._removal_results(cycle, evaluation))
+                await self._forget_removals(endpoint, cycle, evaluation)
             if (wanted := self._states_to_write(cycle, evaluation, acts)) is not None:
                 await self._writer.conditions(endpoint, cycle.nodes.values(), wanted)
         if acts:
@@ -471,6 +489,17 @@ class EtcdManager:
             return node.metadata.name
         return (node.metadata.annotations or {}).get(self.config.member_annotation, "")
 
+    def _was_removed(self, node: Node) -> bool:
+        removed_name = (node.metadata.annotations or {}).get(f"{self.config.annotations}/removed-node-name")
+        return bool(removed_name) and removed_name == self._member_of(node)
+
+    async def _forget_removals(self, endpoint: Endpoint, cycle: _Cycle, evaluation: Evaluation) -> None:
+        """Delete the record of a removal once the member has rejoined, unless that would revive an old request."""
+        for name in sorted(cycle.nodes.keys() - self._removal_requests(cycle, done=True)):
+            node = cycle.nodes[name]
+            if self._was_removed(node) and evaluation.states[name] == VOTER:
+                await self._writer.annotate(endpoint, node, {f"{self.config.annotations}/removed-node-name": None})
+
     def _removal_requests(self, cycle: _Cycle, *, done: bool) -> frozenset[str]:
         """Return the Nodes whose annotation requests a removal that is done, or one that is not.
 
@@ -480,9 +509,7 @@ class EtcdManager:
         names = set()
         for name, node in cycle.nodes.items():
             values = node.metadata.annotations or {}
-            removed_name = values.get(f"{prefix}/removed-node-name", "")
-            is_done = bool(removed_name) and removed_name == self._member_of(node)
-            if values.get(f"{prefix}/remove", "").lower() == "true" and is_done == done:
+            if values.get(f"{prefix}/remove", "").lower() == "true" and self._was_removed(node) == done:
                 names.add(name)
         return frozenset(names)
 

@@ -174,8 +174,12 @@ def _is_certainly_healthy(member: Member, observed: ClusterSnapshot) -> bool:
     return bool(probe.leader) and not (probe.is_learner or own_errors(member.id, probe.errors))
 
 
+def _needed(count: int) -> str:
+    return "1 is needed" if count == 1 else f"{count} are needed"
+
+
 def _describe(known: Facts, healthy: set[int], *, spare: bool) -> str:
-    state = f"{known.responding_voters} of {len(known.voters)} voters respond, {known.needed} are needed"
+    state = f"{known.responding_voters} of {len(known.voters)} voters respond, {_needed(known.needed)}"
     if silent := ", ".join(sorted(label(voter) for voter in known.voters if voter.id not in known.alive)):
         state += f" (unresponsive: {silent})"
     if not known.leader:
@@ -224,9 +228,9 @@ def why_not_remove(member: Member, observed: ClusterSnapshot, known: Facts) -> s
     named = {name for name, nodes in nodes_of(observed).items() if observed.nodes_in_jobs.isdisjoint(nodes)}
     healthy = sum(voter.id in known.alive and voter.id not in known.doubtful and voter.name in named for voter in rest)
     if healthy < majority(len(rest)):
-        why = f"{healthy} of the {len(rest)} remaining voters would be healthy, and {majority(len(rest))} are needed"
+        why = f"{healthy} of the {len(rest)} remaining voters would be healthy, and {_needed(majority(len(rest)))}"
         in_jobs = ", ".join(sorted(observed.nodes_in_jobs))
-        return f"{why}; a job is in progress on {in_jobs}" if in_jobs else why
+        return f"{why}; a running or deleted job may still restart {in_jobs}" if in_jobs else why
     return None
 
 

@@ -97,6 +97,8 @@ class ReportContext(Struct, frozen=True):
     observing: str = ""
     unselected: dict[str, str] = {}
     """The member names of the Nodes that have the annotation but have lost the labels, by Node name."""
+    removed: frozenset[str] = frozenset()
+    """The Nodes whose member was removed on request, so that none is expected."""
 
 
 def blind_report(
@@ -131,7 +133,9 @@ def report(observed: ClusterSnapshot, evaluation: Evaluation, context: ReportCon
     lines = [_line(member, observed, evaluation, context) for member in observed.members]
     known = {member.name for member in observed.members}
     lines += [
-        MemberLine(node, name or "-", "", "-", *_member_state(evaluation, node))
+        MemberLine(
+            node, name if name and node not in context.removed else "-", "", "-", *_member_state(evaluation, node)
+        )
         for node, name in observed.nodes.items()
         if not name or name not in known
     ]

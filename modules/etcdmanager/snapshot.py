@@ -107,6 +107,8 @@ class Inspection(Struct, frozen=True):
     links: Links | None = None
     is_local: bool = False
     """Whether it runs on this observer's server, and no other observer can read its metrics."""
+    is_learner: bool = False
+    """Whether its metrics show a learner. `member update` can turn one into a voter in the list and `Status` only."""
 
 
 class Progress(Struct, frozen=True):

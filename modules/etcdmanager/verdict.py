@@ -76,8 +76,14 @@ def verdict(report: Report, node_selector: Mapping[str, str], read_at: float = m
         versions=tuple(row.version for row in report.members if row.id),
         silent_nodes=_silent_nodes(rows),
         doubtful_nodes=tuple(sorted({name for name, row in rows if row.is_doubtful})),
-        spares_healthy_voter=report.may_go_down.startswith("Yes"),
+        spares_healthy_voter=_spares_healthy_voter(report),
     )
+
+
+def _spares_healthy_voter(report: Report) -> bool:
+    """Return whether there are voters that respond and have no finding, and any one of them may go down."""
+    responding = (row for row in report.members if row.role != "learner" and row.db_size is not None)
+    return {row.may_go_down for row in responding if not row.is_doubtful} == {"yes"}
 
 
 def _silent_nodes(rows: list[tuple[str, MemberLine]]) -> tuple[str, ...]:

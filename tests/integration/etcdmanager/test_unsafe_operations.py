@@ -16,6 +16,7 @@ from modules.etcdmanager.members import NOT_A_MEMBER
 from modules.etcdmanager.snapshot import Member
 from tests.support.etcd.cycles import Watch, config, follower, id_of, reasons, state_of_node, watching
 from tests.support.hub.throttle import Throttle
+from tests.support.servers.build import ETCD, PACKAGED_ETCD, build
 from tests.support.servers.etcd import EtcdCluster
 from tests.support.servers.processes import wait_until
 
@@ -272,3 +273,36 @@ async def test_unstarted_learner_has_no_name_and_is_evicted(one_voter: EtcdClust
         evicted = await watch.one_pass(1)
         assert evicted.action == Evict(unstarted[0].id, unstarted[0].name or f"{unstarted[0].id:x} (never started)")
         assert evicted.evaluation.quorum.why_not_add == ""
+
+
+@pytest.mark.exhaustive
+@pytest.mark.timeout(600)
+@pytest.mark.usefixtures("_programs")
+@pytest.mark.parametrize(("program", "is_updated"), [(PACKAGED_ETCD, True), (PACKAGED_ETCD, False), (ETCD, False)])
+async def test_former_learner_counts_only_if_it_really_votes(tmp_path, program, is_updated: bool) -> None:
+    """In older releases of etcd, `member update` lists a learner as a voter without giving it a vote."""
+    if is_updated and program is ETCD:
+        pytest.skip("no release of etcd with that defect is packaged for this architecture")
+    cluster = EtcdCluster.started(tmp_path / "etcd", 2, build(program))
+
+    def is_inspected(result: Result) -> bool:
+        return sum(one.connected is not None for one in result.observed.inspections.values()) == 3
+
+    try:
+        async with watching(cluster, promote_learners=not is_updated) as watch:
+            third = cluster.add_learner("server-3")
+            await watch.until(lambda result: reasons(result, third.name)[0] in (VOTES, "MemberIsLearner"), 120)
+            member_id = id_of(cluster, third.name)
+            if is_updated:
+                update = ("member", "update", f"{member_id:x}", f"--peer-urls={third.peer_url}")
+                cluster.ctl(*update, through=cluster.members[0])
+                result = await watch.until(is_inspected, 120)
+                assert "its metrics show a learner" in result.evaluation.findings[member_id].text
+                assert "node-of-server-1" in result.evaluation.quorum.critical
+            else:
+                await watch.until(lambda result: result.evaluation.quorum.spare, 120)
+                third.process.kill()
+                cluster.start(third)
+                await watch.until(lambda result: is_inspected(result) and result.evaluation.quorum.spare, 120)
+    finally:
+        cluster.remove()

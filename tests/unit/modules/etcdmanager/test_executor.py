@@ -156,10 +156,11 @@ class TestOpenOutcome:
         cluster.apply_change = without_an_answer  # type: ignore[assignment,method-assign]
         async with alone(EtcdManager(CONFIG, environment), environment=environment) as peers:
             side = await begin(peers, *FOUR[:2], node("server-3", "m-3", remove="true"))
+            await asyncio.sleep(15)
             assert cluster.actions == [Remove(3, "m-3", "server-3")]
             await asyncio.sleep(100)
             assert cluster.actions == [Remove(3, "m-3", "server-3")]
-            assert set(cluster.probed[2:]) == {frozenset({1, 2})}
+            assert set(cluster.probed[3:]) == {frozenset({1, 2})}
             assert side.annotations("server-3")["etcd.k3s.cattle.io/remove"] == "true"
             cluster.apply(Remove(3, "m-3", "server-3"))
             cluster.fenced = True
@@ -173,6 +174,7 @@ class TestOpenOutcome:
         cluster.outcomes = [Outcome("unknown", "did not respond in 5 s")]
         async with alone(EtcdManager(CONFIG, environment), environment=environment) as peers:
             side = await begin(peers, *FOUR[:2], node("server-3", "m-3", remove="true"))
+            await asyncio.sleep(15)
             assert side.report is not None
             assert side.report.problems == (
                 "remove member m-3, as requested on its Node: unknown: did not respond in 5 s",
@@ -249,6 +251,7 @@ class TestRemoval:
         again = node("server-3", "m-3", remove="true", removed_node_name="m-3-old")
         async with alone(EtcdManager(CONFIG, environment), environment=environment) as peers:
             await begin(peers, *FOUR[:2], again)
+            await asyncio.sleep(15)
             assert cluster.actions == [Remove(3, "m-3", "server-3")]
 
     async def test_request_for_a_member_that_rejoined_under_its_name_is_refused_with_the_remedy(
@@ -262,7 +265,7 @@ class TestRemoval:
             assert "delete the annotation etcd.k3s.cattle.io/removed-node-name" in event.note
             assert cluster.actions == []
             del side.nodes["server-3"].metadata.annotations["etcd.k3s.cattle.io/removed-node-name"]
-            await asyncio.sleep(15)
+            await asyncio.sleep(30)
             assert cluster.actions == [Remove(3, "m-3", "server-3")]
 
     @pytest.mark.parametrize("name", ["", "other"])

@@ -1,7 +1,10 @@
 """Invariants of etcdmanager's `judge` for any sequence of cluster snapshots."""
 
+from collections.abc import Sequence
+from itertools import combinations_with_replacement, product
 from typing import Any
 
+import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 from msgspec.structs import replace
@@ -13,6 +16,8 @@ from modules.etcdmanager.snapshot import (
     ANSWERED,
     BUSY,
     ClusterSnapshot,
+    Handshake,
+    Inspection,
     Member,
     Probe,
     Progress,
@@ -25,11 +30,17 @@ from tests.support.etcd.members import DEAD, HUNG, NOW, answer, evaluated
 
 EXAMPLES = settings(max_examples=150, deadline=None)
 BUSY_PROBE = Probe(problem="busy", state=BUSY)
+INSPECTIONS = {
+    "peer port": Inspection(peer=Handshake("https://x:2", unreachable="connection refused")),
+    "behind": Inspection(behind="it does not catch up"),
+    "no vote": Inspection(is_learner=True),
+    "reset": Inspection(forces_new_cluster=True),
+}
 
 FAULTS = (
     "dead", "hung", "busy", "alien", "unstarted", "disagrees", "no leader", "ex-leader", "lags", "alarm", "corrupt",
     "nameless", "namesake", "no node", "node of nothing", "two nodes", "wish", "wish", "snapshot", "told", "unfenced",
-    "job",
+    "job", "job", "renamed", "left", "peer port", "behind", "reset", "split", "no vote",
 )  # fmt: skip
 
 
@@ -38,13 +49,21 @@ def looks(draw: st.DrawFn) -> ClusterSnapshot:
     """Generate a cluster of up to five voters and two learners, with up to four faults."""
     voters = draw(st.integers(1, 5))
     numbers = range(1, voters + draw(st.integers(0, 2)) + 1)
+    wrong = st.tuples(st.sampled_from(FAULTS), st.sampled_from(numbers))
+    return with_faults(voters, len(numbers), draw(st.lists(wrong, max_size=4)))
+
+
+def with_faults(voters: int, size: int, faults: Sequence[tuple[str, int]]) -> ClusterSnapshot:
+    """Return a cluster in which the Node `s-N` runs the member N, and the members after `voters` are learners."""
+    numbers = range(1, size + 1)
     members = {n: Member(n, f"m-{n}", ("https://x:1",), n > voters) for n in numbers}
     probes = {n: answer(n, learner=n > voters) for n in numbers}
     nodes = {f"s-{n}": f"m-{n}" for n in numbers}
-    more: dict[str, Any] = {"fenced": True, "removals": frozenset()}
-    wrong = st.tuples(st.sampled_from(FAULTS), st.sampled_from(numbers))
-    for fault, number in draw(st.lists(wrong, max_size=4)):
+    more: dict[str, Any] = {"fenced": True, "removals": frozenset(), "nodes_in_jobs": frozenset(), "inspections": {}}
+    for fault, number in faults:
         spoil(fault, members[number], members, probes, nodes, more)
+    members = {n: one for n, one in members.items() if n == 1 or ("left", n) not in faults}
+    more["inspections"] = {n: one for n, one in more["inspections"].items() if n in members and n <= voters}
     kept = {one.id: probes[one.id] for one in members.values() if one.client_urls}
     return ClusterSnapshot(tuple(members.values()), kept, nodes, **more)
 
@@ -62,7 +81,7 @@ def spoil(
     }  # fmt: skip
     renamed = {
         "nameless": replace(one, name=""), "namesake": replace(one, name="m-1"),
-        "unstarted": replace(one, name="", client_urls=()),
+        "unstarted": replace(one, name="", client_urls=()), "renamed": replace(one, name=f"other-{number}"),
     }  # fmt: skip
     probes[number] = changed.get(fault, probe)
     members[number] = renamed.get(fault, one)
@@ -76,7 +95,11 @@ def spoil(
         in_flight = frozenset({number}) if fault == "snapshot" else frozenset()
         more["progress"] = Progress(dict.fromkeys(members, 100), in_flight)
     elif fault == "job":
-        more["nodes_in_jobs"] = frozenset({f"s-{number}"})
+        more["nodes_in_jobs"] |= {f"s-{number}"}
+    elif fault in INSPECTIONS:
+        more["inspections"][number] = INSPECTIONS[fault]
+    elif fault == "split":
+        more.update(fenced=False, why_unconfirmed="the endpoints are in two clusters")
     elif fault == "unfenced":
         more["fenced"] = False
 
@@ -145,7 +168,8 @@ def check_orders_keep_a_live_majority(found: list[tuple[ClusterSnapshot, Evaluat
             rest = [one for one in known.voters if one.id != member.id]
             assert action.id != known.leader
             assert rest
-            staying = [one for one in rest if f"s-{one.id}" not in look.nodes_in_jobs]
+            # The removal of a learner changes no majority, so it need not wait for a job.
+            staying = [one for one in rest if member.is_learner or f"s-{one.id}" not in look.nodes_in_jobs]
             assert sum(one.id in known.alive for one in staying) >= majority(len(rest))
         else:
             assert isinstance(action, MoveLeader)
@@ -213,8 +237,9 @@ def test_unchanged_cluster_gives_a_stable_report(look: ClusterSnapshot) -> None:
 @EXAMPLES
 @given(looks())
 def test_a_listed_member_is_never_reported_as_removed(look: ClusterSnapshot) -> None:
-    """Each Node `s-N` runs the member N, whatever that is called, and all of these members are in the list."""
-    assert not evaluated(replace(look, removals=frozenset(look.nodes))).removals.fulfilled
+    """Each Node `s-N` runs the member N, whatever that is called."""
+    fulfilled = evaluated(replace(look, removals=frozenset(look.nodes))).removals.fulfilled
+    assert not fulfilled.keys() & {f"s-{one.id}" for one in look.members}
 
 
 @EXAMPLES
@@ -225,3 +250,47 @@ def test_verdict_names_the_nodes_whose_member_is_silent(look: ClusterSnapshot) -
         states = [state_of(one, look) for one in look.members if name and one.name == name]
         if states and list(look.nodes.values()).count(name) == 1:
             assert (node in silent) == (ANSWERED not in states)
+
+
+@EXAMPLES
+@given(looks())
+def test_verdict_agrees_with_the_status_about_a_spare_without_reading_its_words(look: ClusterSnapshot) -> None:
+    status = report(look, evaluated(look), ReportContext(NOW, "me"))
+    assert verdict(replace(status, may_go_down=""), {}).spares_healthy_voter == status.may_go_down.startswith("Yes")
+    assert "1 are" not in repr(status)
+
+
+def commits(voters: set[int], down: set[int]) -> bool:
+    return len(voters - down) > len(voters & down)
+
+
+@pytest.mark.parametrize(("voters", "size"), [(1, 2), (2, 3), (3, 3), (3, 4), (4, 4), (5, 5), (5, 6)])
+def test_every_pair_of_events_leaves_a_cluster_that_commits(voters: int, size: int) -> None:
+    """The judge knows only what has happened to each member, and that a write needs more than half of the voters."""
+    broken = ("dead", "unstarted", "behind", "peer port", "no vote")
+    events = product((*broken, "job", "wish", "left"), range(max(2, size - 2), size + 1))
+    for faults in combinations_with_replacement(events, 2):
+        look = with_faults(voters, size, faults)
+        evaluation = evaluated(look)
+        result = verdict(report(look, evaluation, ReportContext(NOW, "me")), {})
+        before = {one.id for one in look.members if not one.is_learner}
+        down = {number for fault, number in faults if fault in broken and number in before}
+        in_jobs = {number for fault, number in faults if fault == "job"}
+        after = before
+        if isinstance(evaluation.action, Promote):
+            after = before | {evaluation.action.id}
+        elif isinstance(evaluation.action, Remove):
+            after = before - {evaluation.action.id}
+        assert commits(after, down | in_jobs) or not commits(before, down | in_jobs), faults
+
+        may_stop = {number for number in before - down if f"s-{number}" not in result.critical_nodes}
+        for number in may_stop:
+            assert commits(before, down | {number}), faults
+            assert commits(after, down | {number}), faults
+        if not down and not look.removals and len(before) >= 3:
+            assert may_stop == before, faults
+
+        gone = {number for fault, number in faults if fault == "left"}
+        unverified = {int(name[2:]) for name in (*result.silent_nodes, *result.doubtful_nodes) if name in look.nodes}
+        assert down | gone <= unverified or not commits(before, down), faults
+        assert unverified <= {number for fault, number in faults if fault in (*broken, "left")}, faults

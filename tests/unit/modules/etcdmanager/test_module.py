@@ -1,13 +1,15 @@
 """The etcdmanager's I/O layer: when it probes, what it writes, and how it reports an etcd outage."""
 
 import asyncio
+import json
 
 import pytest
 from msgspec.structs import replace
 
+from beehive.api.last_change import LAST_CHANGE
 from beehive.api.node import CORDON, NodeCondition
 from beehive.config import Duration
-from beehive.environment import Environment
+from beehive.environment import Environment, rfc3339
 from beehive.errors import ConfigError
 from beehive.messages.etcd import QuorumEvaluated
 from beehive.messages.kubernetes import (
@@ -20,8 +22,10 @@ from beehive.messages.kubernetes import (
     Unreachable,
 )
 from modules.etcdmanager.config import Config, checked
+from modules.etcdmanager.distributions import OWN_NAME
 from modules.etcdmanager.module import EtcdManager
 from modules.etcdmanager.snapshot import Probe
+from modules.etcdmanager.verdict import verdict
 from tests.support.etcd.nodes import NAME, FakeInformer, node
 from tests.support.etcd.scripted_cluster import ScriptedCluster, cluster
 from tests.support.fakes.peers import Peers, alone
@@ -355,3 +359,53 @@ async def test_removal_waits_for_a_job_on_a_node_that_the_rest_would_need(
         del side.nodes[f"server-{in_job}"].metadata.annotations[CORDON]
         await asyncio.sleep(30)
         assert 3 not in cluster.members
+
+
+@pytest.mark.parametrize(("ends_in", "waits"), [(80, True), (-1, False), (10**8, False)])
+async def test_removal_waits_for_the_host_of_a_deleted_job(
+    environment: Environment, cluster: ScriptedCluster, ends_in: int, waits: bool
+) -> None:
+    side = FakeInformer(*(node(f"server-{number}", f"m-{number}") for number in (1, 2, 3)))
+    change = {"job": "nrj/r", "uid": "u", "ended": rfc3339(environment.now() + ends_in), "isOfHost": True}
+    side.nodes["server-2"].metadata.annotations[LAST_CHANGE] = json.dumps(change)
+    side.nodes["server-3"].metadata.annotations["etcd.k3s.cattle.io/remove"] = "true"
+    async with alone(EtcdManager(CONFIG, environment), environment=environment) as peers:
+        side.behind(peers)
+        lead(peers)
+        await asyncio.sleep(60)
+        assert (3 in cluster.members) == waits
+        await asyncio.sleep(60)
+        assert 3 not in cluster.members
+
+
+async def test_removal_sees_a_job_that_started_on_the_report_from_before_the_request(
+    environment: Environment, cluster: ScriptedCluster
+) -> None:
+    side = FakeInformer(*(node(f"server-{number}", f"m-{number}") for number in (1, 2, 3)))
+    async with alone(EtcdManager(CONFIG, environment), environment=environment) as peers:
+        side.behind(peers)
+        lead(peers)
+        await asyncio.sleep(20)
+        side.nodes["server-3"].metadata.annotations["etcd.k3s.cattle.io/remove"] = "true"
+        await asyncio.sleep(15)  # The controller reads a report up to five seconds after its cycle.
+        side.nodes["server-2"].metadata.annotations[CORDON] = "{}"
+        await asyncio.sleep(60)
+        assert 3 in cluster.members
+
+
+async def test_member_that_was_removed_on_request_is_not_missed_until_it_has_rejoined(
+    environment: Environment, cluster: ScriptedCluster
+) -> None:
+    side = FakeInformer(node("m-1", "m-1"), node("m-2", "m-2"), node("m-3", "m-3", remove="true"))
+    manager = EtcdManager(replace(CONFIG, name_annotation=OWN_NAME), environment)
+    async with alone(manager, environment=environment) as peers:
+        side.behind(peers)
+        lead(peers)
+        await asyncio.sleep(50)
+        assert 3 not in cluster.members
+        assert verdict(side.report, {}).silent_nodes == ()
+        cluster.add(3)
+        await asyncio.sleep(30)
+        del cluster.members[3]
+        await asyncio.sleep(30)
+        assert verdict(side.report, {}).silent_nodes == ("m-3",)

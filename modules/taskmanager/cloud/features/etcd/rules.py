@@ -16,6 +16,7 @@ from collections.abc import Mapping
 from msgspec import Struct
 
 from beehive.api.kinds import kind_of
+from beehive.api.last_change import LAST_CHANGE, disrupted_until
 from beehive.api.node import CONTROL_PLANE_LABEL, Node, is_etcd
 from beehive.api.nodeupgradejob import PENDING, NodeEntry, NodeUpgradeJob, NodeUpgradeJobSpec
 from beehive.environment import rfc3339
@@ -24,8 +25,10 @@ from modules.taskmanager import codes
 from modules.taskmanager.cloud.features.etcd.version import version_objection
 from modules.taskmanager.cloud.rules.entries import moved, since
 from modules.taskmanager.cloud.rules.model import ALLOW, Decision, PlanContext, Wait
+from modules.taskmanager.cloud.rules.ownership import cordon_of
 
 _SMALLEST_WITH_A_SPARE = 3
+_NEXT_PROBE = "waiting for the next probe of the etcd members"
 _OVERRIDE = "a job with allowQuorumLoss"
 
 
@@ -112,9 +115,29 @@ def keeps_etcd_quorum(job: NodeUpgradeJob, entry: NodeEntry, context: PlanContex
         return ALLOW
     if wait := objection(entry.node_name, job.spec, verdict, context.now):
         return wait
+    if wait := _wait_for_deleted_job(entry.node_name, verdict, context):
+        return wait
     if verdict.observed_at is not None and verdict.observed_at < _due_at(entry, context):
-        return Wait("waiting for the next probe of the etcd members", verdict.valid_until)
+        return Wait(_NEXT_PROBE, verdict.valid_until)
     return version_problem or ALLOW
+
+
+def _wait_for_deleted_job(name: str, verdict: QuorumEvaluated, context: PlanContext) -> Wait | None:
+    """Wait for a probe from after the time until which the host of a deleted job may stop another member."""
+    for other in verdict.nodes or ():
+        if other == name or other not in context.nodes:
+            continue
+        cordon = cordon_of(context.nodes[other])
+        jobs = (job.metadata.uid for job in context.jobs if not job.metadata.deletion_timestamp)
+        if cordon and cordon.uid not in jobs:  # The patch that removes the cordon also records that time.
+            return Wait(f"the etcd node {other} is still cordoned for an earlier job")
+        until = disrupted_until(context.nodes[other], context.now)
+        if until > context.now:
+            why = f"a deleted job may still restart the etcd node {other} until {rfc3339(until)}"
+            return Wait(f"{why}; if that host has finished, remove its Node's annotation {LAST_CHANGE}", until)
+        if verdict.observed_at is not None and verdict.observed_at < until:
+            return Wait(_NEXT_PROBE, verdict.valid_until)
+    return None
 
 
 def _due_at(entry: NodeEntry, context: PlanContext) -> float:

@@ -186,3 +186,33 @@ async def test_node_that_the_gate_checked_needs_proof_that_its_member_is_healthy
         assert (phases(cluster.status())["a"] == "Successful") == allowed
         await probe()
         assert phases(cluster.status()) == {"a": result, "b": "Successful"}
+
+
+@pytest.mark.parametrize(("has_begun", "allowed"), [(True, False), (False, False), (True, True)])
+async def test_etcd_node_waits_for_the_host_of_a_deleted_job(
+    environment: Environment, has_begun: bool, allowed: bool
+) -> None:
+    cluster = Cluster(environment, "a", "b")
+    cluster.connect("a", "b")
+
+    async def probe(times: int) -> None:
+        for _ in range(times):
+            await cluster.advance(13)
+            now = environment.now()
+            cluster.peers.publish(
+                QuorumEvaluated(critical_nodes=(), nodes=("a", "b"), voters=3, observed_at=now, valid_until=now + 55)
+            )
+            await cluster.advance(2)
+
+    async with cluster.run_controller():
+        uid = cluster.apply("a", timeout_seconds=300).metadata.uid
+        await probe(1)
+        if has_begun:
+            await cluster.deliver("a", TaskReport(job="north", uid=uid, attempt=1, revision=2, action="Upgrade"))
+        cluster.apply("b", name="south", allow_quorum_loss=allowed)
+        await probe(1)
+        cluster.delete()
+        await probe(10)
+        assert ("b#1" in cluster.started()) == (allowed or not has_begun)
+        await probe(12)
+        assert "b#1" in cluster.started()

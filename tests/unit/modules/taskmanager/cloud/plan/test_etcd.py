@@ -3,7 +3,7 @@
 import msgspec
 import pytest
 
-from beehive.api.node import EDGE_LABEL, ETCD_LABEL
+from beehive.api.node import CORDON, EDGE_LABEL, ETCD_LABEL, Cordon
 from beehive.messages.etcd import QuorumEvaluated
 from modules.taskmanager.cloud.rules.model import PreparationProgress
 from tests.support.fakes.jobs import START, a_job, nodes, phases, success
@@ -123,3 +123,10 @@ def test_entry_shows_the_current_cause():
     for cause in ("b is behind", "a certificate has expired"):
         job = settled(job, nodes=MEMBERS, quorum=verdict("a", reason=f"No: {cause}."), at=10)
         assert job.status.node_status[0].reason == f"etcd needs this node for its quorum: {cause}"
+
+
+def test_etcd_node_waits_while_another_has_the_cordon_of_a_deleted_job():
+    cordon = msgspec.json.encode(Cordon(job="gone", uid="gone", attempt=1, was_unschedulable=False)).decode()
+    metadata = msgspec.structs.replace(MEMBERS["b"].metadata, annotations={CORDON: cordon})
+    members = {**MEMBERS, "b": msgspec.structs.replace(MEMBERS["b"], metadata=metadata)}
+    assert "b is still cordoned" in begun(a_job("a"), members, quorum=verdict()).status.waiting
