@@ -216,3 +216,48 @@ async def test_etcd_node_waits_for_the_host_of_a_deleted_job(
         assert ("b#1" in cluster.started()) == (allowed or not has_begun)
         await probe(12)
         assert "b#1" in cluster.started()
+
+
+@pytest.mark.parametrize("then", ["reports", "reconnects", "member stops", "job deleted", "later job"])
+async def test_etcd_node_waits_for_a_host_that_timed_out_while_its_member_runs(environment, then):
+    """A host that has lost the hub goes on with its task, and cannot be cancelled."""
+    cluster = Cluster(environment, "a", "b")
+    cluster.connect("a", "b")
+
+    async def probe(times, silent=()):
+        for _ in range(times):
+            await cluster.advance(13)
+            now = environment.now()
+            fields = {"nodes": ("a", "b"), "silent_nodes": silent, "observed_at": now, "valid_until": now + 55}
+            cluster.peers.publish(QuorumEvaluated(critical_nodes=(), voters=5, **fields))
+            await cluster.advance(2)
+
+    async with cluster.run_controller():
+        job = cluster.apply("a", timeout_seconds=60)
+        await probe(1)
+        await cluster.deliver("a", TaskReport(job="north", uid=job.metadata.uid, attempt=1, revision=1, action="Check"))
+        cluster.disconnect("a")
+        await probe(20)
+        assert cluster.entry("a").reason_code == "TimedOut"
+        if then == "later job":
+            cluster.connect("a")
+            later = cluster.apply("a", name="again")
+            await probe(1)
+            cluster.report_node("a", later.spec.version)
+            await cluster.deliver("a", success(job="again", uid=later.metadata.uid))
+            await probe(2)
+            cluster.disconnect("a")
+        cluster.apply("b", name="south")
+        await probe(2)
+        if then != "later job":
+            assert "b#1" not in cluster.started()
+            assert "a has timed out in the job north" in cluster.status("south").waiting
+        if then == "reports":
+            cluster.report_node("a", job.spec.version)
+            await cluster.deliver("a", success(uid=job.metadata.uid))
+        elif then == "reconnects":
+            cluster.connect("a")
+        elif then == "job deleted":
+            cluster.delete()
+        await probe(3, silent=("a",) if then == "member stops" else ())
+        assert ("b#1" in cluster.started()) == (then != "reconnects")
