@@ -1,7 +1,7 @@
 """Measures what a restart of EdgeCore has done to the Pods that were running.
 
 A starting EdgeCore may delete their volumes and make new ones. The containers stay Ready, but keep the deleted
-directories, so that even a ConfigMap's files are gone. With another cgroup driver, the Pods fail for good.
+directories, so that even a ConfigMap's files are gone. With another cgroup driver, the Pods fail permanently.
 """
 
 import contextlib
