@@ -15,8 +15,7 @@ from collections.abc import Mapping
 
 from msgspec import Struct
 
-from beehive.api.inventory import is_disruptive
-from beehive.api.kinds import kind_of, reference
+from beehive.api.kinds import disrupts, kind_of, reference
 from beehive.api.last_change import LAST_CHANGE, disrupted_until
 from beehive.api.node import CONTROL_PLANE_LABEL, Node, is_etcd
 from beehive.api.nodeupgradejob import PENDING, NodeEntry, NodeUpgradeJob, NodeUpgradeJobSpec
@@ -155,10 +154,9 @@ def _waits_for_timed_out(verdict: QuorumEvaluated, context: PlanContext) -> dict
     attempts = [
         (job, entry)
         for job in context.jobs
-        if kind_of(job).disrupts
         for entry in entries_of(job.status)
         if entry.node_name in counted and (entry.revision or entry.reason_code == codes.TIMED_OUT)
-        if not kind_of(job).needs_target or is_disruptive(context.nodes[entry.node_name], job.spec.target)
+        if disrupts(job.spec, context.nodes[entry.node_name])
     ]
     latest = {entry.node_name: (job, entry) for job, entry in sorted(attempts, key=lambda pair: since(pair[1]))}
     waits = {}
