@@ -42,7 +42,9 @@ PODS_REWOUND = "EdgeCore's Pods are those of the backup, and may differ from the
 TWINS_REWOUND = "device twins were rewound"
 VOLUMES_EMPTIED = "volumes emptied, so recreate "
 PODS_FAILED = "failed since the restart: "
+PODS_UNCHECKED = "Pods not checked for lost volumes: "
 DATA_WARNINGS = (
+    PODS_UNCHECKED,
     TWINS_REWOUND,
     VOLUMES_EMPTIED,
     PODS_FAILED,

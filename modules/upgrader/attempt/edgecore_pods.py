@@ -34,22 +34,27 @@ class PodSection(Struct, frozen=True):
     pods: dict[str, Pod] = {}
 
 
-def read_pods(database: Path, directory: Path) -> dict[str, Pod]:
-    """Return by UID the Pods in EdgeCore's database that are not being deleted. `directory` has their volumes."""
+def read_pods(database: Path, directory: Path) -> dict[str, Pod] | None:
+    """Return by UID the Pods in EdgeCore's database that are not being deleted, or None if it cannot be read.
+
+    `directory` has their volumes.
+    """
     import sqlite3  # noqa: PLC0415 - an idle agent does not need sqlite3
 
-    if not (os.path.isdir(directory) and is_database(str(database))):  # noqa: PTH112 - never raises
+    if not os.path.isdir(directory):  # noqa: PTH112 - never raises
         return {}
+    if not is_database(str(database)):
+        return None
     try:
         with contextlib.closing(sqlite3.connect(f"{database.absolute().as_uri()}?mode=ro", uri=True)) as connection:
             rows = connection.execute("SELECT value FROM meta WHERE type = 'pod' ORDER BY key").fetchall()
-    except sqlite3.Error as error:
+        stored = [msgspec.json.decode(value) for (value,) in rows]
+    except (sqlite3.Error, msgspec.MsgspecError, TypeError) as error:
         keadm_log.warning("the Pods in %s cannot be read: %s", database, error)
-        return {}
+        return None
     pods = {}
-    for (value,) in rows:
-        with contextlib.suppress(msgspec.MsgspecError, LookupError, TypeError):
-            pod = msgspec.json.decode(value)
+    for pod in stored:
+        with contextlib.suppress(LookupError, TypeError):
             metadata = pod["metadata"]
             if "deletionTimestamp" not in metadata:
                 name = f"Pod {metadata['namespace']}/{metadata['name']}"

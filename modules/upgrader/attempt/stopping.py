@@ -15,7 +15,15 @@ from functools import cached_property
 from msgspec import Struct
 from msgspec.structs import replace
 
-from beehive.api.remarks import FILES_IN_USE, KILLED_AT_STOP, LEFT_RUNNING, PODS_FAILED, VOLUMES_EMPTIED, WORKERS_KILLED
+from beehive.api.remarks import (
+    FILES_IN_USE,
+    KILLED_AT_STOP,
+    LEFT_RUNNING,
+    PODS_FAILED,
+    PODS_UNCHECKED,
+    VOLUMES_EMPTIED,
+    WORKERS_KILLED,
+)
 from beehive.errors import RejectedError
 from beehive.text import shortened, some
 from modules.clients.linux import procfs
@@ -34,7 +42,15 @@ from modules.upgrader.host.services.process import ProcessServices, boot_id
 from modules.upgrader.host.services.service import Service
 from modules.upgrader.presets import EDGECORE, preset_of
 
-_BY_IMPORTANCE = (PODS_FAILED, VOLUMES_EMPTIED, KILLED_AT_STOP, FILES_IN_USE, WORKERS_KILLED, LEFT_RUNNING)
+_BY_IMPORTANCE = (
+    PODS_FAILED,
+    VOLUMES_EMPTIED,
+    KILLED_AT_STOP,
+    PODS_UNCHECKED,
+    FILES_IN_USE,
+    WORKERS_KILLED,
+    LEFT_RUNNING,
+)
 _NAMED_PROCESSES = 2
 """How many processes a remark names. All remarks of a result share 256 characters."""
 _MAX_POD_NAME = 58
@@ -102,9 +118,13 @@ class Stopping(Part):
                 self._remark(prefix, [name])
 
     def _pods(self) -> dict[str, Pod]:
+        """Return the Pods that can be read, and remark on a database that cannot."""
         if self.layout.database is None or preset_of(self.host.config.target) != EDGECORE:
             return {}
-        return read_pods(self.layout.database, edgecore_pod_directory(self.layout))
+        pods = read_pods(self.layout.database, edgecore_pod_directory(self.layout))
+        if pods is None:
+            self._remark(PODS_UNCHECKED, ["EdgeCore's database is unreadable"])
+        return pods or {}
 
     def note_kill(self, description: str) -> None:
         """Record that a service was killed because it did not stop in time."""

@@ -208,6 +208,24 @@ def test_result_names_only_the_pods_that_the_restart_has_harmed(edge, manner, ki
     assert reported(host) == expected
 
 
+@pytest.mark.parametrize("when", ["before", "after"])
+@pytest.mark.parametrize(
+    "damage",
+    [
+        lambda host: execute(host, "ALTER TABLE meta RENAME TO objects"),
+        lambda host: execute(host, "UPDATE meta SET value = '[' WHERE key = 'till'"),
+        lambda host: host.layout.database.write_text("rubbish"),
+    ],
+)
+def test_result_says_if_the_pods_could_not_be_checked(edge, when, damage):
+    host = edge(on_start=lambda host: when == "after" and damage(host))
+    run_pod(host, "till")
+    if when == "before":
+        damage(host)
+    assert run_attempt(host, host.plan()).ok
+    assert reported(host) == ["Pods not checked for lost volumes: EdgeCore's database is unreadable"]
+
+
 @pytest.mark.parametrize(("actual", "expected"), [("20", []), ("25", ["device twins were rewound"])])
 def test_rollback_says_if_it_rewinds_device_twins_even_beside_long_pod_names(edge, actual, expected):
     def on_start(host):
