@@ -4,12 +4,15 @@ A rollout has a record of its own, so its jobs write this one only if other jobs
 """
 
 import contextlib
+from collections.abc import Iterator
 
 import msgspec
 from msgspec import Struct
 
-from beehive.api.inventory import is_disruptive
+from beehive.api.inventory import connection_of, is_disruptive
 from beehive.api.node import Node
+from beehive.api.reasons import ReasonCode
+from beehive.api.rollout_records import INSTALLATION, TARGET_INSTALLATION, installation_on
 from beehive.environment import parse_time
 
 LAST_CHANGE = "beehive/last-change"
@@ -52,3 +55,28 @@ def disrupted_until(node: Node, now: float) -> float:
         return 0.0
     ended = parse_time(last.ended)
     return ended if ended <= now + _MAX_SECONDS_AHEAD else 0.0
+
+
+def find_unanswered_timeout(node: Node) -> str | None:
+    """Return the annotation that records a timeout since which the host has not been connected, if there is one.
+
+    Such a host may go on with its task. Unlike the job's entry, the record outlasts a retry and the job's deletion.
+    """
+    connection = connection_of(node)
+    if connection is None or connection.status == "True":
+        return None
+    last_seen = parse_time(connection.last_transition_time or "")
+    return next((key for key, ended in _list_timeouts(node) if last_seen <= parse_time(ended)), None)
+
+
+def _list_timeouts(node: Node) -> Iterator[tuple[str, str]]:
+    """Yield the annotation and the time of each recorded timeout of a task that may stop the Node's services."""
+    last = last_change_on(node)
+    if last and last.failure_code == ReasonCode.TIMED_OUT and (last.is_of_host or is_disruptive(node, last.target)):
+        yield LAST_CHANGE, last.ended
+    for key in node.metadata.annotations or ():
+        if key == INSTALLATION or key.startswith(TARGET_INSTALLATION):
+            record = installation_on(node, key)
+            target = None if key == INSTALLATION else key.removeprefix(TARGET_INSTALLATION)
+            if record and record.reason_code == ReasonCode.TIMED_OUT and is_disruptive(node, target):
+                yield key, record.ended

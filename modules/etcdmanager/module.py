@@ -11,7 +11,7 @@ from collections.abc import Iterable, Mapping
 import anyio
 import msgspec
 
-from beehive.api.last_change import disrupted_until
+from beehive.api.last_change import disrupted_until, find_unanswered_timeout
 from beehive.api.node import CORDON, Node
 from beehive.environment import Environment
 from beehive.errors import PeerFailedError, RejectedError, RequestTimeoutError, UnavailableError
@@ -275,7 +275,9 @@ class EtcdManager:
         executor.nodes_in_jobs = frozenset(
             name
             for name, node in cycle.nodes.items()
-            if CORDON in (node.metadata.annotations or {}) or disrupted_until(node, cycle.began) > cycle.began
+            if CORDON in (node.metadata.annotations or {})
+            or disrupted_until(node, cycle.began) > cycle.began
+            or find_unanswered_timeout(node)
         )
 
         names = {name: self._member_of(node) for name, node in cycle.nodes.items()}

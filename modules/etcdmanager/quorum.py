@@ -230,7 +230,7 @@ def why_not_remove(member: Member, observed: ClusterSnapshot, known: Facts) -> s
     if healthy < majority(len(rest)):
         why = f"{healthy} of the {len(rest)} remaining voters would be healthy, and {_needed(majority(len(rest)))}"
         in_jobs = ", ".join(sorted(observed.nodes_in_jobs))
-        return f"{why}; a running or deleted job may still restart {in_jobs}" if in_jobs else why
+        return f"{why}; a running, deleted or timed-out job may still restart {in_jobs}" if in_jobs else why
     return None
 
 

@@ -3,11 +3,14 @@
 import asyncio
 import json
 
+import msgspec
 import pytest
 from msgspec.structs import replace
 
+from beehive.api.inventory import AGENT_CONNECTED
 from beehive.api.last_change import LAST_CHANGE
 from beehive.api.node import CORDON, NodeCondition
+from beehive.api.rollout_records import INSTALLATION
 from beehive.config import Duration
 from beehive.environment import Environment, rfc3339
 from beehive.errors import ConfigError
@@ -376,6 +379,39 @@ async def test_removal_waits_for_the_host_of_a_deleted_job(
         assert (3 in cluster.members) == waits
         await asyncio.sleep(60)
         assert 3 not in cluster.members
+
+
+@pytest.mark.parametrize("key", [LAST_CHANGE, INSTALLATION])
+@pytest.mark.parametrize(
+    ("code", "is_connected", "moved", "waits"),
+    [
+        ("TimedOut", False, -900, True),
+        ("TimedOut", True, -900, False),
+        ("TimedOut", False, -60, False),  # It has been connected since.
+        ("RollbackFailed", False, -900, False),
+    ],
+)
+async def test_removal_waits_for_a_host_that_is_cut_off_since_it_timed_out(
+    environment, cluster, key, code, is_connected, moved, waits
+):
+    ended = rfc3339(environment.now() - 600)
+    records = {
+        LAST_CHANGE: {"job": "north", "uid": "u", "ended": ended, "failureCode": code},
+        INSTALLATION: {"rollout": "fleet", "result": "Failed", "ended": ended, "reason": f"{code}: no report"},
+    }
+    side = FakeInformer(*(node(f"server-{number}", f"m-{number}") for number in (1, 2, 3)))
+    since = rfc3339(environment.now() + moved)
+    condition = NodeCondition(type=AGENT_CONNECTED, status=str(is_connected), last_transition_time=since)
+    lost = side.nodes["server-2"]
+    status = msgspec.structs.replace(lost.status, conditions=(*(lost.status.conditions or ()), condition))
+    side.nodes["server-2"] = msgspec.structs.replace(lost, status=status)
+    side.nodes["server-2"].metadata.annotations[key] = json.dumps(records[key])
+    side.nodes["server-3"].metadata.annotations["etcd.k3s.cattle.io/remove"] = "true"
+    async with alone(EtcdManager(CONFIG, environment), environment=environment) as peers:
+        side.behind(peers)
+        lead(peers)
+        await asyncio.sleep(120)
+        assert (3 in cluster.members) == waits
 
 
 async def test_removal_sees_a_job_that_started_on_the_report_from_before_the_request(

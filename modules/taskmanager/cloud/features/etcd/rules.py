@@ -15,20 +15,18 @@ from collections.abc import Mapping
 
 from msgspec import Struct
 
-from beehive.api.kinds import disrupts, kind_of, reference
-from beehive.api.last_change import LAST_CHANGE, disrupted_until
+from beehive.api.kinds import kind_of
 from beehive.api.node import CONTROL_PLANE_LABEL, Node, is_etcd
 from beehive.api.nodeupgradejob import PENDING, NodeEntry, NodeUpgradeJob, NodeUpgradeJobSpec
 from beehive.environment import rfc3339
 from beehive.messages.etcd import QuorumEvaluated
 from modules.taskmanager import codes
+from modules.taskmanager.cloud.features.etcd.unfinished_work import NEXT_PROBE, wait_for_unfinished_work
 from modules.taskmanager.cloud.features.etcd.version import version_objection
-from modules.taskmanager.cloud.rules.entries import entries_of, moved, since
+from modules.taskmanager.cloud.rules.entries import moved, since
 from modules.taskmanager.cloud.rules.model import ALLOW, Decision, PlanContext, Wait
-from modules.taskmanager.cloud.rules.ownership import cordon_of
 
 _SMALLEST_WITH_A_SPARE = 3
-_NEXT_PROBE = "waiting for the next probe of the etcd members"
 _OVERRIDE = "a job with allowQuorumLoss"
 
 
@@ -115,56 +113,11 @@ def keeps_etcd_quorum(job: NodeUpgradeJob, entry: NodeEntry, context: PlanContex
         return ALLOW
     if wait := objection(entry.node_name, job.spec, verdict, context.now):
         return wait
-    if wait := _wait_for_deleted_job(entry.node_name, verdict, context):
-        return wait
-    timed_out = context.once(_waits_for_timed_out, lambda: _waits_for_timed_out(verdict, context))
-    if wait := next((wait for other, wait in timed_out.items() if other != entry.node_name), None):
+    if wait := wait_for_unfinished_work(entry, verdict, context):
         return wait
     if verdict.observed_at is not None and verdict.observed_at < _due_at(entry, context):
-        return Wait(_NEXT_PROBE, verdict.valid_until)
+        return Wait(NEXT_PROBE, verdict.valid_until)
     return version_problem or ALLOW
-
-
-def _wait_for_deleted_job(name: str, verdict: QuorumEvaluated, context: PlanContext) -> Wait | None:
-    """Wait for a probe from after the time until which the host of a deleted job may stop another member."""
-    for other in verdict.nodes or ():
-        if other == name or other not in context.nodes:
-            continue
-        cordon = cordon_of(context.nodes[other])
-        jobs = (job.metadata.uid for job in context.jobs if not job.metadata.deletion_timestamp)
-        if cordon and cordon.uid not in jobs:  # The patch that removes the cordon also records that time.
-            return Wait(f"the etcd node {other} is still cordoned for an earlier job")
-        until = disrupted_until(context.nodes[other], context.now)
-        if until > context.now:
-            why = f"a deleted job may still restart the etcd node {other} until {rfc3339(until)}"
-            return Wait(f"{why}; if that host has finished, remove its Node's annotation {LAST_CHANGE}", until)
-        if verdict.observed_at is not None and verdict.observed_at < until:
-            return Wait(_NEXT_PROBE, verdict.valid_until)
-    return None
-
-
-def _waits_for_timed_out(verdict: QuorumEvaluated, context: PlanContext) -> dict[str, Wait]:
-    """Return a wait for each host that has timed out and may still stop a member that the verdict counts.
-
-    Such a host may go on with its task. Only its result, or its report in a later job, shows that the task has ended.
-    """
-    if not any(job.status.unknown for job in context.jobs):
-        return {}
-    counted = {name for name in verdict.nodes or () if name in context.nodes and name not in verdict.silent_nodes}
-    attempts = [
-        (job, entry)
-        for job in context.jobs
-        for entry in entries_of(job.status)
-        if entry.node_name in counted and (entry.revision or entry.reason_code == codes.TIMED_OUT)
-        if disrupts(job.spec, context.nodes[entry.node_name])
-    ]
-    latest = {entry.node_name: (job, entry) for job, entry in sorted(attempts, key=lambda pair: since(pair[1]))}
-    waits = {}
-    for name, (job, entry) in latest.items():
-        if entry.reason_code == codes.TIMED_OUT:
-            why = f"the etcd node {name} has timed out in the job {reference(job)}, and may still stop its member"
-            waits[name] = Wait(f"{why}; if that host is idle, retry or delete that job")
-    return waits
 
 
 def _due_at(entry: NodeEntry, context: PlanContext) -> float:

@@ -3,8 +3,10 @@
 import msgspec
 import pytest
 
-from beehive.api.node import EDGE_LABEL, ETCD_LABEL
-from beehive.environment import Environment
+from beehive.api.inventory import AGENT_CONNECTED
+from beehive.api.last_change import LAST_CHANGE
+from beehive.api.node import EDGE_LABEL, ETCD_LABEL, NodeCondition
+from beehive.environment import Environment, rfc3339
 from beehive.messages.etcd import QuorumEvaluated
 from beehive.messages.tasks import TaskReport
 from tests.support.fakes.jobs import phases, success
@@ -218,37 +220,38 @@ async def test_etcd_node_waits_for_the_host_of_a_deleted_job(
         assert "b#1" in cluster.started()
 
 
+async def probe_two(cluster, times, silent=()):
+    for _ in range(times):
+        await cluster.advance(13)
+        now = cluster.environment.now()
+        fields = {"nodes": ("a", "b"), "silent_nodes": silent, "observed_at": now, "valid_until": now + 55}
+        cluster.peers.publish(QuorumEvaluated(critical_nodes=(), voters=5, **fields))
+        await cluster.advance(2)
+
+
 @pytest.mark.parametrize("then", ["reports", "reconnects", "member stops", "job deleted", "later job"])
 async def test_etcd_node_waits_for_a_host_that_timed_out_while_its_member_runs(environment, then):
     """A host that has lost the hub goes on with its task, and cannot be cancelled."""
     cluster = Cluster(environment, "a", "b")
     cluster.connect("a", "b")
 
-    async def probe(times, silent=()):
-        for _ in range(times):
-            await cluster.advance(13)
-            now = environment.now()
-            fields = {"nodes": ("a", "b"), "silent_nodes": silent, "observed_at": now, "valid_until": now + 55}
-            cluster.peers.publish(QuorumEvaluated(critical_nodes=(), voters=5, **fields))
-            await cluster.advance(2)
-
     async with cluster.run_controller():
         job = cluster.apply("a", timeout_seconds=60)
-        await probe(1)
+        await probe_two(cluster, 1)
         await cluster.deliver("a", TaskReport(job="north", uid=job.metadata.uid, attempt=1, revision=1, action="Check"))
         cluster.disconnect("a")
-        await probe(20)
+        await probe_two(cluster, 20)
         assert cluster.entry("a").reason_code == "TimedOut"
         if then == "later job":
             cluster.connect("a")
             later = cluster.apply("a", name="again")
-            await probe(1)
+            await probe_two(cluster, 1)
             cluster.report_node("a", later.spec.version)
             await cluster.deliver("a", success(job="again", uid=later.metadata.uid))
-            await probe(2)
+            await probe_two(cluster, 2)
             cluster.disconnect("a")
         cluster.apply("b", name="south")
-        await probe(2)
+        await probe_two(cluster, 2)
         if then != "later job":
             assert "b#1" not in cluster.started()
             assert "a has timed out in the job north" in cluster.status("south").waiting
@@ -259,5 +262,67 @@ async def test_etcd_node_waits_for_a_host_that_timed_out_while_its_member_runs(e
             cluster.connect("a")
         elif then == "job deleted":
             cluster.delete()
-        await probe(3, silent=("a",) if then == "member stops" else ())
+        await probe_two(cluster, 3, silent=("a",) if then == "member stops" else ())
         assert ("b#1" in cluster.started()) == (then != "reconnects")
+
+
+def set_connection(cluster, name, is_connected):
+    """Change the session, and the Node's condition as the inventory does."""
+    (cluster.connect if is_connected else cluster.disconnect)(name)
+    moved = rfc3339(cluster.environment.now())
+    status = cluster.store.nodes[name].status
+    others = tuple(one for one in status.conditions if one.type != AGENT_CONNECTED)
+    condition = NodeCondition(type=AGENT_CONNECTED, status=str(is_connected), last_transition_time=moved)
+    cluster.store.nodes[name] = msgspec.structs.replace(
+        cluster.store.nodes[name], status=msgspec.structs.replace(status, conditions=(*others, condition))
+    )
+    cluster.change_node(name)
+
+
+@pytest.mark.parametrize("then", ["member stops", "returns", "annotation removed"])
+@pytest.mark.parametrize("erased_by", ["retry", "deletion"])
+async def test_etcd_node_waits_for_a_host_that_is_still_cut_off_when_its_entry_is_gone(environment, erased_by, then):
+    cluster = Cluster(environment, "a", "b")
+    cluster.connect("a", "b")
+    async with cluster.run_controller():
+        job = cluster.apply("a", timeout_seconds=60, on_offline="Wait")
+        await probe_two(cluster, 1)
+        await cluster.deliver("a", TaskReport(job="north", uid=job.metadata.uid, attempt=1, revision=1, action="Check"))
+        set_connection(cluster, "a", False)
+        await probe_two(cluster, 20)
+        assert cluster.entry("a").reason_code == "TimedOut"
+        if erased_by == "retry":
+            cluster.edit("north", retry=1)
+            await cluster.until(lambda: cluster.entry("a").phase == "Pending", "the retry")
+            cluster.edit("north", suspend=True)
+        else:
+            cluster.delete()
+        cluster.apply("b", name="south")
+        await probe_two(cluster, 3)
+        assert "b#1" not in cluster.started()
+        assert f"remove its Node's annotation {LAST_CHANGE}" in cluster.status("south").waiting
+        if then == "returns":
+            set_connection(cluster, "a", True)
+        elif then == "annotation removed":
+            cluster.change_node("a", annotations={})
+        await probe_two(cluster, 3, silent=("a",) if then == "member stops" else ())
+        assert "b#1" in cluster.started()
+
+
+@pytest.mark.parametrize("both_busy", [False, True])
+async def test_etcd_node_waits_for_a_host_that_says_it_is_busy(environment, both_busy):
+    """After a retry, such a host may still be running the attempt that has timed out."""
+    cluster = Cluster(environment, "a", "b")
+    cluster.connect("a", "b")
+    async with cluster.run_controller():
+        await probe_two(cluster, 1)
+        uid = cluster.apply("a", "b", concurrency=2).metadata.uid
+        await probe_two(cluster, 1)
+        assert cluster.started() == ["a#1"]
+        if both_busy:  # They must not wait for each other, because only asking shows that one is free.
+            await cluster.deliver("b", TaskReport(job="north", uid=uid, attempt=1, revision=1, action="", code="Busy"))
+        await cluster.deliver("a", TaskReport(job="north", uid=uid, attempt=1, revision=1, action="", code="Busy"))
+        await probe_two(cluster, 1)
+        assert cluster.entry("a").phase == cluster.entry("b").phase == "Pending"
+        await probe_two(cluster, 4)
+        assert (cluster.entry("a").phase, cluster.entry("b").phase) == ("InProgress", "Pending")
