@@ -61,7 +61,8 @@ def reported(cluster, workstation, release):
     else:
         workstation.type(f"cp -a .venv build {clone}; cd {clone}; touch dist/*; git init -q; git add .; {COMMIT}")
         publish = blocks("releases.md", "Publish a release", clone)
-        workstation.type("".join((f"cd {clone}\n", *publish, *step("1. Download a release"))))
+        own_code = f"export PYTHONPATH={clone}:{clone}/cmd\n"  # The tests' Python would import this checkout's.
+        workstation.type("".join((f"cd {clone}\n", own_code, *publish, *step("1. Download a release"))))
     for name, version in kubelets.items():
         cluster.wait_for_node(name, version)
     cluster.api.kubectl("label", "node", "edge-8", "node-role.kubernetes.io/edge=")
