@@ -119,6 +119,21 @@ def depends_on_a_lost_proxy(server, variables):
     return rewritten != written
 
 
+def is_reported_for_the_others(server, place, edited, variables, found):
+    """Return whether kubeadm writes this file without some variables, which are reported for each file that has them.
+
+    No file says whether such a variable was removed from one manifest or added to the others.
+    """
+    removed = {name: value for name, value in variables.items() if value not in edited[place]}
+    server.generate(*PHASES, **{name: value for name, value in variables.items() if name not in removed})
+    return yaml.safe_load(server.read(place)) == yaml.safe_load(edited[place]) and all(
+        any(line.startswith(other.rpartition("/")[2]) and name in line for line in found)
+        for name, value in removed.items()
+        for other, text in edited.items()
+        if f"name: {name}\n      value: {value}\n" in text
+    )
+
+
 @pytest.mark.timeout(3000)
 @pytest.mark.parametrize("rounds", [1, pytest.param(ROUNDS, marks=pytest.mark.exhaustive)], ids=["one", "many"])
 def test_generated_edit_is_reported_exactly_if_kubeadm_would_overwrite_it(server, rounds):
@@ -141,9 +156,11 @@ def test_generated_edit_is_reported_exactly_if_kubeadm_would_overwrite_it(server
             patch.unlink()
         found = reported(server)
         assert "hunter2" not in str(found)
+        edited = {place: server.read(place) for place in FILES.values()}
         for name, place in FILES.items():
-            assert yaml.safe_load(server.read(place)) != before[name], edits[name]
-            if not any(line.startswith(place.rpartition("/")[2]) for line in found):
+            assert yaml.safe_load(edited[place]) != before[name], edits[name]
+            is_reported = any(line.startswith(place.rpartition("/")[2]) for line in found)
+            if not (is_reported or is_reported_for_the_others(server, place, edited, variables, found)):
                 wrong.append(f"seed {seed}: missed {edits[name]} in {name}")
     assert not wrong, "\n".join(wrong)
 
