@@ -191,8 +191,8 @@ async def test_learner_receiving_long_snapshot_is_not_evicted(one_voter: EtcdClu
                     assert again.action is None
             assert watch.now - 1_800_000_000 < MAX_SNAPSHOT_SECONDS
             throttle.rate = 1e9
-            done = await watch.until(lambda result: result.action)
-            assert isinstance(done.action, Promote)
+            await watch.until(lambda _: watch.actions)  # On a busy machine, the snapshot may have ended above.
+            assert [type(action) for action, _ in watch.actions] == [Promote]
             assert throttle.passed > 10_000_000
     finally:
         throttle.close()

@@ -76,13 +76,14 @@ async def test_a_clock_that_is_ahead_renews_once(tmp_path: Path, days: int) -> N
 async def test_clock_stuck_in_1970_still_renews(tmp_path: Path, expired: bool, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(renewal, "TO_BE_SET", 0.2)
     monkeypatch.setattr(cert_renewer, "_CHECK_INTERVAL", 0.1)
-    async with hub(tmp_path, certificate_lifetime=Duration(4)) as cloud:
+    # The host learns the time from whole seconds, and a busy machine needs a few more to renew before the end.
+    async with hub(tmp_path, certificate_lifetime=Duration(30)) as cloud:
         await cloud.lead()
         directory, token = await cloud.join("edge-a", tmp_path / "a"), tmp_path / "token"
         token.write_text(cloud.secrets.token() if expired else "")
-        await until(lambda: not expired or time.time() > identity.read(directory).ends, "it expires")
+        await until(lambda: not expired or time.time() > identity.read(directory).ends, "it expires", timeout=60)
         async with host_with(lambda: 30.0, directory, cloud.server, token_file=str(token)) as one:
             await until(lambda: one.counters["renewals"] == 1, "it renews, not knowing how old its certificate is")
             first = time.monotonic()
-            await until(lambda: one.counters["renewals"] == 2, "and again when that one is due")
-            assert time.monotonic() - first > 1.5
+            await until(lambda: one.counters["renewals"] == 2, "and again when that one is due", timeout=60)
+            assert time.monotonic() - first > 12
