@@ -69,6 +69,22 @@ def test_host_keeps_its_proof_while_it_is_off_for_no_longer_than_usual(away, rea
 
 
 @pytest.mark.parametrize("agent", [CURRENT, SIXTH])
+def test_usual_absence_is_no_proof(agent):
+    """Unlike a host that leaves in the hour after its upgrade, this one raises no doubt. It has only run too little."""
+    sim = soaking(stage={"soakSeconds": 6 * 3600}, agent=agent)
+    sim.run(2 * 3600)
+    sim.leave("a", shuts_down=True)
+    sim.run()
+    sim.run(NIGHT)
+    assert (sim.status.reason, sim.started_in("rest")) == ("NodesAway", [])
+    sim.come_back("a")
+    sim.run()
+    assert (sim.status.reason, sim.started_in("rest")) == ("Soaking", [])
+    sim.run(4 * 3600 + 600)
+    assert sim.status.phase == "Completed"
+
+
+@pytest.mark.parametrize("agent", [CURRENT, SIXTH])
 def test_canaries_need_not_be_online_together(agent):
     sim = soaking("ab", agent=agent)
     sim.leave("b", shuts_down=True)
