@@ -34,6 +34,24 @@ class PodSection(Struct, frozen=True):
     pods: dict[str, Pod] = {}
 
 
+class _Metadata(Struct, frozen=True, rename="camel"):
+    namespace: str
+    name: str
+    uid: str
+    deletion_timestamp: str | None = None
+
+
+class _Status(Struct, frozen=True):
+    phase: str
+
+
+class _StoredPod(Struct, frozen=True):
+    """The fields that a row of EdgeCore's database must have to be a Pod."""
+
+    metadata: _Metadata
+    status: _Status
+
+
 def read_pods(database: Path, directory: Path) -> dict[str, Pod] | None:
     """Return by UID the Pods in EdgeCore's database that are not being deleted, or None if it cannot be read.
 
@@ -48,19 +66,27 @@ def read_pods(database: Path, directory: Path) -> dict[str, Pod] | None:
     try:
         with contextlib.closing(sqlite3.connect(f"{database.absolute().as_uri()}?mode=ro", uri=True)) as connection:
             rows = connection.execute("SELECT value FROM meta WHERE type = 'pod' ORDER BY key").fetchall()
-        stored = [msgspec.json.decode(value) for (value,) in rows]
-    except (sqlite3.Error, msgspec.MsgspecError, TypeError) as error:
+        on_disk = {path.name for path in directory.iterdir()}
+    except (sqlite3.Error, OSError) as error:
         keadm_log.warning("the Pods in %s cannot be read: %s", database, error)
         return None
-    pods = {}
-    for pod in stored:
-        with contextlib.suppress(LookupError, TypeError):
-            metadata = pod["metadata"]
-            if "deletionTimestamp" not in metadata:
-                name = f"Pod {metadata['namespace']}/{metadata['name']}"
-                volumes = dict(_volumes(directory / metadata["uid"]))
-                pods[metadata["uid"]] = Pod(name, str(pod["status"]["phase"]), volumes)
-    return pods
+    stored = [pod for (value,) in rows if (pod := _decode(value))]
+    # A row of another shape matters only if it may be a Pod that has files on this host.
+    if len(stored) < len(rows) and on_disk - {pod.metadata.uid for pod in stored}:
+        keadm_log.warning("%d of the Pods in %s cannot be read", len(rows) - len(stored), database)
+        return None
+    return {pod.metadata.uid: _observe(pod, directory) for pod in stored if not pod.metadata.deletion_timestamp}
+
+
+def _decode(value: str | bytes) -> _StoredPod | None:
+    with contextlib.suppress(msgspec.MsgspecError, TypeError):
+        return msgspec.json.decode(value, type=_StoredPod)
+    return None
+
+
+def _observe(pod: _StoredPod, directory: Path) -> Pod:
+    name = f"Pod {pod.metadata.namespace}/{pod.metadata.name}"
+    return Pod(name, pod.status.phase, dict(_volumes(directory / pod.metadata.uid)))
 
 
 def _volumes(pod: Path) -> Iterator[tuple[str, int]]:

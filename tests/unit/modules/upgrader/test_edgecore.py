@@ -214,6 +214,9 @@ def test_result_names_only_the_pods_that_the_restart_has_harmed(edge, manner, ki
     [
         lambda host: execute(host, "ALTER TABLE meta RENAME TO objects"),
         lambda host: execute(host, "UPDATE meta SET value = '[' WHERE key = 'till'"),
+        lambda host: execute(host, "UPDATE meta SET value = '{}' WHERE key = 'till'"),
+        lambda host: execute(host, "UPDATE meta SET value = json_array(json(value)) WHERE key = 'till'"),
+        lambda host: execute(host, "UPDATE meta SET value = json_remove(value, '$.status') WHERE key = 'till'"),
         lambda host: host.layout.database.write_text("rubbish"),
     ],
 )
@@ -224,6 +227,15 @@ def test_result_says_if_the_pods_could_not_be_checked(edge, when, damage):
         damage(host)
     assert run_attempt(host, host.plan()).ok
     assert reported(host) == ["Pods not checked for lost volumes: EdgeCore's database is unreadable"]
+
+
+@pytest.mark.parametrize("value", ["OK", "[]", "{}", None])
+def test_other_row_is_ignored_if_every_pod_on_the_disk_is_known(edge, value):
+    host = edge(on_start=lambda host: (remake(volume), set_pod(host, "till", "Running")))
+    volume = run_pod(host, "till")
+    execute(host, "INSERT INTO meta VALUES ('shop/pod', 'pod', ?)", value)
+    assert run_attempt(host, host.plan()).ok
+    assert reported(host) == ["volumes emptied, so recreate Pod shop/till"]
 
 
 @pytest.mark.parametrize(("actual", "expected"), [("20", []), ("25", ["device twins were rewound"])])
