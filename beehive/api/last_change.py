@@ -9,8 +9,9 @@ from collections.abc import Iterator
 import msgspec
 from msgspec import Struct
 
-from beehive.api.inventory import connection_of, is_disruptive
+from beehive.api.inventory import is_connected, is_disruptive
 from beehive.api.node import Node
+from beehive.api.presence import find_departure
 from beehive.api.reasons import ReasonCode
 from beehive.api.rollout_records import INSTALLATION, TARGET_INSTALLATION, installation_on
 from beehive.environment import parse_time
@@ -36,6 +37,10 @@ class LastChange(Struct, frozen=True, kw_only=True, rename="camel", omit_default
     pause_seconds: int = 0
     has_gate: bool = False
 
+    def disrupts(self, node: Node) -> bool:
+        """Return whether that job could stop the Node's services."""
+        return self.is_of_host or is_disruptive(node, self.target)
+
 
 def last_change_on(node: Node) -> LastChange | None:
     """Return the record, or None if it is missing or damaged."""
@@ -51,28 +56,27 @@ def disrupted_until(node: Node, now: float) -> float:
     That is in the future if the job was deleted while the host was at work, although the cordon is gone then.
     """
     last = last_change_on(node)
-    if last is None or not (last.is_of_host or is_disruptive(node, last.target)):
+    if last is None or not last.disrupts(node):
         return 0.0
     ended = parse_time(last.ended)
     return ended if ended <= now + _MAX_SECONDS_AHEAD else 0.0
 
 
 def find_unanswered_timeout(node: Node) -> str | None:
-    """Return the annotation that records a timeout since which the host has not been connected, if there is one.
+    """Return the annotation that records a timeout since which the host is not known to have been connected.
 
     Such a host may go on with its task. Unlike the job's entry, the record outlasts a retry and the job's deletion.
     """
-    connection = connection_of(node)
-    if connection is None or connection.status == "True":
+    if is_connected(node):
         return None
-    last_seen = parse_time(connection.last_transition_time or "")
+    last_seen = find_departure(node) or 0.0
     return next((key for key, ended in _list_timeouts(node) if last_seen <= parse_time(ended)), None)
 
 
 def _list_timeouts(node: Node) -> Iterator[tuple[str, str]]:
     """Yield the annotation and the time of each recorded timeout of a task that may stop the Node's services."""
     last = last_change_on(node)
-    if last and last.failure_code == ReasonCode.TIMED_OUT and (last.is_of_host or is_disruptive(node, last.target)):
+    if last and last.failure_code == ReasonCode.TIMED_OUT and last.disrupts(node):
         yield LAST_CHANGE, last.ended
     for key in node.metadata.annotations or ():
         if key == INSTALLATION or key.startswith(TARGET_INSTALLATION):

@@ -3,7 +3,6 @@
 import asyncio
 import json
 
-import msgspec
 import pytest
 from msgspec.structs import replace
 
@@ -388,7 +387,9 @@ async def test_removal_waits_for_the_host_of_a_deleted_job(
         ("TimedOut", False, -900, True),
         ("TimedOut", True, -900, False),
         ("TimedOut", False, -60, False),  # It has been connected since.
+        ("TimedOut", None, -900, True),  # No inventory writes the condition.
         ("RollbackFailed", False, -900, False),
+        ("RollbackFailed", None, -900, False),
     ],
 )
 async def test_removal_waits_for_a_host_that_is_cut_off_since_it_timed_out(
@@ -403,8 +404,9 @@ async def test_removal_waits_for_a_host_that_is_cut_off_since_it_timed_out(
     since = rfc3339(environment.now() + moved)
     condition = NodeCondition(type=AGENT_CONNECTED, status=str(is_connected), last_transition_time=since)
     lost = side.nodes["server-2"]
-    status = msgspec.structs.replace(lost.status, conditions=(*(lost.status.conditions or ()), condition))
-    side.nodes["server-2"] = msgspec.structs.replace(lost, status=status)
+    if is_connected is not None:
+        status = replace(lost.status, conditions=(*(lost.status.conditions or ()), condition))
+        side.nodes["server-2"] = replace(lost, status=status)
     side.nodes["server-2"].metadata.annotations[key] = json.dumps(records[key])
     side.nodes["server-3"].metadata.annotations["etcd.k3s.cattle.io/remove"] = "true"
     async with alone(EtcdManager(CONFIG, environment), environment=environment) as peers:

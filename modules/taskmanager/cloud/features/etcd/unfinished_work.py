@@ -25,17 +25,17 @@ _Waits = Iterator[tuple[str, Wait]]
 
 def wait_for_unfinished_work(entry: NodeEntry, verdict: QuorumEvaluated, context: PlanContext) -> Wait | None:
     """Return why this etcd Node must wait for the host of another member, or None if it need not."""
+    waits = context.once(_list_waits, lambda: list(_list_waits(verdict, context)))
+    return next((wait for name, wait in waits if name != entry.node_name), None)
+
+
+def _list_waits(verdict: QuorumEvaluated, context: PlanContext) -> _Waits:
     members = [name for name in verdict.nodes or () if name in context.nodes]
     counted = [name for name in members if name not in verdict.silent_nodes]
-    waits = [
-        *_after_deleted_jobs(members, verdict, context),
-        *_for_cut_off_hosts(counted, context),
-        *context.once(_for_timed_out_hosts, lambda: list(_for_timed_out_hosts(counted, context))),
-    ]
-    # Busy hosts must not wait for each other, because asking one again is how a job learns that it is free.
-    if entry.reason_code not in _AT_WORK:
-        waits += context.once(_for_busy_hosts, lambda: list(_for_busy_hosts(counted, context)))
-    return next((wait for name, wait in waits if name != entry.node_name), None)
+    yield from _after_deleted_jobs(members, verdict, context)
+    yield from _for_timed_out_hosts(counted, context)
+    yield from _for_cut_off_hosts(counted, context)
+    yield from _for_busy_hosts(counted, context)
 
 
 def _after_deleted_jobs(members: list[str], verdict: QuorumEvaluated, context: PlanContext) -> _Waits:
@@ -56,7 +56,7 @@ def _after_deleted_jobs(members: list[str], verdict: QuorumEvaluated, context: P
 def _for_cut_off_hosts(counted: list[str], context: PlanContext) -> _Waits:
     """Wait for each host that has not been connected since it timed out, whatever has become of its job."""
     for name in counted:
-        if annotation := find_unanswered_timeout(context.nodes[name]):
+        if name not in context.fleet.online and (annotation := find_unanswered_timeout(context.nodes[name])):
             why = f"the etcd node {name} has timed out and is not connected, so it may still stop its member"
             yield name, Wait(f"{why}; if that host is idle, remove its Node's annotation {annotation}")
 
@@ -80,7 +80,10 @@ def _for_timed_out_hosts(counted: Container[str], context: PlanContext) -> _Wait
 
 
 def _for_busy_hosts(counted: Container[str], context: PlanContext) -> _Waits:
-    """Wait for each host that has said that it is busy, until it is free or its job's timeout has passed."""
+    """Wait for each host that has said that it is busy, until it is free or its job's timeout has passed.
+
+    An agent reports by itself that it is free, so two busy hosts can wait for each other.
+    """
     for job in context.jobs:
         for entry in entries_of(job.status) if job.status.pending else ():
             name = entry.node_name

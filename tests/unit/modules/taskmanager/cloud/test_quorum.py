@@ -190,36 +190,6 @@ async def test_node_that_the_gate_checked_needs_proof_that_its_member_is_healthy
         assert phases(cluster.status()) == {"a": result, "b": "Successful"}
 
 
-@pytest.mark.parametrize(("has_begun", "allowed"), [(True, False), (False, False), (True, True)])
-async def test_etcd_node_waits_for_the_host_of_a_deleted_job(
-    environment: Environment, has_begun: bool, allowed: bool
-) -> None:
-    cluster = Cluster(environment, "a", "b")
-    cluster.connect("a", "b")
-
-    async def probe(times: int) -> None:
-        for _ in range(times):
-            await cluster.advance(13)
-            now = environment.now()
-            cluster.peers.publish(
-                QuorumEvaluated(critical_nodes=(), nodes=("a", "b"), voters=3, observed_at=now, valid_until=now + 55)
-            )
-            await cluster.advance(2)
-
-    async with cluster.run_controller():
-        uid = cluster.apply("a", timeout_seconds=300).metadata.uid
-        await probe(1)
-        if has_begun:
-            await cluster.deliver("a", TaskReport(job="north", uid=uid, attempt=1, revision=2, action="Upgrade"))
-        cluster.apply("b", name="south", allow_quorum_loss=allowed)
-        await probe(1)
-        cluster.delete()
-        await probe(10)
-        assert ("b#1" in cluster.started()) == (allowed or not has_begun)
-        await probe(12)
-        assert "b#1" in cluster.started()
-
-
 async def probe_two(cluster, times, silent=()):
     for _ in range(times):
         await cluster.advance(13)
@@ -227,6 +197,27 @@ async def probe_two(cluster, times, silent=()):
         fields = {"nodes": ("a", "b"), "silent_nodes": silent, "observed_at": now, "valid_until": now + 55}
         cluster.peers.publish(QuorumEvaluated(critical_nodes=(), voters=5, **fields))
         await cluster.advance(2)
+
+
+@pytest.mark.parametrize(("has_begun", "allowed"), [(True, False), (False, False), (True, True)])
+async def test_etcd_node_waits_for_the_host_of_a_deleted_job(
+    environment: Environment, has_begun: bool, allowed: bool
+) -> None:
+    cluster = Cluster(environment, "a", "b")
+    cluster.connect("a", "b")
+
+    async with cluster.run_controller():
+        uid = cluster.apply("a", timeout_seconds=300).metadata.uid
+        await probe_two(cluster, 1)
+        if has_begun:
+            await cluster.deliver("a", TaskReport(job="north", uid=uid, attempt=1, revision=2, action="Upgrade"))
+        cluster.apply("b", name="south", allow_quorum_loss=allowed)
+        await probe_two(cluster, 1)
+        cluster.delete()
+        await probe_two(cluster, 10)
+        assert ("b#1" in cluster.started()) == (allowed or not has_begun)
+        await probe_two(cluster, 12)
+        assert "b#1" in cluster.started()
 
 
 @pytest.mark.parametrize("then", ["reports", "reconnects", "member stops", "job deleted", "later job"])
@@ -256,6 +247,7 @@ async def test_etcd_node_waits_for_a_host_that_timed_out_while_its_member_runs(e
             assert "b#1" not in cluster.started()
             assert "a has timed out in the job north" in cluster.status("south").waiting
         if then == "reports":
+            cluster.connect("a")
             cluster.report_node("a", job.spec.version)
             await cluster.deliver("a", success(uid=job.metadata.uid))
         elif then == "reconnects":
@@ -263,6 +255,10 @@ async def test_etcd_node_waits_for_a_host_that_timed_out_while_its_member_runs(e
         elif then == "job deleted":
             cluster.delete()
         await probe_two(cluster, 3, silent=("a",) if then == "member stops" else ())
+        if then == "job deleted":  # No inventory runs here, so the Node does not say whether the host is connected.
+            assert f"remove its Node's annotation {LAST_CHANGE}" in cluster.status("south").waiting
+            cluster.connect("a")
+            await probe_two(cluster, 3)
         assert ("b#1" in cluster.started()) == (then != "reconnects")
 
 
@@ -309,8 +305,12 @@ async def test_etcd_node_waits_for_a_host_that_is_still_cut_off_when_its_entry_i
         assert "b#1" in cluster.started()
 
 
-@pytest.mark.parametrize("both_busy", [False, True])
-async def test_etcd_node_waits_for_a_host_that_says_it_is_busy(environment, both_busy):
+async def answer(cluster, name, uid, revision, code=""):
+    """Deliver the report that the host is busy, or without a code that it is free."""
+    await cluster.deliver(name, TaskReport(job="north", uid=uid, attempt=1, revision=revision, action="", code=code))
+
+
+async def test_etcd_node_waits_for_a_host_that_says_it_is_busy(environment):
     """After a retry, such a host may still be running the attempt that has timed out."""
     cluster = Cluster(environment, "a", "b")
     cluster.connect("a", "b")
@@ -319,10 +319,30 @@ async def test_etcd_node_waits_for_a_host_that_says_it_is_busy(environment, both
         uid = cluster.apply("a", "b", concurrency=2).metadata.uid
         await probe_two(cluster, 1)
         assert cluster.started() == ["a#1"]
-        if both_busy:  # They must not wait for each other, because only asking shows that one is free.
-            await cluster.deliver("b", TaskReport(job="north", uid=uid, attempt=1, revision=1, action="", code="Busy"))
-        await cluster.deliver("a", TaskReport(job="north", uid=uid, attempt=1, revision=1, action="", code="Busy"))
+        await answer(cluster, "a", uid, 1, "Busy")
         await probe_two(cluster, 1)
         assert cluster.entry("a").phase == cluster.entry("b").phase == "Pending"
         await probe_two(cluster, 4)
         assert (cluster.entry("a").phase, cluster.entry("b").phase) == ("InProgress", "Pending")
+
+
+@pytest.mark.parametrize("then", ["both are free", "their reports are lost"])
+async def test_two_busy_etcd_hosts_wait_for_each_other_but_not_for_ever(environment, then):
+    cluster = Cluster(environment, "a", "b")
+    cluster.connect("a", "b")
+    async with cluster.run_controller():
+        await probe_two(cluster, 1)
+        uid = cluster.apply("a", "b", concurrency=2, allow_quorum_loss=True, timeout_seconds=300).metadata.uid
+        await probe_two(cluster, 1)
+        for name in "ab":
+            await answer(cluster, name, uid, 1, "Busy")
+        cluster.edit("north", allow_quorum_loss=False)
+        await probe_two(cluster, 10)
+        assert [cluster.entry(name).reason_code for name in "ab"] == ["Busy", "Busy"]
+        if then == "both are free":
+            await answer(cluster, "a", uid, 2)
+            await probe_two(cluster, 2)
+            assert cluster.entry("a").phase == "Pending"
+            await answer(cluster, "b", uid, 2)
+        await probe_two(cluster, 2 if then == "both are free" else 13)
+        assert sorted(cluster.entry(name).phase for name in "ab") == ["InProgress", "Pending"]
