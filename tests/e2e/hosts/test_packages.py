@@ -146,6 +146,26 @@ def test_rollout_keeps_to_the_revision_of_its_first_host(host):
         assert host.versions() == [f"{NEW[1:]}-{revision}"] * 2, done
 
 
+@pytest.mark.parametrize("host", [RpmHost], indirect=True)
+@pytest.mark.exhaustive
+def test_new_revision_overrides_a_version_lock_but_not_an_exclude_of_that_revision(host):
+    host.revision = 2
+    host.publish(OLD)
+    host.index()
+    host.shell(f"sed -i 's/^exclude=.*/exclude=*broker-{OLD[1:]}-2/' /etc/yum.repos.d/local.repo")
+    code, output = host.upgrade(OLD)
+    assert (code, host.versions()) == (0, [f"{OLD[1:]}-1"] * 2), output
+
+    host.shell("sed -i /^exclude=/d /etc/yum.repos.d/local.repo")
+    locks = host.machine.path("/etc/dnf/plugins/versionlock.list")
+    locks.parent.mkdir(exist_ok=True)
+    locks.with_suffix(".conf").write_text(f"[main]\nenabled=1\nlocklist=/etc/dnf/plugins/{locks.name}\n")
+    locks.write_text("".join(f"{name}-0:{OLD[1:]}-1.*\n" for name in ("broker", "libbroker")))
+    assert "Nothing to do" in host.shell("dnf --refresh --assumeno upgrade")
+    code, output = host.upgrade(OLD)
+    assert (code, host.versions()) == (0, [f"{OLD[1:]}-2"] * 2), output
+
+
 @BOTH
 @pytest.mark.exhaustive
 def test_unsafe_plans_are_refused_before_the_stop(host):

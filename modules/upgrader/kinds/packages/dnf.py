@@ -126,9 +126,16 @@ class Dnf(Rpm):
         lift_repository_excludes = self._lift_excludes_prefix + ",".join(repositories)
         not_globally_excluded = {package for package, _ in self._available([builds[0].name], lift_repository_excludes)}
         without_hold = self._allowed(builds)
-        if without_hold:
-            return without_hold
-        return [build for build in builds if build in not_globally_excluded] or builds
+        if len(without_hold) == 1 and self._is_installed(without_hold[0]):
+            # No hold hides an installed build. It is preferred only if the excludes tell it from the other builds.
+            not_excluded = {package for package, _ in self._available([builds[0].name])}.intersection(builds)
+            offered = not_excluded or not_globally_excluded.intersection(builds) or builds
+            return [build for build in builds if build in offered or build in without_hold]
+        return without_hold or [build for build in builds if build in not_globally_excluded] or builds
+
+    def _is_installed(self, package: Package) -> bool:
+        state = self.installed().get(package.name)
+        return state is not None and state.version == package.version
 
     def _allowed(self, packages: Sequence[Package], *options: str) -> list[Package]:
         """Return those of the packages that the host's excludes and version locks allow.
