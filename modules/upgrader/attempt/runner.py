@@ -52,6 +52,15 @@ def needs_revert(request: AttemptRequest | None, record: Record | None) -> bool:
     return not is_requested and not has_failed
 
 
+def _shortened_cause(cause: str, room: int) -> str:
+    """Shorten `what failed: why`. If the second part is short, it stays whole, and the first one loses its end."""
+    what, _, why = cause.partition(": ")
+    ending = f"…: {why}"
+    if len(cause) > room and why and len(ending) <= room * 3 // 4:
+        return what[: room - len(ending)] + ending
+    return shortened(cause, room)
+
+
 def _fitting(remarks: Sequence[str], room: int) -> list[str]:
     """Return the remarks that fit into `room` characters when they are joined.
 
@@ -177,7 +186,7 @@ class KeadmRunner:
         cause = outcome.reason
         if notes:
             room_for_cause = max(MAX_REASON // 4, MAX_REASON - len(f"; {notes}; {ending}"))
-            cause = shortened(cause, MAX_REASON if record.fallback else room_for_cause)
+            cause = _shortened_cause(cause, MAX_REASON if record.fallback else room_for_cause)
 
         # The cause and the notes may still be too long together, even after a fallback. They are then shortened as one
         # text, which loses its middle and keeps mostly its end.

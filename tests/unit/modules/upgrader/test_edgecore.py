@@ -179,6 +179,20 @@ def remake(volume):
     volume.mkdir()
 
 
+def test_status_names_the_failed_probe_and_its_error_beside_long_remarks(edge):
+    host = edge("crash", lambda host: remake(volume))
+    volume = run_pod(host, "agent-with-a-long-name-x")
+    run_attempt(host, host.plan())
+    *_, record = all_records(host.layout).values()
+    note = "replaced files are in /var/lib/beehive/upgrader/replaced/rollback-2"
+    runner = SimpleNamespace(host=host, step=None, _notes=lambda *_: [note])
+    error = "EdgeCore has not renewed its Node Lease since it started"
+    cause = f"v1.23.1 did not pass probe lease within upgrader.probing.timeout (90 s): {error}"
+    reason = KeadmRunner._full_reason(runner, Outcome(reason=cause), record)
+    assert reason.startswith("v1.23.1 did not pass probe lease")
+    assert f": {error}; {note}; volumes emptied, so recreate Pod shop/agent-with-a-long-name-x" in reason
+
+
 def reported(host):
     """Return the warnings that are left in the job's status beside a long cause."""
     *_, record = all_records(host.layout).values()
