@@ -44,6 +44,12 @@ def test_one_measurement_of_zero_does_not_make_a_pattern_slow(monkeypatch):
     assert grows_linearly(len, "", "a")
 
 
+def test_one_disturbed_measurement_does_not_hide_a_slow_pattern(monkeypatch):
+    costs = []
+    monkeypatch.setattr("time.thread_time_ns", lambda: sum(costs))
+    assert not grows_linearly(lambda text: costs.append(len(text) ** 2 * (1 if costs else 10)), "", "a")
+
+
 def test_every_pattern_is_linear():
     # A version's pattern is part of the CRDs, and is applied only after the version's length has been checked.
     uses = [use for use in all_uses() if use[1].pattern not in (limits.VERSION, limits._SUFFIX)]

@@ -18,7 +18,8 @@ def grows_linearly(function, head: str, part: str, tail: str = "") -> bool:
     """Return whether ten times as many repetitions of `part` cost about ten times as much CPU time, and not 100 times.
 
     A disturbed measurement is repeated, and the lowest cost of the long text counts. For the short text, the median
-    counts, because on a virtual machine a few microseconds are sometimes measured as zero.
+    of at least three counts, because on a virtual machine a few microseconds are sometimes measured as zero, or as
+    several times as much.
     """
 
     def cost(count: int) -> int:
@@ -28,7 +29,8 @@ def grows_linearly(function, head: str, part: str, tail: str = "") -> bool:
         return time.thread_time_ns() - begun
 
     count = max(20, 200 // len(part))
-    small, large = [], []
+    small = [cost(count), cost(count)]
+    large = []
     for _ in range(7):
         small.append(cost(count))
         large.append(cost(10 * count))
