@@ -23,13 +23,15 @@ CRD = ROOT / "configs/crd/nodeupgradejobs.yaml"
 EXAMPLES = sorted((ROOT / "configs/examples").glob("*.yaml"))
 JOBS = "/apis/operations.kubeedge.io/v1alpha2/nodeupgradejobs"
 A, B = "sha256:" + "a" * 64, "sha256:" + "b" * 64
+API_SERVERS = {program.version: program for program in (KUBE_APISERVER, OLD_KUBE_APISERVER)}
+"""These are one server when `TESTS_KUBERNETES` names the oldest version."""
 
 
-@pytest.fixture(scope="module", params=[KUBE_APISERVER, OLD_KUBE_APISERVER], ids=lambda program: program.version)
+@pytest.fixture(scope="module", params=API_SERVERS)
 def apiserver(request, _programs, tmp_path_factory):
     """The newest and the oldest API server that are tested."""
     directory = tmp_path_factory.mktemp("apiserver")
-    started = ApiServer.started(directory, request.param)
+    started = ApiServer.started(directory, API_SERVERS[request.param])
     yield started
     started.remove()
     remove_directory(directory)

@@ -10,6 +10,8 @@ from msgspec import Raw
 from beehive.api.nodeupgradejob import NodeUpgradeJobSpec, WaitCondition
 from modules.clients.expressions.evaluation import find_objections
 from modules.clients.expressions.syntax import expression_problems
+from tests.support.servers.apiserver import ApiServer
+from tests.support.servers.build import POLICY_APISERVER
 from tests.support.servers.processes import wait_until
 
 ELEMENTS = {"t": {"reason": "X"}, "f": {"reason": "Y"}, "e": {}}
@@ -112,15 +114,20 @@ def ours(expression):
 
 
 @pytest.fixture
-def server(own_apiserver):
+def server(_programs, tmp_path):
+    started = ApiServer.started(tmp_path, POLICY_APISERVER)
+    yield started
+    started.remove()
+
+
+def define_samples(server):
     schema = {"openAPIV3Schema": {"type": "object", "x-kubernetes-preserve-unknown-fields": True}}
     spec = {
         "group": "example.com", "scope": "Cluster", "names": {"kind": "Sample", "plural": "samples"},
         "versions": [{"name": "v1", "served": True, "storage": True, "schema": schema}],
     }  # fmt: skip
     crd = {"metadata": {"name": "samples.example.com"}, "spec": spec}
-    assert own_apiserver.request("POST", "/apis/apiextensions.k8s.io/v1/customresourcedefinitions", crd).status == 201
-    return own_apiserver
+    assert server.request("POST", "/apis/apiextensions.k8s.io/v1/customresourcedefinitions", crd).status == 201
 
 
 def test_results_are_those_of_kube_apiserver(server):
@@ -133,6 +140,7 @@ def test_results_are_those_of_kube_apiserver(server):
         answer = str(server.request("POST", "/apis/example.com/v1/samples?dryRun=All", sample).body)
         return next((word for word in ("resulted in error", "is-false", "is-true") if word in answer), None)
 
+    define_samples(server)
     cases = {f"case-{number}": expression for number, expression in enumerate((*EXPRESSIONS, *INVALID))}
     refused = {name for name, expression in cases.items() if create(name, expression) == 422}
     theirs = {
