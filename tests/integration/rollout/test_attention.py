@@ -41,7 +41,7 @@ def test_failed_job_and_standing_rollout_are_marked(own_apiserver, registry, sta
         await_status("nro/north", reason, "Standstill")
         await_status("nuj/typo", reason, "Failed")
         server.kubectl("patch", "nro/north", "--type=merge", "-p", '{"spec": {"suspend": true}}')
-        await_status("nro/north", reason, "Resolved")
+        await_status("nro/north", reason, "Suspended")
         assert "no node matches" in server.kubectl("get", "events", "--field-selector", "reason=NeedsAttention")
     finally:
         fleet.end()
