@@ -1,6 +1,7 @@
 """Compares generated ranges with npm's own `semver`."""
 
 import json
+import os
 import shutil
 import subprocess
 from itertools import product
@@ -11,7 +12,7 @@ import pytest
 
 from beehive.api.tag_range import explain_difference, read_range
 
-SCRIPT = """const semver = require(process.argv[1]);
+SCRIPT = """const semver = require("semver");
 const [ranges, versions] = JSON.parse(require("fs").readFileSync(0));
 console.log(JSON.stringify(ranges.map(range => versions.filter(version => semver.satisfies(version, range)))));"""
 
@@ -34,8 +35,10 @@ def test_range_means_what_it_does_in_npm_or_has_a_warning():
     ranges = [" || ".join(draw_alternative(random) for _ in range(random.randint(1, 2))) for _ in range(1000)]
     ranges += [f"{operator}1.{minor}.1-rc.1" for operator in ("^", "~", ">= ", "") for minor in range(3)]
     versions = [".".join(numbers) + suffix for numbers in product("0123", repeat=3) for suffix in ("", "-rc.2")]
-    command = ["node", "-e", SCRIPT, Path(shutil.which("semver")).resolve().parents[1]]
-    answers = json.loads(subprocess.check_output(command, input=json.dumps([ranges, versions]), text=True))
+    # Only Debian's own build of Node.js looks by itself in the directory that has semver and its dependencies.
+    environment = os.environ | {"NODE_PATH": str(Path(shutil.which("semver")).resolve().parents[2])}
+    question = json.dumps([ranges, versions])
+    answers = json.loads(subprocess.check_output(["node", "-e", SCRIPT], input=question, text=True, env=environment))
     for text, theirs in zip(ranges, answers, strict=True):
         ours = list(filter(read_range(text).has, versions))
         assert ours == theirs or explain_difference(text), text
