@@ -195,13 +195,17 @@ def test_only_the_process_beside_the_etcd_leader_acts(etcd_place):
     cluster = etcd_place.cluster
     for name in SERVERS:
         etcd_place.add_node(f"node-of-{name}", name)
+    leader = cluster.leader()
+    assert leader is not None
     for member in cluster.members:
-        _begin_beside(etcd_place, member)
+        if member is not leader:
+            _begin_beside(etcd_place, member)
+    etcd_place.settle()
+    assert etcd_place.conditions() == {}, "the conditions are due, but only followers have a process"
+    _begin_beside(etcd_place, leader)
     voters = {f"node-of-{name}": "MemberNotLearner" for name in SERVERS}
     etcd_place.wait(voters)
     etcd_place.settle()
-    leader = cluster.leader()
-    assert leader is not None
     written = {one.directory.name: counted(one)["conditions_written"] for one in etcd_place.clouds}
     assert {name for name, number in written.items() if number} == {leader.name}
     etcd_place.add_node("node-of-server-4", "server-4")
@@ -222,4 +226,5 @@ def test_only_the_process_beside_the_etcd_leader_acts(etcd_place):
 
 
 def _begin_beside(place, member):
-    place.start(place.cloud(member.name, election=False, localEndpoint=member.client_url, heartbeat="2s"))
+    """Keep the default heartbeat. With a short one, a pause of the acting process makes the others write Unknown."""
+    place.start(place.cloud(member.name, election=False, localEndpoint=member.client_url, probeTimeout="2s"))

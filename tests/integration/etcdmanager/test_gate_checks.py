@@ -42,7 +42,8 @@ def diverge(cluster, name):
 def compact(cluster):
     cluster.settle()
     cluster.ctl("get", "nothing")
-    cluster.ctl("compact", "--physical", str(cluster.status("server-1").header.revision))
+    # A large database can take longer than etcdctl's default of five seconds.
+    cluster.ctl("compact", "--physical", "--command-timeout=50s", str(cluster.status("server-1").header.revision))
 
 
 def scans(cluster):
