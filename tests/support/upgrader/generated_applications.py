@@ -245,15 +245,15 @@ class Case:
             (self.top / ".beehive-release").unlink(missing_ok=True)
         self.damaged = self.view()
 
-    def follow_advice(self, reason):
-        """Do what a refusal says, knowing only its text and whose the files are."""
+    def follow_advice(self, reason, *, has_returned):
+        """Do what a refusal says, knowing only its text and whose the files are. If it returns, try its last option."""
         match = re.search(rf"{self.absolute('')}(.*?)(?: and \d+ more)?(?::| holds| is a)", reason)
         assert match, f"no way past: {reason}"
         path, installed = match[1], self.host.installed()
         original = self.releases[installed].get(path)
         if f"publish {installed}" in reason and installed not in self.published:
             self.publish(installed)
-        elif "name only the data" in reason:
+        elif "name only the data" in reason and not has_returned:
             self.narrow(path)
         elif re.search("put back|undo that", reason) and original and self.chance(0.7):
             (self.top / path).unlink()
@@ -261,7 +261,7 @@ class Case:
         elif "move it away" in reason and self.chance(0.7):
             (self.top / path).rename(self.directory / self.token("moved"))
         else:
-            assert ".exclude" in reason, f"no way past: {reason}"
+            assert re.search(r"\.exclude|or this file itself", reason), f"no way past: {reason}"
             self.settings["exclude"] = (*self.settings.get("exclude", ()), self.absolute(path))
             self.waived.add(path)
         self.configure()
@@ -277,6 +277,9 @@ class Case:
                 stores = (self.absolute(store) for store in self.stores if is_below(store, [directory]))
                 into = "exclude" if setting == "exclude" else "files"
                 self.settings[into] = (*self.settings.get(into, ()), *stores)
+        # The settings are rejected unless each entry of `configFiles` is also in `files`.
+        files = self.settings.get("files", ())
+        self.settings["config_files"] = tuple(path for path in self.settings.get("config_files", ()) if path in files)
 
     # ---- The steps --------------------------------------------------------------------------------------------------
 
@@ -294,6 +297,7 @@ class Case:
 
     def attempt(self, action, failing):
         """Run an action until it is not refused. The version `failing` damages the application and exits."""
+        reasons = set()
         for tries in range(30):
             memory = self.host.memory
             self.before, self.damaged = None, {}
@@ -319,7 +323,8 @@ class Case:
             assert not changed, f"changed by a refusal: {changed}"
             if not tries:
                 self.counts[re.sub(r"v1\.\d+\.0", "V", result.reason.rpartition(": ")[2].partition(";")[0])] += 1
-            self.follow_advice(result.reason)
+            self.follow_advice(result.reason, has_returned=result.reason in reasons)
+            reasons.add(result.reason)
         raise AssertionError(f"the advice does not work: {result.reason}")
 
     def play(self):
@@ -353,11 +358,13 @@ class Case:
         saved = self.named("config", "database", "files")
         rewound = {"good": [], "keep": [path for path in self.configuration if path in saved]}.get(step, saved)
         excluded = self.named("exclude")
-        is_rewound = lambda path: is_below(path, rewound) and not is_below(path, excluded)  # noqa: E731
+        staying = (*excluded, *self.stores) if step == "keep" else excluded
+        is_rewound = lambda path: is_below(path, rewound) and not is_below(path, staying)  # noqa: E731
         for path in filter(is_rewound, {*view, *self.left.get(running, ())}):
             assert view.get(path) == self.left[running].get(path), f"not rewound: {path} has {view.get(path)!r}"
-        if self.damaged:  # Nobody has promised to save what is excluded.
-            lost = {path for path in self.before if is_below(path, excluded) and path not in self.damaged}
+        if self.damaged:  # Nobody has promised to save what is excluded, but the directory that `link` has left has it.
+            deleted = (path for path in self.before if is_below(path, excluded) and path not in self.damaged)
+            lost = {path for path in deleted if view.get(path) != self.before[path]}
             self.waived |= lost
             self.before = {path: content for path, content in self.before.items() if path not in lost}
             for path, content in self.releases[running].items():
