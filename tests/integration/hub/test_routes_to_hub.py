@@ -126,8 +126,9 @@ async def test_configured_ca_file_is_trusted(tmp_path: Path) -> None:
             await host.receive(CloudReached)
 
 
-async def test_new_local_address_triggers_immediate_reconnect(tmp_path: Path) -> None:
-    """The test adds an address to the loopback interface, so the notification comes from the kernel."""
+@pytest.mark.usefixtures("own_network")
+async def test_new_local_address_triggers_immediate_reconnect() -> None:
+    """The notification comes from the kernel. In the shared network, it would abort a browser test's requests."""
     address = "127.86.0.1/32"
     changed = asyncio.Event()
     with contextlib.closing(Routes(changed.set)):
