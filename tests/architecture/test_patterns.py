@@ -50,6 +50,26 @@ def test_one_disturbed_measurement_does_not_hide_a_slow_pattern(monkeypatch):
     assert not grows_linearly(lambda text: costs.append(len(text) ** 2 * (1 if costs else 10)), "", "a")
 
 
+@pytest.mark.parametrize(("exponent", "slowed", "linear"), [(2, "short", False), (1, "long", True)])
+def test_verdict_holds_when_one_text_is_measured_on_a_slower_machine(monkeypatch, exponent, slowed, linear):
+    """A virtual machine can run five times slower for several measurements in a row."""
+    costs = []
+    monkeypatch.setattr("time.thread_time_ns", lambda: sum(costs))
+
+    def function(text):
+        slow = ("short" if len(text) <= 200 else "long") == slowed
+        costs.append(len(text) ** exponent * (5 if slow else 1))
+
+    assert grows_linearly(function, "", "a") == linear
+
+
+def test_small_quadratic_term_is_found(monkeypatch):
+    """At 200 characters, this term is a quarter of the cost."""
+    costs = []
+    monkeypatch.setattr("time.thread_time_ns", lambda: sum(costs))
+    assert not grows_linearly(lambda text: costs.append(600 * len(text) + len(text) ** 2), "", "a")
+
+
 def test_every_pattern_is_linear():
     # A version's pattern is part of the CRDs, and is applied only after the version's length has been checked.
     uses = [use for use in all_uses() if use[1].pattern not in (limits.VERSION, limits._SUFFIX)]

@@ -15,11 +15,13 @@ def yardstick() -> float:
 
 
 def grows_linearly(function, head: str, part: str, tail: str = "") -> bool:
-    """Return whether ten times as many repetitions of `part` cost about ten times as much CPU time, and not 100 times.
+    """Return whether 80 times as many repetitions of `part` cost about 80 times as much CPU time, and not 6,400 times.
 
-    A disturbed measurement is repeated, and the lowest cost of the long text counts. For the short text, the median
-    of at least three counts, because on a virtual machine a few microseconds are sometimes measured as zero, or as
-    several times as much.
+    The speed of a virtual machine changes severalfold from one moment to the next, and some linear patterns cost four
+    times as much per character on the long text. The lengths are so far apart that the limit has room on both sides.
+
+    A measurement above the limit is repeated, and the lowest cost of the long text counts. For the short text, the
+    median of at least three counts, because a few microseconds are sometimes measured as zero.
     """
 
     def cost(count: int) -> int:
@@ -28,12 +30,12 @@ def grows_linearly(function, head: str, part: str, tail: str = "") -> bool:
         function(text)
         return time.thread_time_ns() - begun
 
-    count = max(20, 200 // len(part))
+    count = max(10, 100 // len(part))
     small = [cost(count), cost(count)]
     large = []
     for _ in range(7):
         small.append(cost(count))
-        large.append(cost(10 * count))
-        if min(large) < 35 * statistics.median_low(small):
+        large.append(cost(80 * count))
+        if min(large) < 800 * statistics.median_low(small):
             return True
     return False
