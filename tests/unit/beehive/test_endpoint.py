@@ -233,8 +233,8 @@ async def test_cost_per_waiting_sender_is_constant(
 ) -> None:
     """Thousands of nodes may send to one module at once.
 
-    Medians are compared because the machine may be shared. The garbage collector is disabled, because its work depends
-    on what other tests left behind.
+    The machine's speed varies, so each large run is compared with as many senders in small runs just before and after
+    it. The garbage collector is disabled, because its work depends on what other tests left behind.
     """
 
     async def cost(many: int) -> float:
@@ -249,12 +249,18 @@ async def test_cost_per_waiting_sender_is_constant(
         assert len(await taking) == many
         return (time.process_time() - begun) / many
 
+    async def growth() -> float:
+        before = [await cost(400) for _ in range(8)]
+        most = await cost(6400)
+        after = [await cost(400) for _ in range(8)]
+        return most / statistics.mean(before + after)
+
     gc.disable()
     try:
-        few, most = zip(*[(await cost(400), await cost(6400)) for _ in range(3)], strict=True)
+        ratios = [await growth() for _ in range(3)]
     finally:
         gc.enable()
-    assert statistics.median(most) < 2 * statistics.median(few)
+    assert statistics.median(ratios) < 2
 
 
 @pytest.mark.parametrize("ends", ["emptied", "begun again"])
