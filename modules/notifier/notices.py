@@ -21,6 +21,7 @@ from beehive.messages.etcd import QuorumEvaluated
 from beehive.text import one_line, some
 
 ETCD_SUBJECT = "etcd/spare"
+HOSTS_SUBJECT = "hosts"
 NEWS_SECONDS = 86400.0
 """For how long a beginning or an end is worth a message."""
 # Apprise's types of messages.
@@ -36,7 +37,6 @@ _ENDS = {
     End.SUSPENDED: "The work is suspended. The cause may remain.",
     End.HELD: "A host is held, and so is not reported. The cause may remain.",
 }
-_HOSTS = "hosts"
 _MAX_NAMED = 10
 _MAX_CAUSE_LENGTH = 1024
 _MARKUP = "@<>&*_~`|[]#\\"
@@ -86,7 +86,7 @@ def with_cluster(cluster: str, title: str) -> str:
 
 def subject_of(problem: Problem) -> str:
     """All hosts share one message, because a bad release may break hundreds."""
-    return _HOSTS if problem.kind == NODE else f"{problem.uid}/{problem.topic}"
+    return HOSTS_SUBJECT if problem.kind == NODE else f"{problem.uid}/{problem.topic}"
 
 
 def about_problems(problems: Sequence[Problem], certain: Collection[Problem]) -> Iterator[Notice]:
@@ -121,7 +121,7 @@ def about_ends(objects: Objects, problems: Sequence[Problem], told: Sequence[Not
     standing = set(map(subject_of, problems))
     for notice in (notice for notice in told if notice.subject not in standing):
         uid, _, topic = notice.subject.partition("/")
-        if notice.subject == _HOSTS:
+        if notice.subject == HOSTS_SUBJECT:
             end = end_of_hosts(notice.hosts, objects, problems)
         else:
             end = end_of_work(uid, topic, notice.revision, objects, problems)

@@ -8,7 +8,7 @@ from msgspec import Struct
 from beehive.api.attention import Problem
 from beehive.api.attention.model import MAX_HOSTS
 from beehive.api.warnings import listed
-from modules.notifier.notices import ETCD_SUBJECT, NEWS_SECONDS, SUCCESS, Notice
+from modules.notifier.notices import ETCD_SUBJECT, HOSTS_SUBJECT, NEWS_SECONDS, SUCCESS, Notice
 
 CONFIG_MAP = "beehive-notifier"
 _FIRST_NEWS_SECONDS = 3600.0
@@ -70,6 +70,8 @@ class Receiver(Struct, omit_defaults=True, rename="camel"):
 
     def with_new_hosts(self, notice: Notice) -> Notice:
         """Begin the cause with the hosts that a problem has gained, because it may name only the first few."""
+        if notice.subject == HOSTS_SUBJECT and len(notice.hosts) == 1:  # The title names that host.
+            return notice
         sent = self.sent.get(notice.subject)
         new = [name for name in notice.hosts if name not in sent.hosts] if sent and sent.hosts else []
         return notice._replace(cause=f"New: {listed(new)}. {notice.cause}") if new else notice

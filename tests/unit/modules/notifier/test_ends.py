@@ -10,6 +10,8 @@ from beehive.api.node import HISTORY
 from beehive.api.noderollout import UID_LABEL
 from beehive.api.nodeupgradejob import JobStatus
 from beehive.environment import rfc3339
+from modules.notifier.notices import about_problems
+from modules.notifier.record import Receiver
 from tests.support.attention import (
     CRASHED,
     DAY,
@@ -163,6 +165,21 @@ def test_host_that_is_told_beside_another_is_remembered_at_once(tmp_path):
 
     in_virtual_time(scenario)
     assert [title for title in cluster.titles if "broken" in title] == ["Host b is broken", "2 hosts are broken"]
+
+
+@pytest.mark.parametrize(("broken", "beginning"), [("b", "Host b is broken: "), ("ab", "2 hosts are broken: New: b. ")])
+def test_new_hosts_are_listed_unless_the_title_names_the_host(broken, beginning):
+    def message_about(names):
+        hosts = [host(name, CRASHED, record={"result": "Succeeded"}) for name in names]
+        problems = find_problems(objects_of(hosts=hosts), START + HOUR)
+        return next(about_problems(problems, problems))
+
+    receiver = Receiver(added=0)
+    receiver.note_sent(message_about("a"), START)
+    notice = receiver.with_new_hosts(message_about(broken))
+    text = f"{notice.title}: {notice.cause}"
+    assert text.startswith(beginning)
+    assert "New:" not in text.removeprefix(beginning)
 
 
 @pytest.mark.parametrize(
