@@ -98,7 +98,7 @@ test-all: .venv/.dev
 	@$(BIN)/python -m tests.tiers --all --resume $(RESUME) $(if $(SHARD),--shard '$(SHARD)') $(TIERS) $(if $(K),-k '$(K)')
 
 durations: .venv/.dev
-	@$(BIN)/python -m tests.support.durations
+	@$(BIN)/python -m tests.support.runner.durations
 
 # Child processes inherit these variables. The other tiers run Beehive on booted hosts, which cannot write here.
 # Tests of memory and CPU cost may fail while they are traced, so the report follows in any case.
@@ -125,7 +125,7 @@ site: .venv/.dev
 	@echo "The manual is in site/. To read it: $(BIN)/mkdocs serve"
 
 screenshot: .venv/.dev
-	@$(BIN)/python -m tests.support.screenshot
+	@$(BIN)/python -m tests.support.manual.screenshot
 
 mutants: .venv/.dev
 	@$(BIN)/python -m tests.architecture.mutants --resume $(RESUME) $(K)

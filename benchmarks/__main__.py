@@ -8,7 +8,7 @@ import shutil
 import sys
 from pathlib import Path
 
-from tests.support import system
+from tests.support.runner import system
 from tests.tiers import TIERS
 
 NAMES = (

@@ -41,8 +41,8 @@ from modules.clients.kube.client import MERGE_PATCH
 from modules.rollout.plan.jobs import JOB_SIZE, build_job
 from tests.support.fakes.edges import names
 from tests.support.fakes.jobs import NEW, an_entry
-from tests.support.noderollouts import REST, ROLLOUTS, decoded, manifest
-from tests.support.rollout import JOBS, LEASE
+from tests.support.fleets.scripted_agents import JOBS, LEASE
+from tests.support.samples.noderollouts import REST, ROLLOUTS, decoded, manifest
 from tests.support.servers.apiserver import ApiServer
 from tests.support.servers.nats import nats_cluster
 

@@ -28,7 +28,7 @@ from beehive_cli.demo.children import wait_until
 from benchmarks.measure import table, write
 from modules.edgehub import identity
 from modules.edgehub.join import join
-from tests.support.fleet import Fleet
+from tests.support.fleets.real_agents import Fleet
 from tests.support.hub.loopback import raw
 from tests.support.hub.mirror import PROGRAM, VERSION, download
 from tests.support.servers.apiserver import ApiServer

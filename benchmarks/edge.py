@@ -27,11 +27,11 @@ from beehive.errors import UnavailableError
 from benchmarks.measure import spread, table, write
 from modules.control.client import call
 from modules.control.requests import Hello, Status
-from tests.support.archives import extract
 from tests.support.fakes.edge_host import NEW, EdgeHost, program
 from tests.support.fakes.peers import alone
 from tests.support.hub.loopback import hub
 from tests.support.servers.shipped import NATIVE, edge_file, package_in, released_tarball
+from tests.support.tools.archives import extract
 from tests.support.upgrader.driver import done, upgrader
 
 ROUNDS = 15

@@ -18,7 +18,7 @@ from beehive.api.inventory import AGENT_CONNECTED, AGENT_TARGET, INVENTORY, Inve
 from beehive.api.node import EDGE_LABEL, HISTORY
 from beehive.messages.tasks import FEATURES
 from tests.support.fakes.jobs import NEW, OLD
-from tests.support.rollout import RolloutEnvironment
+from tests.support.fleets.scripted_agents import RolloutEnvironment
 
 HEALTHY, OFFLINE, FLAPPING, FAILING = "healthy", "offline", "flapping", "failing"
 SITE = "topology.kubernetes.io/zone"

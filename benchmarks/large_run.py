@@ -22,8 +22,8 @@ from benchmarks.wave import WORK, outcome, requests
 from modules.clients.kube import kinds
 from tests import TOP
 from tests.support.fakes.edges import Records
+from tests.support.fleets.scripted_agents import LEASE, EdgeProcess, RolloutEnvironment
 from tests.support.hub.processes import add_controller, metric
-from tests.support.rollout import LEASE, EdgeProcess, RolloutEnvironment
 from tests.support.servers.apiserver import ApiServer
 from tests.support.servers.nats import NatsCluster
 from tests.support.servers.rollout_crd import install

@@ -13,7 +13,7 @@ from benchmarks.wave import outcome
 from tests.support.fakes.edges import names
 from tests.support.fakes.jobs import a_job, fleet, nodes, success
 from tests.support.taskmanager.planning import planned, written
-from tests.support.yardstick import yardstick
+from tests.support.tools.yardstick import yardstick
 
 _GOAL, _ROUNDS = 8.3, 9
 

@@ -28,8 +28,8 @@ from benchmarks.measure import spread, table, write
 from benchmarks.wave import WORK, cpu_of, outcome, peak_of, requests, until_quiet
 from modules.clients.kube import kinds
 from tests.support.fakes.edges import names
-from tests.support.noderollouts import REST, ROLLOUTS, manifest
-from tests.support.rollout import RolloutEnvironment
+from tests.support.fleets.scripted_agents import RolloutEnvironment
+from tests.support.samples.noderollouts import REST, ROLLOUTS, manifest
 from tests.support.servers.apiserver import ApiServer
 from tests.support.servers.rollout_crd import install
 

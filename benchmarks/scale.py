@@ -31,9 +31,9 @@ from benchmarks.measure import write
 from benchmarks.rollout import until_settled
 from benchmarks.wave import cpu_of, peak_of, requests
 from tests.support.fakes.edges import Records, issue, names
+from tests.support.fleets.scripted_agents import EdgeProcess, RolloutEnvironment
 from tests.support.hub.processes import add_controller, add_hub, busiest_member, metric
-from tests.support.noderollouts import REST, ROLLOUTS, manifest
-from tests.support.rollout import EdgeProcess, RolloutEnvironment
+from tests.support.samples.noderollouts import REST, ROLLOUTS, manifest
 from tests.support.servers.apiserver import ApiServer
 from tests.support.servers.nats import NatsCluster, nats_cluster
 

@@ -19,8 +19,8 @@ from beehive_cli.console.job.client import JOBS, NODES
 from benchmarks.measure import Goal, ratio, spread, table, write
 from benchmarks.nodes import COUNT, fill
 from tests.compat.released import RELEASES, Released
-from tests.support.browser import Ui, chromium, opened
 from tests.support.servers.apiserver import ApiServer
+from tests.support.servers.browser import Ui, chromium, opened
 
 ROUNDS = 7
 _JSON_PATCH = "application/json-patch+json"

@@ -37,7 +37,7 @@ from benchmarks.measure import spread, table, write
 from benchmarks.wave_floor import CLIENT_CPU, PATCHES, floor
 from modules.clients.kube import kinds
 from tests.support.fakes.edges import names
-from tests.support.rollout import JOBS, TOP, RolloutEnvironment, job_for
+from tests.support.fleets.scripted_agents import JOBS, TOP, RolloutEnvironment, job_for
 from tests.support.servers.apiserver import ApiServer
 
 WORK = 2.3

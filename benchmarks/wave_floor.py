@@ -14,7 +14,7 @@ from beehive.environment import rfc3339
 from modules.taskmanager.cloud.plan.scheduler import head_start
 from tests.support.fakes.edges import show_version
 from tests.support.fakes.jobs import NEW, OLD
-from tests.support.rollout import JOBS
+from tests.support.fleets.scripted_agents import JOBS
 from tests.support.servers.apiserver import ApiServer
 
 PATCHES, CLIENT_CPU = "floor: Node patches, s", "floor: client CPU per node, ms"

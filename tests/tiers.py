@@ -5,8 +5,8 @@
 checks. All tiers are prepared before the first test, and a missing requirement ends the run with a message that says
 what to do. The tiers then run one after the other. To add a tier, add an entry to ``TIERS``.
 
-With ``--resume``, each tier leaves out the tests that have passed in an earlier run (``tests/support/progress.py``).
-With ``--shard``, only a part of the files runs (``tests/support/shards.py``).
+With ``--resume``, each tier leaves out the tests that have passed in an earlier run (``support/runner/progress.py``).
+With ``--shard``, only a part of the files runs (``support/runner/shards.py``).
 """
 
 import argparse
@@ -24,11 +24,11 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 from xml.etree import ElementTree
 
-from tests.support import progress, shards, stopping, system
 from tests.support.hosts import python
+from tests.support.runner import progress, shards, stopping, system
+from tests.support.runner.system import CannotRunError
 from tests.support.servers import build, shipped
 from tests.support.servers.go import BuildError, install_go
-from tests.support.system import CannotRunError
 
 BIN = Path(sys.executable).parent
 EXHAUSTIVE = {"BEEHIVE_BACK_AND_FORTH": "50", "TESTS_RANDOM_EXAMPLES": "1", "PYTEST_TIMEOUT": "1800"}

@@ -3,7 +3,7 @@
 import subprocess
 import sys
 
-from tests.support.source_tree import SOURCE, TOP
+from tests.support.tools.source_tree import SOURCE, TOP
 
 if __name__ == "__main__":
     listed = subprocess.check_output([sys.executable, "-m", "radon", "cc", "-n", "D", *SOURCE], cwd=TOP, text=True)

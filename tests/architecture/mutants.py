@@ -26,9 +26,9 @@ from pathlib import Path
 from typing import NamedTuple
 
 from tests import tiers
-from tests.support import progress, stopping
-from tests.support.progress import PASSED, Entry
-from tests.support.source_tree import relative, tracked
+from tests.support.runner import progress, stopping
+from tests.support.runner.progress import PASSED, Entry
+from tests.support.tools.source_tree import relative, tracked
 
 FILE = Path(__file__).with_name("mutants.toml")
 WORKERS = 2

@@ -6,8 +6,8 @@ import pytest
 
 from benchmarks.__main__ import NAMES, prepare
 from tests import TOP
-from tests.support import system
-from tests.support.source_tree import tracked
+from tests.support.runner import system
+from tests.support.tools.source_tree import tracked
 
 
 def test_every_documented_benchmark_can_be_named():

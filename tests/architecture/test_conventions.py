@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.source_tree import SOURCE, TOP, relative, tracked
+from tests.support.tools.source_tree import SOURCE, TOP, relative, tracked
 
 PYTHON = tracked(*SOURCE, ending=".py")
 

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from beehive_cli.root import COMMANDS
-from tests.support.source_tree import TOP
+from tests.support.tools.source_tree import TOP
 
 ROOTS = {"beehive": TOP / "beehive", "modules": TOP / "modules", "beehive_cli": TOP / "cmd" / "beehive_cli"}
 

@@ -4,7 +4,7 @@ import re
 import subprocess
 import sys
 
-from tests.support.source_tree import TOP, relative, tracked
+from tests.support.tools.source_tree import TOP, relative, tracked
 
 
 def test_lock_satisfies_all_requirements() -> None:

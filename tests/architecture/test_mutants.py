@@ -6,8 +6,8 @@ import pytest
 
 from tests.architecture import mutants
 from tests.architecture.mutants import Mutant, lines_of, load, mutated
-from tests.support import progress
-from tests.support.source_tree import TOP
+from tests.support.runner import progress
+from tests.support.tools.source_tree import TOP
 
 ALL = load()
 GUARANTEES = (
@@ -129,7 +129,7 @@ def test_missing_program_is_reported_before_a_mutant_that_needs_it_runs(tmp_path
     monkeypatch.setattr(mutants, "copy_to", lambda _: None)
     monkeypatch.setattr(mutants, "run_mutant", lambda mutant, _: ran.append(mutant.why) or "detected")
     monkeypatch.setenv("PATH", str(tmp_path))
-    monkeypatch.setattr("tests.support.system.require_privileges", lambda: None)
+    monkeypatch.setattr("tests.support.runner.system.require_privileges", lambda: None)
     assert (mutants.main(["plain"]), mutants.main(["real"])) == (0, 1)
     assert ran == ["plain"]
     assert "containerd" in capsys.readouterr().out.partition("apt-get install")[2]

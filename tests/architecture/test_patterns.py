@@ -12,8 +12,8 @@ from re import _compiler, _parser
 import pytest
 
 from beehive.api import limits
-from tests.support.patterns import all_uses, example
-from tests.support.yardstick import grows_linearly
+from tests.support.tools.patterns import all_uses, example
+from tests.support.tools.yardstick import grows_linearly
 
 
 def slow_text(pattern, method):

@@ -9,7 +9,7 @@ from tests.support.servers.shipped import TOP
 
 def seeds_in_a_worker(run_id):
     environment = {"PATH": os.environ["PATH"], "TESTS_RANDOM_EXAMPLES": "1", "PYTEST_XDIST_TESTRUNUID": run_id}
-    script = "from tests.support.seeds import seeds; print(*seeds(3))"
+    script = "from tests.support.tools.seeds import seeds; print(*seeds(3))"
     return subprocess.check_output([sys.executable, "-c", script], cwd=TOP, env=environment, text=True)
 
 

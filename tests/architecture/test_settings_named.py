@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from beehive.config import Source, environment_names, former_paths, load
 from beehive.runtime import sections
 from modules.registry import MODULES
-from tests.support.source_tree import SOURCE, TOP, relative, tracked
+from tests.support.tools.source_tree import SOURCE, TOP, relative, tracked
 
 SECTIONS = sections(MODULES)
 SETTINGS = {path for name, kind in SECTIONS.items() for path in environment_names(kind, name).values()}

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from tests import TOP, tiers
-from tests.support import durations, progress, shards, system
+from tests.support.runner import durations, progress, shards, system
 from tests.tiers import CannotRunError, Target, Tier
 
 
@@ -127,7 +127,7 @@ def test_exhaustive_tests_run_only_on_request(project):
 def test_timeout_also_interrupts_cleanup_that_hangs(project):
     source = "import time\ndef test_it():\n    try:\n        time.sleep(600)\n    finally:\n        time.sleep(600)\n"
     (project / "test_it.py").write_text(source)
-    plugins = ("-p", "pytest_timeout", "-p", "tests.support.timeouts")
+    plugins = ("-p", "pytest_timeout", "-p", "tests.support.runner.timeouts")
     command = [sys.executable, "-m", "pytest", *plugins, "--timeout=1", "-o", "timeout_func_only=true"]
     done = subprocess.run(
         command, env=os.environ | {"PYTHONPATH": str(TOP)}, capture_output=True, timeout=60, check=False

@@ -4,7 +4,7 @@ import ast
 import importlib
 
 from tests import TOP
-from tests.support import docs
+from tests.support.manual import docs
 
 
 def constant(node, module):

@@ -59,10 +59,10 @@ from tests.support.decisions import attempts, kubeadm, packages
 from tests.support.decisions.table import LOCAL, row, with_directory
 from tests.support.fakes.edge_host import SCRIPT, EdgeHost, program
 from tests.support.fakes.jobs import NEW, OLD, START, a_job, a_node, an_entry, fleet, success, with_status
-from tests.support.health import CHANGING, CRASHED, WELL, inventory
-from tests.support.noderollouts import CANARY, REST
-from tests.support.rollout_hosts import BROKER
-from tests.support.rollout_simulation import Simulation
+from tests.support.rollouts.hosts import BROKER
+from tests.support.rollouts.simulation import RolloutSimulation
+from tests.support.samples.health import CHANGING, CRASHED, WELL, inventory
+from tests.support.samples.noderollouts import CANARY, REST
 from tests.support.taskmanager.planning import settled, updates_of
 from tests.support.upgrader.driver import run_step
 from tests.support.upgrader.signatures import DIGEST, KEY, signature
@@ -125,7 +125,7 @@ def verify(a, online=ONLINE, seen=None, report=None, **settings):
 
 def soak(stage=None, then=lambda sim: None):
     """Let a canary's soak run out after `then` has happened in it."""
-    sim = Simulation(1)
+    sim = RolloutSimulation(1)
     sim.add_node("a", canary="true")
     sim.apply(stages=[{**CANARY, "soakSeconds": 60, **(stage or {})}, REST])
     sim.run()

@@ -10,10 +10,10 @@ from tests.compat.formats import stored_files
 from tests.compat.generate import write
 from tests.compat.released import FIRST, Released
 from tests.support.fakes.edge_host import NEW, OLD, program
-from tests.support.mixed_versions import STAY_UP, MixedFleet
+from tests.support.fleets.mixed_versions import STAY_UP, MixedFleet
 from tests.support.servers.apiserver import ApiServer
 from tests.support.servers.images import OciLayout, installation_package
-from tests.support.servers.processes import wait_until
+from tests.support.tools.waiting import wait_until
 
 SENSOR = {
     "executable": "/usr/local/bin/sensor", "imagePath": "/usr/local/bin/edgecore", "format": "any", "soak": "1s",
@@ -45,13 +45,13 @@ class _Recorder:
         fleet.apply_job("succeeded", NEW, checkItems=[], concurrency=2, failureTolerate="0.5")
         fleet.outcome("succeeded")
         fleet.apply_job("rolled-back", "v1.24.0")
-        wait_until(host.is_upgrading, 60, "the upgrade has begun")
+        wait_until(host.is_upgrading, "the upgrade has begun", 60)
         fleet.cloud.process.kill()
         self.copy_disk("upgrading", host)
         self.copy_object("job-in-progress.v1alpha2", "nuj", "rolled-back")
         self.copy_object("node-cordoned", "node", "edge-1")
         outbox = host.directory / "var/lib/beehive"
-        wait_until(lambda: any(b"RolledBack" in one.read_bytes() for one in outbox.rglob("report-*.json")), 60, "end")
+        wait_until(lambda: any(b"RolledBack" in one.read_bytes() for one in outbox.rglob("report-*.json")), "end", 60)
         self.copy_disk("rolled-back", host)
         fleet.start_cloud(beehive)
         fleet.outcome("rolled-back")
@@ -82,7 +82,7 @@ class _Recorder:
         fleet.wait_for_rollout("sensors", lambda status: status["phase"] == "Completed")
         self.copy_object("rollout-completed", "noderollouts,nuj,nodes")
         fleet.apply_job("unconfirmed", "v1.24.0", nodeNames=[first.name], target="sensor", requireConfirmation=True)
-        wait_until(lambda: "WaitingConfirmation" in json.dumps(fleet.status("unconfirmed")), 60, "the host waits")
+        wait_until(lambda: "WaitingConfirmation" in json.dumps(fleet.status("unconfirmed")), "the host waits", 60)
         os.kill(first.agent.pid, signal.SIGSTOP)
         self.copy_disk("unconfirmed", first)
         os.kill(first.agent.pid, signal.SIGCONT)

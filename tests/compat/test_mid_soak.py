@@ -7,8 +7,8 @@ from msgspec.structs import replace
 from beehive.api.noderollout import RolloutStatus
 from beehive.environment import from_rfc3339
 from tests.compat.released import RELEASES, Released
-from tests.support.rollout_cases import SOAK, soaking
-from tests.support.rollout_hosts import CURRENT, SIXTH
+from tests.support.rollouts.cases import SOAK, soaking
+from tests.support.rollouts.hosts import CURRENT, SIXTH
 
 
 @pytest.mark.long

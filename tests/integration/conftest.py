@@ -15,7 +15,7 @@ from pathlib import Path
 import pytest
 
 from tests.support.etcd.cluster_with_cloud import EtcdEnvironment
-from tests.support.fleet import Build, Fleet
+from tests.support.fleets.real_agents import Build, Fleet
 from tests.support.servers import leftovers, standins
 from tests.support.servers.apiserver import ApiServer, remove_directory
 from tests.support.servers.build import PROGRAMS

@@ -13,7 +13,7 @@ from pathlib import Path
 import pytest
 
 from beehive.environment import Environment
-from tests.support.scenario_runner import ScenarioRunner
+from tests.support.scenarios.runner import ScenarioRunner
 
 STORIES = sorted(Path(__file__).parent.glob("*.txt"))
 _SEPARATOR = "----"

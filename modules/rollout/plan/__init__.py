@@ -11,5 +11,5 @@
 
 A node's claim, facts and state follow from that node alone. `Claims`, `FactIndex` and `StateIndex` keep them between
 passes and derive them again only for the nodes that have changed. Empty indexes derive everything and give the same
-decision, which `tests/support/rollout_simulation.py` checks.
+decision, which `tests/support/rollouts/simulation.py` checks.
 """

@@ -19,10 +19,10 @@ from tests.support.cluster.quickstart import (
     pods_of,
     versions,
 )
-from tests.support.docs import blocks
+from tests.support.manual.docs import blocks
 from tests.support.servers.build import build, kubernetes
-from tests.support.servers.processes import wait_until
 from tests.support.servers.standins import idle_kubelet
+from tests.support.tools.waiting import wait_until
 
 cluster = pytest.fixture(running_cluster, scope="package", name="cluster")
 workstation = pytest.fixture(workstation_of, scope="package", name="workstation")
@@ -64,5 +64,5 @@ def containers(cluster, workstation):
     cluster.registry.push(f"kubelet:{FAULTY}", [{"/usr/local/bin/kubelet": idle_kubelet(FAULTY)}], SLEEP)
     workstation.type("kubectl -n kubeedge rollout status daemonset/beehive-agent --timeout=300s")
     for name in EDGES:
-        wait_until(lambda name=name: versions(cluster, name), 120, f"the inventory of {name}", pause=1)
+        wait_until(lambda name=name: versions(cluster, name), f"the inventory of {name}", 120, pause=1)
     return before

@@ -12,10 +12,10 @@ import pytest
 
 from tests import VERSION
 from tests.compat.released import FIRST, LATER
-from tests.support.archives import extract
 from tests.support.cluster.quickstart import EDGES, IMAGE, pods_of, set_values, versions
-from tests.support.servers.processes import wait_until
 from tests.support.servers.shipped import released_tarball
+from tests.support.tools.archives import extract
+from tests.support.tools.waiting import wait_until
 
 DROP_IN = "/etc/beehive/edge.yaml.d/50-cluster.yaml"
 OWN = ("-n", "kubeedge")
@@ -47,13 +47,13 @@ def await_failure(cluster, words):
     def failed():
         return [pod["spec"]["nodeName"] for pod in pods_of(cluster, "agent") if words in failure_of(pod)]
 
-    wait_until(failed, 400, f"a Pod's status says {words!r}", pause=1)
+    wait_until(failed, f"a Pod's status says {words!r}", 400, pause=1)
     (node,) = failed()
     return node
 
 
 def await_ready(cluster, node):
-    wait_until(lambda: is_ready(pod_on(cluster, node)), 400, f"the Pod on {node} is Ready", pause=1)
+    wait_until(lambda: is_ready(pod_on(cluster, node)), f"the Pod on {node} is Ready", 400, pause=1)
 
 
 def replace_pod(cluster, node):
@@ -122,14 +122,14 @@ def test_change_is_undone_without_its_pod_and_after_a_kill(cluster, workstation)
 
     bad = ("agent.config.edgehub.proxy=http://127.0.0.1:9", "agent.config.upgrader.probing.timeout=30s")
     set_values(workstation, "agent.maxUnavailable=1", *bad, wait=False)
-    wait_until(hosts_with_it, 300, "a host tries it", pause=0.5)
+    wait_until(hosts_with_it, "a host tries it", 300, pause=0.5)
     (edge,) = hosts_with_it()
     edge.machine.kill_main("beehive-installer")
-    wait_until(lambda: "was interrupted" in log_of(cluster, edge.name), 300, "the next run notices", pause=1)
-    wait_until(lambda: f"writing {DROP_IN}" in log_of(cluster, edge.name), 300, "it starts over", pause=1)
+    wait_until(lambda: "was interrupted" in log_of(cluster, edge.name), "the next run notices", 300, pause=1)
+    wait_until(lambda: f"writing {DROP_IN}" in log_of(cluster, edge.name), "it starts over", 300, pause=1)
     cluster.api.kubectl("delete", "daemonset", *OWN, "beehive-agent")
-    wait_until(lambda: not hosts_with_it(), 300, "the host undoes it alone", pause=1)
-    wait_until(lambda: status_of(edge)["link"]["connected"], 120, "the agent is connected", pause=2)
+    wait_until(lambda: not hosts_with_it(), "the host undoes it alone", 300, pause=1)
+    wait_until(lambda: status_of(edge)["link"]["connected"], "the agent is connected", 120, pause=2)
     good = ("agent.config.edgehub.proxy=", "agent.config.upgrader.probing.timeout=90s", "agent.maxUnavailable=3")
     set_values(workstation, *good)
 
@@ -141,10 +141,10 @@ def test_change_waits_for_the_upgrade_and_the_host_outranks_it(cluster, workstat
     before = own.read_text()
     job = {"target": "kubelet", "version": "v1.34.3", "image": IMAGE, "nodeNames": [edge.name]}
     cluster.create_job("asks", requireConfirmation=True, **job)
-    wait_until(lambda: "waiting for you" in edge.type("beehive edge status"), 300, "the job waits on the host", pause=2)
+    wait_until(lambda: "waiting for you" in edge.type("beehive edge status"), "the job waits on the host", 300, pause=2)
     own.write_text(before + "upgrader: {stopTimeout: 77s}\n")
     set_values(workstation, "agent.config.upgrader.stopTimeout=88s", wait=False)
-    wait_until(lambda: "job asks is upgrading this host" in log_of(cluster, edge.name), 300, "the Pod waits", pause=1)
+    wait_until(lambda: "job asks is upgrading this host" in log_of(cluster, edge.name), "the Pod waits", 300, pause=1)
     assert "88s" not in edge.machine.path(DROP_IN).read_text()
     cluster.api.kubectl("delete", "nuj", "asks")
     await_ready(cluster, edge.name)
@@ -161,10 +161,10 @@ def test_pod_repairs_files_and_a_stopped_agent(cluster):
     before = unit.read_text(), drop_in.read_text()
     unit.write_text("[Unit]\n")
     drop_in.unlink()
-    wait_until(lambda: drop_in.exists() and (unit.read_text(), drop_in.read_text()) == before, 300, "repair", pause=1)
-    wait_until(lambda: not edge.machine.path("/usr/local/lib/beehive-installer").exists(), 300, "its end", pause=1)
+    wait_until(lambda: drop_in.exists() and (unit.read_text(), drop_in.read_text()) == before, "repair", 300, pause=1)
+    wait_until(lambda: not edge.machine.path("/usr/local/lib/beehive-installer").exists(), "its end", 300, pause=1)
     edge.type("systemctl stop beehive-edge")
-    wait_until(lambda: not is_ready(pod_on(cluster, edge.name)), 50, "the Pod is not Ready", pause=1)
+    wait_until(lambda: not is_ready(pod_on(cluster, edge.name)), "the Pod is not Ready", 50, pause=1)
     await_ready(cluster, edge.name)
     assert status_of(edge)["link"]["connected"]
 
@@ -175,10 +175,10 @@ def test_reinstalled_host_gets_its_identity_back(cluster):
     key = edge.machine.path("/etc/beehive/pki/node.pem")
     before = key.read_text()
     edge.type("beehive edge uninstall --purge; rm -r /var/lib/beehive")
-    wait_until(key.exists, 300, "it joins", pause=1)
+    wait_until(key.exists, "it joins", 300, pause=1)
     status = ("beehive", "edge", "status", "-o", "json")
     wait_until(
-        lambda: re.search(r'"connected": ?true', edge.machine.try_run(*status).stdout), 300, "it connects", pause=1
+        lambda: re.search(r'"connected": ?true', edge.machine.try_run(*status).stdout), "it connects", 300, pause=1
     )
     assert (status_of(edge)["link"]["node"], key.read_text() != before) == (edge.name, True)
 
@@ -199,7 +199,7 @@ def meet_release(cluster, workstation, release):
     """Install a release on edge-8 by hand, without a Pod there, and then let the DaemonSet reach the host."""
     edge, label = cluster.nodes["edge-8"], ("label", "node", "edge-8")
     cluster.api.kubectl(*label, "node-role.kubernetes.io/edge-")
-    wait_until(lambda: len(pods_of(cluster, "agent")) == 2, 120, "its Pod is gone", pause=1)
+    wait_until(lambda: len(pods_of(cluster, "agent")) == 2, "its Pod is gone", 120, pause=1)
     assert status_of(edge)["link"]["connected"], "the agent outlives its Pod"
     edge.type("beehive edge uninstall --purge; rm -rf released /var/lib/beehive")
     with tarfile.open(released_tarball(release)) as tar:
@@ -224,24 +224,24 @@ def test_released_agent_keeps_its_version_until_a_job_upgrades_it(cluster, works
     (command,) = (one["fix"] for one in advice if one["message"] == f"the agent is older than {VERSION} on edge-8")
     workstation.type(f"{command} --on-offline Wait --yes; beehive job watch agents; beehive job delete agents --yes")
     assert status_of(edge)["agent"] == VERSION
-    wait_until(edge.machine.path(DROP_IN).exists, 300, "the settings follow", pause=1)
-    wait_until(lambda: f"agent v{VERSION}" in log_of(cluster, edge.name), 300, "they are kept", pause=1)
+    wait_until(edge.machine.path(DROP_IN).exists, "the settings follow", 300, pause=1)
+    wait_until(lambda: f"agent v{VERSION}" in log_of(cluster, edge.name), "they are kept", 300, pause=1)
 
 
 @pytest.mark.exhaustive
 def test_agent_that_no_job_can_upgrade_is_replaced(cluster, workstation):
     edge = meet_release(cluster, workstation, FIRST)
     assert status_of(edge)["agent"] == VERSION
-    wait_until(lambda: versions(cluster, edge.name).get("beehive") == f"v{VERSION}", 120, "its inventory", pause=1)
+    wait_until(lambda: versions(cluster, edge.name).get("beehive") == f"v{VERSION}", "its inventory", 120, pause=1)
 
 
 @pytest.mark.exhaustive
 def test_agents_keep_running_without_the_daemon_set(cluster, workstation):
     agents = {name: cluster.nodes[name].main_pid("beehive-edge") for name in EDGES}
     set_values(workstation, "agent.enabled=false", wait=False)
-    wait_until(lambda: not pods_of(cluster, "agent"), 120, "the Pods are gone", pause=1)
+    wait_until(lambda: not pods_of(cluster, "agent"), "the Pods are gone", 120, pause=1)
     workstation.type("kubectl -n kubeedge rollout status deploy/beehive")
     for edge in map(cluster.nodes.get, EDGES):
-        wait_until(lambda edge=edge: status_of(edge)["link"]["connected"], 120, f"{edge.name} is connected", pause=1)
+        wait_until(lambda edge=edge: status_of(edge)["link"]["connected"], f"{edge.name} is connected", 120, pause=1)
     assert {name: cluster.nodes[name].main_pid("beehive-edge") for name in EDGES} == agents
     set_values(workstation, "agent.enabled=true")

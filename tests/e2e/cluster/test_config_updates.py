@@ -4,7 +4,7 @@ import pytest
 import yaml
 
 from tests.support.cluster.quickstart import versions
-from tests.support.servers.processes import wait_until
+from tests.support.tools.waiting import wait_until
 
 pytestmark = [pytest.mark.timeout(1800), pytest.mark.usefixtures("containers")]
 NODE, MAIN, DIRECTORY = "edge-8", "/var/lib/kubelet/config.yaml", "/etc/kubernetes/kubelet.conf.d"
@@ -22,8 +22,8 @@ def edited(request, cluster):
         for path, text in files.items():
             edge.write(path, text)
         edge.type("systemctl daemon-reload; systemctl restart kubelet beehive-edge")
-        wait_until(lambda: '"connected":true' in edge.type("beehive edge status -o json | tr -d ' '"), 120, "a session")
-        wait_until(lambda: versions(cluster, NODE), 120, "the agent is connected", pause=1)
+        wait_until(lambda: '"connected":true' in edge.type("beehive edge status -o json | tr -d ' '"), "a session", 120)
+        wait_until(lambda: versions(cluster, NODE), "the agent is connected", 120, pause=1)
 
     edge.type(f"mkdir -p {DIRECTORY}")
     flags = f" --config-dir={DIRECTORY} --config=" if has_directory else " --config="
@@ -51,7 +51,7 @@ def test_setting_takes_effect_and_a_bad_one_is_rolled_back(cluster, workstation,
     entry = run("pods", "maxPods=57")
     changes = [line for line in entry["changes"] if "kubeadm upgrade overwrites" not in line]
     assert (entry["phase"], changes) == ("Successful", [f"maxPods: 110 -> 57 [default -> {edited.name}]"]), entry
-    wait_until(lambda: pods() == "57", 60, "the Node has the new capacity", pause=1)
+    wait_until(lambda: pods() == "57", "the Node has the new capacity", 60, pause=1)
     good = edited.read_bytes()
 
     entry = run("bad", "imageGCHighThresholdPercent=150")
@@ -62,5 +62,5 @@ def test_setting_takes_effect_and_a_bad_one_is_rolled_back(cluster, workstation,
     assert "add it to upgrader.targets.kubelet.configFields" in entry["reason"], entry
 
     workstation.type("beehive job rollback pods --name back --yes; beehive job watch back")
-    wait_until(lambda: pods() == "110", 180, "the Node has its earlier capacity", pause=1)
+    wait_until(lambda: pods() == "110", "the Node has its earlier capacity", 180, pause=1)
     assert not edited.exists() or b"maxPods" not in edited.read_bytes()

@@ -11,9 +11,9 @@ import yaml
 
 from shipping.manifests import CHART
 from tests.support.cluster.quickstart import EDGES, IMAGE, NEW, OLD, pods_of, set_values, versions
-from tests.support.docs import blocks, output
+from tests.support.manual.docs import blocks, output
 from tests.support.servers.build import NATS, build
-from tests.support.servers.processes import wait_until
+from tests.support.tools.waiting import wait_until
 
 pytestmark = [pytest.mark.exhaustive, pytest.mark.timeout(2400), pytest.mark.usefixtures("containers")]
 
@@ -38,7 +38,7 @@ def wait_for_question(cluster, job):
     def is_waiting():
         return cluster.entries(job).get("edge-7", {}).get("reasonCode") == "WaitingConfirmation"
 
-    wait_until(is_waiting, 300, "the host waits for its administrator", pause=1)
+    wait_until(is_waiting, "the host waits for its administrator", 300, pause=1)
 
 
 def change_controller(cluster, change):
@@ -51,8 +51,8 @@ def change_controller(cluster, change):
 
     before = uids(cluster, "cloud")
     change()
-    wait_until(is_replaced, 600, "the controller is replaced", pause=1)
-    wait_until(lambda: all(len(one) == 1 for one in connections(cluster).values()), 300, "all are connected", pause=1)
+    wait_until(is_replaced, "the controller is replaced", 600, pause=1)
+    wait_until(lambda: all(len(one) == 1 for one in connections(cluster).values()), "all are connected", 300, pause=1)
 
 
 def test_controller_is_upgraded_during_a_job_and_no_agent_reconnects(cluster, workstation, record_property):
@@ -65,7 +65,7 @@ def test_controller_is_upgraded_during_a_job_and_no_agent_reconnects(cluster, wo
     workstation.type("kubectl -n kubeedge rollout status statefulset/beehive-nats --timeout=300s")
     before = connections(cluster), uids(cluster, "hub"), uids(cluster, "nats")
     assert (len(before[1]), len(before[2])) == (2, 3)
-    wait_until(lambda: all(routes(cluster, number) == 2 for number in range(3)), 120, "NATS forms one cluster", pause=1)
+    wait_until(lambda: all(routes(cluster, number) == 2 for number in range(3)), "NATS forms one cluster", 120, pause=1)
 
     job = {"target": "kubelet", "version": f"v{NEW}", "image": IMAGE, "nodeNames": ["edge-7"]}
     cluster.create_job("across", **job, requireConfirmation=True)
@@ -80,11 +80,11 @@ def test_controller_is_upgraded_during_a_job_and_no_agent_reconnects(cluster, wo
     assert set(output("scaling.md", "Separate hubs")) <= set(findings.splitlines()), findings
 
     change_controller(cluster, lambda: set_values(workstation, "hub.replicas=0", wait=False))
-    wait_until(lambda: versions(cluster).get("kubelet") == f"v{NEW}", 120, "the inventory follows", pause=1)
+    wait_until(lambda: versions(cluster).get("kubelet") == f"v{NEW}", "the inventory follows", 120, pause=1)
     workstation.type("beehive job rollback across --name back --yes")
     wait_for_question(cluster, "back")
     cluster.nodes["edge-7"].type("beehive edge confirm")
     cluster.wait_for_job("back", "Completed")
     cluster.wait_for_node("edge-7", OLD)
-    wait_until(lambda: not uids(cluster, "hub") | uids(cluster, "nats"), 120, "the hubs and NATS are gone", pause=1)
+    wait_until(lambda: not uids(cluster, "hub") | uids(cluster, "nats"), "the hubs and NATS are gone", 120, pause=1)
     cluster.api.kubectl("delete", "nodeupgradejobs", "across", "back")

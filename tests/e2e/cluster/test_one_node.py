@@ -11,10 +11,10 @@ from beehive.api.kinds import REBOOTS
 from tests.support.cluster.fixtures import cluster, workstation
 from tests.support.cluster.quickstart import NEW, PAGE, build_and_publish, pods_of, versions
 from tests.support.cluster.workstation import BASE_IMAGES
-from tests.support.docs import blocks
-from tests.support.guides import titled
 from tests.support.hosts import python
-from tests.support.servers.processes import wait_until
+from tests.support.manual.docs import blocks
+from tests.support.manual.guides import titled
+from tests.support.tools.waiting import wait_until
 
 pytestmark = [pytest.mark.exhaustive, pytest.mark.timeout(1800)]
 __all__ = ["cluster", "workstation"]
@@ -28,7 +28,7 @@ def node(cluster, workstation):
     cluster.wait_for_node(NODE, NEW)
     values = "agent.enabled=true,allowEdgeNodes=true,allowDrain=true,agent.config.upgrader.allowReboot=true"
     workstation.type(blocks(PAGE, "2. Install")[0].replace("agent.enabled=true", values))
-    wait_until(lambda: versions(cluster), 300, "the inventory", pause=1)
+    wait_until(lambda: versions(cluster), "the inventory", 300, pause=1)
     return added
 
 
@@ -48,7 +48,7 @@ def boot(cluster, node, job):
     node.machine.boot()
     cluster.api.kubectl("wait", "--for=condition=Complete", f"nrj/{job}", "--timeout=280s")
     assert cluster.api.get("nrj", job)["status"]["successful"] == 1
-    wait_until(lambda: not is_cordoned(cluster), 60, "the end of the cordon", pause=1)
+    wait_until(lambda: not is_cordoned(cluster), "the end of the cordon", 60, pause=1)
 
 
 @pytest.mark.parametrize("job", ["plain", "drained"])
@@ -93,7 +93,7 @@ def test_module_of_ones_own_runs_in_the_pod(cluster, workstation):
         logs = ("-n", "kubeedge", "logs", "--tail=-1", "-l", "app.kubernetes.io/component=cloud")
         return cluster.api.succeeds(*logs) and "done job-" in cluster.api.kubectl(*logs)
 
-    wait_until(has_reported, 120, "the module's line", pause=10)
+    wait_until(has_reported, "the module's line", 120, pause=10)
     assert cluster.api.succeeds(
         "auth", "can-i", "get", "configmap/sites", "--as=system:serviceaccount:kubeedge:beehive"
     )

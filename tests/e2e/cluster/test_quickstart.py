@@ -26,9 +26,9 @@ from tests.support.cluster.quickstart import (
     pods_of,
     versions,
 )
-from tests.support.docs import blocks
+from tests.support.manual.docs import blocks
 from tests.support.servers.build import build, kubernetes
-from tests.support.servers.processes import wait_until
+from tests.support.tools.waiting import wait_until
 
 pytestmark = pytest.mark.timeout(1800)  # on a fresh machine, the first test also builds the tarball and the hosts' disk
 
@@ -37,7 +37,7 @@ def assert_back_at_old_version(cluster, containers):
     edge = cluster.nodes["edge-7"]
     assert OLD in edge.type("kubelet --version")
     cluster.wait_for_node("edge-7", OLD)
-    wait_until(lambda: not cluster.api.get("node", "edge-7")["spec"].get("unschedulable"), 60, "it is uncordoned")
+    wait_until(lambda: not cluster.api.get("node", "edge-7")["spec"].get("unschedulable"), "it is uncordoned", 60)
     assert edge.containers() == containers
 
 
@@ -49,7 +49,7 @@ def test_quickstart_upgrades_a_real_kubelet(cluster, workstation, containers, re
     assert cluster.api.get("node", "edge-7")["status"]["nodeInfo"]["kubeletVersion"] == f"v{NEW}"
     assert cluster.nodes["edge-7"].containers() == containers
 
-    wait_until(lambda: versions(cluster).get("kubelet") == f"v{NEW}", 120, "the inventory follows", pause=1)
+    wait_until(lambda: versions(cluster).get("kubelet") == f"v{NEW}", "the inventory follows", 120, pause=1)
 
     (by_job,) = blocks(PAGE, "5. Roll back")
     record_property("transcript", workstation.type(by_job))
@@ -69,11 +69,11 @@ def test_real_kubelet_leaves_the_inventory_in_place(cluster, containers):
         return next(one["lastHeartbeatTime"] for one in conditions if one["type"] == "Ready")
 
     edge = cluster.nodes["edge-7"]
-    wait_until(lambda: versions(cluster).get("kubelet") == f"v{OLD}", 120, "the inventory is current", pause=1)
+    wait_until(lambda: versions(cluster).get("kubelet") == f"v{OLD}", "the inventory is current", 120, pause=1)
     edge.type("systemctl stop beehive-edge")  # Without a session, the cloud would not repair anything.
     before, last = recorded_by_the_cloud(cluster), heartbeat()
     edge.type("systemctl restart kubelet")
-    wait_until(lambda: heartbeat() != last, 400, "the restarted kubelet writes its status", pause=0.5)
+    wait_until(lambda: heartbeat() != last, "the restarted kubelet writes its status", 400, pause=0.5)
     condition, inventory = recorded_by_the_cloud(cluster)
     edge.type("systemctl start beehive-edge")
     assert inventory == before[1]
@@ -109,14 +109,14 @@ def test_next_job_upgrades_the_agent_and_a_bad_release_rolls_back(cluster, works
         return cluster.api.get("node", "edge-7")
 
     edge, (upgrade,) = cluster.nodes["edge-7"], blocks("upgrading-beehive.md", "Edge hosts")
-    wait_until(lambda: "beehive/cordon" not in node()["metadata"]["annotations"], 60, "no job holds it", pause=1)
+    wait_until(lambda: "beehive/cordon" not in node()["metadata"]["annotations"], "no job holds it", 60, pause=1)
     kubelet = edge.main_pid("kubelet")
     cluster.api.kubectl("label", "node", "edge-7", "node-role.kubernetes.io/edge-")
     relabel(workstation.tarball, "9.0.0")
     publish_agent(workstation, "9.0.0")
     create, watch = upgrade.replace(VERSION, "9.0.0").splitlines()
     workstation.type(create)
-    wait_until(lambda: "beehive/cordon" in node()["metadata"]["annotations"], 120, "the job holds the node")
+    wait_until(lambda: "beehive/cordon" in node()["metadata"]["annotations"], "the job holds the node", 120)
     assert not node()["spec"].get("unschedulable"), "a cordon is written together with that annotation"
     record_property("transcript", workstation.type(watch))
     entry = cluster.entries("agents")["edge-7"]
@@ -127,9 +127,9 @@ def test_next_job_upgrades_the_agent_and_a_bad_release_rolls_back(cluster, works
     )
     assert "ignored probes" not in entry.get("reason", "")
     assert json.loads(edge.type("beehive edge status -o json"))["agent"] == "9.0.0"
-    wait_until(lambda: versions(cluster).get("beehive") == "v9.0.0", 120, "the inventory follows", pause=1)
+    wait_until(lambda: versions(cluster).get("beehive") == "v9.0.0", "the inventory follows", 120, pause=1)
     cluster.api.kubectl("label", "node", "edge-7", "node-role.kubernetes.io/edge=")
-    wait_until(lambda: len(pods_of(cluster, "agent")) == 3, 120, "the installer's Pod is back", pause=1)
+    wait_until(lambda: len(pods_of(cluster, "agent")) == 3, "the installer's Pod is back", 120, pause=1)
     workstation.type("kubectl -n kubeedge rollout status daemonset/beehive-agent --timeout=300s")
     assert versions(cluster)["beehive"] == "v9.0.0", "only a job changes the version of this agent"
 
@@ -196,11 +196,11 @@ def test_cloud_rolls_it_back_if_the_host_has_no_probes(cluster, workstation, con
 def test_host_rolls_it_back_while_the_cloud_is_down(cluster, workstation, containers, record_property):
     edge, scale = cluster.nodes["edge-7"], ("-n", "kubeedge", "scale", "deploy/beehive")
     with faulty_rollout(cluster, workstation, containers, record_property, "alone"):
-        wait_until(lambda: FAULTY in edge.type("kubelet --version"), 120, "the faulty kubelet is installed")
+        wait_until(lambda: FAULTY in edge.type("kubelet --version"), "the faulty kubelet is installed", 120)
         cluster.api.kubectl(*scale, "--replicas=0")
-        wait_until(lambda: not pods_of(cluster, "cloud"), 120, "the cloud is down", pause=1)
+        wait_until(lambda: not pods_of(cluster, "cloud"), "the cloud is down", 120, pause=1)
         assert cluster.entries("alone")["edge-7"]["phase"] == "InProgress"
-        wait_until(lambda: OLD in edge.type("kubelet --version"), 300, "the host rolls back", pause=1)
+        wait_until(lambda: OLD in edge.type("kubelet --version"), "the host rolls back", 300, pause=1)
         cluster.wait_for_node("edge-7", OLD)
         cluster.api.kubectl(*scale, "--replicas=2")
 
@@ -215,7 +215,7 @@ def test_host_that_reaches_only_the_hub_upgrades_from_a_signed_delta(cluster, wo
     pinned = {"registryAPI": {"host": "registry.example", "token": ""}}
     with reaching_only_the_hub(edge), with_settings(edge, settings):
         cluster.create_job("closed", version=f"v{NEW}", imageDigestGatter=pinned, prefetch={}, suspend=True, **job)
-        wait_until(lambda: cluster.entries("closed").get(edge.name, {}).get("prefetch"), 300, "the prefetch", pause=1)
+        wait_until(lambda: cluster.entries("closed").get(edge.name, {}).get("prefetch"), "the prefetch", 300, pause=1)
         entry, counted = cluster.entries("closed")[edge.name], agent_counters(edge)
         assert (entry["phase"], entry["prefetch"]) == ("Pending", "Done"), entry.get("reason")
         assert (set(counted), counted["applied"]) == ({"hub", "applied"}, 1)
@@ -248,12 +248,12 @@ def test_hub_in_its_pod_downloads_from_a_registry_with_a_private_ca(cluster, wor
         "mirror.layoutVolume=null,mirror.pullSecret=login,secretMounts.ca=/ca,config.cloudhub.mirror.caFile=/ca/ca.crt"
     )
     workstation.type(f"{blocks('delivery.md', 'The hub as a mirror')[0].rstrip()} --set {values}")
-    wait_until(lambda: len(pods_of(cluster, "cloud")) == 2, 240, "the old replicas have ended", pause=1)
+    wait_until(lambda: len(pods_of(cluster, "cloud")) == 2, "the old replicas have ended", 240, pause=1)
     edge.type(f"rm -rf /etc/kubeedge/targets/kubelet/upgrade/v{NEW}")  # An earlier job may have downloaded it.
     with reaching_only_the_hub(edge):
         job = f"--target kubelet --image {IMAGE} --version v{NEW} --nodes {edge.name} --on-offline Wait"
         workstation.type(f"beehive job create ahead {job} --prefetch 1 --suspend --yes")
-        wait_until(lambda: cluster.entries("ahead").get(edge.name, {}).get("prefetch"), 300, "the prefetch", pause=1)
+        wait_until(lambda: cluster.entries("ahead").get(edge.name, {}).get("prefetch"), "the prefetch", 300, pause=1)
         entry = cluster.entries("ahead")[edge.name]
         assert entry["prefetch"] == "Done", entry["reason"]
         assert agent_counters(edge)["hub"] > whole / 5
@@ -271,7 +271,7 @@ def start_drain(cluster, workstation, name, node, *values):
     workstation.type(f"helm upgrade {chart} --set {','.join(('allowDrain=true', *values))}")
     account = ("--as", "system:serviceaccount:kubeedge:beehive")
     may_evict = ("auth", "can-i", "create", "pods", "--subresource=eviction", "-A", *account)
-    wait_until(lambda: cluster.api.succeeds(*may_evict), 60, "the permission applies", pause=1)
+    wait_until(lambda: cluster.api.succeeds(*may_evict), "the permission applies", 60, pause=1)
     return lambda: cluster.create_job(
         name, target="kubelet", version="v1.34.8", image=IMAGE, nodeNames=[node], drain={}
     )
@@ -288,7 +288,7 @@ def test_drain_evicts_real_pods_once_their_budget_allows_it(cluster, workstation
     (web,) = pods_on(cluster, "edge-8")
     create_job()
     blocked = f"Pod default/{web} cannot be evicted: The disruption budget keep-web needs 1 healthy pods"
-    wait_until(lambda: blocked in workstation.type("beehive job describe drain"), 120, "the budget is named", pause=1)
+    wait_until(lambda: blocked in workstation.type("beehive job describe drain"), "the budget is named", 120, pause=1)
     record_property("transcript", workstation.type("beehive job describe drain"))
     planned = workstation.type("beehive job plan --target kubelet --version v1.34.8 --nodes edge-8 --drain || true")
     assert "default/keep-web needs 1 of 1 Pods" in " ".join(planned.split())
@@ -308,9 +308,9 @@ def test_drain_continues_after_the_leader_has_evicted_itself(cluster, workstatio
     edge.type(containerd)
     cluster.api.kubectl("cordon", "cloud-1", "edge-7", "edge-8")
     create_job = start_drain(cluster, workstation, "self", "edge-9", "allowEdgeNodes=true")
-    wait_until(lambda: not pods_on(cluster, "cloud-1", *own), 240, "both replicas run on edge-9", pause=1)
+    wait_until(lambda: not pods_on(cluster, "cloud-1", *own), "both replicas run on edge-9", 240, pause=1)
     cluster.api.kubectl("uncordon", "cloud-1")
-    wait_until(lambda: pods_on(cluster, "edge-9", *own[:3], "beehive/role=leader"), 120, "one leads", pause=1)
+    wait_until(lambda: pods_on(cluster, "edge-9", *own[:3], "beehive/role=leader"), "one leads", 120, pause=1)
     create_job()
     cluster.wait_for_job("self", "Failure")
     assert cluster.entries("self")["edge-9"]["reasonCode"] == "CheckFailed"

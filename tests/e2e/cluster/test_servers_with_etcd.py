@@ -10,9 +10,9 @@ import pytest
 import trustme
 
 from tests.support.cluster.quickstart import build_and_publish, install
-from tests.support.docs import blocks
+from tests.support.manual.docs import blocks
 from tests.support.servers.build import ETCD, build
-from tests.support.servers.processes import wait_until
+from tests.support.tools.waiting import wait_until
 
 KUBELET = "1.34.3"
 SERVERS = ("cloud-1", "edge-8", "edge-9")
@@ -71,24 +71,24 @@ def voters(cluster):
 def test_daemon_set_publishes_the_members_and_closes_the_gate(cluster, workstation, members, record_property):
     (install,) = blocks("etcd.md", "Set-up")
     record_property("transcript", workstation.type(install))
-    wait_until(lambda: voters(cluster) == dict.fromkeys(SERVERS, "True"), 240, "the conditions are written", pause=1)
+    wait_until(lambda: voters(cluster) == dict.fromkeys(SERVERS, "True"), "the conditions are written", 240, pause=1)
     pods = cluster.api.get("pods", "-n", "kubeedge", "-l", "app.kubernetes.io/component=etcd")["items"]
     assert sorted(pod["spec"]["nodeName"] for pod in pods) == list(SERVERS)
 
     def status():
         return workstation.type("beehive etcd status || true")
 
-    wait_until(lambda: "Yes, one of them: 3 of 3 voters respond" in status(), 240, "a node may go down", pause=1)
+    wait_until(lambda: "Yes, one of them: 3 of 3 voters respond" in status(), "a node may go down", 240, pause=1)
     assert "3 of 3 voters respond" in workstation.type("beehive doctor || true")
     members["edge-9"].kill()
-    wait_until(lambda: "(unresponsive: edge-9): losing" in status(), 240, "no node may go down", pause=1)
+    wait_until(lambda: "(unresponsive: edge-9): losing" in status(), "no node may go down", 240, pause=1)
     record_property("transcript", status())
 
     def plan():
         return workstation.type("beehive job plan --version v1.34.9 --image registry.example/kubelet --nodes edge-8")
 
     cluster.api.kubectl("label", "--overwrite", "node", "edge-8", "node-role.kubernetes.io/edge=")
-    wait_until(lambda: "edge-8: etcd needs this node for its quorum" in plan(), 240, "the gate is closed", pause=1)
+    wait_until(lambda: "edge-8: etcd needs this node for its quorum" in plan(), "the gate is closed", 240, pause=1)
 
     members["edge-8"].kill()
     server = cluster.nodes["cloud-1"]

@@ -14,10 +14,10 @@ from tests.compat.released import LATER
 from tests.support.cluster.fixtures import running_cluster, workstation_of
 from tests.support.cluster.quickstart import PAGE, build_and_publish, pods_of
 from tests.support.cluster.workstation import COMMIT
-from tests.support.docs import blocks
+from tests.support.manual.docs import blocks
 from tests.support.servers.build import build, kubernetes
-from tests.support.servers.processes import wait_until
 from tests.support.servers.shipped import released_edge_file, released_tarball
+from tests.support.tools.waiting import wait_until
 
 cluster = pytest.fixture(running_cluster, name="cluster")
 workstation = pytest.fixture(workstation_of, name="workstation")
@@ -87,7 +87,7 @@ def rollout(cluster):
 
 
 def wait_for_rollout(cluster, phase):
-    wait_until(lambda: rollout(cluster).get("phase") in (phase, "Failed"), 600, f"the rollout is {phase}", pause=1)
+    wait_until(lambda: rollout(cluster).get("phase") in (phase, "Failed"), f"the rollout is {phase}", 600, pause=1)
     assert rollout(cluster)["phase"] == phase, rollout(cluster)
 
 
@@ -100,7 +100,7 @@ def wait_for_cloud(cluster, version):
         images = [pod["spec"]["containers"][0]["image"].removeprefix("registry.example/") for pod in pods]
         return leads and [one.partition("@")[0] for one in images] == [f"beehive:{version}"] * 2
 
-    wait_until(has_version, 600, f"the cloud runs {version}", pause=1)
+    wait_until(has_version, f"the cloud runs {version}", 600, pause=1)
     assert cluster.api.kubectl("-n", "kubeedge", "exec", "deploy/beehive", "--", "beehive", "--version").split() == [
         version
     ]
@@ -124,7 +124,7 @@ def test_release_is_upgraded_and_rolled_back_during_a_rollout(cluster, workstati
         cluster.nodes["cloud-1"].receive(workstation.clone / "beehive.tar")
         cluster.nodes["cloud-1"].type(containerd)
     workstation.type(f"PATH={released_path} {ROLLOUT}")
-    wait_until(lambda: rollout(cluster).get("inProgress"), 300, "the canary has started", pause=1)
+    wait_until(lambda: rollout(cluster).get("inProgress"), "the canary has started", 300, pause=1)
     revision = rollout(cluster)["revisionHash"]
 
     record_property("transcript", workstation.type(upgrade_cloud))

@@ -8,8 +8,8 @@ from pathlib import Path
 import pytest
 
 from tests.support.hosts.edge import NEW, OLD, UNIT, Edge, final_report
-from tests.support.hosts.machine import wait_until
 from tests.support.servers.standins import Variant, standin
+from tests.support.tools.waiting import wait_until
 
 Make = Callable[..., Edge]
 AGENT = "beehive-edge.service"
@@ -76,9 +76,9 @@ def test_watchdog_restarts_a_hung_agent(edge: Make) -> None:
     assert before["NRestarts"] == "0"
     host.machine.run("systemctl", "kill", "--kill-whom=main", "--signal=SIGSTOP", AGENT)
     wait_until(
-        lambda: host.machine.show(AGENT, "NRestarts")["NRestarts"] == "1", "it is started again", 60, host.explain
+        lambda: host.machine.show(AGENT, "NRestarts")["NRestarts"] == "1", "it is started again", 60, seen=host.explain
     )
-    wait_until(lambda: host.state(AGENT) == "active", "it is ready again", 60, host.explain)
+    wait_until(lambda: host.state(AGENT) == "active", "it is ready again", 60, seen=host.explain)
     assert host.machine.show(AGENT, "MainPID")["MainPID"] != before["MainPID"]
     assert "Watchdog timeout" in host.machine.journal("-u", AGENT)
     assert host.running() == NEW
@@ -103,7 +103,7 @@ def test_agent_cannot_write_to_system_directories(edge: Make) -> None:
 @pytest.mark.parametrize("killed", [(AGENT,), (UNIT,), (AGENT, UNIT)], ids=["agent", "tool", "both"])
 def test_upgrade_completes_if_agent_or_keadm_is_killed(edge: Make, killed: tuple[str, ...]) -> None:
     host = edge(standin(NEW), agent=True, soak=3.0)
-    wait_until(lambda: host.starts() == [OLD, NEW], "the new version's start", 60, host.explain)
+    wait_until(lambda: host.starts() == [OLD, NEW], "the new version's start", 60, seen=host.explain)
     for unit in killed:
         host.machine.kill_main(unit)
     report = final_report(host)

@@ -13,8 +13,9 @@ from modules.upgrader.host.files import Files
 from tests.support.hosts.cuts import classify_host, is_settled, moments, reached
 from tests.support.hosts.edge import NEW, OLD, UID, UNIT, Edge
 from tests.support.hosts.forge import HostFactory
-from tests.support.hosts.machine import copy_image, wait_until
+from tests.support.hosts.machine import copy_image
 from tests.support.servers.standins import Variant, standin
+from tests.support.tools.waiting import wait_until
 
 Make = Callable[..., Edge]
 RECOVER = "beehive-recover.service"
@@ -54,7 +55,7 @@ def swapping(forge: HostFactory, half_swapped: Path) -> Iterator[Edge]:
 
 def test_interrupted_swap_is_finished_before_the_service_starts(swapping: Edge) -> None:
     swapping.machine.boot()
-    wait_until(lambda: is_settled(swapping), "the end", 45, swapping.explain)
+    wait_until(lambda: is_settled(swapping), "the end", 45, seen=swapping.explain)
     assert classify_host(swapping, standin(NEW), standin(OLD)) == "new"
     assert swapping.starts() == [OLD, NEW], "the target was started once, and with the new program"
 
@@ -65,7 +66,7 @@ def test_swap_with_a_lost_binary_is_rolled_back_at_boot(swapping: Edge) -> None:
     swapping.layout.artefact(NEW).write_bytes(b"half")
     swapping.layout.executable.write_bytes(b"half")
     swapping.machine.boot()
-    wait_until(lambda: is_settled(swapping), "the end", 45, swapping.explain)
+    wait_until(lambda: is_settled(swapping), "the end", 45, seen=swapping.explain)
     assert classify_host(swapping, standin(NEW), standin(OLD)) == "old"
     assert swapping.starts() == [OLD, OLD]
 
@@ -75,7 +76,7 @@ def test_invalid_settings_do_not_block_recovery(swapping: Edge) -> None:
     swapping.machine.mount()
     swapping.machine.path("/etc/beehive/edge.yaml").write_text("upgrader: [")
     swapping.machine.boot()
-    wait_until(lambda: is_settled(swapping), "the end", 45, swapping.explain)
+    wait_until(lambda: is_settled(swapping), "the end", 45, seen=swapping.explain)
     assert classify_host(swapping, standin(NEW), standin(OLD)) == "new"
 
 
@@ -89,12 +90,12 @@ def test_third_boot_without_a_result_rolls_back(swapping: Edge) -> None:
     for boot in (1, 2):
         (cut / "at").unlink(missing_ok=True)
         machine.boot()
-        wait_until(lambda: reached(cut), f"the tool's start in boot {boot}", 30, swapping.explain)
+        wait_until(lambda: reached(cut), f"the tool's start in boot {boot}", 30, seen=swapping.explain)
         assert swapping.running() == NEW
         machine.pull_the_plug()
     (cut / "stepping").unlink()
     machine.boot()
-    wait_until(lambda: is_settled(swapping), "the end", 45, swapping.explain)
+    wait_until(lambda: is_settled(swapping), "the end", 45, seen=swapping.explain)
     assert classify_host(swapping, standin(NEW), standin(OLD)) == "old"
     record = swapping.record()
     assert record
@@ -111,11 +112,11 @@ def test_repeatedly_killed_keadm_is_rolled_back_without_a_reboot(edge: Make) -> 
     identity.parent.mkdir()
     identity.write_text("{}")
     host.upgrade()
-    wait_until(lambda: host.running() == NEW, "the new version", 30, host.explain)
+    wait_until(lambda: host.running() == NEW, "the new version", 30, seen=host.explain)
     for kill in range(3):
-        wait_until(lambda n=kill + 1: (r := host.record()) and r.starts == n, "the tool at work", 30, host.explain)  # type: ignore[misc]
+        wait_until(lambda n=kill + 1: (r := host.record()) and r.starts == n, "the tool at work", 30, seen=host.explain)  # type: ignore[misc]
         host.machine.kill_main(UNIT)
-    wait_until(lambda: is_settled(host), "the end", 45, host.explain)
+    wait_until(lambda: is_settled(host), "the end", 45, seen=host.explain)
     record = host.record()
     assert record
     assert record.result
@@ -127,20 +128,23 @@ def test_repeatedly_killed_keadm_is_rolled_back_without_a_reboot(edge: Make) -> 
     assert not host.layout.lock.exists()
     log_line = "to the cloud: the identity in"  # Logged by keadm's unit, despite its earlier failures.
     wait_until(
-        lambda: host.machine.journal("-u", UNIT).count(log_line), "its verdict is to be told at once", 60, host.explain
+        lambda: host.machine.journal("-u", UNIT).count(log_line),
+        "its verdict is to be told at once",
+        60,
+        seen=host.explain,
     )
-    wait_until(lambda: host.state(UNIT) == "inactive", "that ends well", 30, host.explain)
+    wait_until(lambda: host.state(UNIT) == "inactive", "that ends well", 30, seen=host.explain)
 
 
 @pytest.mark.exhaustive
 def test_rollback_completes_if_recovery_is_killed_too(edge: Make) -> None:
     host = edge(standin(NEW), soak=8.0)
     host.upgrade()
-    wait_until(lambda: host.running() == NEW, "the new version", 30, host.explain)
+    wait_until(lambda: host.running() == NEW, "the new version", 30, seen=host.explain)
     for kill in range(3):
-        wait_until(lambda n=kill + 1: (r := host.record()) and r.starts == n, "the tool at work", 30, host.explain)  # type: ignore[misc]
+        wait_until(lambda n=kill + 1: (r := host.record()) and r.starts == n, "the tool at work", 30, seen=host.explain)  # type: ignore[misc]
         host.machine.kill_main(UNIT)
-    wait_until(lambda: (r := host.record()) and r.phase in UNDO, "the recovery at work", 45, host.explain)
+    wait_until(lambda: (r := host.record()) and r.phase in UNDO, "the recovery at work", 45, seen=host.explain)
     host.machine.kill_main(RECOVER)
     record = host.until_result()
     assert record.result
@@ -159,9 +163,11 @@ def test_recovery_does_nothing_between_keadm_restarts(edge: Make) -> None:
 
     host = edge(standin(NEW), soak=2.0, prepare=patient)
     host.upgrade()
-    wait_until(lambda: (r := host.record()) and r.phase is Phase.VERIFY, "the trial", 30, host.explain)
+    wait_until(lambda: (r := host.record()) and r.phase is Phase.VERIFY, "the trial", 30, seen=host.explain)
     host.machine.kill_main(UNIT)
-    wait_until(lambda: host.machine.show(UNIT, "SubState")["SubState"] == "auto-restart", "a pause", 30, host.explain)
+    wait_until(
+        lambda: host.machine.show(UNIT, "SubState")["SubState"] == "auto-restart", "a pause", 30, seen=host.explain
+    )
     host.machine.run("systemctl", "start", RECOVER)
     between = host.record()
     assert between
@@ -194,10 +200,10 @@ def test_version_that_crashes_after_a_power_loss_is_rolled_back(forge: HostFacto
     try:
         host.machine.boot()
         host.upgrade()
-        wait_until(lambda: host.running() == NEW, "the new version", 30, host.explain)
+        wait_until(lambda: host.running() == NEW, "the new version", 30, seen=host.explain)
         host.machine.pull_the_plug()
         host.machine.boot()
-        wait_until(lambda: is_settled(host), "the end", 60, host.explain)
+        wait_until(lambda: is_settled(host), "the end", 60, seen=host.explain)
         assert host.running() == OLD
         assert host.report()["event"] == "Rollback"
     finally:

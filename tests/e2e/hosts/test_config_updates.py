@@ -10,8 +10,8 @@ from modules.upgrader.kinds.configuration.plan import ConfigPlan, Location
 from tests.support.hosts.cuts import SOAK, is_boundary, is_settled, moments
 from tests.support.hosts.database import damage
 from tests.support.hosts.edge import OLD, Edge
-from tests.support.hosts.machine import wait_until
 from tests.support.servers.standins import edgecore
+from tests.support.tools.waiting import wait_until
 
 FILE = f"""edgecoreVersion: {OLD}
 # This host may share the machine's ports.
@@ -54,7 +54,7 @@ def assert_recovers(forge, cut) -> str:
     host = cut.shape(forge.machine(cut.disk), soak=SOAK)
     try:
         host.machine.boot()
-        wait_until(lambda: is_settled(host), f"the end of the attempt, cut {cut.name}", 60, host.explain)
+        wait_until(lambda: is_settled(host), f"the end of the attempt, cut {cut.name}", 60, seen=host.explain)
         record = host.record()
         socket = host.socket if record and cut.shape is Good else "/run/old.sock"
         assert host.layout.config.read_text() == FILE.replace("/run/old.sock", socket), (cut, host.explain())

@@ -6,8 +6,8 @@ import httpx
 import pytest
 
 from tests.support.contracts.edgecore import OLD, EdgeCoreContract
-from tests.support.hosts.machine import wait_until
 from tests.support.servers import standins
+from tests.support.tools.waiting import wait_until
 
 
 class TestStandIns(EdgeCoreContract):
@@ -21,5 +21,5 @@ class TestStandIns(EdgeCoreContract):
         with host.network.call(socket.create_server, ("127.0.0.1", 10350)):
             assert host.start("edgecore", OLD).wait(60) == 1
         host.serve(OLD)
-        wait_until(host.layout.database.with_name("running").exists, "it has started", 60, host.log)
+        wait_until(host.layout.database.with_name("running").exists, "it has started", 60, seen=host.log)
         assert host.network.call(httpx.get, "http://127.0.0.1:10350/healthz", trust_env=False).text == "ok"

@@ -17,10 +17,10 @@ from modules.upgrader.config import Config
 from modules.upgrader.host.files import Files
 from tests.support.hosts.cuts import classify_host, is_settled
 from tests.support.hosts.edge import NEW, OLD, Edge
-from tests.support.hosts.machine import wait_until
 from tests.support.hosts.rounds import Rounds, fill, host_problems, is_idle, unit_list
 from tests.support.hosts.stepping import Stepping
 from tests.support.servers.standins import Variant, standin
+from tests.support.tools.waiting import wait_until
 from tests.support.upgrader.exits import lifetime_in
 
 Make = Callable[..., Edge]
@@ -112,13 +112,13 @@ def test_full_disk_at_any_write_leaves_a_working_host(edge: Make) -> None:
         host.machine.run("rm", "-rf", "/etc/kubeedge/backup")
         filler = fill(host, leave)
         host.machine.try_run("systemctl", "start", host.unit)
-        wait_until(lambda: is_idle(host), f"the tool ends with {leave} blocks", 90, host.explain)
+        wait_until(lambda: is_idle(host), f"the tool ends with {leave} blocks", 90, seen=host.explain)
         runs = host.running()
         filler.unlink()
         if not (record := host.record()) or record.result is None:  # Not even the record or result could be written.
             assert runs == before, f"with {leave} blocks {runs or 'nothing'} runs"
             host.machine.try_run("/usr/local/bin/keadm", "recover", "edge")
-        wait_until(lambda: is_idle(host), f"the attempt with {leave} blocks is settled", 60, host.explain)
+        wait_until(lambda: is_idle(host), f"the attempt with {leave} blocks is settled", 60, seen=host.explain)
         assert host_problems(host) == "", f"with {leave} blocks: {host.explain()}"
         ends[leave] = host.running()
         assert ends[leave] in (before, version)
@@ -145,7 +145,7 @@ def test_read_only_disk_leaves_an_intact_binary(edge: Make, moment: str) -> None
     stepping.no_more()
     break_disk(host)
     stepping.go()
-    wait_until(lambda: is_idle(host), "the tool gives up", 120, host.explain)
+    wait_until(lambda: is_idle(host), "the tool gives up", 120, seen=host.explain)
     assert host.state("edgecore.service") in ("active", "activating"), "systemd tries to start it again and again"
     there = NEW if moment == "after _perform swap" else OLD
     assert host.installed() == digest_of(standin(there)), "what lies there is whole"
@@ -156,7 +156,7 @@ def test_read_only_disk_leaves_an_intact_binary(edge: Make, moment: str) -> None
     assert "Traceback" not in by_hand.stderr
     host.machine.pull_the_plug()
     host.machine.boot()
-    wait_until(lambda: is_settled(host), "the end", 60, host.explain)
+    wait_until(lambda: is_settled(host), "the end", 60, seen=host.explain)
     assert classify_host(host, standin(NEW), standin(OLD)) in ("old", "new")
 
 
@@ -187,7 +187,7 @@ def test_upgrade_works_with_a_noexec_tmp(edge: Make) -> None:
 
     host = edge(standin(NEW), agent=True, prepare=mounted)
     assert "noexec" in host.machine.run("findmnt", "-n", "-o", "OPTIONS", "/tmp")
-    wait_until(lambda: host.agent().attempt is None, "the agent has its final report", 90, host.explain)
+    wait_until(lambda: host.agent().attempt is None, "the agent has its final report", 90, seen=host.explain)
     assert host.running() == NEW
 
 
@@ -307,7 +307,7 @@ def test_wrong_or_jumping_clock_does_not_affect_an_upgrade(edge: Make, jump: str
     stepping.no_more()
     stepping.clock(then)
     stepping.go()
-    wait_until(lambda: host.agent().attempt is None, "the agent has its final report", 90, host.explain)
+    wait_until(lambda: host.agent().attempt is None, "the agent has its final report", 90, seen=host.explain)
     assert host.running() == NEW
     record = host.record()
     assert record

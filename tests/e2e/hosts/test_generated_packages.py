@@ -8,7 +8,7 @@ import pytest
 
 from tests.support.hosts.edge import PYTHON
 from tests.support.hosts.packages import DebHost, RpmHost
-from tests.support.seeds import seeds
+from tests.support.tools.seeds import seeds
 
 pytestmark = [pytest.mark.exhaustive, pytest.mark.timeout(7200)]
 COMPARE = (PYTHON, "-m", "tests.support.hosts.inside.compare_packages")

@@ -11,7 +11,7 @@ import pytest
 from tests.compat.released import RELEASES, Released
 from tests.support.hosts.packages import DebHost
 from tests.support.hosts.rollback_cases import EVENTS, RollbackCase
-from tests.support.seeds import seeds
+from tests.support.tools.seeds import seeds
 
 pytestmark = [pytest.mark.exhaustive, pytest.mark.timeout(1200)]
 

@@ -11,14 +11,14 @@ import subprocess
 import pytest
 
 from beehive_cli.demo.children import COMMAND
-from tests.support.guides import fenced, type_guide
 from tests.support.hosts.cloud import await_target, cloud_at, register
 from tests.support.hosts.database import make_database
-from tests.support.hosts.machine import wait_until
 from tests.support.hosts.shipped import AGENT, Bare
+from tests.support.manual.guides import fenced, type_guide
 from tests.support.servers.registry import Registry
 from tests.support.servers.shipped import edge_file
 from tests.support.servers.standins import Variant, standin
+from tests.support.tools.waiting import wait_until
 
 pytestmark = [pytest.mark.exhaustive, pytest.mark.timeout(900)]
 ADDRESS = "127.77.0.23"
@@ -114,7 +114,7 @@ def test_own_service_that_fails_in_a_soak(add_host, cluster, registry):
 
     def shows(text, words="rollout describe north"):
         wait_until(
-            lambda: text in beehive(words), text, 180, lambda: beehive(words) + host.machine.journal("-u", AGENT)
+            lambda: text in beehive(words), text, 180, seen=lambda: beehive(words) + host.machine.journal("-u", AGENT)
         )
 
     release = "--target broker --version v1.1.0 --image registry.example/broker"
@@ -140,7 +140,7 @@ def test_k3s(add_host, cluster, registry, tmp_path, pytestconfig):
         command = f"/usr/local/bin/k3s {role} --state={DATA}"
         hosts[unit] = add_host(f"{role}-1", unit, command, files, targets={unit: {"probes": []}})
         hosts[unit].type(f"systemctl restart {AGENT}")
-        wait_until(hosts[unit].is_connected, "the agent has its session", 60, hosts[unit].explain)
+        wait_until(hosts[unit].is_connected, "the agent has its session", 60, seen=hosts[unit].explain)
         await_target(cluster, f"{role}-1", unit)
     cluster.label("server-1", {"node-role.kubernetes.io/control-plane": "true"})
     make_database(hosts["k3s"].machine.path(f"{DATA}/server/db/state.db"))

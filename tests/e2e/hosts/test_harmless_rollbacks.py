@@ -3,10 +3,10 @@
 import pytest
 
 from tests.support.hosts.edge import NEW, OLD
-from tests.support.hosts.machine import wait_until
 from tests.support.hosts.packages import PROGRAM as PACKAGED_PROGRAM
 from tests.support.hosts.writer import DATA, V1, V2, V3, WriterHost, release
 from tests.support.servers.standins import Variant
+from tests.support.tools.waiting import wait_until
 from tests.support.upgrader.broker import put
 
 DROP_IN = "/etc/systemd/system/beehive-recover.service.d/before-broker.conf"
@@ -144,7 +144,7 @@ def test_service_that_systemd_only_signals_has_stopped_when_its_process_has_gone
 def test_starts_that_cancel_the_stop_do_not_shorten_the_wait(host):
     host.serve(release(V1, saves_for=8), "TimeoutStopSec=infinity")
     host.begin_job(V2, release(V2))
-    wait_until(lambda: host.edge.state("broker") == "deactivating", "the stop", 60, host.explain)
+    wait_until(lambda: host.edge.state("broker") == "deactivating", "the stop", 60, seen=host.explain)
     host.shell("for _ in 1 2 3; do systemctl start --no-block broker; sleep 1; done")
     outcome = host.outcome()
     assert (outcome.startswith("Upgrade True: broker was down"), host.data()) == (True, f"saved by {V1}"), outcome
@@ -191,7 +191,7 @@ def restart_in_soak(host, times, command="systemctl restart broker"):
     host.wait_for(V2)
     wait_until(lambda: "phase verify started" in host.machine.journal("-u", "beehive-tool@*"), "the soak", 60)
     for number in range(1, times + 1):
-        wait_until(lambda number=number: soaks_begun() == number, "the next soak", 60, host.explain)
+        wait_until(lambda number=number: soaks_begun() == number, "the next soak", 60, seen=host.explain)
         host.shell(f"sleep 1; {command}")
 
 
@@ -290,7 +290,7 @@ def test_uninstall_waits_for_the_recovery_of_an_upgrade(host):
     host.serve(release(V1, saves_for=9999), "TimeoutStopSec=infinity")
     host.offer(V2, release(V2))
     host.shell(f"systemd-run --quiet --unit=manual beehive keadm upgrade edge --force --toVersion {V2}")
-    wait_until(lambda: host.edge.state("broker") == "deactivating", "the stop", 60, host.explain)
+    wait_until(lambda: host.edge.state("broker") == "deactivating", "the stop", 60, seen=host.explain)
     assert_refused("is upgrading this host")
     host.shell("systemctl stop manual 'beehive-tool@*'; systemctl kill --signal=KILL broker; rm /run/running")
     assert_refused("An upgrade is unfinished")
@@ -298,6 +298,6 @@ def test_uninstall_waits_for_the_recovery_of_an_upgrade(host):
     assert_refused("beehive-recover.service is recovering an upgrade of this host")
     host.shell("touch /run/go")
     host.wait_for(V1)
-    wait_until(lambda: uninstall()[0] == 0, "the removal", 60, host.explain)
+    wait_until(lambda: uninstall()[0] == 0, "the removal", 60, seen=host.explain)
     assert host.edge.state("broker") == "active"
     host.machine.kill_main("broker.service")  # It would delay the shutdown.

@@ -17,9 +17,9 @@ from modules.upgrader.attempt.request import load_request, write_request
 from modules.upgrader.host.files import Files
 from tests.support.hosts.database import make_database
 from tests.support.hosts.edge import EDGECORE, PYTHON
-from tests.support.hosts.machine import wait_until
 from tests.support.hosts.network import Network
 from tests.support.servers.standins import edgecore
+from tests.support.tools.waiting import wait_until
 
 OLD, NEW = "v1.22.2", "v1.23.1"
 _NUMBERS = itertools.count()
@@ -72,7 +72,9 @@ def booted(forge):
     host = forge.edge(edgecore(NEW), old=edgecore(OLD), soak=3, prepare=prepare)
     host.machine.boot()
     host.machine.run("systemctl", "start", "lease")
-    wait_until(lambda: b"renewTime" in host.machine.path("/data/edge.db").read_bytes(), "a Lease", 60, host.explain)
+    wait_until(
+        lambda: b"renewTime" in host.machine.path("/data/edge.db").read_bytes(), "a Lease", 60, seen=host.explain
+    )
     yield host
     host.machine.remove()
 
@@ -101,7 +103,7 @@ def start(host, version=NEW, **spec):
 
 
 def outcome(host):
-    wait_until(lambda: host.agent().attempt is None, "the attempt ends", 120, host.explain)
+    wait_until(lambda: host.agent().attempt is None, "the attempt ends", 120, seen=host.explain)
     return next(one.report for one in host.agent().finished if one.report.uid == host.uid)
 
 
@@ -110,7 +112,9 @@ def freeze(host):
 
 
 def until_verifying(host):
-    wait_until(lambda: (record := host.record()) and record.phase is Phase.VERIFY, "verification", 60, host.explain)
+    wait_until(
+        lambda: (record := host.record()) and record.phase is Phase.VERIFY, "verification", 60, seen=host.explain
+    )
 
 
 def test_read_only_directory_is_refused_before_the_stop(host):
@@ -155,7 +159,7 @@ def test_dry_run_names_each_obstacle(host):
 def test_frozen_version_is_rolled_back(host):
     start(host)
     until_verifying(host)
-    wait_until(lambda: host.state("lease.service") == "active", "the dependent unit runs again", 30, host.explain)
+    wait_until(lambda: host.state("lease.service") == "active", "the dependent unit runs again", 30, seen=host.explain)
     freeze(host)
     report = outcome(host)
     assert report.code == "RolledBack", host.explain()
@@ -183,7 +187,9 @@ def test_success_is_reverted_with_its_data(host):
     assert_runs(host, NEW)
     write_request(Files(), host.layout, replace(load_request(host.layout, host.uid, 0), undo=True, revert=True))
     host.upgrade()
-    wait_until(lambda: (result := host.record().result) and result.code == "RolledBack", "the revert", 60, host.explain)
+    wait_until(
+        lambda: (result := host.record().result) and result.code == "RolledBack", "the revert", 60, seen=host.explain
+    )
 
 
 @pytest.mark.exhaustive
@@ -203,7 +209,7 @@ def test_disk_that_fills_during_the_soak_does_not_prevent_the_rollback(host):
     freeze(host)
     host.machine.try_run("sh", "-c", "fallocate -l 100G /filler; cat /dev/zero >> /filler")
     try:
-        wait_until(lambda: host.record().result, "the result", 120, host.explain)
+        wait_until(lambda: host.record().result, "the result", 120, seen=host.explain)
     finally:
         host.machine.path("/filler").unlink()
     assert host.record().result.code == "RolledBack", host.explain()
@@ -216,7 +222,7 @@ def test_edgecore_that_runs_outside_its_unit_is_refused(host):
     host.machine.run("systemd-run", "--unit=by-hand", EDGECORE, "--config", "/etc/kubeedge/config/edgecore.yaml")
     try:
         dry_run = ("keadm", "upgrade", "edge", "--toVersion", NEW, "--dry-run")
-        wait_until(lambda: "runs outside" in host.machine.try_run(*dry_run).stderr, "a refusal", 120, host.explain)
+        wait_until(lambda: "runs outside" in host.machine.try_run(*dry_run).stderr, "a refusal", 120, seen=host.explain)
         start(host)
         report = outcome(host)
     finally:

@@ -8,14 +8,14 @@ import sys
 import pytest
 
 from beehive.api.kinds import REBOOTS
-from tests.support.guides import titled, type_guide
 from tests.support.hosts.cloud import cloud_at
 from tests.support.hosts.edge import NEW, OLD, final_report
-from tests.support.hosts.machine import wait_until
 from tests.support.hosts.packages import IMAGES, PROGRAM, REPOSITORY, DebHost
 from tests.support.hosts.shipped import AGENT, Bare
+from tests.support.manual.guides import titled, type_guide
 from tests.support.servers.shipped import edge_file
 from tests.support.servers.standins import Variant, edgecore, standin
+from tests.support.tools.waiting import wait_until
 
 ADDRESS = "127.77.0.2"
 NOTE = 'echo "$UPGRADE_HOOK $(cat /proc/1/root/proc/sys/kernel/random/boot_id)" >> /root/ran'
@@ -56,7 +56,7 @@ def test_failed_version_is_rolled_back_with_one_more_reboot(forge):
         host.machine.power_on()
         reboot_once(host)
         reboot_once(host)
-        wait_until(host.machine.has_booted, "the third boot", 120, host.explain)
+        wait_until(host.machine.has_booted, "the third boot", 120, seen=host.explain)
         report = final_report(host)
         assert (report.code, host.running()) == ("RolledBack", OLD), host.explain()
         assert report.reason.endswith("the host was rebooted twice")
@@ -109,7 +109,7 @@ def joined(forge, cluster):
         assert code == 0, output
         host.owner_allows(settings)
         host.machine.run("systemctl", "restart", AGENT)
-        wait_until(host.is_connected, "the agent has its session", 120, host.explain)
+        wait_until(host.is_connected, "the agent has its session", 120, seen=host.explain)
         return host
 
     yield join
@@ -135,7 +135,7 @@ def test_nodes_reboot_one_at_a_time_and_one_that_does_not_return_stops_the_rest(
         def is_there():
             return (found := entry(job, name)) and (found.phase, found.reason_code or "") == (phase, code)
 
-        wait_until(is_there, f"{name} is {phase} {code}", 240, lambda: str(cluster.job(job, REBOOTS).status))
+        wait_until(is_there, f"{name} is {phase} {code}", 240, seen=lambda: str(cluster.job(job, REBOOTS).status))
         return entry(job, name)
 
     beehive("node", "reboot", "--name", "needless", "--nodes", "edge-1", "--if-required", "--yes", *kubeconfig)
@@ -179,7 +179,7 @@ def test_policy_of_the_guide_reboots_a_host_that_asks_for_it(cluster, joined, tm
     host.machine.run("touch", "/run/reboot-needed")
     host.machine.until_it_reboots(400)
     host.machine.boot()
-    wait_until(lambda: status()["phase"] == "Idle", "the policy is idle", 240, lambda: str(status()))
+    wait_until(lambda: status()["phase"] == "Idle", "the policy is idle", 240, seen=lambda: str(status()))
     assert [(record["name"], record["job"], record["state"]) for record in status()["hosts"]] == [
         ("edge-1", 1, "Settled")
     ]
@@ -208,11 +208,11 @@ def test_job_parks_the_host_installs_packages_from_a_built_image_and_reboots(clu
     def described():
         return beehive("job", "describe", "broker", *kubeconfig)
 
-    wait_until(lambda: "the shift ends at six" in described(), "the hook defers the job", 120, described)
+    wait_until(lambda: "the shift ends at six" in described(), "the hook defers the job", 120, seen=described)
     assert packages.state() == {OLD}
     host.machine.path("/root/idle").touch()
     host.machine.until_it_reboots(240)
     host.machine.boot()
-    wait_until(lambda: cluster.job("broker").status.phase == "Completed", "the job completes", 240, described)
+    wait_until(lambda: cluster.job("broker").status.phase == "Completed", "the job completes", 240, seen=described)
     assert cluster.job("broker").status.successful == 1
     assert (packages.state(), ran(host)) == ({NEW}, [("beforeStop", 0), ("afterInstall", 0), ("afterStart", 1)])

@@ -129,7 +129,9 @@ def test_version_probe_is_killed_with_only_the_agents_capabilities(text: str, an
 @pytest.mark.exhaustive
 def test_packages_of_the_tests_are_listed_and_their_services_stay_off(edge):
     machine = edge(standin("v1.23.0")).machine
-    done = machine.try_run(PYTHON, "-c", "from tests.support.system import install; install(['cron'])", timeout=300)
+    done = machine.try_run(
+        PYTHON, "-c", "from tests.support.runner.system import install; install(['cron'])", timeout=300
+    )
     assert done.returncode == 0, done.stderr
     assert re.search("installing cron\nwith their dependencies: .*cron-daemon-common", done.stderr)
     off = {"ActiveState": "inactive", "UnitFileState": "disabled"}

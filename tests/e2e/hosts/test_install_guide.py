@@ -10,17 +10,17 @@ from pathlib import Path
 import pytest
 
 from beehive_cli.demo.cluster import Cluster
-from tests.support.docs import blocks
 from tests.support.hosts.cloud import cloud_at
 from tests.support.hosts.edge import NEW, OLD
 from tests.support.hosts.forge import HostFactory
-from tests.support.hosts.machine import wait_until
 from tests.support.hosts.shipped import AGENT, Bare, running_keadms
+from tests.support.manual.docs import blocks
 from tests.support.servers.build import KUBECTL, build
 from tests.support.servers.images import installation_package
 from tests.support.servers.registry import Registry
 from tests.support.servers.shipped import edge_file, tarball
 from tests.support.servers.standins import edgecore
+from tests.support.tools.waiting import wait_until
 
 # After a source change, the first test runs the build.
 pytestmark = [pytest.mark.exhaustive, pytest.mark.timeout(900)]
@@ -71,13 +71,13 @@ def test_documented_installation_works(host: Bare, cluster: Cluster, registry: R
     subprocess.run(["/bin/sh", "-euc", here], check=True, cwd=host.machine.path("/root"))
     assert "edge-7 has joined" in typed(host, join)
     assert not host.machine.path("/root/join.token").exists()
-    wait_until(host.is_connected, "the agent has its session", 60, host.explain)
+    wait_until(host.is_connected, "the agent has its session", 60, seen=host.explain)
 
     registry.push("kubeedge/installation-package", NEW, installation_package(edgecore(NEW)))
     mirrors = [{"host": registry.address}]
     host.owner_allows({"images": {"mirrors": mirrors, "insecureHosts": [registry.address]}})
     host.machine.run("systemctl", "restart", AGENT)
-    wait_until(host.is_connected, "the agent has its session", 60, host.explain)
+    wait_until(host.is_connected, "the agent has its session", 60, seen=host.explain)
     cluster.add_node("edge-7", OLD)
     sit_down(host, cluster)
     (first,) = blocks("install.md", "The first job")
@@ -87,7 +87,7 @@ def test_documented_installation_works(host: Bare, cluster: Cluster, registry: R
     assert re.search(r"^Job first is Completed after (\d+[ms])+: 1 upgraded\.$", output, re.MULTILINE)
     assert host.running() == NEW
 
-    wait_until(lambda: not running_keadms(host), "the tool has ended, too", 60, host.explain)
+    wait_until(lambda: not running_keadms(host), "the tool has ended, too", 60, seen=host.explain)
     typed(host, leave)
     assert not host.machine.path("/usr/local/bin/beehive").exists()
     assert host.machine.path("/etc/beehive/pki/node.pem").exists()

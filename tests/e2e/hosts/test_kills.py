@@ -15,8 +15,8 @@ from modules.clients.file_digests import digest_of
 from tests.support.hosts.cuts import reached
 from tests.support.hosts.edge import NEW, OLD, Edge
 from tests.support.hosts.forge import HostFactory
-from tests.support.hosts.machine import wait_until
 from tests.support.servers.standins import Variant, standin
+from tests.support.tools.waiting import wait_until
 
 pytestmark = pytest.mark.exhaustive
 
@@ -78,12 +78,12 @@ def tried(host: Edge, number: int, kill: Kill) -> TaskReport:
     (cut / "stepping").write_text(kill.moment)
     host.give_to_agent(program, uid=f"{number:08x}-0000-4000-8000-000000000000", version=version, allow_downgrade=True)
     host.machine.run("systemctl", "start", "beehive-edge")
-    wait_until(lambda: reached(cut), f"the moment {kill.moment}", 60, host.explain)
+    wait_until(lambda: reached(cut), f"the moment {kill.moment}", 60, seen=host.explain)
     (cut / "stepping").unlink()
     for one in kill.who:
         host.machine.kill_main({AGENT: "beehive-edge.service", TOOL: host.unit}[one])
     (cut / "go").write_text("1000")
-    wait_until(lambda: host.agent().attempt is None, f"a final report after {kill}", 90, host.explain)
+    wait_until(lambda: host.agent().attempt is None, f"a final report after {kill}", 90, seen=host.explain)
     return next(kept.report for kept in host.agent().finished if kept.report.uid == host.uid)
 
 
@@ -114,7 +114,7 @@ def test_attempt_completes_after_any_kill(host: Edge) -> None:
     for number, kill in enumerate(kills()):
         before, starts = host.running(), len(host.starts())
         report = tried(host, number, kill)
-        wait_until(lambda: host.state(host.unit) != "active", "the tool has ended", 30, host.explain)
+        wait_until(lambda: host.state(host.unit) != "active", "the tool has ended", 30, seen=host.explain)
         problem = wrong(host, kill, before, host.starts()[starts:], report)
         host.machine.run("systemctl", "stop", "beehive-edge")
         if problem:

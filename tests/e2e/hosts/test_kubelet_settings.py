@@ -3,8 +3,8 @@
 import pytest
 
 from tests.support.cluster.lone_node import lone_node
-from tests.support.seeds import seeds
 from tests.support.servers.build import build, kubernetes
+from tests.support.tools.seeds import seeds
 
 pytestmark = pytest.mark.timeout(3600)
 

@@ -11,8 +11,8 @@ from modules.upgrader.attempt.record import open_records
 from modules.upgrader.host.backups.backup import load_backup
 from modules.upgrader.host.files import Files
 from tests.support.hosts.edge import NEW, OLD, UID, Edge
-from tests.support.hosts.machine import wait_until
 from tests.support.servers.standins import Variant, standin
+from tests.support.tools.waiting import wait_until
 
 Make = Callable[..., Edge]
 KEADM = "/usr/local/bin/keadm"
@@ -68,7 +68,7 @@ def test_completed_commands_survive_an_immediate_power_loss(edge: Make) -> None:
     assert done.returncode == 0, done.stderr
     host.machine.pull_the_plug()
     host.machine.boot()
-    wait_until(lambda: host.running() == OLD, "the old version runs again", 60, host.explain)
+    wait_until(lambda: host.running() == OLD, "the old version runs again", 60, seen=host.explain)
     assert host.installed() == digest_of(standin(OLD))
     assert open_records(host.layout) == {}
 
@@ -80,7 +80,7 @@ def test_upgrade_outlives_its_caller(edge: Make) -> None:
     host.machine.run("systemctl", "stop", "beehive-edge")
     caller = host.machine.begin(*UPGRADE)
     try:
-        wait_until(lambda: NEW in host.starts(), "the new version's start", 60, host.explain)
+        wait_until(lambda: NEW in host.starts(), "the new version's start", 60, seen=host.explain)
     finally:
         caller.kill()
         caller.wait()

@@ -6,11 +6,11 @@ import pytest
 
 from tests.support.hosts.edge import NEW, OLD
 from tests.support.hosts.forge import HostFactory
-from tests.support.hosts.machine import wait_until
 from tests.support.hosts.shipped import Bare
 from tests.support.servers.images import OciLayout, installation_package
 from tests.support.servers.shipped import edge_file
 from tests.support.servers.standins import edgecore
+from tests.support.tools.waiting import wait_until
 
 # After a source change, the first test runs the build.
 pytestmark = [pytest.mark.exhaustive, pytest.mark.timeout(900)]

@@ -7,10 +7,10 @@ import pytest
 from beehive.api.inventory import INVENTORY, parsed
 from tests.support.hosts.cloud import await_target, cloud_at, register
 from tests.support.hosts.edge import PYTHON
-from tests.support.hosts.machine import wait_until
-from tests.support.ordinary_life import CASES
 from tests.support.servers.standins import standin
 from tests.support.servers.toxiproxy import toxiproxy
+from tests.support.tools.waiting import wait_until
+from tests.support.upgrader.ordinary_life import CASES
 
 ADDRESS = "127.0.0.87"
 LINK_PORT = 10001
@@ -58,14 +58,16 @@ def test_cloud_learns_of_a_shutdown_and_of_repeated_power_cuts(forge, tmp_path):
         def has_begun():
             return machine.run("journalctl", "--unit=beehive-edge").count("connected to wss://") >= number
 
-        wait_until(has_begun, f"session {number}", 120, host.explain)
+        wait_until(has_begun, f"session {number}", 120, seen=host.explain)
 
     def counted():
         text = machine.run("find", "/var/lib", "/etc/kubeedge", "-name", "boot.json", "-exec", "cat", "{}", ";")
         return json.loads(text)["targets"]["edgecore"]["since"]
 
     def wait_for(state):
-        wait_until(lambda: health().host == state, f"the host is {state}", 120, lambda: f"{health()}\n{host.explain()}")
+        wait_until(
+            lambda: health().host == state, f"the host is {state}", 120, seen=lambda: f"{health()}\n{host.explain()}"
+        )
 
     with cloud_at(tmp_path, ADDRESS, ADDRESS) as cluster, toxiproxy(tmp_path) as proxies:
         link = {"name": "link", "listen": f"{ADDRESS}:{LINK_PORT}", "upstream": f"{ADDRESS}:10000"}

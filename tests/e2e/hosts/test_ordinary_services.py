@@ -6,12 +6,12 @@ import shutil
 import pytest
 import yaml
 
-from tests.support.guides import fenced
 from tests.support.hosts import python
 from tests.support.hosts.edge import NEW, OLD
-from tests.support.hosts.machine import wait_until
 from tests.support.hosts.packages import IMAGES, DebHost, give_job, results
+from tests.support.manual.guides import fenced
 from tests.support.servers.standins import Variant, standin
+from tests.support.tools.waiting import wait_until
 from tests.support.upgrader.broker import put
 from tests.support.upgrader.delivery import ARCHITECTURE, image_command
 
@@ -74,7 +74,7 @@ class ServiceHost(DebHost):
         return self.shell("journalctl -q -o cat -n 1 _SYSTEMD_UNIT=broker.service")
 
     def await_line(self, text):
-        wait_until(lambda: text in self.last_line(), text, 60, self.explain)
+        wait_until(lambda: text in self.last_line(), text, 60, seen=self.explain)
 
     def assert_refused(self, *texts):
         """The doctor, the dry run and the job must all say this."""

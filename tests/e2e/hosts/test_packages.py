@@ -7,7 +7,6 @@ import pytest
 
 from beehive.api.installation import Installation
 from tests.support.hosts.edge import NEW, OLD, PYTHON
-from tests.support.hosts.machine import wait_until
 from tests.support.hosts.packages import (
     CONFIG,
     FAIL,
@@ -27,6 +26,7 @@ from tests.support.hosts.packages import (
 )
 from tests.support.servers.images import OciLayout
 from tests.support.servers.standins import Variant, standin
+from tests.support.tools.waiting import wait_until
 
 BAD, AGENT, IMAGE = "v1.24.0", "beehive-edge.service", "registry.example/broker"
 EDITED = "edited by the administrator\n"
@@ -125,7 +125,7 @@ def test_packages_come_from_the_image_and_a_rollback_removes_what_they_added(hos
 def test_rollout_keeps_to_the_revision_of_its_first_host(host):
     rollout = {"origin": Installation(rollout="north"), "needs_build": True}
     give_job(host, NEW, **rollout)
-    wait_until(lambda: host.edge.agent().attempt.build, "the host reports its build", 100, host.explain)
+    wait_until(lambda: host.edge.agent().attempt.build, "the host reports its build", 100, seen=host.explain)
     rollout["builds"] = (host.edge.agent().attempt.build,)
     tried = {file: file.read_bytes() for file in host.files(NEW)}
     host.withdraw(NEW)
@@ -207,7 +207,7 @@ def test_upgrade_waits_for_the_lock_and_outlives_a_killed_keadm(host):
     log = host.machine.path("/var/log/kubeedge")
     wait_until(
         lambda: any("another package manager holds" in file.read_text() for file in log.glob("*.log")),
-        "keadm waits for the lock", 200, host.explain,
+        "keadm waits for the lock", 200, seen=host.explain,
     )  # fmt: skip
     assert host.machine.show("broker.service", "MainPID") == pid
 
@@ -276,7 +276,9 @@ def test_failed_script_and_failed_hook_are_rolled_back(host):
 @pytest.mark.exhaustive
 def test_package_that_is_changed_by_hand_after_the_check_stops_the_attempt(host):
     give_job(host, NEW, require_confirmation=True)
-    wait_until(lambda: host.edge.agent().attempt.step == "WaitingConfirmation", "the check ends", 200, host.explain)
+    wait_until(
+        lambda: host.edge.agent().attempt.step == "WaitingConfirmation", "the check ends", 200, seen=host.explain
+    )
     host.build("libbroker", "1.22.5", {"/usr/share/libbroker/version": "1.22.5"})
     host.machine.run("dpkg", "--install", *(f"{REPOSITORY}/{file.name}" for file in host.files("v1.22.5")))
     pid = host.machine.show("broker.service", "MainPID")

@@ -11,11 +11,11 @@ import pytest
 from beehive_cli.demo.children import COMMAND
 from tests import TOP
 from tests.support.hosts.cloud import await_target, cloud_at, register
-from tests.support.hosts.machine import wait_until
 from tests.support.hosts.real_applications import APPLICATIONS
 from tests.support.hosts.real_services import BROKEN_VERSION, HTTP, SERVICES
 from tests.support.hosts.shipped import AGENT, Bare
 from tests.support.servers.shipped import edge_file
+from tests.support.tools.waiting import wait_until
 from tests.support.upgrader.broker import put
 from tests.support.upgrader.delivery import ARCHITECTURE
 
@@ -89,13 +89,13 @@ def test_service_is_added_upgraded_and_rolled_back(service, host, cluster, tmp_p
             code, printed = host.try_script(f"set -e; {script}")
             return code == 0 and text in printed
 
-        wait_until(is_printed, script, 120, lambda: host.try_script(script)[1] + host.machine.journal("-u", name))
+        wait_until(is_printed, script, 120, seen=lambda: host.try_script(script)[1] + host.machine.journal("-u", name))
 
     def job(title, words, result, version):
         command = (*COMMAND, "job", *words.split(), "--yes", "--kubeconfig", cluster.directory / "kubeconfig")
         subprocess.run(command, check=True)
         has_ended = lambda: (status := cluster.job(title).status) and status.phase in ("Completed", "Failure")  # noqa: E731
-        wait_until(has_ended, title, 400, host.explain)
+        wait_until(has_ended, title, 400, seen=host.explain)
         (entry,) = cluster.job(title).status.node_status
         assert result in (entry.phase, entry.reason_code), f"{entry}\n{host.explain()}"
         eventually(service.version, version)

@@ -11,9 +11,9 @@ from beehive.messages.tasks import TaskSpec
 from modules.taskmanager.edge.module import RECORD
 from modules.taskmanager.edge.state import Attempt, Record
 from tests.support.hosts.edge import NEW, OLD, final_report
-from tests.support.hosts.machine import wait_until
 from tests.support.hosts.packages import PAUSE, PAUSED, REPOSITORY, DebHost, RpmHost
 from tests.support.servers.standins import standin
+from tests.support.tools.waiting import wait_until
 
 AGENT = "beehive-edge.service"
 MANAGER = "org.freedesktop.login1 /org/freedesktop/login1 org.freedesktop.login1.Manager"
@@ -42,7 +42,7 @@ def ask_for_reboot(host, **work):
 
 
 def deferral(host):
-    wait_until(lambda: host.agent().attempt is None, "the attempt ends", 120, host.explain)
+    wait_until(lambda: host.agent().attempt is None, "the attempt ends", 120, seen=host.explain)
     assert not host.agent().finished
     (kept,) = host.agent().refused
     assert (kept.report.code, kept.report.wait_seconds) == ("Busy", 60)
@@ -104,7 +104,7 @@ def test_reboot_in_mid_attempt_waits_for_the_inhibitor(edge):
     def is_waiting():
         return any("waiting to reboot: sleep 600" in log.read_text() for log in host.layout.logs.glob("*.log"))
 
-    wait_until(is_waiting, "keadm waits", 120, host.explain)
+    wait_until(is_waiting, "keadm waits", 120, seen=host.explain)
     assert not host.record().reboot_from
     host.machine.try_run("systemctl", "stop", "flash")
     comes_back(host)

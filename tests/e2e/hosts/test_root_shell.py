@@ -5,10 +5,10 @@ import json
 import pytest
 
 from tests.support.hosts.edge import NEW, OLD, final_report
-from tests.support.hosts.machine import wait_until
 from tests.support.hosts.packages import DebHost, RpmHost
 from tests.support.hosts.root_shell import OBSERVE, assert_like_root_shell, prepare_observer
 from tests.support.servers.standins import Variant, standin
+from tests.support.tools.waiting import wait_until
 
 UPGRADE = ("keadm", "upgrade", "edge", "--toVersion", NEW, "--force")
 ESCAPE = "env -i setsid sleep 600 & echo $! > /run/escaped"
@@ -47,7 +47,7 @@ def test_hook_and_provider_do_what_they_do_in_a_root_shell(edge):
     assert_like_root_shell(host.machine, "hook", "provider")
     assert host.machine.path("/srv/argument").read_text() == text
     listing = ("systemctl", "list-units", "--all", "--no-legend", "beehive-hook-*", "beehive-provider-*")
-    wait_until(lambda: not host.machine.run(*listing), "no unit remains", 60, lambda: host.machine.run(*listing))
+    wait_until(lambda: not host.machine.run(*listing), "no unit remains", 60, seen=lambda: host.machine.run(*listing))
 
 
 @pytest.mark.exhaustive
@@ -85,7 +85,7 @@ def test_interrupted_hook_is_ended_and_repeated_outside_the_sandbox(edge, mishap
     machine = host.machine
     prepare_observer(machine)
     machine.run("systemd-run", *UPGRADE)
-    wait_until(machine.path("/srv/waits").exists, "the hook runs", 120, host.explain)
+    wait_until(machine.path("/srv/waits").exists, "the hook runs", 120, seen=host.explain)
     if mishap == "kill":
         machine.kill_main("beehive-tool@*")
     elif mishap == "reboot":

@@ -6,11 +6,11 @@ import shutil
 import pytest
 
 from tests.support.hosts.edge import NEW, OLD
-from tests.support.hosts.machine import wait_until
 from tests.support.hosts.packages import CONFIG, IMAGES, PROGRAM, DebHost, give_job, results
 from tests.support.servers.build import ETCD, ETCDCTL, Packaged, build
 from tests.support.servers.images import OciLayout
 from tests.support.servers.standins import Variant, standin
+from tests.support.tools.waiting import wait_until
 from tests.support.upgrader.broker import put
 from tests.support.upgrader.generated_hosts import ACL, CAPABILITY, differences, run
 
@@ -143,7 +143,7 @@ def test_etcd_keeps_its_keys_on_a_volume(host):
 def test_caddy_may_still_bind_its_port_after_a_requested_rollback(host):
     (old, first), (new, second) = ((f"v{one}", build(Packaged("caddy", "caddy", one))) for one in ("2.11.1", "2.11.2"))
     serve(host, first, "respond --listen 127.0.0.1:80\nUser=nobody", probes=[{"name": "port", "tcp": "127.0.0.1:80"}])
-    wait_until(lambda: ":80 " in host.shell("ss -ltn"), "Caddy listens", 120, host.explain)
+    wait_until(lambda: ":80 " in host.shell("ss -ltn"), "Caddy listens", 120, seen=host.explain)
     for version, program in ((new, second), (old, None)):
         reason = job(host, version, program, rollback=program is None)
         assert version[1:] in host.shell(f"{PROGRAM} version"), reason

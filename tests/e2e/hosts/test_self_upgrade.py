@@ -8,11 +8,11 @@ import pytest
 from tests.support.hosts.edge import OLD as EDGECORE
 from tests.support.hosts.edge import UID
 from tests.support.hosts.forge import HostFactory
-from tests.support.hosts.machine import wait_until
 from tests.support.hosts.self_upgrade import LIB, NEXT, PACKED, SelfUpgradingHost, files_of
 from tests.support.hosts.shipped import AGENT
 from tests.support.servers.shipped import tarball, tarball_of
 from tests.support.servers.standins import Variant, edgecore, standin
+from tests.support.tools.waiting import wait_until
 
 # After a source change, the first test builds twice.
 pytestmark = [pytest.mark.exhaustive, pytest.mark.timeout(900)]
@@ -70,7 +70,7 @@ def test_self_upgrade_and_manual_rollback(itself: Make, tmp_path: Path) -> None:
 
     host.machine.pull_the_plug()
     host.machine.boot()
-    wait_until(lambda: host.speaks() == before, "the old version is back after a power cut", 60, host.explain)
+    wait_until(lambda: host.speaks() == before, "the old version is back after a power cut", 60, seen=host.explain)
     assert_reads_its_journal(host, UID)
 
 

@@ -16,11 +16,11 @@ from modules.upgrader.attempt.record import Record, all_records, open_records
 from modules.upgrader.host.program.tree import digest_of_tree
 from tests.support.hosts.edge import OLD as EDGECORE
 from tests.support.hosts.forge import HostFactory
-from tests.support.hosts.machine import wait_until
 from tests.support.hosts.self_upgrade import LIB, NEXT, SelfUpgradingHost, files_of
 from tests.support.hosts.shipped import running_keadms
 from tests.support.servers.shipped import tarball, tarball_of
 from tests.support.servers.standins import standin
+from tests.support.tools.waiting import wait_until
 
 pytestmark = pytest.mark.exhaustive
 
@@ -44,7 +44,7 @@ def cut_in(host: SelfUpgradingHost, phase: Phase, before: int) -> None:
         begun = record is not None and record.number > before
         return begun and record is not None and _PHASES.index(record.phase) >= _PHASES.index(phase)
 
-    wait_until(there, f"the phase {phase.value}", 240, host.explain)
+    wait_until(there, f"the phase {phase.value}", 240, seen=host.explain)
     host.machine.pull_the_plug()
     host.machine.boot()
 
@@ -60,7 +60,7 @@ def settled(host: SelfUpgradingHost, before: int) -> Record:
         is_reported = record is not None and record.number > before and record.result is not None and record.reported
         return is_reported and not open_records(host.layout) and not running_keadms(host) and host.speaks() is not None
 
-    wait_until(over, "the attempt is settled", 240, host.explain)
+    wait_until(over, "the attempt is settled", 240, seen=host.explain)
     record = last(host)
     assert record
     return record

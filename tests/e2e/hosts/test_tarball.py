@@ -11,7 +11,6 @@ import pytest
 from beehive_cli.demo.cluster import Cluster, running
 from tests.support.hosts.edge import EDGECORE, NEW, OLD
 from tests.support.hosts.forge import HostFactory
-from tests.support.hosts.machine import wait_until
 from tests.support.hosts.root import HostsError
 from tests.support.hosts.self_upgrade import TARGET
 from tests.support.hosts.shipped import AGENT, TREE, Bare, ProcessObserver, running_keadms
@@ -20,6 +19,7 @@ from tests.support.servers.images import installation_package
 from tests.support.servers.registry import Registry
 from tests.support.servers.shipped import TOP, edge_file, released_tarball, tarball
 from tests.support.servers.standins import Variant, edgecore, standin
+from tests.support.tools.waiting import wait_until
 
 pytestmark = pytest.mark.timeout(900)  # After a source change, the first test runs the build.
 REPOSITORY = "kubeedge/installation-package"
@@ -89,7 +89,7 @@ def test_install_joins_is_idempotent_and_survives_a_reboot(bare: Make, cluster: 
     assert not [one for one in seen.lines | seen.environments if token.encode() in one]
     for unit in (AGENT, "beehive-recover.service"):
         assert host.machine.run("systemctl", "is-enabled", unit) == "enabled\n"
-    wait_until(host.is_connected, "the agent has its session", 60, host.explain)
+    wait_until(host.is_connected, "the agent has its session", 60, seen=host.explain)
 
     before, process = host.listing(), host.machine.show(AGENT, "MainPID", "InvocationID", "NRestarts")
     code, output = host.try_script(line)
@@ -105,7 +105,7 @@ def test_install_joins_is_idempotent_and_survives_a_reboot(bare: Make, cluster: 
 
     host.machine.shut_down()
     host.machine.boot()
-    wait_until(lambda: host.state(AGENT) == "active" and host.is_connected(), "it is back", 60, host.explain)
+    wait_until(lambda: host.state(AGENT) == "active" and host.is_connected(), "it is back", 60, seen=host.explain)
 
 
 @pytest.mark.exhaustive
@@ -122,10 +122,10 @@ def test_upgrade_works_on_a_host_without_kubeedge(bare: Make, cluster: Cluster, 
     images = {"allow": [image], "insecureHosts": [registry.address]}
     host.owner_allows({"soak": "1s", "target": target, "images": images})
     host.machine.run("systemctl", "restart", "other", AGENT)
-    wait_until(host.is_connected, "the agent has its session", 60, host.explain)
+    wait_until(host.is_connected, "the agent has its session", 60, seen=host.explain)
     cluster.add_node("edge-7", OLD)
     cluster.create_job("north", {"version": NEW, "image": image, "nodeNames": ["edge-7"]})
-    wait_until(lambda: ended(cluster), "the job ends", 120, host.explain)
+    wait_until(lambda: ended(cluster), "the job ends", 120, seen=host.explain)
     assert ended(cluster) == [("edge-7", "Successful")], f"{cluster.job('north').status}\n{host.explain()}"
     assert host.starts() == [OLD, NEW]
 
@@ -140,7 +140,7 @@ def test_default_admin_port_leaves_10350_to_edgecore(bare: Make, cluster: Cluste
     host.machine.path("/etc/beehive/edge.yaml").write_text('edgehub:\n  servers: ["cloud.example:10000"]\n')
     code, output = host.try_script(f"{UNPACK} && {joining(host, cluster, cluster.cloud.join_token())}")
     assert code == 0, output
-    wait_until(host.is_connected, "the agent has its session", 60, host.explain)
+    wait_until(host.is_connected, "the agent has its session", 60, seen=host.explain)
     host.machine.run("systemctl", "start", "edgecore")
     assert host.running() == OLD, host.explain()
     host.machine.run("beehive", "ready", "--config", "/etc/beehive/edge.yaml")
@@ -193,7 +193,7 @@ def test_installation_survives_an_immediate_power_loss(bare: Make) -> None:
     assert "the agent is running" in output
     host.machine.pull_the_plug()
     host.machine.boot()
-    wait_until(lambda: host.state(AGENT) == "active", "the agent runs", 60, host.explain)
+    wait_until(lambda: host.state(AGENT) == "active", "the agent runs", 60, seen=host.explain)
     assert host.machine.path("/etc/beehive/edge.yaml").read_bytes()
     assert host.machine.run("systemctl", "is-enabled", "beehive-recover.service").strip() == "enabled"
 
@@ -209,7 +209,7 @@ def test_install_can_be_retried_after_a_wrong_token(bare: Make, cluster: Cluster
     assert host.state(AGENT) == "inactive"
     code, output = host.try_script(joining(host, cluster, token))
     assert code == 0, output
-    wait_until(host.is_connected, "the agent has its session", 60, host.explain)
+    wait_until(host.is_connected, "the agent has its session", 60, seen=host.explain)
 
 
 def upgrade_edgecore(host: Bare, cluster: Cluster, registry: Registry) -> None:
@@ -218,13 +218,13 @@ def upgrade_edgecore(host: Bare, cluster: Cluster, registry: Registry) -> None:
     image = f"{registry.address}/{REPOSITORY}"
     host.owner_allows({"soak": "1s", "images": {"allow": [image], "insecureHosts": [registry.address]}})
     host.machine.run("systemctl", "restart", AGENT)
-    wait_until(host.is_connected, "the agent has its session", 60, host.explain)
+    wait_until(host.is_connected, "the agent has its session", 60, seen=host.explain)
     cluster.add_node("edge-7", OLD)
     cluster.create_job("north", {"version": NEW, "image": image, "nodeNames": ["edge-7"]})
-    wait_until(lambda: ended(cluster), "the job ends", 120, host.explain)
+    wait_until(lambda: ended(cluster), "the job ends", 120, seen=host.explain)
     assert ended(cluster) == [("edge-7", "Successful")], host.explain()
     assert host.running() == NEW
-    wait_until(lambda: not running_keadms(host), "the tool has ended, too", 60, host.explain)
+    wait_until(lambda: not running_keadms(host), "the tool has ended, too", 60, seen=host.explain)
 
 
 @pytest.mark.exhaustive
@@ -283,7 +283,7 @@ def test_file_installs_a_host_that_a_job_upgrades_and_uninstall_keeps_backups(
     code, output = host.try_script(line)
     assert code == 0, output
     assert "has already joined" in output
-    wait_until(host.is_connected, "it has its session again", 60, host.explain)
+    wait_until(host.is_connected, "it has its session again", 60, seen=host.explain)
 
 
 def ended(cluster: Cluster) -> list[tuple[str, str]]:
@@ -358,8 +358,8 @@ class RealEdgeCore:
         self._host.layout.report.unlink(missing_ok=True)
         self._host.machine.run("systemctl", "daemon-reload")
         self._host.machine.run("systemctl", "reload", "edgecore")
-        wait_until(self._host.layout.report.exists, "keadm reports", 120, self.log)
-        wait_until(lambda: not self._host.layout.lock.exists(), "keadm ends", 120, self.log)
+        wait_until(self._host.layout.report.exists, "keadm reports", 120, seen=self.log)
+        wait_until(lambda: not self._host.layout.lock.exists(), "keadm ends", 120, seen=self.log)
 
     def log(self) -> str:
         return self._host.machine.try_run("cat", "/tmp/keadm.log").stdout + self._host.explain()
@@ -377,7 +377,7 @@ def test_edgecore_can_use_the_packaged_single_file_keadm(bare: Make, buildah: Bu
     assert installed == {"edgecore", "keadm"}
     peer.upgrade(NEW)
     assert host.report() == {"event": "Upgrade", "success": True, "fromVersion": OLD, "toVersion": NEW}, peer.log()
-    wait_until(lambda: host.running() == NEW, "the new version runs", 30, host.explain)
+    wait_until(lambda: host.running() == NEW, "the new version runs", 30, seen=host.explain)
     assert host.starts() == [OLD, NEW]
 
     bad = "v1.24.0"
@@ -386,7 +386,7 @@ def test_edgecore_can_use_the_packaged_single_file_keadm(bare: Make, buildah: Bu
     report = host.report()
     assert (report["event"], report["success"], report["toVersion"]) == ("Rollback", True, NEW), peer.log()
     assert "nil pointer" in report["errorMessage"]
-    wait_until(lambda: host.running() == NEW, "the new version runs", 30, host.explain)
+    wait_until(lambda: host.running() == NEW, "the new version runs", 30, seen=host.explain)
 
     back = host.machine.try_run("/usr/local/bin/keadm", "rollback", "edge", "--historical-version", OLD, timeout=120)
     assert back.returncode == 0, back.stderr + peer.log()
@@ -442,23 +442,23 @@ def test_beehive_upgrades_itself_from_an_image_and_goes_back(
     images = {"allow": [image], "insecureHosts": [registry.address]}
     host.owner_allows({"soak": "1s", "images": images, "target": ITSELF, "limits": {"reserveBytes": 2**20}})
     host.machine.run("systemctl", "restart", AGENT)
-    wait_until(host.is_connected, "the agent has its session", 60, host.explain)
+    wait_until(host.is_connected, "the agent has its session", 60, seen=host.explain)
     host.machine.run("rm", "-rf", TREE)  # The disk is small.
 
     cluster.add_node("edge-7", f"v{old}")
     cluster.create_job("north", {"version": "v9.9.9", "image": image, "nodeNames": ["edge-7"]})
-    wait_until(lambda: ended(cluster), "the job ends", 180, host.explain)
+    wait_until(lambda: ended(cluster), "the job ends", 180, seen=host.explain)
     assert ended(cluster) == [("edge-7", "Successful")], f"{cluster.job('north').status}\n{host.explain()}"
     assert host.machine.run("beehive", "--version") == "9.9.9\n"
-    wait_until(lambda: not running_keadms(host), "the tool has ended, too", 60, host.explain)
+    wait_until(lambda: not running_keadms(host), "the tool has ended, too", 60, seen=host.explain)
     lib = host.machine.path("/usr/local/lib/beehive")
     assert (lib / "current").readlink() == (lib / "tool").readlink()
-    wait_until(host.is_connected, "the new agent has its session", 60, host.explain)
+    wait_until(host.is_connected, "the new agent has its session", 60, seen=host.explain)
 
     code, output = host.try_script("beehive keadm rollback edge")
     assert code == 0, output + host.explain()
     assert host.machine.run("beehive", "--version") == f"{old}\n"
-    wait_until(host.is_connected, "the old agent has its session again", 60, host.explain)
+    wait_until(host.is_connected, "the old agent has its session again", 60, seen=host.explain)
     host.machine.run("rm", "-r", "/etc/kubeedge/upgrade")
     code, output = host.try_script(installer)
     assert code == 0, output

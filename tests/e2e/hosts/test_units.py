@@ -12,8 +12,8 @@ from modules.upgrader.config import Provider
 from modules.upgrader.host.files import Files
 from modules.upgrader.host.names import unit_key
 from tests.support.hosts.edge import NEW, OLD, UID, Edge
-from tests.support.hosts.machine import wait_until
 from tests.support.servers.standins import Variant, standin
+from tests.support.tools.waiting import wait_until
 
 Make = Callable[..., Edge]
 UNIT = "/etc/systemd/system/edgecore.service"
@@ -82,7 +82,7 @@ def test_unsynced_provider_write_survives_a_power_loss(edge: Make) -> None:
     host.machine.pull_the_plug()
     host.machine.boot()
     assert digest_of(host.layout.executable) == digest_of(standin(NEW)), "what was called a success is whole"
-    wait_until(lambda: host.running() == NEW, "the new version runs again", 60, host.explain)
+    wait_until(lambda: host.running() == NEW, "the new version runs again", 60, seen=host.explain)
 
 
 def test_binary_is_found_from_the_unit_and_sees_each_report(edge: Make) -> None:

@@ -13,9 +13,9 @@ from modules.clients.file_digests import digest_of
 from modules.upgrader.attempt.phases import Phase
 from modules.upgrader.attempt.record import Record
 from tests.support.hosts.edge import NEW, OLD, UNIT, Edge
-from tests.support.hosts.machine import wait_until
 from tests.support.hosts.rounds import unit_list
 from tests.support.servers.standins import Variant, standin
+from tests.support.tools.waiting import wait_until
 from tests.support.upgrader.exits import lifetime_in
 
 Make = Callable[..., Edge]

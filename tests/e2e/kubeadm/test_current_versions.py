@@ -3,11 +3,11 @@
 import pytest
 
 from tests.e2e.hosts.conftest import forge
-from tests.support import versions
 from tests.support.cluster import kubeadm_guide as guides
 from tests.support.cluster.kubeadm import REFUSES_CGROUP_V1
 from tests.support.cluster.kubeadm_guide import commands, component_versions, program_versions
-from tests.support.docs import blocks
+from tests.support.manual.docs import blocks
+from tests.support.servers import versions
 
 __all__ = ["forge"]
 pytestmark = [pytest.mark.exhaustive, pytest.mark.timeout(7200)]

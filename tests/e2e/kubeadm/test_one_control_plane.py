@@ -14,8 +14,8 @@ from tests.e2e.hosts.conftest import forge
 from tests.support.cluster import kubeadm_guide as guides
 from tests.support.cluster.kubeadm import COMPONENTS, NEW, OLD, PROXY
 from tests.support.cluster.kubeadm_guide import HOME, commands, component_versions, manifest, program_versions
-from tests.support.docs import blocks, output
-from tests.support.servers.processes import wait_until
+from tests.support.manual.docs import blocks, output
+from tests.support.tools.waiting import wait_until
 
 __all__ = ["forge"]
 pytestmark = [pytest.mark.exhaustive, pytest.mark.timeout(3000)]
@@ -62,16 +62,16 @@ def test_retry_upgrades_the_cluster_although_the_power_fails_during_apply(guide)
         with contextlib.suppress(FileNotFoundError):
             return f"v{NEW}" in api_server.read_text() or (not commands(server) and guide.has_phase("Failed"))
 
-    wait_until(is_replaced, 1200, "kubeadm replaces the API server", pause=1)
+    wait_until(is_replaced, "kubeadm replaces the API server", 1200, pause=1)
     assert commands(server) == ["apply"], guide.entries()
     server.machine.pull_the_plug()
     server.machine.mount()
     api_server.unlink()  # As if the power had failed between kubeadm's two moves.
     server.machine.boot()
-    wait_until(lambda: NEW in server.type("kubelet --version"), 1200, "the server has the new kubelet", pause=1)
+    wait_until(lambda: NEW in server.type("kubelet --version"), "the server has the new kubelet", 1200, pause=1)
     # Kubernetes may call Pods unready after a power cut of its only control plane, so look at the containers.
     assert running & worker.containers(SHOP)
-    available_since = wait_until(guide.workload_available_since, 300, "the workload is available", pause=1)
+    available_since = wait_until(guide.workload_available_since, "the workload is available", 300, pause=1)
     guide.wait_for("Completed")
 
     assert (set(commands(server)), commands(worker)) == ({"apply"}, ["node"])

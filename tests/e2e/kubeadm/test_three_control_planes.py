@@ -9,7 +9,7 @@ from tests.support.cluster import kubeadm_guide as guides
 from tests.support.cluster.cluster import SLEEP
 from tests.support.cluster.kubeadm import NEW, OLD
 from tests.support.cluster.kubeadm_guide import commands, component_versions, program_versions
-from tests.support.docs import blocks
+from tests.support.manual.docs import blocks
 
 __all__ = ["forge"]
 pytestmark = [pytest.mark.exhaustive, pytest.mark.timeout(3600)]

@@ -7,7 +7,7 @@ import pytest
 
 from tests import TOP
 from tests.support.cluster.kubeedge import CloudCore
-from tests.support.servers.processes import wait_until
+from tests.support.tools.waiting import wait_until
 
 JOBS, UPDATES, MEGABYTE = 50, 100, 1_000_000
 QUEUE = 10
@@ -55,7 +55,7 @@ def run_jobs(cluster, prefix, count):
         phases = [job.get("status", {}).get("phase") for job in cluster.api.get("nuj", *names)["items"]]
         return set(phases) == {"InProgress"}
 
-    wait_until(have_begun, 300, "the jobs have begun", pause=2)
+    wait_until(have_begun, "the jobs have begun", 300, pause=2)
     done = cluster.network.run(
         sys.executable, "-c", _UPDATE, cluster.api.kubeconfig, str(UPDATES), *names, timeout=1200
     )
@@ -78,6 +78,6 @@ def test_heap_of_cloudcore_stays_flat(cluster, record_property):
     beehive.stop()
     start_beehive(cluster, "with-init", "taskmanager.cloud.initPhase=always")
     run_jobs(cluster, "growing", QUEUE + 2)
-    wait_until(lambda: cloudcore.heap() > after + 15 * MEGABYTE, 60, "CloudCore has retained the updates", pause=1)
+    wait_until(lambda: cloudcore.heap() > after + 15 * MEGABYTE, "CloudCore has retained the updates", 60, pause=1)
     sizes = {"at start": before, f"after {JOBS} jobs": after, f"after {QUEUE + 2} more with Init": cloudcore.heap()}
     record_property("transcript", json.dumps({when: round(size / MEGABYTE, 1) for when, size in sizes.items()}))

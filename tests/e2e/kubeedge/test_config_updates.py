@@ -10,8 +10,8 @@ from modules.upgrader.kinds.configuration import schema, tree
 from tests.support.cluster import kubeedge
 from tests.support.cluster.kubeedge import NEW, CloudCore
 from tests.support.cluster.quickstart import build_and_publish, install, versions
-from tests.support.docs import blocks
-from tests.support.servers.processes import wait_until
+from tests.support.manual.docs import blocks
+from tests.support.tools.waiting import wait_until
 
 pytestmark = pytest.mark.timeout(2400)
 FILE, NAMES = "/etc/kubeedge/config/edgecore.yaml", ("edge-7", "edge-8")
@@ -44,7 +44,7 @@ def edges(cluster, workstation):
     workstation.type(blocks("beside-kubeedge.md", "Beehive instead of KubeEdge's upgrades")[0])
     install(workstation)
     for name in NAMES:
-        wait_until(lambda name=name: versions(cluster, name), 300, f"the inventory of {name}", pause=1)
+        wait_until(lambda name=name: versions(cluster, name), f"the inventory of {name}", 300, pause=1)
     return hosts
 
 
@@ -66,13 +66,13 @@ def test_settings_take_effect_and_are_taken_back(cluster, workstation, edges, re
     assert [entry["phase"] for entry in entries] == ["Successful"] * 2, entries
     assert f"{kubelet}.maxPods: 110 -> 57 [edgecore.yaml]" in entries[0]["changes"]
     assert "ignored probes" not in json.dumps(entries)
-    wait_until(lambda: pods() == ["57"] * 2, 120, "the Nodes have the new capacity", pause=1)
+    wait_until(lambda: pods() == ["57"] * 2, "the Nodes have the new capacity", 120, pause=1)
     expected = [text.replace("maxPods: 110", "maxPods: 57").replace(": 10350", ": 10351") for text in before]
     assert [edge.machine.path(FILE).read_text() for edge in edges] == expected
 
     workstation.type("beehive job rollback tune --name back --yes; beehive job watch back")
     assert [edge.machine.path(FILE).read_text() for edge in edges] == before
-    wait_until(lambda: pods() == ["110"] * 2, 120, "the Nodes have their earlier capacity", pause=1)
+    wait_until(lambda: pods() == ["110"] * 2, "the Nodes have their earlier capacity", 120, pause=1)
 
 
 def test_wrong_cloudcore_address_is_rolled_back_by_the_first_host(cluster, workstation, edges, record_property):

@@ -4,7 +4,7 @@ import pytest
 
 from tests.support.cluster.kubeedge import NEW, program
 from tests.support.cluster.lone_node import lone_node
-from tests.support.seeds import seeds
+from tests.support.tools.seeds import seeds
 
 pytestmark = pytest.mark.timeout(3600)
 

@@ -15,9 +15,9 @@ from tests.support.cluster.kubeedge import NEW, OLD, CloudCore
 from tests.support.cluster.network import GATEWAY
 from tests.support.cluster.pulls import entry_of, pull_private_image_and_run_it
 from tests.support.cluster.quickstart import build_and_publish, install, pods_of, set_values
-from tests.support.docs import blocks
+from tests.support.manual.docs import blocks
 from tests.support.servers.build import ETCDCTL, build
-from tests.support.servers.processes import wait_until
+from tests.support.tools.waiting import wait_until
 
 HISTORY = "nodeupgradejob.operations.kubeedge.io/history"
 
@@ -109,13 +109,13 @@ def test_real_edgecore_leaves_the_inventory_in_place(cluster, workstation, insta
 
     _, edge, _ = installed
     cluster.api.kubectl("wait", "--for=condition=BeehiveAgentConnected", "node/edge-7", "--timeout=50s")
-    wait_until(lambda: OLD in node()[0].get("beehive/inventory", ""), 120, "the inventory is current", pause=1)
+    wait_until(lambda: OLD in node()[0].get("beehive/inventory", ""), "the inventory is current", 120, pause=1)
     assert f"edgecore={OLD}" in workstation.type("beehive node list")
     edge.type("systemctl stop beehive-edge")  # without a session, the cloud would not repair anything
     annotations, conditions = node()
     edge.type("systemctl restart edgecore")
     last = conditions["Ready"]["lastHeartbeatTime"]
-    wait_until(lambda: node()[1]["Ready"]["lastHeartbeatTime"] != last, 400, "EdgeCore writes its status", pause=1)
+    wait_until(lambda: node()[1]["Ready"]["lastHeartbeatTime"] != last, "EdgeCore writes its status", 400, pause=1)
     annotations_after, conditions_after = node()
     edge.type("systemctl start beehive-edge")
     assert annotations_after["beehive/inventory"] == annotations["beehive/inventory"]
@@ -131,7 +131,7 @@ def test_settings_reach_a_host_through_edgecore(cluster, workstation, installed)
 
     set_values(workstation, "agent.config.upgrader.soak=soon", wait=False)
     message = "is not a duration"
-    wait_until(lambda: message in json.dumps(pods_of(cluster, "agent")), 300, "the Pod's status says why", pause=1)
+    wait_until(lambda: message in json.dumps(pods_of(cluster, "agent")), "the Pod's status says why", 300, pause=1)
     set_values(workstation, "agent.config.upgrader.soak=30s")
     assert edge.containers() == containers
 
@@ -143,17 +143,17 @@ def test_offline_host_is_not_waited_for_and_gets_the_settings_when_it_returns(cl
     _, edge, containers = installed
     no_network = "OUTPUT ! -o lo -j REJECT"  # The installer's Pod starts a stopped agent again.
     edge.type(f"systemctl stop edgecore beehive-edge; iptables -I {no_network}")
-    wait_until(is_labelled, 400, "the Node is labelled as offline", pause=2)
+    wait_until(is_labelled, "the Node is labelled as offline", 400, pause=2)
     allowed = "docker.io/kubeedge/installation-package,later.example/edgecore"
     set_values(workstation, f"agent.config.upgrader.images.allow={{{allowed}}}")
     assert "later.example" not in edge.type("beehive keadm targets")
 
     edge.type(f"iptables -D {no_network}; systemctl start edgecore beehive-edge")
-    wait_until(lambda: not is_labelled(), 120, "the label is removed", pause=1)
-    wait_until(lambda: "later.example" in edge.type("beehive keadm targets"), 400, "the host has the value", pause=3)
+    wait_until(lambda: not is_labelled(), "the label is removed", 120, pause=1)
+    wait_until(lambda: "later.example" in edge.type("beehive keadm targets"), "the host has the value", 400, pause=3)
     workstation.type("kubectl -n kubeedge rollout status daemonset/beehive-agent --timeout=300s")
     installers = 'labels."io.kubernetes.pod.name"~="beehive-agent"'
-    wait_until(lambda: len(edge.containers(installers)) == 2, 400, "only the new Pod runs there", pause=3)
+    wait_until(lambda: len(edge.containers(installers)) == 2, "only the new Pod runs there", 400, pause=3)
     assert edge.containers() == containers
 
 

@@ -3,7 +3,7 @@
 import pytest
 
 from tests.support.hosts.remains import RELEASE_DISKS
-from tests.support.other_versions import run_again
+from tests.support.runner.other_versions import run_again
 from tests.support.servers.build import build, containerd
 
 pytestmark = [pytest.mark.exhaustive, pytest.mark.timeout(3600)]

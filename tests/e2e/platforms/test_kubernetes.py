@@ -2,8 +2,8 @@
 
 import pytest
 
-from tests.support import versions
-from tests.support.other_versions import run_again
+from tests.support.runner.other_versions import run_again
+from tests.support.servers import versions
 
 pytestmark = [pytest.mark.exhaustive, pytest.mark.timeout(5400)]
 TIER = ("tests/integration", "-m", "not exhaustive", "-n", "4", "--dist", "loadfile")

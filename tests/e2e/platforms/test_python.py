@@ -6,9 +6,8 @@ import subprocess
 import pytest
 
 from tests import TOP
-from tests.support import versions
-from tests.support.other_versions import run_again
-from tests.support.servers import conda
+from tests.support.runner.other_versions import run_again
+from tests.support.servers import conda, versions
 from tests.tiers import TIERS
 
 pytestmark = [pytest.mark.exhaustive, pytest.mark.timeout(3600)]

@@ -15,11 +15,11 @@ from tests.support.cluster.fixtures import cluster, workstation
 from tests.support.cluster.quickstart import NEW, OLD
 from tests.support.cluster.registry import PASSWORD, PRIVATE, USER
 from tests.support.cluster.workstation import BASE_IMAGES, COMMIT
-from tests.support.docs import blocks
+from tests.support.manual.docs import blocks
 from tests.support.servers.build import build, kubernetes
 from tests.support.servers.old_linux import oldest_root
-from tests.support.servers.processes import wait_until
 from tests.support.servers.shipped import edge_file, tarball
+from tests.support.tools.waiting import wait_until
 
 __all__ = ["cluster", "forge", "workstation"]
 pytestmark = [pytest.mark.exhaustive, pytest.mark.timeout(2400)]
@@ -114,7 +114,7 @@ def test_user_without_a_clone_verifies_installs_and_upgrades_a_node(cluster, wor
         digest = maintainer(f"oras resolve registry.example/{image}").strip()
         running = {pod["spec"]["containers"][0]["image"] for pod in quickstart.pods_of(cluster, component)}
         assert running == {f"registry.example/{image}@{digest}"}
-    wait_until(lambda: quickstart.versions(cluster), 120, "the inventory", pause=1)
+    wait_until(lambda: quickstart.versions(cluster), "the inventory", 120, pause=1)
     user("".join((*blocks(quickstart.PAGE, "3. Publish the new kubelet"), *blocks(quickstart.PAGE, "4. Upgrade"))))
     cluster.wait_for_node("edge-7", NEW)
     user(*blocks(quickstart.PAGE, "6. Uninstall"))

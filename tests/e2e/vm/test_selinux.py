@@ -8,15 +8,15 @@ import pytest
 from beehive_cli.demo.children import COMMAND
 from tests import TOP
 from tests.e2e.hosts.conftest import forge
-from tests.support.archives import extract
 from tests.support.cluster.fixtures import cluster
 from tests.support.cluster.network import GATEWAY
 from tests.support.cluster.virtual_node import VirtualNode
 from tests.support.hosts.self_upgrade import IMAGES, LIB, NEXT
 from tests.support.servers.images import OciLayout
-from tests.support.servers.processes import wait_until
 from tests.support.servers.shipped import edge_file, package_in
 from tests.support.servers.standins import Variant, standin
+from tests.support.tools.archives import extract
+from tests.support.tools.waiting import wait_until
 
 __all__ = ["cluster", "forge"]
 pytestmark = [pytest.mark.exhaustive, pytest.mark.timeout(3000)]
@@ -86,7 +86,7 @@ def upgrade(cluster, name, target, version, phase="Completed"):
 
 def test_installed_agent_reaches_the_hub(cluster, host):
     host.type(f"/root/beehive-edge edge install --cloud https://{GATEWAY}:10002 --token-file /root/token --node {NAME}")
-    wait_until(lambda: "v1.22.0" in str(cluster.api.get("node", NAME)), 600, "the inventory arrives", pause=5)
+    wait_until(lambda: "v1.22.0" in str(cluster.api.get("node", NAME)), "the inventory arrives", 600, pause=5)
     assert ":bin_t:" in host.type(f"restorecon -R {LIB}; ls -Z {PROGRAM}")
 
 

@@ -5,15 +5,15 @@ import json
 import pytest
 
 from tests.e2e.hosts.conftest import forge
-from tests.support import versions
 from tests.support.cluster import quickstart
 from tests.support.cluster.fixtures import cluster, workstation
 from tests.support.cluster.quickstart import FAULTY, NEW, OLD
 from tests.support.cluster.virtual_node import VirtualNode
-from tests.support.docs import blocks
+from tests.support.manual.docs import blocks
+from tests.support.servers import versions
 from tests.support.servers.build import build, containerd, kubernetes
-from tests.support.servers.processes import wait_until
 from tests.support.servers.standins import idle_kubelet
+from tests.support.tools.waiting import wait_until
 
 __all__ = ["cluster", "forge", "workstation"]
 pytestmark = [pytest.mark.exhaustive, pytest.mark.timeout(3000)]
@@ -73,7 +73,7 @@ def wait_for_agent(cluster):
         ready = any((one["type"], one["status"]) == ("Ready", "True") for one in states)
         return ready and quickstart.versions(cluster).get("kubelet")
 
-    wait_until(is_ready, 1200, "the agent is installed and connected", pause=5)
+    wait_until(is_ready, "the agent is installed and connected", 1200, pause=5)
 
 
 def upgrade(cluster, name, version, target="kubelet", **more):
@@ -100,7 +100,7 @@ def test_power_cut_while_dpkg_runs_is_rolled_back_at_boot(cluster, host):
         assert (entry := cluster.entries("cut").get(NAME, {})).get("phase") not in ("Failure", "Skipped"), entry
         return "dpkg has paused" in host.console()
 
-    wait_until(has_paused, 900, "dpkg configures the package", pause=5)
+    wait_until(has_paused, "dpkg configures the package", 900, pause=5)
     host.pull_the_plug()
     host.boot()
     cluster.wait_for_job("cut", "Failure")
@@ -109,7 +109,7 @@ def test_power_cut_while_dpkg_runs_is_rolled_back_at_boot(cluster, host):
 
 
 def test_upgrade_from_packages_keeps_the_pods(cluster, host):
-    before = wait_until(lambda: host.type(WORKLOAD), 600, "the workload runs", pause=5)
+    before = wait_until(lambda: host.type(WORKLOAD), "the workload runs", 600, pause=5)
     upgrade(cluster, "good", f"v{NEW}")
     cluster.wait_for_job("good", "Completed")
     assert_installed(cluster, host, NEW)
@@ -137,7 +137,7 @@ def test_reboot_lets_the_kubelet_stop_its_pods(cluster, workstation, host):
     def status():
         return cluster.api.get("noderebootjobs")["items"][0].get("status", {})
 
-    wait_until(lambda: status().get("phase") in ("Completed", "Failure"), 1200, "the job ends", pause=5)
+    wait_until(lambda: status().get("phase") in ("Completed", "Failure"), "the job ends", 1200, pause=5)
     assert status()["phase"] == "Completed", status()
     assert host.type("cat /proc/sys/kernel/random/boot_id") != boot
     assert stops()

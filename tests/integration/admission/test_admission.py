@@ -13,7 +13,7 @@ import pytest
 from beehive.environment import Environment
 from beehive_cli.demo.children import COMMAND
 from modules.admission.certificates import make_ca
-from tests.support.admission.serving import Secrets, until
+from tests.support.admission.serving import Secrets
 from tests.support.admission.webhook import (
     DEFINITION,
     HOOKS,
@@ -32,6 +32,7 @@ from tests.support.admission.webhook import (
     webhook_calls,
 )  # fmt: skip
 from tests.support.servers.apiserver import ApiServer
+from tests.support.tools.waiting import until
 
 
 @pytest.fixture(scope="module")

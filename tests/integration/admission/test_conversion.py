@@ -12,10 +12,10 @@ from beehive.api.crd import schema, schema_v1alpha1
 from modules.admission.server import IDLE_TIMEOUT
 from tests.support.admission.serving import Secrets
 from tests.support.admission.webhook import JOBS, JOBS1, MERGE, call, emptied, installed, job, kubectl, removed, webhook
-from tests.support.schemas import every
 from tests.support.servers.apiserver import ApiServer
 from tests.support.servers.build import KUBECTL
-from tests.support.servers.processes import wait_until
+from tests.support.tools.schemas import every
+from tests.support.tools.waiting import wait_until
 from tests.vectors import vector
 
 OLD_KIND = "nodeupgradejobs.v1alpha1.operations.kubeedge.io"
@@ -233,7 +233,7 @@ def test_kubectl_explain_describes_every_field_of_both_versions(apiserver: ApiSe
     """The test reads the server's OpenAPI documents, which are what kubectl explain prints."""
     for version, ours in (("v1alpha2", schema()), ("v1alpha1", schema_v1alpha1())):
         path = f"/openapi/v3/apis/operations.kubeedge.io/{version}"
-        wait_until(lambda: apiserver.request("GET", path).status == 200, 20, f"the document at {path}")  # noqa: B023
+        wait_until(lambda: apiserver.request("GET", path).status == 200, f"the document at {path}", 20)  # noqa: B023
         document = apiserver.request("GET", path).json()["components"]["schemas"]
         (served,) = (one for name, one in document.items() if name.endswith(".NodeUpgradeJob"))
         fields = [(where, one["description"]) for where, one in every(ours) if where and "description" in one]

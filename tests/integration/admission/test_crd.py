@@ -12,10 +12,10 @@ from beehive.api import noderebootpolicy
 from beehive.api.noderebootpolicy_crd import policy_crd
 from beehive.api.noderollout_crd import rollout_crd
 from tests import TOP
-from tests.support import noderollouts
+from tests.support.samples import noderollouts
 from tests.support.servers.apiserver import ApiServer, remove_directory
 from tests.support.servers.build import KUBE_APISERVER, OLD_KUBE_APISERVER
-from tests.support.servers.processes import wait_until
+from tests.support.tools.waiting import wait_until
 from tests.vectors import vector
 
 ROOT = TOP
@@ -45,7 +45,7 @@ def server(apiserver: ApiServer) -> ApiServer:
     apiserver.kubectl(
         "wait", "--for=condition=Established", "--timeout=30s", "crd/nodeupgradejobs.operations.kubeedge.io"
     )
-    wait_until(lambda: apiserver.request("GET", JOBS).status == 200, 20, "the API server to serve the jobs")
+    wait_until(lambda: apiserver.request("GET", JOBS).status == 200, "the API server to serve the jobs", 20)
     return apiserver
 
 
@@ -335,11 +335,11 @@ def test_metadata_of_job_stored_before_the_rules_can_change(jobs: ApiServer) -> 
     bad["metadata"]["finalizers"] = ["kubeedge.io/nodeupgradejob-controller"]
     assert jobs.request("PATCH", url, [{"op": "replace", "path": path, "value": loose}], kind=kind).status == 200
     try:
-        wait_until(lambda: jobs.request("POST", JOBS, bad).status == 201, 20, "the loose schema to take the bad job")
+        wait_until(lambda: jobs.request("POST", JOBS, bad).status == 201, "the loose schema to take the bad job", 20)
     finally:
         assert jobs.request("PATCH", url, [{"op": "replace", "path": path, "value": old}], kind=kind).status == 200
     probe = job(version="latest") | {"metadata": {"name": "probe"}}
-    wait_until(lambda: jobs.request("POST", f"{JOBS}?dryRun=All", probe).status == 422, 20, "our schema to be back")
+    wait_until(lambda: jobs.request("POST", f"{JOBS}?dryRun=All", probe).status == 422, "our schema to be back", 20)
     labelled = {"metadata": {"labels": {"a": "b"}, "finalizers": None}}
     answer = jobs.request("PATCH", f"{JOBS}/one", labelled, kind="application/merge-patch+json")
     if int(jobs.request("GET", "/version").json()["minor"]) < 30:
@@ -399,7 +399,7 @@ def test_kubectl_explain_shows_meaning_unit_and_default(server: ApiServer) -> No
 def check_status_changes(server, crd, path, item, cases):
     """For each case, store its first status in a new object, and check whether its second one is accepted."""
     server.apply(crd)
-    wait_until(lambda: server.request("GET", path).status == 200, 120, "the CRD")
+    wait_until(lambda: server.request("GET", path).status == 200, "the CRD", 120)
     for number, (before, after, is_accepted) in enumerate(cases):
         answer = server.request("POST", path, item | {"metadata": {"name": f"case-{number}"}})
         for status in (before, after):

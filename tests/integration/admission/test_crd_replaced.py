@@ -13,10 +13,10 @@ from beehive_cli.demo.cloud import Cloud, reserved_port
 from modules.admission.config import Register
 from modules.admission.registration import patches
 from tests.support.admission.webhook import DEFINITION, JOBS, MERGE, job
-from tests.support.fleet import TOP
-from tests.support.kubeedge_jobs import OLD_JOBS, kubeedges_crd, leave
+from tests.support.fleets.real_agents import TOP
+from tests.support.samples.kubeedge_jobs import OLD_JOBS, kubeedges_crd, leave
 from tests.support.servers.build import KUBECTL
-from tests.support.servers.processes import wait_until
+from tests.support.tools.waiting import wait_until
 from tests.vectors import vector
 
 CHART = "configs/helm/beehive"
@@ -64,7 +64,7 @@ def install_older_crd(server):
     older = yaml.safe_load((TOP / "configs/crd/nodeupgradejobs.yaml").read_text())
     older["spec"]["versions"][0]["additionalPrinterColumns"].pop()
     assert server.request("POST", DEFINITION.rpartition("/")[0] + "?fieldManager=helm", older).status == 201
-    wait_until(lambda: server.request("GET", JOBS).status == 200, 20, "the API server to serve jobs")
+    wait_until(lambda: server.request("GET", JOBS).status == 200, "the API server to serve jobs", 20)
     return {"spec": {"versions": older["spec"]["versions"]}}
 
 
@@ -89,7 +89,7 @@ def test_cloud_starts_with_a_job_stored_as_v1alpha1(own_apiserver, cloud):
     definition = kubeedges_crd()
     definition["spec"]["versions"] = [{**definition["spec"]["versions"][0], "storage": True}]
     own_apiserver.apply(definition)
-    wait_until(lambda: own_apiserver.request("GET", OLD_JOBS).status == 200, 20, "the API server to serve jobs")
+    wait_until(lambda: own_apiserver.request("GET", OLD_JOBS).status == 200, "the API server to serve jobs", 20)
     old = vector("cr_v1alpha1_nodeupgradejob")
     leave(own_apiserver, OLD_JOBS, "old", {**old, "spec": {**old["spec"], "imageDigestGatter": {}}})
     type_crd_command(own_apiserver, "docs/beside-kubeedge.md")
@@ -122,7 +122,7 @@ def test_cloud_registered_by_url_converts_again_after_a_crd_upgrade(own_apiserve
     assert own_apiserver.request("POST", JOBS, job("one", suspend=True)).status == 201
     cloud.start()
     cloud.wait_until_ready(45)
-    wait_until(converts, 30, "the first conversion")
+    wait_until(converts, "the first conversion", 30)
 
     for document in upgrade_with_each_document(own_apiserver, older):
-        wait_until(converts, 30, f"a conversion after the command of {document}")
+        wait_until(converts, f"a conversion after the command of {document}", 30)

@@ -9,8 +9,8 @@ import pytest
 from beehive.api.crd import crd
 from modules.clients.kube.client import MERGE_PATCH
 from tests.support.fakes.edges import names
-from tests.support.kubeedge_jobs import kubeedges_crd
-from tests.support.rollout import JOBS, RolloutEnvironment
+from tests.support.fleets.scripted_agents import JOBS, RolloutEnvironment
+from tests.support.samples.kubeedge_jobs import kubeedges_crd
 from tests.support.servers.apiserver import ApiServer
 
 NODES = names(2)

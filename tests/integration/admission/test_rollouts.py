@@ -9,11 +9,11 @@ from beehive.api.noderebootpolicy_crd import policy_crd
 from beehive.api.noderollout import APPROVAL_PREFIX, APPROVER_PREFIX, PROMOTE, PROMOTED_BY
 from beehive.api.noderollout_crd import rollout_crd
 from tests.support.admission.webhook import MERGE, call, installed, kubectl, webhook
-from tests.support.noderollouts import CANARY, INVALID, REST, ROLLOUTS, manifest
+from tests.support.samples.noderollouts import CANARY, INVALID, REST, ROLLOUTS, manifest
 from tests.support.servers.apiserver import ApiServer
 from tests.support.servers.build import OLD_KUBE_APISERVER
-from tests.support.servers.processes import wait_until
 from tests.support.servers.rollout_crd import install
+from tests.support.tools.waiting import wait_until
 
 UNSET = {"name": "canary", "selector": {"matchLabels": {"canary": None}}}
 EMPTY = {"name": "canary", "selector": {"matchLabels": {}}}
@@ -68,9 +68,9 @@ def store_without_rules(server):
     schema = former["spec"]["versions"][0]["schema"]["openAPIV3Schema"]
     del schema["x-kubernetes-validations"]
     server.apply(former)
-    wait_until(lambda: server.request("POST", ROLLOUTS, item).status == 201, 60, "the former schema")
+    wait_until(lambda: server.request("POST", ROLLOUTS, item).status == 201, "the former schema", 60)
     server.apply(rollout_crd())
-    wait_until(lambda: server.request("POST", ROLLOUTS, item).status == 422, 60, "today's schema")
+    wait_until(lambda: server.request("POST", ROLLOUTS, item).status == 422, "today's schema", 60)
     for path, patch in (("old/status", {"status": {"observedGeneration": 1}}), ("old", {"spec": {"suspend": True}})):
         assert server.request("PATCH", f"{ROLLOUTS}/{path}", patch, kind=MERGE).status == 200
 
@@ -145,7 +145,7 @@ async def test_webhook_refuses_an_invalid_reboot_policy_but_lets_a_stored_one_be
     on_mars = [{"start": "22:00", "end": "04:00", "timeZone": "Mars/Olympus"}]
     broken_gate = [{"name": "pods", "objects": {"apiVersion": "v1", "kind": "Pod"}, "expr": "object.status =="}]
     stored = policy("stored", windows=on_mars)
-    wait_until(lambda: server.request("POST", policies, stored).status == 201, 60, "the policy's CRD")
+    wait_until(lambda: server.request("POST", policies, stored).status == 201, "the policy's CRD", 60)
 
     assert server.request("POST", policies, policy("gated", waitFor=broken_gate)).status == 201
 

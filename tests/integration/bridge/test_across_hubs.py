@@ -31,16 +31,17 @@ from modules.edgehub import identity
 from modules.edgehub.join import Through, join, renew
 from tests.support.hub import bridged
 from tests.support.hub.channel import anyio_backend, closed, forbidden
-from tests.support.hub.loopback import TASK, Hub, Secrets, edge, on_loopback, raw, report, until
+from tests.support.hub.loopback import TASK, Hub, Secrets, edge, on_loopback, raw, report
 from tests.support.hub.peers import change_ca, echo
 from tests.support.servers.nats import nats_cluster
+from tests.support.tools.waiting import until
 
 __all__ = ["anyio_backend"]
 pytestmark = pytest.mark.usefixtures("_programs")
 LONG = 60.0
 
 
-class Site:
+class BridgedHubs:
     """A NATS cluster with the controllers and hubs that a test starts."""
 
     def __init__(self, stack, directory, members, settings):
@@ -91,7 +92,7 @@ class Site:
 @contextlib.asynccontextmanager
 async def site(directory, hubs=2, members=1, **settings):
     async with contextlib.AsyncExitStack() as stack:
-        made = Site(stack, directory, members, settings)
+        made = BridgedHubs(stack, directory, members, settings)
         await made.new_leader()
         for _ in range(hubs):
             await made.add_hub()

@@ -7,8 +7,8 @@ import signal
 import pytest
 
 from modules.bridge.connection import Connection
-from tests.support.hub.loopback import until
 from tests.support.servers.nats import nats_cluster
+from tests.support.tools.waiting import until
 
 
 @pytest.mark.usefixtures("_programs")

@@ -6,8 +6,8 @@ from collections import Counter
 import pytest
 
 from tests.support.fakes.edges import names
+from tests.support.fleets.scripted_agents import RolloutEnvironment
 from tests.support.hub.processes import add_controller, add_hub, busiest_member, metric
-from tests.support.rollout import RolloutEnvironment
 from tests.support.servers.nats import nats_cluster
 
 NODES = names(60)

@@ -8,11 +8,12 @@ from pathlib import Path
 
 import pytest
 
-from beehive_cli.demo.children import COMMAND, Child, wait_until
+from beehive_cli.demo.children import COMMAND, Child
 from tests import TOP
 from tests.support.contracts.v1alpha1 import SAMPLE, apply_sample
-from tests.support.fleet import beehive
+from tests.support.fleets.real_agents import beehive
 from tests.support.servers.build import KUBECTL, build
+from tests.support.tools.waiting import wait_until
 
 pytestmark = pytest.mark.timeout(600)
 
@@ -22,7 +23,7 @@ def kubeconfig(tmp_path_factory):
     log = tmp_path_factory.mktemp("kept") / "demo.out"
     demo = Child("the demo", (str(Path(sys.executable).with_name("beehive")), "demo", "--keep"), log)
     try:
-        wait_until(lambda: "Press Ctrl-C" in log.read_text(), 180, "The end of the demo's job", demo)
+        wait_until(lambda: "Press Ctrl-C" in log.read_text(), "The end of the demo's job", 180, demo)
         yield re.search(r"--kubeconfig (\S+)", log.read_text())[1]
     finally:
         demo.end(60)
@@ -70,9 +71,9 @@ def test_list_is_filtered_and_watched(kubectl, kubeconfig, tmp_path, noun):
     assert [line.split()[0] for line in beehive(*listing, "--no-headers").stdout.splitlines()] == [first]
     watch = Child("the watch", (*COMMAND, *listing, "-w"), tmp_path / "watch.out")
     try:
-        wait_until(lambda: first in watch.log.read_text(), 60, "The list", watch)
+        wait_until(lambda: first in watch.log.read_text(), "The list", 60, watch)
         kubectl("label", resource, second, "shown=yes")
-        wait_until(lambda: second in watch.log.read_text(), 60, "The change", watch)
+        wait_until(lambda: second in watch.log.read_text(), "The change", 60, watch)
     finally:
         watch.end()
     names = [line.split()[0] for line in watch.log.read_text().splitlines()]

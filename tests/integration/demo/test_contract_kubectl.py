@@ -15,9 +15,9 @@ from tests.support.contracts.api import Api
 from tests.support.contracts.installed import installed
 from tests.support.contracts.kubernetes_kubectl import Kubectl, KubectlContract
 from tests.support.contracts.rollout import CRD
-from tests.support.embedded_apiserver import TOKEN, subprocess_server
 from tests.support.servers.apiserver import ApiServer, remove_directory
 from tests.support.servers.build import KUBECTL
+from tests.support.servers.embedded_apiserver import TOKEN, subprocess_server
 
 
 @dataclass(frozen=True)

@@ -14,7 +14,7 @@ from tests.support.contracts.kubernetes_jobs import JOBS
 from tests.support.contracts.rollout import CRD, ROLLOUTS
 from tests.support.servers.apiserver import ApiServer, remove_directory
 from tests.support.servers.build import build, kubernetes
-from tests.support.servers.processes import wait_until
+from tests.support.tools.waiting import wait_until
 
 IMITATED = kubernetes("kube-apiserver")
 """The embedded server has the very messages of this version, whichever one the other tests run with."""
@@ -54,7 +54,7 @@ def forget(real: ApiServer) -> Forget:
     def forgotten() -> None:
         real.forget_history()
         for path in (ROLLOUTS, JOBS, *BUILT_IN):
-            wait_until(partial(_served, real, path), 20, f"{path} is served again")
+            wait_until(partial(_served, real, path), f"{path} is served again", 20)
 
     return forgotten
 

@@ -8,10 +8,11 @@ import subprocess
 import httpx
 import pytest
 
-from beehive_cli.demo.children import COMMAND, wait_until
+from beehive_cli.demo.children import COMMAND
 from beehive_cli.demo.cloud import Cloud, reserved_port
 from beehive_cli.demo.cluster import running
 from tests.support.servers.build import ETCD, PACKAGED_ETCD, build
+from tests.support.tools.waiting import wait_until
 
 DEMO = (*COMMAND, "demo", "--scenario", "etcd")
 pytestmark = pytest.mark.timeout(900)
@@ -45,7 +46,7 @@ def test_cluster_starts_although_its_leader_already_misses_etcd(tmp_path, monkey
 
     def start_slowly(cloud):
         start(cloud)
-        wait_until(lambda: "etcdmanager waits for etcd" in cloud.readyz(), 120, "The first probe", cloud.process)
+        wait_until(lambda: "etcdmanager waits for etcd" in cloud.readyz(), "The first probe", 120, cloud.process)
 
     monkeypatch.setattr(Cloud, "start", start_slowly)
     with running(tmp_path, etcdmanager={"endpoints": [f"http://127.0.0.1:{reserved_port(monkeypatch)}"]}) as cluster:

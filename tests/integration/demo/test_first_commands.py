@@ -17,7 +17,7 @@ from tests import TOP
 from tests.support.servers.build import KUBECTL
 
 pytestmark = [pytest.mark.timeout(600), pytest.mark.usefixtures("_programs")]
-WITHOUT_LINUX = (sys.executable, "-m", "tests.support.without_linux")
+WITHOUT_LINUX = (sys.executable, "-m", "tests.support.tools.without_linux")
 PATH = f"PATH={KUBECTL.path().parent}:/usr/bin:/bin"
 
 

@@ -11,11 +11,11 @@ from types import SimpleNamespace
 import pytest
 
 from beehive.environment import from_rfc3339
-from beehive_cli.demo.children import wait_until
 from modules.etcdmanager.config import Config
 from tests.support.etcd.cluster_with_cloud import EtcdEnvironment, counted
 from tests.support.servers.apiserver import ApiServer, remove_directory
 from tests.support.servers.etcd import EtcdCluster
+from tests.support.tools.waiting import wait_until
 
 pytestmark = pytest.mark.timeout(600)
 SERVERS = ("server-1", "server-2", "server-3")
@@ -33,7 +33,7 @@ def conditions(place):
 
 def wait_for(place, node, reason):
     """Return a Node's condition once it has this reason. The next change then falls into a later second."""
-    wait_until(lambda: place.conditions().get(node) == reason, 60, f"{node} is {reason}")
+    wait_until(lambda: place.conditions().get(node) == reason, f"{node} is {reason}", 60)
     condition = conditions(place)[node]
     time.sleep(1.1)
     return condition
@@ -44,7 +44,7 @@ def wait_for_event(place, reason):
         events = json.loads(place.server.kubectl("get", "events", f"--field-selector=reason={reason}", "-o", "json"))
         return events["items"]
 
-    return wait_until(find, 60, f"The Event {reason}")
+    return wait_until(find, f"The Event {reason}", 60)
 
 
 def restart(place, **settings):
@@ -86,7 +86,7 @@ def seen(place):
     cluster.wait_healthy(learner)
     learner.process.kill()
     wait_for(place, "node-of-server-4", "Unhealthy")
-    wait_until(lambda: "refused" in conditions(place)["node-of-server-4"]["message"], 30, "the port is closed")
+    wait_until(lambda: "refused" in conditions(place)["node-of-server-4"]["message"], "the port is closed", 30)
     seen.unhealthy, writes = conditions(place)["node-of-server-4"], place.writes()
     place.settle(6)
     seen.idle_writes, seen.still_unhealthy = place.writes() - writes, conditions(place)["node-of-server-4"]
@@ -95,7 +95,7 @@ def seen(place):
     seen.promoted = wait_for(place, "node-of-server-4", "MemberNotLearner")
     seen.promotion_events = wait_for_event(place, "EtcdLearnerPromoted")
     cluster.add_unstarted_learner("never")
-    seen.progress = wait_until(lambda: _progress_without_name(cluster), 30, "the progress record")
+    seen.progress = wait_until(lambda: _progress_without_name(cluster), "the progress record", 30)
     seen.removal_events = wait_for_event(place, "EtcdLearnerRemoved")
     seen.members = json.loads(cluster.ctl("member", "list", "-w", "json"))["members"]
     seen.at_end, seen.nodes = conditions(place), {node["metadata"]["name"]: node for node in place.nodes()}

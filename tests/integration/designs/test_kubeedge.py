@@ -14,16 +14,17 @@ import httpx
 import pytest
 import yaml
 
-from beehive_cli.demo.children import COMMAND, wait_until
+from beehive_cli.demo.children import COMMAND
 from beehive_cli.demo.hosts import CONFIG, EXECUTABLE, SETTINGS, STATE, program
 from modules.upgrader.attempt.inspection import lock_host
 from tests import TOP
 from tests.support.admission.webhook import wait_until_called
 from tests.support.contracts.v1alpha1 import DOCUMENTED_ANNOTATIONS, DOCUMENTED_STATUS, PAGE, RESOURCE, apply_sample
-from tests.support.fleet import HISTORY, NEW, OLD, assert_runs, beehive
-from tests.support.mixed_versions import MixedFleet
+from tests.support.fleets.mixed_versions import MixedFleet
+from tests.support.fleets.real_agents import HISTORY, NEW, OLD, assert_runs, beehive
 from tests.support.servers.apiserver import ApiServer, remove_directory
 from tests.support.servers.images import installation_package
+from tests.support.tools.waiting import wait_until
 
 pytestmark = pytest.mark.timeout(600)
 EDGE = "node-role.kubernetes.io/edge"
@@ -101,7 +102,7 @@ def sample(fleet):
     jobs = "/apis/operations.kubeedge.io/v1alpha1/nodeupgradejobs"
     job_version = fleet.server.get(jobs)["metadata"]["resourceVersion"]
     job = apply_sample(fleet.server.kubectl)
-    wait_until(lambda: HISTORY in fleet.server.kubectl("get", "node", "edge-1", "-o", "json"), 30, "the history")
+    wait_until(lambda: HISTORY in fleet.server.kubectl("get", "node", "edge-1", "-o", "json"), "the history", 30)
     nodes = [
         node for node in states_since(fleet, "/api/v1/nodes", node_version) if node["metadata"]["name"] == "edge-1"
     ]
@@ -130,10 +131,10 @@ def silent(fleet, sample):
     try:
         fleet.server.apply(manifest("holds", nodeNames=["silent"], timeoutSeconds=8))
         has_reported = lambda: any(entry.get("actionFlow") for entry in fleet.status("holds").get("nodeStatus", ()))  # noqa: E731
-        wait_until(has_reported, 30, "the host has reported")
+        wait_until(has_reported, "the host has reported", 30)
         os.kill(host.agent.pid, signal.SIGSTOP)
         fleet.server.apply(manifest("follows", nodeNames=["silent"]))
-        wait_until(lambda: fleet.status("follows").get("waiting"), 30, "the second job waits")
+        wait_until(lambda: fleet.status("follows").get("waiting"), "the second job waits", 30)
         waiting = fleet.status("follows")
         fleet.operate(COMMAND, "job", "abort", "follows", "--yes")
         fleet.outcome("holds")
@@ -293,7 +294,7 @@ def test_node_without_a_response_times_out(silent):
 
 def test_completed_job_is_not_sent_again_after_a_restart(fleet, sample):
     fleet.start_cloud(COMMAND)
-    wait_until(sample.host.is_connected, 60, "the agent has reconnected")
+    wait_until(sample.host.is_connected, "the agent has reconnected", 60)
     fleet.server.apply(manifest("after-restart", nodeNames=["edge-1"]))
     fleet.outcome("after-restart")
     assert sample.host.starts() == [OLD, NEW]
@@ -318,12 +319,12 @@ def files_during_the_upgrade(host):
 
 def test_idempotency_record_exists_only_during_the_upgrade(sample):
     assert "idempotency_record" in files_during_the_upgrade(sample.host)
-    wait_until(lambda: not (sample.host.directory / "etc/kubeedge/idempotency_record").exists(), 30, "keadm's end")
+    wait_until(lambda: not (sample.host.directory / "etc/kubeedge/idempotency_record").exists(), "keadm's end", 30)
 
 
 def test_idempotency_record_allows_one_upgrade_at_a_time(sample):
     record = sample.host.directory / "etc/kubeedge/idempotency_record"
-    wait_until(lambda: not record.exists(), 30, "keadm's end")
+    wait_until(lambda: not record.exists(), "keadm's end", 30)
     settings = str(sample.host.directory / "edge.yaml")
     with lock_host(sample.host._upgrader_host(), "Upgrade"):
         assert record.exists()
@@ -354,7 +355,7 @@ def test_failed_upgrade_is_rolled_back(mixed):
 def test_keadm_outlives_the_agent_and_reports_to_cloudhub(fleet, sample):
     host = add_host(fleet, "orphaned", soak="3s")
     fleet.server.apply(manifest("orphaned", nodeNames=["orphaned"]))
-    wait_until(host.is_upgrading, 60, "keadm has begun")
+    wait_until(host.is_upgrading, "keadm has begun", 60)
     host.agent.kill()
     entry = entries(fleet, "orphaned")["orphaned"]
     assert (entry["phase"], entry["revision"]) == ("Successful", 0)

@@ -10,10 +10,10 @@ import pytest
 from modules.upgrader.config import Config
 from modules.upgrader.host.layout import Layout
 from modules.upgrader.kinds.kubeadm.etcd import save_snapshot
-from tests.support import versions
 from tests.support.etcd.cycles import reasons, watching
 from tests.support.etcd.faults import FaultyCluster
 from tests.support.etcd.gate import open_gate
+from tests.support.servers import versions
 from tests.support.servers.build import ETCDUTL, NEW_ETCD, build
 
 pytestmark = [pytest.mark.exhaustive, pytest.mark.timeout(1200), pytest.mark.usefixtures("_programs")]

@@ -10,7 +10,7 @@ from beehive_cli.console import etcd as console
 from modules.etcdmanager.metrics import gauge_values
 from tests.support.etcd.faults import FORCE, FaultyCluster
 from tests.support.etcd.gate import open_gate
-from tests.support.servers.processes import wait_until
+from tests.support.tools.waiting import wait_until
 
 pytestmark = pytest.mark.usefixtures("_programs")
 
@@ -162,7 +162,7 @@ async def test_refusal_after_auth_enable_is_unknown(cluster):
                 assert "  Unknown: etcd refuses Beehive's requests: " in line
         finally:
             cluster[victim].process.start()
-            wait_until(lambda: cluster.has_leader(victim), 60, "it has a leader")
+            wait_until(lambda: cluster.has_leader(victim), "it has a leader", 60)
             cluster.ctl("--user=root:secret", "auth", "disable")
 
 

@@ -8,8 +8,8 @@ from typing import Any
 
 import pytest
 
-from beehive_cli.demo.children import wait_until
 from tests.support.etcd.cluster_with_cloud import EtcdEnvironment, memory
+from tests.support.tools.waiting import wait_until
 
 
 @pytest.mark.main_path
@@ -30,13 +30,13 @@ def test_learner_join_and_member_failure_are_published(etcd_place: EtcdEnvironme
     etcd_place.wait(votes)
     assert etcd_place.writes() <= 6
     etcd_place.server.kubectl("wait", "--for=condition=EtcdIsVoter", "node/node-4", "--timeout=5s")
-    wait_until(lambda: etcd_place.kept()["healthy"], 30, "all is well")
+    wait_until(lambda: etcd_place.kept()["healthy"], "all is well", 30)
     good = etcd_place.status()
     assert "4 voters   quorum 3 of 4" in good.stdout
     assert good.stderr == ""
     learner.process.kill()
     etcd_place.wait({**votes, "node-4": "Unhealthy"})
-    wait_until(lambda: "No: 3 of 4 voters respond" in etcd_place.kept()["mayGoDown"], 30, "the verdict is written")
+    wait_until(lambda: "No: 3 of 4 voters respond" in etcd_place.kept()["mayGoDown"], "the verdict is written", 30)
     bad = etcd_place.status()
     assert bad.returncode == 1
     assert "Unhealthy: connection refused" in bad.stdout

@@ -7,14 +7,14 @@ import uuid
 import pytest
 import yaml
 
-from beehive_cli.demo.children import wait_until
 from tests import TOP
 from tests.support.etcd.shared import DEPLOYMENTS, NAMES, Servers, apiserver_on
-from tests.support.fleet import NEW, REPOSITORY, beehive
+from tests.support.fleets.real_agents import NEW, REPOSITORY, beehive
 from tests.support.servers.apiserver import remove_directory
 from tests.support.servers.etcd import EtcdCluster
 from tests.support.servers.processes import with_free_ports
 from tests.support.servers.prometheus import Prometheus
+from tests.support.tools.waiting import wait_until
 
 pytestmark = pytest.mark.timeout(600)
 
@@ -64,10 +64,10 @@ def assert_job_starts_nothing(servers, why):
         assert {one["phase"] for one in status.get("nodeStatus", ())} <= {"Pending"}, status
         return f"server-1, server-2: {why}" in status.get("waiting", "")
 
-    wait_until(held, 120, f"both wait, because {why}")
+    wait_until(held, f"both wait, because {why}", 120)
     servers.server.kubectl("delete", "nuj", name)
     arguments = ("--version", LATER, "--image", f"{servers.registry.address}/{REPOSITORY}", "--nodes", NAMES[0])
-    wait_until(lambda: f"server-1: {why}" in servers.command("job", "plan", *arguments).stdout, 120, "the plan says so")
+    wait_until(lambda: f"server-1: {why}" in servers.command("job", "plan", *arguments).stdout, "the plan says so", 120)
     assert [servers.hosts[one].starts() for one in NAMES] == starts
 
 
@@ -86,7 +86,7 @@ def test_no_job_stops_a_second_member(servers, how):
     with_third_server_dead(servers, how)
     assert_job_starts_nothing(servers, "etcd needs this node for its quorum")
     if "kubeadm" in how or how == "replicas-with-endpoints":
-        wait_until(lambda: voter_conditions(servers) == ["True", "True", "False"], 120, "the conditions are written")
+        wait_until(lambda: voter_conditions(servers) == ["True", "True", "False"], "the conditions are written", 120)
     else:
         assert voter_conditions(servers) == []
 
@@ -98,10 +98,10 @@ def voter_conditions(servers):
 
 def test_condition_goes_away_with_the_role(servers):
     with_third_server_dead(servers, "replicas-with-endpoints")
-    wait_until(lambda: len(voter_conditions(servers)) == 3, 120, "the conditions are written")
+    wait_until(lambda: len(voter_conditions(servers)) == 3, "the conditions are written", 120)
     servers.server.kubectl("label", "node", NAMES[2], "node-role.kubernetes.io/control-plane-")
     annotations = lambda: servers.node(NAMES[2])["metadata"].get("annotations", {})  # noqa: E731
-    wait_until(lambda: "beehive/etcd-observer" not in annotations(), 120, "the annotation is removed")
+    wait_until(lambda: "beehive/etcd-observer" not in annotations(), "the annotation is removed", 120)
     assert {one["type"] for one in servers.node(NAMES[2])["status"]["conditions"]} & {"Ready", "EtcdIsVoter"} == {
         "Ready"
     }
@@ -119,11 +119,11 @@ def test_started_server_is_withdrawn_when_another_member_dies(servers):
     def codes():
         return [one.get("reasonCode") for one in servers.job_status("late").get("nodeStatus", ())]
 
-    wait_until(lambda: codes() == ["WaitingConfirmation"], 120, "the host waits for its administrator")
+    wait_until(lambda: codes() == ["WaitingConfirmation"], "the host waits for its administrator", 120)
     servers.stop(NAMES[2])
-    wait_until(lambda: codes() == ["QuorumAtRisk"], 120, "the host has given the attempt up")
+    wait_until(lambda: codes() == ["QuorumAtRisk"], "the host has given the attempt up", 120)
     servers.revive(*NAMES)
-    wait_until(lambda: codes() == ["WaitingConfirmation"], 120, "it has started again")
+    wait_until(lambda: codes() == ["WaitingConfirmation"], "it has started again", 120)
     servers.server.kubectl("delete", "nuj", "late")
 
 
@@ -136,7 +136,7 @@ def test_healthy_servers_are_upgraded_one_at_a_time_and_keep_their_quorum(server
         host.delay_member(5)  # the member returns only after its host has reported success
     with servers.counting_members() as seen:
         servers.apply_job("all", nodeNames=NAMES, concurrency=3, onOffline="Wait")
-        wait_until(lambda: servers.job_status("all").get("phase") in ("Completed", "Failure"), 400, "the job ends")
+        wait_until(lambda: servers.job_status("all").get("phase") in ("Completed", "Failure"), "the job ends", 400)
         servers.revive(*NAMES)
     for host in servers.hosts.values():
         host.delay_member(0)
@@ -154,10 +154,10 @@ def assert_command_names_the_silent_members(servers, config):
         done = beehive("etcd", "status", *arguments)
         return "No: 1 of 3 voters respond, 2 are needed (unresponsive: server-2, server-3)" in done.stdout and done
 
-    fallen_back = wait_until(lambda: status("--config", str(config)), 120, "the command names them")
+    fallen_back = wait_until(lambda: status("--config", str(config)), "the command names them", 120)
     assert (fallen_back.returncode, "Asking etcd directly" in fallen_back.stderr) == (1, True)
     endpoints = ",".join(one.client_url for one in servers.etcd.members)
-    direct = wait_until(lambda: status("--endpoints", endpoints, *files, "-o", "json"), 120, "it does so as JSON")
+    direct = wait_until(lambda: status("--endpoints", endpoints, *files, "-o", "json"), "it does so as JSON", 120)
     assert {one["member"] for one in json.loads(direct.stdout)["members"] if one["dbSize"] is None} == set(NAMES[1:])
 
 
@@ -181,20 +181,20 @@ def test_lost_quorum_is_named_by_the_command_and_fires_the_alert(servers, tmp_pa
     firing = 'ALERTS{alertname="BeehiveEtcdWithoutQuorum",alertstate="firing"}'
     try:
         everyone = f"sum(beehive_etcd_has_quorum) == {len(observers) or 1} and sum(beehive_lease_held) == 1"
-        wait_until(lambda: prometheus.query(everyone) and not prometheus.query(firing), 120, "all is well")
+        wait_until(lambda: prometheus.query(everyone) and not prometheus.query(firing), "all is well", 120)
         for name in NAMES[1:]:
             servers.hosts[name].stop_program()
-        wait_until(lambda: prometheus.query("max(beehive_etcd_voters_living) == 1"), 120, "the loss is exported")
+        wait_until(lambda: prometheus.query("max(beehive_etcd_voters_living) == 1"), "the loss is exported", 120)
 
         assert_command_names_the_silent_members(
             servers, servers.observer_config(0) if observers else servers.cloud.config
         )
-        wait_until(lambda: prometheus.query("sum(beehive_lease_held) == 0"), 120, "the Lease is lost")
+        wait_until(lambda: prometheus.query("sum(beehive_lease_held) == 0"), "the Lease is lost", 120)
         if observers:
             servers.restart_observer(0)
             again = f'beehive_etcd_last_success_timestamp_seconds{{instance="{observers[0]}"}} > {time.time()}'
             again += " and on (instance) beehive_etcd_voters_living == 1"
-            wait_until(lambda: prometheus.query(again), 120, "an observer that starts without an API server exports")
-        wait_until(lambda: prometheus.query(firing), 200, "the alert fires")
+            wait_until(lambda: prometheus.query(again), "an observer that starts without an API server exports", 120)
+        wait_until(lambda: prometheus.query(firing), "the alert fires", 200)
     finally:
         prometheus.process.stop()

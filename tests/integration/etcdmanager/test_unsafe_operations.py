@@ -18,7 +18,7 @@ from tests.support.etcd.cycles import Watch, config, follower, id_of, reasons, s
 from tests.support.hub.throttle import Throttle
 from tests.support.servers.build import ETCD, PACKAGED_ETCD, build
 from tests.support.servers.etcd import EtcdCluster
-from tests.support.servers.processes import wait_until
+from tests.support.tools.waiting import wait_until
 
 SNAPSHOTS = ("--snapshot-count=20", "--snapshot-catchup-entries=5")
 """These flags make a new learner receive a snapshot instead of the log."""
@@ -64,7 +64,7 @@ async def test_removed_follower_or_leader_is_not_probed(etcd_cluster: EtcdCluste
         assert later.evaluation.removals.fulfilled == {f"node-of-{leader.name}": leader.name}
         done_orders = [(type(action), kind) for action, kind in watch.actions if kind != "refused"]
         assert done_orders == [(MoveLeader, "done"), (Remove, "done")]
-        wait_until(lambda: not leader.process.running, 10, "the removed member ended")
+        wait_until(lambda: not leader.process.running, "the removed member ended", 10)
         assert "panic" not in leader.process.tail(50_000)
         assert "failed to find local ID" not in leader.process.tail(50_000)
 
@@ -240,7 +240,7 @@ async def test_etcd_3_4_is_supported(tmp_path_factory: pytest.TempPathFactory) -
             watch.removals = frozenset({"node-of-server-2"})
             done = await watch.until(removed)
             assert reasons(done, "server-1", "server-2") == [VOTES, "NotAMember"]
-            wait_until(lambda: not learner.process.running, 10, "the removed member ended")
+            wait_until(lambda: not learner.process.running, "the removed member ended", 10)
             assert "panic" not in learner.process.tail(50_000)
     finally:
         cluster.remove()

@@ -7,8 +7,8 @@ import yaml
 
 from beehive.api.inventory import AGENT_CONNECTED, INVENTORY, Inventory, encoded
 from tests import TOP
-from tests.support.fleet import beehive
-from tests.support.guides import titled
+from tests.support.fleets.real_agents import beehive
+from tests.support.manual.guides import titled
 
 POLICY = titled("from-kured.md", "like-kured.yaml")
 

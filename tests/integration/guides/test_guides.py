@@ -10,11 +10,11 @@ from contextlib import contextmanager
 import pytest
 
 from beehive.api.inventory import INVENTORY
-from beehive_cli.demo.children import wait_until
 from beehive_cli.demo.hosts import CONFIG
 from tests import TOP
-from tests.support.fleet import NEW, OLD, assert_runs
-from tests.support.guides import titled, type_guide
+from tests.support.fleets.real_agents import NEW, OLD, assert_runs
+from tests.support.manual.guides import titled, type_guide
+from tests.support.tools.waiting import wait_until
 
 pytestmark = pytest.mark.timeout(900)
 
@@ -46,7 +46,7 @@ def test_first_job_of_the_concepts(fleet, tmp_path, pytestconfig):
     fleet.push(NEW)
     fleet.add_host("edge-1", schema=0)
     fleet.add_host("edge-2", schema=0, online=False)
-    wait_until(lambda: INVENTORY in fleet.node("edge-1")["metadata"].get("annotations", {}), 60, "The inventory")
+    wait_until(lambda: INVENTORY in fleet.node("edge-1")["metadata"].get("annotations", {}), "The inventory", 60)
     manifest = re.search(r"(?s)```yaml\n(.*?)```", (TOP / "docs/concepts.md").read_text())[1]
     (tmp_path / "first.yaml").write_text(manifest.replace("registry.example", fleet.registry.address))
     with reporting_versions(fleet):
@@ -59,8 +59,8 @@ def test_upgrade_undo_and_change_a_setting(fleet, tmp_path, pytestconfig):
     hosts = [fleet.add_host(name, schema=0) for name in ("edge-1", "edge-2")]
     wait_until(
         lambda: all(INVENTORY in fleet.node(name)["metadata"].get("annotations", {}) for name in fleet.hosts),
-        60,
         "The inventory of both hosts",
+        60,
     )
     manifest = titled("first-rollout.md", "north.yaml").replace("registry.example", fleet.registry.address)
     (tmp_path / "north.yaml").write_text(manifest)

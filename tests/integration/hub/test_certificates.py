@@ -26,9 +26,9 @@ from modules.edgehub import identity
 from modules.edgehub.join import Through, renew
 from tests.support.hub.certificates import certificate, client, csr
 from tests.support.hub.channel import always_on_both_topologies, anyio_backend, closed, forbidden, trusting_any_hub
-from tests.support.hub.loopback import Hub, edge, hub, raw, report, until
+from tests.support.hub.loopback import Hub, edge, hub, raw, report
 from tests.support.hub.peers import change_ca
-from tests.support.servers.processes import wait_until
+from tests.support.tools.waiting import until, wait_until
 
 __all__ = ["anyio_backend"]
 pytestmark = pytest.mark.usefixtures("topology")
@@ -329,7 +329,7 @@ async def test_clock_behind_at_boot_does_not_lock_host_out(tmp_path: Path, clock
 
 async def test_clock_two_years_ahead_is_named_instead_of_the_certificate(tmp_path):
     async with agent_at(tmp_path, "+2y"):
-        await asyncio.to_thread(wait_until, lambda: "set the clock" in (tmp_path / "log").read_text(), 60, "the log")
+        await asyncio.to_thread(wait_until, lambda: "set the clock" in (tmp_path / "log").read_text(), "the log", 60)
         for verb in ("status", "doctor"):
             command = (*COMMAND, "edge", verb, "--config", str(tmp_path / "edge.yaml"))
             done = await asyncio.to_thread(subprocess.run, command, env=at_time("+2y"), capture_output=True, text=True)

@@ -20,7 +20,7 @@ from websockets.sync.client import ClientConnection, connect
 
 from beehive.environment import rfc3339
 from tests.support.fakes.edges import names
-from tests.support.rollout import RolloutEnvironment
+from tests.support.fleets.scripted_agents import RolloutEnvironment
 from tests.support.servers.apiserver import ApiServer
 from tests.vectors import KUBEEDGE
 

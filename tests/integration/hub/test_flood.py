@@ -20,8 +20,9 @@ from modules.cloudhub.fair_queue import Capacity
 from modules.edgehub import identity
 from tests.support.hub.certificates import client
 from tests.support.hub.channel import anyio_backend, closed, forbidden
-from tests.support.hub.loopback import hub, raw, report, until
+from tests.support.hub.loopback import hub, raw, report
 from tests.support.hub.peers import connected, echo
+from tests.support.tools.waiting import until
 
 __all__ = ["anyio_backend"]
 

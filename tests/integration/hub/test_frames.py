@@ -13,7 +13,8 @@ from beehive.messages.fleet import NodeMessage, NodeOffline, NodeOnline, SendToN
 from beehive.messages.tasks import CancelTask, ReportAck, SendSnapshot, StartTask
 from beehive.messages.uplink import CloudLost
 from tests.support.hub.channel import anyio_backend, closed
-from tests.support.hub.loopback import TASK, UID, Hub, edge, hub, raw, report, until
+from tests.support.hub.loopback import TASK, UID, Hub, edge, hub, raw, report
+from tests.support.tools.waiting import until
 from tests.vectors import KUBEEDGE
 
 __all__ = ["anyio_backend"]

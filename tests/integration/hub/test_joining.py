@@ -22,8 +22,9 @@ from modules.cloudhub import pki, tls
 from modules.edgehub import identity
 from modules.edgehub.join import join
 from tests.support.hub.channel import anyio_backend, forbidden, on_both_loops, trusting_any_hub
-from tests.support.hub.loopback import edge, hub, raw, report, until
+from tests.support.hub.loopback import edge, hub, raw, report
 from tests.support.hub.peers import UPGRADE
+from tests.support.tools.waiting import until
 
 __all__ = ["anyio_backend"]
 pytestmark = pytest.mark.usefixtures("topology")

@@ -20,7 +20,7 @@ import pytest
 from beehive_cli.demo.children import http_get
 from beehive_cli.demo.cloud import Cloud
 from tests.support.fakes.edges import names
-from tests.support.rollout import RolloutEnvironment
+from tests.support.fleets.scripted_agents import RolloutEnvironment
 from tests.support.servers.apiserver import ApiServer
 
 pytestmark = pytest.mark.exhaustive

@@ -6,13 +6,14 @@ import httpx
 import pytest
 
 from beehive.api.inventory import INVENTORY
-from beehive_cli.demo.children import COMMAND, wait_until
+from beehive_cli.demo.children import COMMAND
 from tests import TOP
-from tests.support import versions
-from tests.support.fleet import beehive
-from tests.support.installed_chart import CHART, OWN, helm
-from tests.support.mixed_versions import MixedFleet
+from tests.support.fleets.installed_chart import CHART, OWN, helm
+from tests.support.fleets.mixed_versions import MixedFleet
+from tests.support.fleets.real_agents import beehive
+from tests.support.servers import versions
 from tests.support.servers.nats import nats_cluster
+from tests.support.tools.waiting import wait_until
 
 pytestmark = pytest.mark.timeout(600)
 
@@ -45,14 +46,14 @@ def test_deleted_secrets_are_reported_and_restored(fleet, tmp_path):
 
     def wait_for_event(reason, text):
         path = f"/api/v1/namespaces/default/events?fieldSelector=reason%3D{reason}"
-        wait_until(lambda: text in json.dumps(server.get(path)), 90, f"The Event {reason}")
+        wait_until(lambda: text in json.dumps(server.get(path)), f"The Event {reason}", 90)
 
     def metrics():
         address = (fleet.cloud.directory / "data/admin.address").read_text().strip()
         return httpx.get(f"http://{address}/metrics", timeout=60, trust_env=False).text
 
     host = fleet.add_host("edge-1", COMMAND)
-    wait_until(lambda: INVENTORY in json.dumps(server.get("/api/v1/nodes/edge-1")), 60, "The inventory")
+    wait_until(lambda: INVENTORY in json.dumps(server.get("/api/v1/nodes/edge-1")), "The inventory", 60)
     fleet.operate(COMMAND, "edge", "revoke", "stolen")
     names = ("beehive-ca", "beehive-revoked", "beehive-hub")
     (backup := tmp_path / "backup.yaml").write_text(server.kubectl("get", "secret", *names, *OWN, "-o", "yaml"))
@@ -73,8 +74,8 @@ def test_deleted_secrets_are_reported_and_restored(fleet, tmp_path):
     assert findings() == [("error", "beehive ca restore BACKUP.yaml")]
     assert not host.is_connected()
     fleet.operate(COMMAND, "ca", "restore", str(backup))
-    wait_until(host.is_connected, 120, "The host's return")
-    wait_until(lambda: 'beehive_trust_problem{reason="none"' in metrics(), 60, "The end of the alert")
+    wait_until(host.is_connected, "The host's return", 120)
+    wait_until(lambda: 'beehive_trust_problem{reason="none"' in metrics(), "The end of the alert", 60)
     assert findings() == [("ok", "")]
     assert "stolen" in fleet.operate(COMMAND, "edge", "revoked")
 

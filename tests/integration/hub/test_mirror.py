@@ -18,10 +18,11 @@ from modules.cloudhub.https_server import CAPACITY
 from modules.cloudhub.mirror.connections import PER_NODE
 from modules.edgehub import identity
 from tests.support.hub.channel import always_on_both_topologies, anyio_backend, in_one_process
-from tests.support.hub.loopback import edge, hub, until
+from tests.support.hub.loopback import edge, hub
 from tests.support.hub.mirror import PROGRAM, VERSION, download, job, mirror_hub
 from tests.support.servers.images import OciLayout
 from tests.support.servers.registry import PASSWORD, USER
+from tests.support.tools.waiting import until
 from tests.support.upgrader.fake_registry import FakeRegistry
 
 __all__ = ["anyio_backend"]

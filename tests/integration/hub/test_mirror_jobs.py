@@ -7,10 +7,11 @@ import shutil
 
 import pytest
 
-from beehive_cli.demo.children import http_get, wait_until
+from beehive_cli.demo.children import http_get
 from beehive_cli.demo.cloud import reserved_port
-from tests.support.fleet import NEW, OLD, REPOSITORY, assert_runs
+from tests.support.fleets.real_agents import NEW, OLD, REPOSITORY, assert_runs
 from tests.support.servers.images import installation_package
+from tests.support.tools.waiting import wait_until
 
 
 def restart_cloud(fleet, **mirror):
@@ -42,11 +43,11 @@ def test_download_resumes_at_a_new_leader_and_a_refused_image_comes_from_the_reg
     settings["upgrader"]["images"]["allow"].append(name)
     (host.directory / "edge.yaml").write_text(json.dumps(settings))
     host.start_agent()
-    wait_until(host.is_connected, 60, "edge-1 is connected")
+    wait_until(host.is_connected, "edge-1 is connected", 60)
 
     lookup = {"registryAPI": {"host": name.partition("/")[0], "token": ""}}
     fleet.apply_job("offline", image=name, nodeNames=["edge-1"], onOffline="Wait", imageDigestGatter=lookup)
-    wait_until(lambda: downloaded(host) > 100_000, 60, "the download has begun")
+    wait_until(lambda: downloaded(host) > 100_000, "the download has begun", 60)
     assert_runs(host, OLD, [OLD])
     restart_cloud(fleet, allow=[], layout=str(layout))
     status = fleet.wait_for_end("offline")["status"]

@@ -8,11 +8,11 @@ import pytest
 
 from beehive.messages.uplink import CloudReached
 from modules.upgrader.staging import hub_mirror
-from tests.support.docs import blocks, output
 from tests.support.fakes.edge_host import NEW, OLD
 from tests.support.hub.channel import anyio_backend
 from tests.support.hub.loopback import edge
 from tests.support.hub.mirror import job, mirror_hub
+from tests.support.manual.docs import blocks, output
 from tests.support.servers.cosign import Cosign
 from tests.support.servers.images import OciLayout
 from tests.support.upgrader.delivery import configured, download, edgecore, image_command, old_host, releases

@@ -21,8 +21,9 @@ from beehive.messages.uplink import CloudLost, CloudReached
 from modules.cloudhub.handshake import SHUTDOWN_TIMEOUT
 from tests.support.hub.channel import anyio_backend
 from tests.support.hub.edge_host import Host
-from tests.support.hub.loopback import TASK, Hub, edge, hub, until
+from tests.support.hub.loopback import TASK, Hub, edge, hub
 from tests.support.servers.toxiproxy import Proxy, toxiproxy
+from tests.support.tools.waiting import until
 
 __all__ = ["anyio_backend"]
 

@@ -4,8 +4,8 @@ import pytest
 
 from beehive_cli.demo.children import COMMAND, Child
 from tests.support.fakes.edges import names
+from tests.support.fleets.scripted_agents import EdgeProcess, RolloutEnvironment
 from tests.support.hub.processes import metric
-from tests.support.rollout import EdgeProcess, RolloutEnvironment
 
 CONNECTED = "beehive_connected_nodes"
 FULL = 'beehive_handshakes_refused_total{reason="max_nodes"'

@@ -21,7 +21,7 @@ from modules.edgehub import identity
 from tests import TOP
 from tests.support.hub.certificates import csr
 from tests.support.servers.apiserver import ApiServer
-from tests.support.servers.processes import wait_until
+from tests.support.tools.waiting import wait_until
 
 
 def beehive(*arguments: str, **environment: str) -> subprocess.CompletedProcess[str]:
@@ -129,7 +129,7 @@ def test_node_with_the_longest_name_joins_connects_and_is_revoked(operator: Oper
             "-o",
             'jsonpath={.status.conditions[?(@.type=="BeehiveAgentConnected")].status}',
         )
-        wait_until(lambda: operator.server.kubectl(*connected) == "True", 60, "the Node shows the session")
+        wait_until(lambda: operator.server.kubectl(*connected) == "True", "the Node shows the session", 60)
         operator.does("edge", "revoke", name)
         with pytest.raises(ConnectionClosed):
             session.recv(timeout=30)
@@ -247,7 +247,7 @@ def test_ca_is_rotated_while_cloud_runs(operator: Operator) -> None:
             response = other.response
             return response is not None and response.headers[wire.CA_HEADER] != digest
 
-    wait_until(tells_of_the_new_one, 10.0, "the hub tells of its new CA, and who has the old one gets in")
+    wait_until(tells_of_the_new_one, "the hub tells of its new CA, and who has the old one gets in", 10.0)
     assert operator.joins("op-g", operator.does("token", "create").strip()).returncode == 0
     operator.add_node("op-away")
     operator.server.kubectl("annotate", "node", "op-away", f"{INVENTORY}={encoded(Inventory(trusted_cas=(digest,)))}")

@@ -9,13 +9,13 @@ from beehive.errors import RejectedError
 from beehive_cli.root import run
 from modules.edgehub import identity
 from modules.edgehub.join import join
-from tests.support.installed_chart import OWN, add_pod, cloud_with_the_charts_permissions, helm_install
+from tests.support.fleets.installed_chart import OWN, add_pod, cloud_with_the_charts_permissions, helm_install
 from tests.support.servers.apiserver import ApiServer
 from tests.support.servers.build import KUBE_APISERVER, OLD_KUBE_APISERVER
-from tests.support.servers.processes import wait_until
+from tests.support.tools.waiting import wait_until
 
 
-class Site:
+class HubWithPodTokens:
     """A hub, and the means to get tokens as a kubelet does."""
 
     def __init__(self, server, cloud, directory):
@@ -59,10 +59,10 @@ def site(request, tmp_path_factory):
         server = ApiServer.started(directory, request.param)
         cleanup.callback(server.remove)
         helm_install(server, directory, "agent.enabled=true", "hub.advertise={127.0.0.1}", "webhook.enabled=false")
-        made = Site(server, cloud_with_the_charts_permissions(server, directory), directory)
+        made = HubWithPodTokens(server, cloud_with_the_charts_permissions(server, directory), directory)
         cleanup.callback(made.cloud.end)
         made.cloud.start()
-        wait_until(made.ca, 120, "the hub publishes its CA's digest", pause=0.5)
+        wait_until(made.ca, "the hub publishes its CA's digest", 120, pause=0.5)
         yield made
 
 
@@ -108,14 +108,14 @@ def test_revoked_node_stays_out_until_it_is_readmitted(site):
     assert edge("readmit") == 1, "it is not revoked"
     for _ in range(2):
         assert edge("revoke") == 0
-        wait_until(lambda: site.is_refused(site.token("on-f"), "edge-f"), 60, "the hub knows of it", pause=0.5)
+        wait_until(lambda: site.is_refused(site.token("on-f"), "edge-f"), "the hub knows of it", 60, pause=0.5)
         assert "beehive edge readmit edge-f" in site.refusal(site.token("on-f"), "edge-f")
         assert edge("readmit") == 0
-        wait_until(lambda: not site.is_refused(site.token("on-f"), "edge-f"), 60, "it may join", pause=0.5)
+        wait_until(lambda: not site.is_refused(site.token("on-f"), "edge-f"), "it may join", 60, pause=0.5)
 
 
 @pytest.mark.exhaustive
 def test_digest_is_restored_after_an_edit(site):
     before = site.ca()
     site.server.kubectl("patch", "configmap", "beehive-agent", *OWN, "-p", '{"data":null}')
-    wait_until(lambda: site.ca() == before, 120, "the hub writes it again", pause=1)
+    wait_until(lambda: site.ca() == before, "the hub writes it again", 120, pause=1)

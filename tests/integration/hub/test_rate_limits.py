@@ -16,8 +16,9 @@ from modules.cloudhub import module
 from modules.cloudhub.fair_queue import Capacity
 from modules.edgehub import identity
 from tests.support.hub.channel import anyio_backend, on_both_loops
-from tests.support.hub.loopback import raw, until
+from tests.support.hub.loopback import raw
 from tests.support.hub.peers import connected, echo
+from tests.support.tools.waiting import until
 
 __all__ = ["anyio_backend"]
 

@@ -29,9 +29,10 @@ from modules.clients.net.transports import abort
 from modules.cloudhub import metrics, pki
 from modules.edgehub import identity
 from tests.support.hub.channel import anyio_backend, closed
-from tests.support.hub.loopback import Hub, hub, raw, report, until
+from tests.support.hub.loopback import Hub, hub, raw, report
 from tests.support.hub.peers import connected, echo
 from tests.support.hub.posts import VERDICT
+from tests.support.tools.waiting import until
 
 __all__ = ["anyio_backend"]
 pytestmark = pytest.mark.usefixtures("topology")

@@ -19,7 +19,8 @@ from modules.edgehub.config import Config as EdgeConfig
 from modules.edgehub.module import EdgeHub
 from tests.support.fakes.peers import alone
 from tests.support.hub.channel import anyio_backend, in_one_process
-from tests.support.hub.loopback import edge, hub, until
+from tests.support.hub.loopback import edge, hub
+from tests.support.tools.waiting import until
 
 __all__ = ["anyio_backend"]
 pytestmark = pytest.mark.usefixtures("topology")
@@ -81,9 +82,9 @@ async def test_clock_stuck_in_1970_still_renews(tmp_path: Path, expired: bool, m
         await cloud.lead()
         directory, token = await cloud.join("edge-a", tmp_path / "a"), tmp_path / "token"
         token.write_text(cloud.secrets.token() if expired else "")
-        await until(lambda: not expired or time.time() > identity.read(directory).ends, "it expires", timeout=60)
+        await until(lambda: not expired or time.time() > identity.read(directory).ends, "it expires", seconds=60)
         async with host_with(lambda: 30.0, directory, cloud.server, token_file=str(token)) as one:
             await until(lambda: one.counters["renewals"] == 1, "it renews, not knowing how old its certificate is")
             first = time.monotonic()
-            await until(lambda: one.counters["renewals"] == 2, "and again when that one is due", timeout=60)
+            await until(lambda: one.counters["renewals"] == 2, "and again when that one is due", seconds=60)
             assert time.monotonic() - first > 12

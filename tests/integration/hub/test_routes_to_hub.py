@@ -19,7 +19,8 @@ from modules.edgehub.identity import CA, load, read
 from modules.edgehub.join import join
 from modules.edgehub.netlink import Routes
 from tests.support.hub.channel import anyio_backend
-from tests.support.hub.loopback import Secrets, edge, hub, until
+from tests.support.hub.loopback import Secrets, edge, hub
+from tests.support.tools.waiting import until
 
 __all__ = ["anyio_backend"]
 

@@ -16,7 +16,8 @@ from beehive.messages.uplink import CloudLost, CloudReached, LinkState, SendToCl
 from modules.clients.net.transports import abort
 from modules.cloudhub import duplicates
 from tests.support.hub.channel import always_on_both_topologies, anyio_backend, closed, in_one_process, on_both_loops
-from tests.support.hub.loopback import TASK, UID, Secrets, edge, hub, raw, report, until
+from tests.support.hub.loopback import TASK, UID, Secrets, edge, hub, raw, report
+from tests.support.tools.waiting import until
 from tests.vectors import KUBEEDGE
 
 __all__ = ["anyio_backend"]

@@ -22,7 +22,8 @@ from modules.cloudhub.config import Config
 from modules.cloudhub.connection import MAX_UNSENT_BYTES, NodeConnection
 from modules.edgehub import identity
 from tests.support.hub.channel import anyio_backend, on_both_loops
-from tests.support.hub.loopback import TASK, Hub, hub, raw, until
+from tests.support.hub.loopback import TASK, Hub, hub, raw
+from tests.support.tools.waiting import until
 
 __all__ = ["anyio_backend"]
 

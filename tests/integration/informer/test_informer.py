@@ -24,13 +24,14 @@ from beehive.messages.kubernetes import (
     PatchNode,
 )
 from modules.informer import Config
-from tests.support.contracts.api_fixture import EDGE, NODES, ApiFixture, until
+from tests.support.contracts.api_fixture import EDGE, NODES, ApiFixture
 from tests.support.contracts.faults import Proxy, hangs, watches
 from tests.support.contracts.informer import INIT, InformerContract, guards, job_of, leading, op, receive
 from tests.support.contracts.informer_others import InformerOthersContract
 from tests.support.fakes.peers import alone
-from tests.support.informer_account import ACCOUNT, NAMESPACE, RBAC, install, reached
+from tests.support.informer.account import ACCOUNT, NAMESPACE, RBAC, install, reached
 from tests.support.servers.apiserver import ApiServer
+from tests.support.tools.waiting import until
 
 
 @pytest.fixture(scope="module")

@@ -19,8 +19,8 @@ import pytest
 from modules.informer import Config
 from tests import TOP
 from tests.support.fakes.edges import edge_node, names
-from tests.support.informer_account import NAMESPACE, reached
-from tests.support.informer_process import Found
+from tests.support.informer.account import NAMESPACE, reached
+from tests.support.informer.process import Found
 from tests.support.servers.apiserver import ApiServer
 
 pytestmark = pytest.mark.exhaustive
@@ -92,7 +92,7 @@ def measured(config: Config, directory: Path) -> Found:
     reach = {"server": config.server, "tokenFile": config.token_file, "caFile": config.ca_file}
     path.write_text(json.dumps({**reach, "namespace": NAMESPACE}))
     done = subprocess.run(
-        (sys.executable, "-m", "tests.support.informer_process", str(path)),
+        (sys.executable, "-m", "tests.support.informer.process", str(path)),
         cwd=TOP, capture_output=True, timeout=300, check=False,
     )  # fmt: skip
     assert done.returncode == 0, done.stderr.decode()

@@ -9,7 +9,7 @@ from beehive.tracing import format_body
 from modules.informer import Config
 from modules.informer.module import Informer
 from tests.support.fakes.peers import alone
-from tests.support.installed_chart import OWN, helm_install
+from tests.support.fleets.installed_chart import OWN, helm_install
 
 LABELLED = {"beehive/pull-secret": "true"}
 AUTHS = {

@@ -11,9 +11,9 @@ from beehive.messages.logins import ReadLogins
 from modules.informer import Config
 from modules.informer.module import Informer
 from tests.support.fakes.peers import alone
-from tests.support.hosts.machine import wait_until
-from tests.support.pulling_kubelet import NODE, pulling_kubelet
-from tests.support.seeds import seeds
+from tests.support.servers.pulling_kubelet import NODE, pulling_kubelet
+from tests.support.tools.seeds import seeds
+from tests.support.tools.waiting import wait_until
 
 pytestmark = [pytest.mark.system(reason="a kubelet needs root"), pytest.mark.timeout(1200)]
 OBJECTS = "/api/v1/namespaces/default"
@@ -120,7 +120,7 @@ def cases(own_apiserver, tmp_path_factory, request):
                     lambda: all(f"last:{one}" in tried for one in keys),
                     "it pulls",
                     120,
-                    lambda: kubelet.log.read_text()[-3000:],
+                    seen=lambda: kubelet.log.read_text()[-3000:],
                 )
                 own_apiserver.request("DELETE", f"{OBJECTS}/pods?gracePeriodSeconds=0")
     return keys, dict(tried)

@@ -12,8 +12,8 @@ from modules.clients.kube import optional
 from tests.support.contracts.api_fixture import ApiFixture
 from tests.support.contracts.informer import leading
 from tests.support.fakes.jobs import a_job
-from tests.support.informer_account import ACCOUNT, RBAC, reached
-from tests.support.noderollouts import ROLLOUTS, manifest
+from tests.support.informer.account import ACCOUNT, RBAC, reached
+from tests.support.samples.noderollouts import ROLLOUTS, manifest
 from tests.support.servers.rollout_crd import install
 
 

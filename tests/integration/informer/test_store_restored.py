@@ -14,7 +14,7 @@ import pytest
 
 from modules.clients.kube.watch import Delays
 from tests.support.fakes.edges import names
-from tests.support.rollout import QUICK, RolloutEnvironment
+from tests.support.fleets.scripted_agents import QUICK, RolloutEnvironment
 from tests.support.servers.apiserver import ApiServer
 
 pytestmark = pytest.mark.exhaustive

@@ -9,7 +9,7 @@ import pytest
 
 from beehive_cli.demo.children import http_get
 from tests.support.fakes.edges import edge_node, names
-from tests.support.rollout import RolloutEnvironment
+from tests.support.fleets.scripted_agents import RolloutEnvironment
 
 NODES = names(int(os.environ.get("BEEHIVE_EDGES", "50")))
 OFFLINE_AFTER = 60 + len(NODES) // 40

@@ -18,10 +18,11 @@ from modules.edgehub.join import join
 from modules.informer import Config
 from modules.upgrader.config import Cloud
 from modules.upgrader.keadm.cloud_report import Identity, load_identity, post
-from tests.support.hub.loopback import edge, hub, until
+from tests.support.hub.loopback import edge, hub
 from tests.support.hub.mirror import download
 from tests.support.servers.images import installation_package
 from tests.support.servers.squid import PASSWORD, Squid
+from tests.support.tools.waiting import until
 
 VERSION = "v1.23.0"
 

@@ -10,7 +10,7 @@ import pytest
 from beehive.errors import RejectedError
 from beehive_cli.console.image.logins import find_login
 from shipping.toolchain import this_machine
-from tests.support.fleet import beehive
+from tests.support.fleets.real_agents import beehive
 from tests.support.servers.build import Published, build
 from tests.support.servers.registry import PASSWORD, USER, Registry
 from tests.support.servers.token_server import requiring_tokens

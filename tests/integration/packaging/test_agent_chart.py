@@ -11,7 +11,7 @@ from beehive.runtime import sections
 from modules.registry import MODULES
 from shipping.manifests import render
 from tests import TOP
-from tests.support.guides import fenced
+from tests.support.manual.guides import fenced
 from tests.support.servers.build import HELM
 
 ENABLED = ("--set=agent.enabled=true", "--set=hub.advertise={hub.example}")

@@ -10,9 +10,9 @@ import yaml
 
 from shipping.manifests import render
 from tests import TOP
-from tests.support import versions
 from tests.support.fakes.edges import names
-from tests.support.rollout import RolloutEnvironment
+from tests.support.fleets.scripted_agents import RolloutEnvironment
+from tests.support.servers import versions
 from tests.support.servers.build import HELM, KUBE_CONTROLLER_MANAGER
 from tests.support.servers.processes import Daemon
 

@@ -19,10 +19,11 @@ from tests.support.servers.apiserver import ApiServer
 from tests.support.servers.build import HELM
 from tests.support.servers.images import installation_package
 from tests.support.servers.operator import definition
-from tests.support.servers.processes import Daemon, free_ports, wait_until
+from tests.support.servers.processes import Daemon, free_ports
 from tests.support.servers.registry import Registry
 from tests.support.servers.shipped import Root, bare_root, unpacked
 from tests.support.servers.standins import standin
+from tests.support.tools.waiting import wait_until
 
 # The first test after a source change builds the tarball.
 pytestmark = [pytest.mark.exhaustive, pytest.mark.timeout(900)]
@@ -195,7 +196,7 @@ def edge(registry: Registry, tmp_path: Path) -> Iterator[Callable[[Pod, Pod], Ho
         token.write_text(leader.join_token())
         host.join(token)
         host.start_agent()
-        wait_until(lambda: connected(host), 60, "edge-1 is connected")
+        wait_until(lambda: connected(host), "edge-1 is connected", 60)
         return host
 
     yield joined
@@ -223,8 +224,8 @@ def test_deployment_runs_job_as_its_service_account(
     def behind_the_hub() -> list[str]:
         return server.kubectl("get", "pods", "-n", "kubeedge", "-l", chosen, "-o", "name").split()
 
-    wait_until(lambda: behind_the_hub() == ["pod/beehive-1"], 30, "the first is behind the hub's Service, alone")
-    wait_until(lambda: first.probe("readinessProbe") and second.probe("readinessProbe"), 30, "both are ready")
+    wait_until(lambda: behind_the_hub() == ["pod/beehive-1"], "the first is behind the hub's Service, alone", 30)
+    wait_until(lambda: first.probe("readinessProbe") and second.probe("readinessProbe"), "both are ready", 30)
     host = edge(first, second)
     labels = {"node-role.kubernetes.io/edge": ""}
     server.apply({"apiVersion": "v1", "kind": "Node", "metadata": {"name": "edge-1", "labels": labels}})
@@ -241,9 +242,9 @@ def test_deployment_runs_job_as_its_service_account(
         status = json.loads(server.kubectl("get", "nuj", "north", "-o", "json")).get("status", {})
         return any(one.get("actionFlow") for one in status.get("nodeStatus", []))
 
-    wait_until(under_way, 60, "the first steps are reported")
+    wait_until(under_way, "the first steps are reported", 60)
     first.process.kill()
-    wait_until(lambda: behind_the_hub() == ["pod/beehive-2"], 30, "the second has taken its place, alone")
+    wait_until(lambda: behind_the_hub() == ["pod/beehive-2"], "the second has taken its place, alone", 30)
     server.kubectl("wait", "--for=condition=Complete", "nuj/north", "--timeout=90s")
     assert host.starts() == [OLD, NEW]
     assert NEW in host.reported_version()

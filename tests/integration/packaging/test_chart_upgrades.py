@@ -14,10 +14,10 @@ from modules.edgehub.join import join
 from shipping.manifests import CHART
 from tests import TOP
 from tests.compat.released import LATER, Released
-from tests.support import versions
-from tests.support.installed_chart import OWN, add_pod, helm, helm_install
+from tests.support.fleets.installed_chart import OWN, add_pod, helm, helm_install
+from tests.support.servers import versions
 from tests.support.servers.build import HELM, HELM_4
-from tests.support.servers.processes import wait_until
+from tests.support.tools.waiting import wait_until
 
 pytestmark = pytest.mark.timeout(600)
 EXHAUSTIVE = pytest.mark.exhaustive
@@ -25,7 +25,7 @@ UPGRADE = ("upgrade", "beehive", str(CHART), "--reset-then-reuse-values")
 HOOKS = ("validatingwebhookconfiguration", "mutatingwebhookconfiguration")
 
 
-class Site:
+class HelmRelease:
     def __init__(self, server, directory, program):
         self.server, self.directory, self.program, self.replicas = server, directory, program, []
 
@@ -53,8 +53,8 @@ class Site:
         cloud.wait_until_ready(120)
         wait_until(
             lambda: all("caBundle" in one["clientConfig"] for one in self.webhooks()),
-            60,
             "it has registered",
+            60,
             pause=0.5,
         )
         return cloud
@@ -65,14 +65,14 @@ class Site:
     def serves(self, cloud):
         """Wait until only this replica has the leader label, and let a host join it."""
         name = cloud.directory.name
-        wait_until(lambda: self.leaders() == [name], 60, f"{name} has the label", pause=0.5)
-        wait_until(lambda: "accepting nodes" in cloud.log.read_text(), 60, "its hub is open")
+        wait_until(lambda: self.leaders() == [name], f"{name} has the label", 60, pause=0.5)
+        wait_until(lambda: "accepting nodes" in cloud.log.read_text(), "its hub is open", 60)
         asyncio.run(join(f"https://127.0.0.1:{cloud.https_port}", cloud.join_token(), name, cloud.directory / "pki"))
 
 
 @pytest.fixture(params=[pytest.param(HELM, marks=EXHAUSTIVE), HELM_4], ids=["helm3", "helm4"])
 def site(request, own_apiserver, tmp_path):
-    made = Site(own_apiserver, tmp_path, request.param)
+    made = HelmRelease(own_apiserver, tmp_path, request.param)
     yield made
     for cloud in made.replicas:
         cloud.end()
@@ -91,7 +91,7 @@ def test_release_is_upgraded_in_place_and_rolled_back(site, release, tmp_path):
     after = site.webhooks()
     assert [one["clientConfig"] for one in after] == [one["clientConfig"] for one in before]
     if release.version in ("0.2.0", "0.3.0"):
-        wait_until(lambda: "cannot watch Secrets" in first.log.read_text(), 60, "the right is gone")
+        wait_until(lambda: "cannot watch Secrets" in first.log.read_text(), "the right is gone", 60)
     first.wait_until_ready()
     restarted = site.start("restarted", old.beehive)
     first.end()
@@ -121,8 +121,8 @@ def test_helm_keeps_what_the_controller_and_the_autoscaler_write(site):
     add_pod(site.server, "stranger", "edge-1", labels={"beehive/role": "leader"})
     cloud = site.start("cloud", COMMAND, "--set", "cloudhub.secrets.ca=casecret")
     labelled = ["cloud", "stranger"] if versions.HAS_POLICIES else ["cloud"]  # A policy protects the other Pod.
-    wait_until(lambda: site.leaders() == labelled, 60, "another's Pod is no obstacle", pause=0.5)
-    wait_until(lambda: "accepting nodes" in cloud.log.read_text(), 60, "the hub has its renamed CA")
+    wait_until(lambda: site.leaders() == labelled, "another's Pod is no obstacle", 60, pause=0.5)
+    wait_until(lambda: "accepting nodes" in cloud.log.read_text(), "the hub has its renamed CA", 60)
     assert "forbidden" not in cloud.log.read_text()
     cloud.end()
     registered, nats = site.webhooks(), site.get("statefulset", "beehive-nats")["spec"]

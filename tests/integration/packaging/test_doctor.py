@@ -14,10 +14,10 @@ import yaml
 
 from beehive_cli.demo.children import COMMAND
 from shipping.manifests import INSTALL
-from tests.support.installed_chart import OWN, add_pod, cloud_with_the_charts_permissions, helm_install
+from tests.support.fleets.installed_chart import OWN, add_pod, cloud_with_the_charts_permissions, helm_install
 from tests.support.servers.apiserver import ApiServer
 from tests.support.servers.build import KUBECTL, OLD_KUBE_APISERVER, POLICY_APISERVER
-from tests.support.servers.processes import wait_until
+from tests.support.tools.waiting import wait_until
 
 JOB = {"apiVersion": "operations.kubeedge.io/v1alpha2", "kind": "NodeUpgradeJob"}
 EDGE = {"node-role.kubernetes.io/edge": ""}
@@ -122,7 +122,7 @@ def installed(tmp_path_factory):
         cleanup.callback(cloud.end)
         cloud.start()
         cloud.wait_until_ready(120)
-        wait_until(lambda: "accepting nodes" in cloud.log.read_text(), 120, "the hub is open")
+        wait_until(lambda: "accepting nodes" in cloud.log.read_text(), "the hub is open", 120)
         add_pod(server, "leader", "cloud-1", "beehive", labels={**labels_of("cloud"), "beehive/role": "leader"})
         set_status(server, "pod", "leader", READY)
         set_status(server, "deploy", "beehive", {"replicas": 2, "readyReplicas": 2})
@@ -154,7 +154,7 @@ def test_problems_of_the_fleet_are_named_and_bundled_without_secrets(installed, 
         {**JOB, "metadata": {"name": "paused"}, "spec": spec},
         {**JOB, "metadata": {"name": "drains"}, "spec": {**spec, "drain": {}, **pinned}},
     )
-    wait_until(lambda: "paused" in server.kubectl("get", "events"), 60, "the job has an Event", pause=0.5)
+    wait_until(lambda: "paused" in server.kubectl("get", "events"), "the job has an Event", 60, pause=0.5)
     token, bundle = cloud.join_token(), tmp_path / "bundle.tar.gz"
 
     found = doctor(server, "--bundle", str(bundle))

@@ -13,11 +13,11 @@ import pytest
 
 from beehive.api.crd import NAME as CRD
 from tests import VERSION
-from tests.support import versions
+from tests.support.manual.typed_docs import blocks
+from tests.support.servers import versions
 from tests.support.servers.apiserver import ApiServer
 from tests.support.servers.build import HELM, KUBECTL
 from tests.support.servers.shipped import TOP
-from tests.support.typed_docs import blocks
 
 
 class Shell:

@@ -14,7 +14,7 @@ from pathlib import Path
 import hdiffpatch
 import pytest
 
-from beehive_cli.demo.children import Child, wait_until
+from beehive_cli.demo.children import Child
 from beehive_cli.demo.cluster import Cluster, running
 from beehive_cli.demo.hosts import Host
 from shipping.toolchain import GLIBC, PYTHON, Toolchain, this_machine
@@ -23,6 +23,7 @@ from tests.support.servers.images import OciLayout, installation_package
 from tests.support.servers.old_linux import emulating_arm64, oldest_root
 from tests.support.servers.shipped import NATIVE, Root, bare_root, edge_file, package_in, toolchain_directory
 from tests.support.servers.standins import edgecore
+from tests.support.tools.waiting import wait_until
 
 pytestmark = pytest.mark.timeout(900)  # the first test after a source change runs the build
 OLD, NEW = "v1.22.0", "v1.23.0"
@@ -99,7 +100,7 @@ def test_agent_joins_and_connects_with_the_oldest_c_library(cluster: Cluster, tm
     pairs = (f"{name}={value}" for name, value in environment.items())
     agent = Child("the agent", ("env", "-i", *pairs, *command), tmp_path / "agent.log")
     try:
-        wait_until(lambda: is_connected(cluster), 120, "The agent's connection", agent)
+        wait_until(lambda: is_connected(cluster), "The agent's connection", 120, agent)
     finally:
         agent.end()
 
@@ -198,12 +199,12 @@ def test_arm64_agent_rolls_back_a_failed_upgrade_and_then_upgrades(cluster: Clus
 
     def outcome(job: str) -> tuple[str, str]:
         cluster.create_job(job, {"version": NEW, "nodeNames": ["edge-7"], "timeoutSeconds": 600})
-        wait_until(lambda: cluster.job(job).status.completion_time, 400, f"The end of job {job}", agent)
+        wait_until(lambda: cluster.job(job).status.completion_time, f"The end of job {job}", 400, agent)
         (entry,) = cluster.job(job).status.node_status or ()
         return entry.phase, entry.reason_code or ""
 
     try:
-        wait_until(lambda: is_connected(cluster), 300, "The agent's connection", agent)
+        wait_until(lambda: is_connected(cluster), "The agent's connection", 300, agent)
         assert outcome("rejected") == ("Failure", "RolledBack"), cluster.job("rejected").status
         assert host.starts() == [OLD, OLD]
         config.write_text(config.read_text().replace("PodHostIPs: true", ""))

@@ -14,14 +14,15 @@ import yaml
 from beehive.api.crd import crd
 from shipping.toolchain import ARCHITECTURES
 from tests import VERSION
+from tests.support.manual.typed_docs import blocks
 from tests.support.servers.apiserver import ApiServer
 from tests.support.servers.buildah import Buildah
 from tests.support.servers.old_linux import emulating_arm64, oldest_root
-from tests.support.servers.processes import Daemon, wait_until, with_free_ports
+from tests.support.servers.processes import Daemon, with_free_ports
 from tests.support.servers.registry import Registry
 from tests.support.servers.shipped import TOP, Root, bare_root, copy_source, edge_file, tarball
 from tests.support.servers.standins import standin
-from tests.support.typed_docs import blocks
+from tests.support.tools.waiting import wait_until
 
 SIZE_LIMIT = 90e6
 PACKAGE_LIMIT = 105e6
@@ -119,7 +120,7 @@ def test_image_serves_with_read_only_root_and_shipped_rbac(
     settings = with_free_ports(start, 4)
     daemon = started[-1]
     try:
-        wait_until(lambda: "[+] informer ready" in ready(settings).stdout, 30, "the health check says what is ready")
+        wait_until(lambda: "[+] informer ready" in ready(settings).stdout, "the health check says what is ready", 30)
         lease = json.loads(cluster.kubectl("get", "lease", "image", "-n", "kubeedge", "-o", "json"))
         assert lease["spec"]["holderIdentity"]
         status = Path(f"/proc/{daemon.pid}/status").read_text()

@@ -10,11 +10,11 @@ import pytest
 
 from beehive.api.crd import NAME as CRD
 from beehive.api.crd import crd
-from beehive_cli.demo.children import wait_until
 from beehive_cli.demo.cloud import Cloud
 from tests import TOP
 from tests.support.servers.apiserver import ApiServer
 from tests.support.servers.build import KUBECTL
+from tests.support.tools.waiting import wait_until
 
 RBAC = TOP / "configs" / "rbac.yaml"
 BEEHIVE = Path(sys.executable).with_name("beehive")
@@ -173,7 +173,7 @@ def test_second_controller_is_reported(person: Person, tmp_path: Path) -> None:
         words = ("--version", "v1.23.0", "--nodes", "west-1", "--on-offline", "Wait", "--yes")
         made = person.job("create", "north", *words)
         assert made.returncode == 0, made.stderr
-        wait_until(lambda: "InProgress" in person.job("get", "north").stdout, 30, "Beehive has begun")
+        wait_until(lambda: "InProgress" in person.job("get", "north").stdout, "Beehive has begun", 30)
         assert "[!] informer" not in cloud.readyz()
         assert "Warning:" not in person.job("describe", "north").stdout
         status = {"status": {"waiting": "somebody else's words"}}
@@ -181,7 +181,7 @@ def test_second_controller_is_reported(person: Person, tmp_path: Path) -> None:
             "patch", "nuj", "north", "--subresource=status", "--type=merge", "--field-manager=cloudcore", "-p",
             json.dumps(status),
         )  # fmt: skip
-        wait_until(lambda: "[!] informer cloudcore also writes the status" in cloud.readyz(), 20, "the warning")
+        wait_until(lambda: "[!] informer cloudcore also writes the status" in cloud.readyz(), "the warning", 20)
         assert cloud.readyz().endswith("\nready\n"), "a warning only"
         description = person.job("describe", "north").stdout
         assert "Warning: cloudcore also writes the status of job north; the two controllers" in description
@@ -190,7 +190,7 @@ def test_second_controller_is_reported(person: Person, tmp_path: Path) -> None:
             found: str = server.kubectl("get", "events", "--field-selector", "reason=AnotherController", "-o", "json")
             return found
 
-        wait_until(lambda: "cloudcore also writes" in events(), 20, "the Event on the job")
+        wait_until(lambda: "cloudcore also writes" in events(), "the Event on the job", 20)
         (event,) = json.loads(events())["items"]
         assert (event["involvedObject"]["kind"], event["type"]) == ("NodeUpgradeJob", "Warning")
         log_output = person.job("logs", "north").stdout

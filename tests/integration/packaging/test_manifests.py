@@ -21,10 +21,10 @@ from modules.etcdmanager.distributions import DISTRIBUTIONS
 from modules.informer.leader_label import LABEL, LEADER
 from modules.registry import MODULES
 from shipping.manifests import CHART, INSTALL, KUSTOMIZED, POLICIES, install, kustomized, policies, render
-from tests.support import versions
+from tests.support.servers import versions
 from tests.support.servers.apiserver import ApiServer
 from tests.support.servers.build import HELM, KUBECTL
-from tests.support.servers.processes import wait_until
+from tests.support.tools.waiting import wait_until
 
 TOP = CHART.parents[2]
 Object = dict[str, Any]
@@ -286,7 +286,7 @@ def test_viewers_can_read_jobs_and_only_operators_can_change_them(
         asked = cluster.kubectl_result("auth", "can-i", verb, what, f"--as=beehive-{who}", *more)
         return asked.stdout.strip() == "yes"
 
-    wait_until(lambda: may("operator", "create", "nodeupgradejobs.operations.kubeedge.io"), 20, "the role counts")
+    wait_until(lambda: may("operator", "create", "nodeupgradejobs.operations.kubeedge.io"), "the role counts", 20)
     jobs = "nodeupgradejobs.operations.kubeedge.io"
     assert may("viewer", "list", jobs)
     assert not any(may("viewer", verb, jobs) for verb in ("create", "patch", "update", "delete"))
@@ -430,12 +430,12 @@ def test_only_leader_pod_is_labelled(cluster: ApiServer, clouds: Callable[[str],
         return cluster.kubectl("get", "pods", "-n", "kubeedge", "-l", selector, "-o", "name").strip()
 
     first = clouds("beehive-1")
-    wait_until(lambda: leaders() == "pod/beehive-1", 10, "the first has the label")
+    wait_until(lambda: leaders() == "pod/beehive-1", "the first has the label", 10)
     clouds("beehive-2")
     assert leaders() == "pod/beehive-1", "a standby changes nothing"
     assert first.process is not None
     first.process.kill()
-    wait_until(lambda: leaders() == "pod/beehive-2", 15, "the second has the label, and the dead one has it no more")
+    wait_until(lambda: leaders() == "pod/beehive-2", "the second has the label, and the dead one has it no more", 15)
 
 
 def test_hubs_have_their_own_settings_certificate_and_no_token(rendered: Callable[..., list[Object]]) -> None:

@@ -26,8 +26,9 @@ from modules.registry import MODULES
 from tests import TOP
 from tests.support.docgen.pages import declared, names
 from tests.support.servers.etcd import EtcdCluster
-from tests.support.servers.processes import wait_until, with_free_ports
+from tests.support.servers.processes import with_free_ports
 from tests.support.servers.prometheus import Prometheus
+from tests.support.tools.waiting import wait_until
 
 pytestmark = pytest.mark.timeout(400)
 ALERTS = TOP / "configs" / "prometheus" / "alerts.yaml"
@@ -71,23 +72,23 @@ def prometheus(runner: ScenarioRunner, tmp_path_factory: pytest.TempPathFactory)
     targets = {"beehive": [admin(runner.cluster.cloud.directory / "data")], "beehive-edge": [admin(edge)]}
     server = with_free_ports(lambda ports: Prometheus(directory, ports[0], targets, ALERTS), 1)
     try:
-        wait_until(lambda: server.query("beehive_lease_held == 1"), 20, "a scrape")
+        wait_until(lambda: server.query("beehive_lease_held == 1"), "a scrape", 20)
         runner.run(lambda job, seconds: None)
         suspended = {"version": "v1.24.0", "nodeNames": ["edge-1"], "suspend": True}
         runner.cluster.create_job("waits", suspended)
         runner.cluster.create_rollout("waits", {"selector": {}, "template": {"version": "v1.24.0"}, "suspend": True})
-        wait_until(lambda: server.query('beehive_rollout_nodes{state="pending"} == 2'), 60, "the rollout is scraped")
-        wait_until(lambda: server.query('beehive_rollouts{phase="Suspended"} == 1'), 60, "its phase is scraped")
-        wait_until(lambda: server.query('beehive_nodes{reason="RolledBack"} == 1'), 20, "the outcome is scraped")
-        wait_until(lambda: server.query('beehive_job_budget_left{nodeupgradejob="waits"}'), 20, "an open job")
+        wait_until(lambda: server.query('beehive_rollout_nodes{state="pending"} == 2'), "the rollout is scraped", 60)
+        wait_until(lambda: server.query('beehive_rollouts{phase="Suspended"} == 1'), "its phase is scraped", 60)
+        wait_until(lambda: server.query('beehive_nodes{reason="RolledBack"} == 1'), "the outcome is scraped", 20)
+        wait_until(lambda: server.query('beehive_job_budget_left{nodeupgradejob="waits"}'), "an open job", 20)
         runner.cluster.set_version("edge-2", "v1.21.0")
         wait_until(
             lambda: server.query('beehive_target_nodes{target="edgecore",version="v1.21.0"}'),
-            90,
             "the inventory is scraped",
+            90,
         )
         ended = time.time()  # the two targets are scraped at different moments
-        wait_until(lambda: len(server.query(f"timestamp(up) > {ended} and up == 1")) == 2, 60, "two later scrapes")
+        wait_until(lambda: len(server.query(f"timestamp(up) > {ended} and up == 1")) == 2, "two later scrapes", 60)
         yield server
     finally:
         server.process.stop()
@@ -124,7 +125,7 @@ def test_metric_values_match_scenario(prometheus: Prometheus) -> None:
     assert value('beehive_nodes{phase="Failure",reason="RolledBack",job="beehive"}') == 1
     assert value('beehive_jobs{phase="Failure",job="beehive"}') == 1
     assert value("beehive_jobs_suspended") == 1
-    wait_until(lambda: prometheus.query('ALERTS{alertname="BeehiveJobFailed",name="demo"}'), 120, "the job's alert")
+    wait_until(lambda: prometheus.query('ALERTS{alertname="BeehiveJobFailed",name="demo"}'), "the job's alert", 120)
     assert value('sum(beehive_step_seconds_count{step="Upgrade"})') == 2
     assert value('beehive_step_seconds_count{step="Upgrade",result="ok"}') == 1
     assert 0 < value('beehive_step_seconds_sum{step="Upgrade",result="ok"}') < 60
@@ -137,7 +138,7 @@ def test_metric_values_match_scenario(prometheus: Prometheus) -> None:
     assert 86400 < value('beehive_certificate_expiry_seconds{certificate="webhook"}') < 400 * 86400
     assert value('beehive_certificate_expiry_seconds{certificate="webhook_ca"}') > 10 * 365 * 86400
     assert value("beehive_edge_connected") == 1
-    wait_until(lambda: value("beehive_edge_reports_pending") == 0, 90, "no report is pending")
+    wait_until(lambda: value("beehive_edge_reports_pending") == 0, "no report is pending", 90)
     assert value('beehive_job_nodes{nodeupgradejob="waits",phase="Pending"}') == 1
     assert value(f'beehive_target_nodes{{target="edgecore",version="{OLD}"}}') == 1
     assert value('beehive_api_request_seconds_count{verb="patch"}') > 3
@@ -163,8 +164,8 @@ def test_rejected_connections_are_counted_by_reason(prometheus: Prometheus, runn
         return prometheus.value(f'beehive_handshakes_refused_total{{reason="{reason}"}}')
 
     assert prometheus.value("sum(beehive_handshakes_refused_total)") == 0
-    wait_until(lambda: knock("no_certificate") > 0, 30, "somebody without a certificate is counted")
-    wait_until(lambda: knock("other", b"GET / HTTP/1.1\r\n\r\n") > 0, 30, "somebody without TLS is counted")
+    wait_until(lambda: knock("no_certificate") > 0, "somebody without a certificate is counted", 30)
+    wait_until(lambda: knock("other", b"GET / HTTP/1.1\r\n\r\n") > 0, "somebody without TLS is counted", 30)
     assert prometheus.value('beehive_connected_nodes{peer="beehive"}') == 2
 
 
@@ -172,7 +173,7 @@ def test_prometheus_loads_rules_without_errors(prometheus: Prometheus) -> None:
     def rules() -> list[Any]:
         return [rule for group in prometheus.ask("rules")["groups"] for rule in group["rules"]]
 
-    wait_until(lambda: all(rule["health"] == "ok" for rule in rules()), 20, "every rule is evaluated")
+    wait_until(lambda: all(rule["health"] == "ok" for rule in rules()), "every rule is evaluated", 20)
     used = set(re.findall(r"beehive_[a-z_]+", " ".join(rule["query"] for rule in rules())))
     assert used <= {name for metric in (*metrics("cloud"), *metrics("hub")) for name in names(metric)}
     firing = {rule["name"] for rule in rules() if rule["state"] == "firing"}

@@ -6,7 +6,7 @@ import subprocess
 from re import _parser
 
 from tests.support.hosts import python
-from tests.support.patterns import all_uses, example
+from tests.support.tools.patterns import all_uses, example
 
 TEXTS_PER_PATTERN = 500
 PRINT_MATCHES = """

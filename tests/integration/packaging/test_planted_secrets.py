@@ -15,13 +15,13 @@ import httpx
 import pytest
 
 from beehive.api.nodeupgradejob import DEFAULT_IMAGE
-from beehive_cli.demo.children import wait_until
 from beehive_cli.demo.cloud import reserved_port
 from beehive_cli.demo.hosts import CONFIG, EXECUTABLE, Host
 from beehive_cli.demo.images import write_layout
 from beehive_cli.root import run
 from tests import TOP
-from tests.support.fleet import NEW, OLD, Fleet
+from tests.support.fleets.real_agents import NEW, OLD, Fleet
+from tests.support.tools.waiting import wait_until
 
 pytestmark = pytest.mark.timeout(600)
 
@@ -101,7 +101,7 @@ class Planted:
         (directory / "join.token").write_text(cloud.join_token())
         host.join(directory / "join.token")
         host.start_agent()
-        wait_until(host.is_connected, 120, "The agent's connection", host.agent)
+        wait_until(host.is_connected, "The agent's connection", 120, host.agent)
         self.ask("POST", "/trace?on")
 
     def _add_pull_secret(self):
@@ -144,7 +144,7 @@ class Planted:
             self.read[f"{kind} status"] += json.dumps(status)
             return status.get("completionTime") and status
 
-        status = wait_until(ended, 120, f"The end of {name}")
+        status = wait_until(ended, f"The end of {name}", 120)
         entry = (status.get("nodeStatus") or [status])[0]
         return entry.get("reasonCode") or entry["phase"]
 

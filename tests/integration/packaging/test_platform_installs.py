@@ -10,13 +10,14 @@ import subprocess
 import pytest
 import yaml
 
-from beehive_cli.demo.children import http_get, wait_until
+from beehive_cli.demo.children import http_get
 from shipping.manifests import CHART, POLICIES
 from tests import TOP
-from tests.support.fleet import NEW, OLD
-from tests.support.noderollouts import ROLLOUTS, manifest
-from tests.support.platform_site import Site, blocks
+from tests.support.fleets.platform_installation import PlatformInstallation, blocks
+from tests.support.fleets.real_agents import NEW, OLD
+from tests.support.samples.noderollouts import ROLLOUTS, manifest
 from tests.support.servers.build import HELM, KUBECTL
+from tests.support.tools.waiting import wait_until
 
 pytestmark = [pytest.mark.timeout(900), pytest.mark.usefixtures("_programs", "own_network")]
 EXHAUSTIVE = pytest.mark.exhaustive
@@ -39,7 +40,7 @@ def test_installation_upgrades_and_revokes_without_drift(tmp_path, tool, release
         "separate hubs": {"hub": {**hub, "replicas": 1}, "nats": {"servers": ["127.0.0.1:4222"]}},
         "skipCrds": {"crds": {"enabled": True}},
     }.get(variant, {})
-    with Site(tmp_path / "site", namespace, address) as site:
+    with PlatformInstallation(tmp_path / "site", namespace, address) as site:
         site.sync(tool, release, values)
         site.route_webhook()
         site.start(separate=variant == "separate hubs")
@@ -67,14 +68,14 @@ def test_installation_upgrades_and_revokes_without_drift(tmp_path, tool, release
 
 @pytest.mark.exhaustive
 def test_firewall_before_the_webhooks_stops_no_rollout_and_is_named(tmp_path):
-    with Site(tmp_path / "site", "platform") as site:
+    with PlatformInstallation(tmp_path / "site", "platform") as site:
         site.sync("helm", "fleet", LOCAL)
         site.enter_context(socket.create_server((site.webhook_service()[0], 443)))  # It never responds.
         site.start()
         host = site.add_host("edge-1", site)
         stages = [{"name": "all", "soakSeconds": 3600}]
         site.server.apply(manifest(stages=stages))
-        wait_until(lambda: host.starts() == [OLD, NEW], 300, "The upgrade")
+        wait_until(lambda: host.starts() == [OLD, NEW], "The upgrade", 300)
 
         def calls():
             metrics = site.server.request("GET", "/metrics").body.decode()
@@ -102,12 +103,14 @@ def test_doctor_tries_what_no_object_shows(tmp_path):
     plugin = {"name": "PodSecurity", "configuration": {**defaults, "defaults": {"enforce": "restricted"}}}
     admission = {"apiVersion": "apiserver.config.k8s.io/v1", "kind": "AdmissionConfiguration", "plugins": [plugin]}
     (file := tmp_path / "admission.yaml").write_text(yaml.safe_dump(admission))
-    with Site(tmp_path / "site", "platform", flags=(f"--admission-control-config-file={file}",)) as site:
+    with PlatformInstallation(
+        tmp_path / "site", "platform", flags=(f"--admission-control-config-file={file}",)
+    ) as site:
         values = {**LOCAL, "enabled": True, "agent": {"enabled": True}, "webhook": {"enabled": False}}
         site.sync("helm", "stack", {"beehive": values}, parent)
         site.kubectl("apply", "--server-side", "--force-conflicts", "-f", str(POLICIES))
         site.kubectl("delete", "clusterrolebinding", "beehive-pod-join")
-        wait_until(lambda: "does not stop system:serviceaccount:platform:" in str(site.complaints()), 120, "The limits")
+        wait_until(lambda: "does not stop system:serviceaccount:platform:" in str(site.complaints()), "The limits", 120)
         found = site.complaints()
         assert "agent.enabled=true below beehive, and apply or sync the release stack again" in str(found)
         (pods,) = (one for one in found if one.startswith("pods: "))
@@ -126,7 +129,7 @@ def test_guide_recovers_from_a_lost_cluster(tmp_path):
     save, restore = blocks("lost-cluster.md", "sh")
     (tmp_path / "configs").symlink_to(TOP / "configs")
     with contextlib.ExitStack() as hosts:
-        with Site(tmp_path / "lost", "kubeedge") as site:
+        with PlatformInstallation(tmp_path / "lost", "kubeedge") as site:
             site.sync("helm", "beehive", LOCAL)
             site.route_webhook()
             site.start()
@@ -134,12 +137,12 @@ def test_guide_recovers_from_a_lost_cluster(tmp_path):
             site.upgrade(good)
             site.revoke(stolen)
             type_in(site, save)
-        with Site(tmp_path / "new", "kubeedge") as site:
+        with PlatformInstallation(tmp_path / "new", "kubeedge") as site:
             type_in(site, restore)
             site.route_webhook()
             site.add_node("good")
             site.start()
-            wait_until(good.is_connected, 120, "The host's return")
-            wait_until(lambda: "its certificate was revoked" in site.hub.log.read_text(), 120, "The refusal")
+            wait_until(good.is_connected, "The host's return", 120)
+            wait_until(lambda: "its certificate was revoked" in site.hub.log.read_text(), "The refusal", 120)
             site.kubectl("wait", "--for=condition=Suspended", "nuj/first", "--timeout=80s")
             assert (good.starts(), stolen.is_connected()) == ([OLD, NEW], False)

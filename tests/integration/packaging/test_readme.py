@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.fleet import TOP
+from tests.support.fleets.real_agents import TOP
 from tests.support.servers.apiserver import ApiServer, remove_directory
 from tests.support.servers.build import KUBECTL
 

@@ -11,11 +11,12 @@ from typing import Any
 import httpx
 import pytest
 
-from beehive_cli.demo.children import COMMAND, command, wait_until
+from beehive_cli.demo.children import COMMAND, command
 from beehive_cli.demo.cluster import NAMESPACE, Cluster, running
 from beehive_cli.demo.runner import ScenarioRunner
 from beehive_cli.demo.scenarios import SCENARIOS
 from tests.support.servers.secret_leaks import leaked_secrets, secrets
+from tests.support.tools.waiting import wait_until
 
 
 def test_a_secret_in_a_log_would_be_found(tmp_path: Path) -> None:
@@ -108,7 +109,7 @@ def test_wrong_token_is_rejected_without_being_echoed(played: tuple[Path, Cluste
     )
     assert done.returncode != 0
     log = directory / "cloud" / "cloud.log"
-    wait_until(log.exists, 30, "the cloud's log")
+    wait_until(log.exists, "the cloud's log", 30)
     for text in (done.stdout, done.stderr, log.read_text()):
         assert deviations not in text
         assert deviations.rpartition(".")[2] not in text

@@ -17,9 +17,9 @@ from beehive_cli.demo.cluster import Cluster, running
 from shipping.contents import EXCLUDED, FULL
 from shipping.inventory import may_be_shipped
 from shipping.packing import TOOL
-from tests.support.archives import extract
 from tests.support.fakes.webhook import webhook
 from tests.support.servers.shipped import TOP, Root, bare_root, copy_source, edge_file, tarball, toolchain_directory
+from tests.support.tools.archives import extract
 
 SIZE_LIMIT = 45e6
 """It has about 45 MB. The limit catches a dependency that is added by accident; the file for hosts has its own."""

@@ -10,10 +10,10 @@ import pytest
 from beehive_cli.root import run
 from modules.clients.kube.client import JSON, JSON_PATCH, MERGE_PATCH
 from tests import TOP
-from tests.support.installed_chart import OWN, add_pod, helm_install
+from tests.support.fleets.installed_chart import OWN, add_pod, helm_install
 from tests.support.servers.apiserver import ApiServer
 from tests.support.servers.build import POLICY_APISERVER
-from tests.support.servers.processes import wait_until
+from tests.support.tools.waiting import wait_until
 
 
 class Call(NamedTuple):
@@ -276,7 +276,7 @@ def expanded(text):
     return found
 
 
-class Site:
+class InstalledAccounts:
     def __init__(self, server, directory):
         self.server, self.directory, self.tokens = server, directory, {}
 
@@ -319,7 +319,7 @@ def server(_programs, tmp_path_factory):
 
 @pytest.fixture(scope="module")
 def site(server, tmp_path_factory):
-    made = Site(server, tmp_path_factory.mktemp("helm"))
+    made = InstalledAccounts(server, tmp_path_factory.mktemp("helm"))
     server.kubectl("create", "namespace", "shop")
     made.install(*OPTIONAL.keys())
     for call in (
@@ -341,7 +341,7 @@ def site(server, tmp_path_factory):
     add_pod(server, "cloud", "cloud-1", "beehive")
     add_pod(server, "installer", "edge")
     add_pod(server, "one", "edge", "default", namespace="shop")
-    wait_until(lambda: not made.allows("beehive", *annotate(WEBHOOKS[0])), 60, "the last policy is in effect")
+    wait_until(lambda: not made.allows("beehive", *annotate(WEBHOOKS[0])), "the last policy is in effect", 60)
     return made
 
 
@@ -349,7 +349,7 @@ def site(server, tmp_path_factory):
 def reinstall(site):
     yield site.install
     site.install(*OPTIONAL.keys())
-    wait_until(lambda: site.allows("beehive", *create(SECRETS, "beehive-revoked")), 60, "the policy is restored")
+    wait_until(lambda: site.allows("beehive", *create(SECRETS, "beehive-revoked")), "the policy is restored", 60)
 
 
 @pytest.mark.parametrize(("account", "allowed", "sentence"), list(table()))
@@ -396,7 +396,7 @@ def test_renamed_secrets_replace_the_default_names(site, reinstall):
         .replace("beehive-revoked", "gone")
     )
     assert site.permissions("beehive") == expanded(renamed)
-    wait_until(lambda: site.allows("beehive", *create(SECRETS, "gone")), 60, "the policy has the new name")
+    wait_until(lambda: site.allows("beehive", *create(SECRETS, "gone")), "the policy has the new name", 60)
     assert not site.allows("beehive", *create(SECRETS, "beehive-revoked"))
 
 

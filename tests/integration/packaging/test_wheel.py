@@ -11,8 +11,8 @@ import pytest
 
 from beehive.api.nodeupgradejob import API_VERSION
 from tests import TOP
-from tests.support.guides import titled
-from tests.support.servers.processes import wait_until
+from tests.support.manual.guides import titled
+from tests.support.tools.waiting import wait_until
 
 
 def run(*command, cwd):
@@ -68,7 +68,7 @@ def test_module_of_ones_own_has_settings_and_hears_only_of_new_ends(python, own_
     with subprocess.Popen(command, cwd=tmp_path, stdout=subprocess.PIPE, text=True) as cloud:
         try:
             wait_until(
-                lambda: server.get("/apis/coordination.k8s.io/v1/namespaces/kubeedge/leases")["items"], 60, "a leader"
+                lambda: server.get("/apis/coordination.k8s.io/v1/namespaces/kubeedge/leases")["items"], "a leader", 60
             )
             end("new")
             assert cloud.stdout.readline() == "done new Completed\n"

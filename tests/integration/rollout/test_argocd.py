@@ -9,8 +9,8 @@ import yaml
 from beehive.api.noderollout import GROUP, KIND
 from beehive_cli.console.rollout import actions
 from tests import TOP
-from tests.support.noderollouts import REST
-from tests.support.rollout_simulation import Simulation
+from tests.support.rollouts.simulation import RolloutSimulation
+from tests.support.samples.noderollouts import REST
 
 SCRIPT = yaml.safe_load((TOP / "configs/argocd/health.yaml").read_text())["data"][
     f"resource.customizations.health.{GROUP}_{KIND}"
@@ -33,7 +33,7 @@ def health(rollout):
 
 
 def test_health_follows_the_statuses_that_the_controller_writes():
-    sim = Simulation(3)
+    sim = RolloutSimulation(3)
     sim.apply(stages=[{"name": "canary", "size": 1, "approval": "Manual"}, REST])
     assert health(sim.rollout) == "Progressing"
     sim.turn()

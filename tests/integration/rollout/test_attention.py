@@ -7,9 +7,9 @@ import pytest
 
 from beehive.environment import rfc3339
 from tests import TOP
-from tests.support.fleet import Fleet, beehive
-from tests.support.noderollouts import manifest
-from tests.support.servers.processes import wait_until
+from tests.support.fleets.real_agents import Fleet, beehive
+from tests.support.samples.noderollouts import manifest
+from tests.support.tools.waiting import wait_until
 
 pytestmark = [pytest.mark.timeout(600), pytest.mark.exhaustive]
 
@@ -24,7 +24,7 @@ def test_failed_job_and_standing_rollout_are_marked(own_apiserver, registry, sta
 
     def await_status(subject, path, value):
         wait_until(
-            lambda: server.kubectl("get", subject, "-o", f"jsonpath={{.status.{path}}}") == value, 200, value, pause=2
+            lambda: server.kubectl("get", subject, "-o", f"jsonpath={{.status.{path}}}") == value, value, 200, pause=2
         )
 
     reason = 'conditions[?(@.type=="NeedsAttention")].reason'

@@ -7,10 +7,10 @@ import pytest
 
 from beehive_cli.demo.children import COMMAND
 from tests import TOP
-from tests.support.mixed_versions import run
-from tests.support.promql import QUERIES
-from tests.support.servers.processes import wait_until
+from tests.support.fleets.mixed_versions import run
+from tests.support.samples.promql import QUERIES
 from tests.support.servers.prometheus import scraping
+from tests.support.tools.waiting import wait_until
 
 CHECKS = {
     "quiet": 'sum by (site) (rate(errors_total{site!="x"}[5m])) > 0',
@@ -24,7 +24,7 @@ CHECKS = {
 def prometheus(tmp_path_factory):
     with scraping(tmp_path_factory.mktemp("checks") / "prometheus", lambda: 'errors_total{site="lab"} 3\n') as server:
         server.start()
-        wait_until(lambda: server.query("errors_total"), 120, "the first scrape")
+        wait_until(lambda: server.query("errors_total"), "the first scrape", 120)
         yield server
 
 

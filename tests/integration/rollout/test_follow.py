@@ -10,14 +10,14 @@ import pytest
 
 from beehive.api.meta import condition
 from tests.support.fakes.jobs import NEW, OLD
-from tests.support.fleet import REPOSITORY, Fleet, assert_runs
-from tests.support.guides import fenced, titled, type_guide
-from tests.support.noderollouts import manifest
-from tests.support.rollout_operator import Operator
+from tests.support.fleets.real_agents import REPOSITORY, Fleet, assert_runs
+from tests.support.manual.guides import fenced, titled, type_guide
+from tests.support.rollouts.operator import Operator
+from tests.support.samples.noderollouts import manifest
 from tests.support.servers.images import installation_package
-from tests.support.servers.processes import wait_until
 from tests.support.servers.registry import PASSWORD, USER, Registry
 from tests.support.servers.rollout_crd import install
+from tests.support.tools.waiting import wait_until
 
 pytestmark = pytest.mark.timeout(600)
 NEWEST = "v1.24.0"
@@ -89,10 +89,10 @@ def test_releases_arrive_without_a_command(own_apiserver, registry, secure_regis
             template = {"version": OLD, "image": f"{registry.address}/{REPOSITORY}", "imageDigestGatter": pins}
             wanted = manifest(template=template, follow={"channel": "acme/stable"})
             operator.run("create", "-f", "-", "--yes", stdin=json.dumps(wanted))
-            wait_until(lambda: "HTTP status 404" in source_problem(), TIMEOUT, "the channel's error")
+            wait_until(lambda: "HTTP status 404" in source_problem(), "the channel's error", TIMEOUT)
 
             offers["/stable"] = NEW
-            wait_until(lambda: f"has no {REPOSITORY}:{NEW}" in source_problem(), TIMEOUT, "the missing image")
+            wait_until(lambda: f"has no {REPOSITORY}:{NEW}" in source_problem(), "the missing image", TIMEOUT)
             assert "It follows channel acme/stable, but cannot take" in operator.run("describe", "north")
             publish(NEW)
             operator.wait(phase="Completed", version=NEW, done="1/1")

@@ -10,9 +10,9 @@ import pytest
 
 from beehive_cli.console.rollout import actions
 from beehive_cli.demo import cluster, hosts, images
-from tests.support.noderollouts import REST
-from tests.support.servers.processes import wait_until
+from tests.support.samples.noderollouts import REST
 from tests.support.servers.registry import PASSWORD, USER, Registry
+from tests.support.tools.waiting import wait_until
 
 pytestmark = [pytest.mark.system, pytest.mark.exhaustive, pytest.mark.timeout(600)]
 FIRST = "v1.0.0"
@@ -39,7 +39,7 @@ def servers(tmp_path_factory):
         registry.remove()
 
 
-class Site:
+class FollowingRollout:
     """One repository, its rollout and its hosts."""
 
     def __init__(self, servers, directory, stack):
@@ -101,7 +101,7 @@ class Site:
             return has_values and says in (status.releases.next if status.releases else "")
 
         try:
-            wait_until(matches, 60, f"the status {expected} {says}", pause=0.3)
+            wait_until(matches, f"the status {expected} {says}", 60, pause=0.3)
         except Exception as error:
             raise AssertionError(f"{error}: {self.cluster.rollout(self.name).status}") from None
 
@@ -109,7 +109,7 @@ class Site:
 @pytest.fixture
 def site(servers, tmp_path):
     with ExitStack() as stack:
-        yield Site(servers, tmp_path, stack)
+        yield FollowingRollout(servers, tmp_path, stack)
 
 
 def content_on(host):
@@ -210,7 +210,7 @@ def test_host_that_loses_its_version_in_a_job_does_not_jump_over_via(site):
         host.start_program()
     finally:
         os.kill(host.agent.pid, signal.SIGCONT)
-    wait_until(lambda: site.cluster.rollout(site.name).status.reason != "Upgrading", 60, "the host's answer")
+    wait_until(lambda: site.cluster.rollout(site.name).status.reason != "Upgrading", "the host's answer", 60)
     assert host.starts()[2:] in ([FIRST], [FIRST, "v2.0.0"], [FIRST, "v2.0.0", "v3.0.0"])
 
 
@@ -240,7 +240,7 @@ def test_old_manifest_reaches_a_patch_of_the_running_version(site):
 
 def test_agents_skip_a_release_that_their_servers_have_not_proved(site, servers, tmp_path):
     with ExitStack() as stack:
-        agents = Site(servers, tmp_path, stack)
+        agents = FollowingRollout(servers, tmp_path, stack)
         for each in (site, agents):
             each.add_k3s_node(K3S, is_server=each is site)
             each.create({"version": K3S}, follow=TAGS)

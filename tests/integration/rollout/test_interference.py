@@ -12,15 +12,15 @@ import threading
 import pytest
 
 from beehive.api.inventory import INVENTORY
-from tests.support.fleet import NEW, OLD, REPOSITORY, Fleet
-from tests.support.noderollouts import CANARY, REST, ROLLOUTS, manifest
-from tests.support.rollout import JOBS
-from tests.support.rollout_operator import MERGE, Operator
+from tests.support.fleets.real_agents import NEW, OLD, REPOSITORY, Fleet
+from tests.support.fleets.scripted_agents import JOBS
+from tests.support.rollouts.operator import MERGE, Operator
+from tests.support.samples.noderollouts import CANARY, REST, ROLLOUTS, manifest
 from tests.support.servers.apiserver import ApiServer
 from tests.support.servers.images import installation_package
-from tests.support.servers.processes import wait_until
 from tests.support.servers.rollout_crd import install
 from tests.support.servers.standins import Variant
+from tests.support.tools.waiting import wait_until
 
 pytestmark = pytest.mark.timeout(900)
 NAMES = ("edge-1", "edge-2", "edge-3")
@@ -30,7 +30,7 @@ TIMEOUT = 120
 _numbers = itertools.count(1)
 
 
-class Site(Operator):
+class FleetOperator(Operator):
     """The operator of one rollout over the fleet."""
 
     def __init__(self, fleet):
@@ -68,7 +68,7 @@ class Site(Operator):
         def are_current():
             return [self.inventory(name).get("version") for name in NAMES] == self.running()
 
-        wait_until(are_current, TIMEOUT, "the inventories", pause=0.2)
+        wait_until(are_current, "the inventories", TIMEOUT, pause=0.2)
 
     def reset(self):
         """Delete the rollout and all jobs, and return the hosts to the old version."""
@@ -84,7 +84,7 @@ class Site(Operator):
 
     def delete_jobs(self):
         self.server.request("DELETE", JOBS)
-        wait_until(lambda: not self.jobs(), TIMEOUT, "the jobs are deleted", pause=0.2)
+        wait_until(lambda: not self.jobs(), "the jobs are deleted", TIMEOUT, pause=0.2)
 
 
 def show_versions(fleet, stopped):
@@ -127,7 +127,7 @@ def shared_fleet(_programs, registry, standin, tmp_path_factory):
 
 @pytest.fixture
 def site(shared_fleet):
-    made = Site(shared_fleet)
+    made = FleetOperator(shared_fleet)
     shared_fleet.push(NEW)
     made.wait_for_inventories()
     yield made
@@ -169,7 +169,7 @@ def test_canary_that_crashes_while_its_agent_is_gone_holds_the_stage_and_then_fa
     assert "on edge-1, the service was killed by SIGKILL" in status.failure.message
     assert (site.running(), status.stages[1].start_time) == ([OLD] * 3, None)
     healthy = {"state": "Healthy", "host": "Up", "usualAbsence": 0, "isNew": True}
-    wait_until(lambda: site.inventory(NAMES[0])["health"] == healthy, TIMEOUT, "its recovery", pause=0.2)
+    wait_until(lambda: site.inventory(NAMES[0])["health"] == healthy, "its recovery", TIMEOUT, pause=0.2)
 
 
 @pytest.mark.exhaustive
@@ -217,7 +217,7 @@ def test_waiting_stage_follows_its_size_and_a_revert_returns_its_node(site):
     stage, never = {"name": "first", "approval": "Manual"}, {"start": "00:00", "end": "00:01", "timeZoneLabel": "none"}
     site.create({**stage, "size": 3}, template={"windows": [never]})
     wait_until(
-        lambda: [job for job in site.jobs().values() if job.get("status", {}).get("pending") == 3], TIMEOUT, "a job"
+        lambda: [job for job in site.jobs().values() if job.get("status", {}).get("pending") == 3], "a job", TIMEOUT
     )
     site.edit(stages=[{**stage, "size": 1}, REST], template={"windows": None})
     site.wait(phase="AwaitingApproval")
@@ -259,7 +259,7 @@ def test_failed_job_of_a_rollout_is_not_retried(site):
     assert command in site.beehive("job", "describe", name)
     assert command in site.beehive("job", "retry", name, "--yes", code=1)
     site.server.request("PATCH", f"{JOBS}/{name}", {"spec": {"retry": 1}}, kind=MERGE)
-    wait_until(lambda: site.fleet.job(name)["status"]["observedRetry"] == 1, TIMEOUT, "the controller has seen it")
+    wait_until(lambda: site.fleet.job(name)["status"]["observedRetry"] == 1, "the controller has seen it", TIMEOUT)
     after = site.fleet.job(name)["status"]
     assert (after["nodeStatus"], after["logs"]) == (before["nodeStatus"], before["logs"])
     site.fleet.push(NEW)
@@ -271,7 +271,7 @@ def test_failed_job_of_a_rollout_is_not_retried(site):
 def test_cordoned_node_keeps_its_neighbour_up_and_a_moved_tag_changes_no_build(site, standin, tmp_path):
     site.server.kubectl("cordon", NAMES[1])
     site.create(APPROVED, template={"disruptionBudget": {"groupBy": ["site"]}})
-    wait_until(lambda: f"is used by {NAMES[1]} (cordoned)" in site.status().waiting, TIMEOUT, "the budget", pause=0.2)
+    wait_until(lambda: f"is used by {NAMES[1]} (cordoned)" in site.status().waiting, "the budget", TIMEOUT, pause=0.2)
     assert site.running() == [OLD] * 3
     site.server.kubectl("uncordon", NAMES[1])
     site.wait(phase="AwaitingApproval")

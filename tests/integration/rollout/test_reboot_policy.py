@@ -10,9 +10,9 @@ from beehive.api.kinds import REBOOTS
 from beehive.api.noderebootpolicy import PATH
 from tests import TOP
 from tests.support.fakes.webhook import webhook
-from tests.support.fleet import Fleet, beehive
-from tests.support.guides import titled, type_guide
-from tests.support.servers.processes import wait_until
+from tests.support.fleets.real_agents import Fleet, beehive
+from tests.support.manual.guides import titled, type_guide
+from tests.support.tools.waiting import wait_until
 
 pytestmark = pytest.mark.timeout(600)
 TIMEOUT = 120
@@ -48,7 +48,7 @@ def test_policy_creates_a_job_and_its_stop_is_announced(own_apiserver, registry,
             fleet.add_node("edge-1", {}, {INVENTORY: encoded(inventory)})
             connected = {"status": {"conditions": [{"type": AGENT_CONNECTED, "status": "True"}]}}
             server.kubectl("patch", "node", "edge-1", "--subresource=status", "-p", json.dumps(connected))
-            (job,) = wait_until(lambda: server.get(REBOOTS.path)["items"], TIMEOUT, "the policy's job")
+            (job,) = wait_until(lambda: server.get(REBOOTS.path)["items"], "the policy's job", TIMEOUT)
             assert (job["spec"]["nodeNames"], job["spec"]["ifRequired"]) == (["edge-1"], True)
             assert (job["spec"]["pauseSeconds"], job["metadata"]["ownerReferences"][0]["kind"]) == (
                 300,
@@ -56,29 +56,29 @@ def test_policy_creates_a_job_and_its_stop_is_announced(own_apiserver, registry,
             )
 
             wait_until(
-                lambda: ORIGINAL_UID in server.get(f"{PATH}/monthly")["metadata"]["annotations"], TIMEOUT, "its mark"
+                lambda: ORIGINAL_UID in server.get(f"{PATH}/monthly")["metadata"]["annotations"], "its mark", TIMEOUT
             )
             saved = server.kubectl("get", "nrp", "monthly", "-o", "yaml")
             assert beehive("reboot-policy", "suspend", "monthly", *kubeconfig).returncode == 0
-            wait_until(lambda: status()["phase"] == "Suspended", TIMEOUT, "the suspension")
-            wait_until(lambda: not server.get(REBOOTS.path)["items"], TIMEOUT, "the end of its job")
+            wait_until(lambda: status()["phase"] == "Suspended", "the suspension", TIMEOUT)
+            wait_until(lambda: not server.get(REBOOTS.path)["items"], "the end of its job", TIMEOUT)
             assert "monthly: suspended; to continue" in beehive("reboot-policy", "list", *kubeconfig).stdout
             assert "There is no reboot policy other" in beehive("reboot-policy", "resume", "other", *kubeconfig).stderr
 
             zone = {"windows": [{"start": "22:00", "end": "04:00", "timeZone": "Mars/Olympus"}]}
             server.kubectl("patch", "nrp", "monthly", "--type=merge", "-p", json.dumps({"spec": {"template": zone}}))
-            wait_until(lambda: messages, TIMEOUT, "the message")
+            wait_until(lambda: messages, "the message", TIMEOUT)
             assert messages[0]["title"] == "Reboot policy monthly has stopped"
             assert messages[0]["message"].endswith("Next: beehive reboot-policy list")
             wait_until(
-                lambda: "stopped" in server.get(record)["data"].get("receivers", ""), TIMEOUT, "the message's record"
+                lambda: "stopped" in server.get(record)["data"].get("receivers", ""), "the message's record", TIMEOUT
             )
 
             server.kubectl("delete", "nrp", "monthly")
             server.kubectl("create", "-f", "-", stdin=saved)
-            wait_until(lambda: any("restored copy" in one["message"] for one in messages), TIMEOUT, "the hold")
+            wait_until(lambda: any("restored copy" in one["message"] for one in messages), "the hold", TIMEOUT)
             assert not server.get(REBOOTS.path)["items"]
             assert beehive("reboot-policy", "resume", "monthly", *kubeconfig).returncode == 0
-            wait_until(lambda: status()["phase"] != "Stopped", TIMEOUT, "the end of the hold")
+            wait_until(lambda: status()["phase"] != "Stopped", "the end of the hold", TIMEOUT)
         finally:
             fleet.end()

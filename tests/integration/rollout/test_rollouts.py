@@ -9,13 +9,13 @@ from modules.rollout import prometheus as prometheus_client
 from modules.rollout.config import Prometheus as PrometheusSettings
 from tests.support.fakes.edges import edge_node, issue, names
 from tests.support.fakes.jobs import NEW, OLD
-from tests.support.fleet import REPOSITORY, Fleet, assert_runs
-from tests.support.noderollouts import REST, manifest
-from tests.support.rollout import RolloutEnvironment
-from tests.support.rollout_operator import Operator
-from tests.support.servers.processes import wait_until
+from tests.support.fleets.real_agents import REPOSITORY, Fleet, assert_runs
+from tests.support.fleets.scripted_agents import RolloutEnvironment
+from tests.support.rollouts.operator import Operator
+from tests.support.samples.noderollouts import REST, manifest
 from tests.support.servers.prometheus import scraping
 from tests.support.servers.rollout_crd import install
+from tests.support.tools.waiting import wait_until
 
 pytestmark = pytest.mark.timeout(600)
 NEWEST = "v1.24.0"
@@ -57,7 +57,7 @@ def test_release_that_breaks_during_the_soak_stops_at_the_canary_and_is_rolled_b
             prometheus.start()
             operator.wait(reason="Soaking")
             assert_runs(canary, NEW, [OLD, NEW])
-            wait_until(lambda: operator.status().stages[1].prefetched == 1, TIMEOUT, "the next stage's prefetch")
+            wait_until(lambda: operator.status().stages[1].prefetched == 1, "the next stage's prefetch", TIMEOUT)
             assert "(1 prefetched)" in operator.run("describe", "north")
 
             broken.add(NEW)
@@ -67,12 +67,12 @@ def test_release_that_breaks_during_the_soak_stops_at_the_canary_and_is_rolled_b
             assert_runs(canary, OLD, [OLD, NEW, OLD])
             assert_runs(other, OLD, [OLD])
             kept = {"r1-1-canary", "r1-2-rollback"}
-            wait_until(lambda: set(operator.jobs()) == kept, TIMEOUT, "the prefetch job is deleted")
+            wait_until(lambda: set(operator.jobs()) == kept, "the prefetch job is deleted", TIMEOUT)
             own_apiserver.kubectl("wait", "--for=condition=Stalled", "noderollout/north", "--timeout=60s")
             operator.wait_for_events("CheckUnavailable", "RollingBack", "RolledBack")
 
             broken.clear()
-            wait_until(lambda: not prometheus.query("program_errors > 0"), TIMEOUT, "the errors have ended")
+            wait_until(lambda: not prometheus.query("program_errors > 0"), "the errors have ended", TIMEOUT)
             operator.edit(stages=[{**first, "soakSeconds": 1}, {**REST, "approval": "Manual"}])
             operator.run("retry", "north", "--yes")
             operator.wait(phase="AwaitingApproval", stage="rest", done="2/2")
@@ -112,7 +112,7 @@ def test_version_edit_in_mid_rollout_a_crash_and_a_late_joiner(own_apiserver, tm
             entries = operator.jobs().get(job, {}).get("status", {}).get("nodeStatus", [])
             return [one["nodeName"] for one in entries if one.get("reasonCode") == "Verifying"]
 
-        (name,) = wait_until(verifying, TIMEOUT, f"a node of job {job}", pause=0.1)
+        (name,) = wait_until(verifying, f"a node of job {job}", TIMEOUT, pause=0.1)
         return name
 
     def finish(job, version):
@@ -122,7 +122,7 @@ def test_version_edit_in_mid_rollout_a_crash_and_a_late_joiner(own_apiserver, tm
         wait_until(
             lambda: {"nodeName": name, "phase": "Successful"}.items()
             <= next(one for one in operator.jobs()[job]["status"]["nodeStatus"] if one["nodeName"] == name).items(),
-            TIMEOUT, f"the success of {name}", pause=0.1,
+            f"the success of {name}", TIMEOUT, pause=0.1,
         )  # fmt: skip
 
     cloud = field.add_cloud(lease={})
@@ -145,7 +145,7 @@ def test_version_edit_in_mid_rollout_a_crash_and_a_late_joiner(own_apiserver, tm
                 template={"version": NEWEST, "verify": {"node": "Required", "timeoutSeconds": 3600}}, historyLimit=1
             )
             operator.wait(revision=2, reason="FinishingEarlierJobs")
-            wait_until(lambda: operator.jobs()["r1-2-rest"]["spec"]["suspend"], TIMEOUT, "the suspension")
+            wait_until(lambda: operator.jobs()["r1-2-rest"]["spec"]["suspend"], "the suspension", TIMEOUT)
             cloud.process.kill()
             cloud.start()
             finish("r1-2-rest", NEW)
@@ -163,7 +163,7 @@ def test_version_edit_in_mid_rollout_a_crash_and_a_late_joiner(own_apiserver, tm
             runs = edges.saw().ran()
         assert (runs[canary], sorted(runs[name] for name in others), runs[late]) == (2, [1, 1, 2], 1)
         kept = {"r1-2-rest", "r2-1-canary", "r2-2-rest", "r2-3-catch-up"}
-        wait_until(lambda: set(operator.jobs()) == kept, TIMEOUT, "the oldest job is pruned")
+        wait_until(lambda: set(operator.jobs()) == kept, "the oldest job is pruned", TIMEOUT)
         (owner,) = operator.jobs()["r2-2-rest"]["metadata"]["ownerReferences"]
         assert (owner["kind"], owner["name"], owner["controller"]) == ("NodeRollout", "north", True)
         header, row = server.kubectl("get", "nro").splitlines()

@@ -10,8 +10,9 @@ from pathlib import Path
 import pytest
 
 from tests.support.servers import leftovers
-from tests.support.servers.processes import Daemon, PortTakenError, StartError, free_ports, wait_until, with_free_ports
+from tests.support.servers.processes import Daemon, PortTakenError, StartError, free_ports, with_free_ports
 from tests.support.servers.store import Etcd
+from tests.support.tools.waiting import wait_until
 
 SLEEP = ("sleep", "600")
 
@@ -90,7 +91,7 @@ def test_servers_die_with_a_session_that_is_killed(tmp_path: Path) -> None:
         assert Path(f"/proc/{pid}").exists()
         session.send_signal(signal.SIGKILL)
     try:
-        wait_until(lambda: not _lives(pid), 10, f"the server {pid} is gone")
+        wait_until(lambda: not _lives(pid), f"the server {pid} is gone", 10)
     finally:
         if _lives(pid):
             os.kill(pid, signal.SIGKILL)
@@ -120,11 +121,11 @@ def test_leftover_check_finds_process_port_and_file(tmp_path: Path) -> None:
         with socket.create_server(("127.0.0.1", 0)) as server:
             port = server.getsockname()[1]
             (tmp_path / "forgotten").touch()
-            wait_until(lambda: leftovers.processes("of-this-test"), 30, "the orphan has its environment")
+            wait_until(lambda: leftovers.processes("of-this-test"), "the orphan has its environment", 30)
             found = leftovers.found("of-this-test", {port}, tmp_path)
         assert [sentence.split()[0] for sentence in found] == ["process", "port", "temporary"]
         assert str(pid) in found[0]
     finally:
         os.kill(pid, signal.SIGKILL)
     (tmp_path / "forgotten").unlink()
-    wait_until(lambda: not leftovers.found("of-this-test", {port}, tmp_path), 30, "nothing is left")
+    wait_until(lambda: not leftovers.found("of-this-test", {port}, tmp_path), "nothing is left", 30)

@@ -11,9 +11,9 @@ import pytest
 from tests.support.servers.apiserver import ApiServer, KubectlError
 from tests.support.servers.etcd import EtcdCluster
 from tests.support.servers.images import OciLayout, installation_package
-from tests.support.servers.processes import wait_until
 from tests.support.servers.registry import Registry
 from tests.support.servers.store import EtcdctlError
+from tests.support.tools.waiting import wait_until
 
 pytestmark = pytest.mark.exhaustive
 
@@ -77,7 +77,7 @@ def thing(name: str, size: int = 3) -> dict[str, object]:
 def things(apiserver: ApiServer) -> ApiServer:
     apiserver.apply(CRD)
     apiserver.kubectl("wait", "--for=condition=Established", "crd/things.servers.test", "--timeout=20s")
-    wait_until(lambda: apiserver.request("GET", THINGS).status == 200, 20, "the new resource is served")
+    wait_until(lambda: apiserver.request("GET", THINGS).status == 200, "the new resource is served", 20)
     return apiserver
 
 
@@ -180,14 +180,14 @@ class TestEtcd:
 
     def test_a_learner_joins_and_is_listed_as_one(self, etcd_cluster: EtcdCluster) -> None:
         learner = etcd_cluster.add_learner("server-4")
-        wait_until(lambda: _started_learner(etcd_cluster, learner.name), 20, "server-4 is a started learner")
+        wait_until(lambda: _started_learner(etcd_cluster, learner.name), "server-4 is a started learner", 20)
         assert len(json.loads(etcd_cluster.ctl("member", "list", "-w", "json"))["members"]) == 4
 
     def test_cluster_survives_loss_and_return_of_one_member(self, etcd_cluster: EtcdCluster) -> None:
         leader = etcd_cluster.leader()
         assert leader is not None
         leader.process.kill()
-        new = wait_until(etcd_cluster.leader, 20, "another member leads")
+        new = wait_until(etcd_cluster.leader, "another member leads", 20)
         assert new is not leader
         etcd_cluster.ctl("put", "key", "written by two", through=new)
         etcd_cluster.start(leader)

@@ -22,7 +22,7 @@ from aiohttp import web
 from beehive_cli.demo.cloud import Cloud
 from tests.support.contracts.faults import Act, Proxy, answers
 from tests.support.fakes.edges import Records, names
-from tests.support.rollout import QUICK, RolloutEnvironment
+from tests.support.fleets.scripted_agents import QUICK, RolloutEnvironment
 from tests.support.servers.apiserver import ApiServer
 
 pytestmark = pytest.mark.exhaustive

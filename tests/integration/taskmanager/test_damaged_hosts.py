@@ -7,10 +7,11 @@ import subprocess
 
 import pytest
 
-from beehive_cli.demo.children import http_get, wait_until
-from tests.support.fleet import NEW, OLD, REPOSITORY, assert_runs
+from beehive_cli.demo.children import http_get
+from tests.support.fleets.real_agents import NEW, OLD, REPOSITORY, assert_runs
 from tests.support.servers.images import installation_package
 from tests.support.servers.standins import Variant
+from tests.support.tools.waiting import wait_until
 
 
 @pytest.mark.exhaustive
@@ -22,7 +23,7 @@ def test_journal_lost_during_the_soak_does_not_hide_the_rollback(fleet, standin)
     (host.directory / "edge.yaml").write_text(json.dumps(settings))
     host.start_agent()
     fleet.apply_job("north", nodeNames=["edge-1"], failureTolerate="0", onOffline="Wait")
-    wait_until(lambda: NEW in host.starts(), 60, "the new version runs")
+    wait_until(lambda: NEW in host.starts(), "the new version runs", 60)
     host.agent.kill()
     (host.directory / "var/lib/beehive/journal/taskmanager/attempt.json").write_bytes(b"")
     host.start_agent()
@@ -67,7 +68,7 @@ def test_two_hosts_with_one_identity_are_reported_and_not_upgraded(fleet):
     original, clone = fleet.add_host("edge-1", schema=8), fleet.add_host("edge-2", schema=8, online=False)
     shutil.copytree(original.directory / "etc/beehive/pki", clone.directory / "etc/beehive/pki", dirs_exist_ok=True)
     clone.start_agent()
-    wait_until(lambda: "DuplicateIdentity" in fleet.server.kubectl("describe", "node", "edge-1"), 60, "the Event")
+    wait_until(lambda: "DuplicateIdentity" in fleet.server.kubectl("describe", "node", "edge-1"), "the Event", 60)
     address = (fleet.cloud.directory / "data/admin.address").read_text().strip()
     assert "beehive_duplicate_identities 1.0" in http_get(f"http://{address}/metrics").text
     fleet.apply_job("north", nodeNames=["edge-1"], failureTolerate="0")

@@ -20,20 +20,21 @@ import yaml
 from beehive.api.crd import crd
 from beehive.config import Source, load
 from beehive.environment import rfc3339
-from beehive_cli.demo.children import COMMAND, Child, command, wait_until
+from beehive_cli.demo.children import COMMAND, Child, command
 from beehive_cli.demo.cloud import reserved_port
 from beehive_cli.demo.hosts import EXECUTABLE
 from beehive_cli.demo.hosts import Host as DemoHost
 from modules.upgrader.attempt.hosts import Hosts
 from modules.upgrader.config import Config as UpgraderConfig
 from shipping.manifests import render
-from tests.support.fleet import NEW, OLD, REPOSITORY, TOP
+from tests.support.fleets.real_agents import NEW, OLD, REPOSITORY, TOP
 from tests.support.servers.apiserver import ApiServer, remove_directory
 from tests.support.servers.build import HELM
 from tests.support.servers.images import installation_package
 from tests.support.servers.prometheus import scraping
 from tests.support.servers.registry import Registry
 from tests.support.servers.standins import Variant, standin
+from tests.support.tools.waiting import wait_until
 
 pytestmark = pytest.mark.timeout(300)
 EXAMPLES = TOP / "configs/examples"
@@ -106,7 +107,7 @@ class Fleet:
             "taskmanager.cloud.offlineAfter": "5s", "informer.waitForResources": ["stores.example.org"],
             "rollout.prometheus.url": self.prometheus.url,
         })  # fmt: skip
-        wait_until(lambda: "beehive-hub" in self.server.kubectl("get", "secrets", "-A"), 60, "The CA", self.cloud)
+        wait_until(lambda: "beehive-hub" in self.server.kubectl("get", "secrets", "-A"), "The CA", 60, self.cloud)
         labels = {"edge-1": {"region": "north"}, "edge-2": {"region": "north", "tier": "critical"}, "away": {}}
         for name, more in labels.items():
             metadata = {"name": name, "labels": {"node-role.kubernetes.io/edge": "", **more}}
@@ -118,7 +119,7 @@ class Fleet:
             self.hosts[name] = Host(name, self)
             self.hosts[name].start(token)
         for host in self.hosts.values():
-            wait_until(host.is_connected, 60, f"The connection of {host.name}", host.agent, self.cloud)
+            wait_until(host.is_connected, f"The connection of {host.name}", 60, host.agent, self.cloud)
 
     def serve(self, name, config, settings, *more):
         own = {
@@ -183,11 +184,11 @@ class Fleet:
 
         retry = int(self.server.kubectl("get", "nuj", self.job, "-o", "jsonpath={.spec.retry}") or 0)
         return wait_until(
-            seen, 90, f"{outcomes} in {self.job}", self.cloud, *(one.agent for one in self.hosts.values())
+            seen, f"{outcomes} in {self.job}", 90, self.cloud, *(one.agent for one in self.hosts.values())
         )
 
     def wait_until_waiting(self, message):
-        wait_until(lambda: self.status().get("waiting") == message, 60, f'The message "{message}"', self.cloud)
+        wait_until(lambda: self.status().get("waiting") == message, f'The message "{message}"', 60, self.cloud)
 
     def versions(self):
         """Return the version with which each host's program last started."""
@@ -242,7 +243,7 @@ class Host(DemoHost):
         program.write_bytes(standin(OLD).read_bytes())
         program.chmod(0o755)
         self.start_program()
-        wait_until(lambda: self.starts()[-1:] == [OLD], 30, "The start of the old version")
+        wait_until(lambda: self.starts()[-1:] == [OLD], "The start of the old version", 30)
 
     def beehive(self, *words, **environment):
         for path, value in self._overrides.items():
@@ -329,7 +330,7 @@ def test_k3s_agents_example(fleet):
         return json.loads(fleet.server.kubectl("get", "node", "edge-1", "-o", "json"))["metadata"].get("annotations")
 
     k3s = fleet.hosts["edge-1"].start_k3s_agent("v1.30.3+k3s1")
-    wait_until(lambda: "v1.30.3+k3s1" in str(inventory()), 90, "K3s in the inventory")
+    wait_until(lambda: "v1.30.3+k3s1" in str(inventory()), "K3s in the inventory", 90)
     fleet.server.kubectl("label", "node", "edge-1", "node-role.kubernetes.io/edge-")
     try:
         fleet.apply_example("k3s-agents.yaml")
@@ -337,7 +338,7 @@ def test_k3s_agents_example(fleet):
     finally:
         fleet.server.kubectl("label", "node", "edge-1", "node-role.kubernetes.io/edge=")
     assert (k3s.running_or_none(), fleet.versions()) == (K3S, [OLD, OLD])
-    wait_until(lambda: K3S in inventory()["beehive/inventory"], 90, "The new version in the inventory")
+    wait_until(lambda: K3S in inventory()["beehive/inventory"], "The new version in the inventory", 90)
     (row,) = json.loads(fleet.beehive("node", "list", "-l", "region=north", "-l", "!tier", "-o", "json"))["items"]
     assert (row["name"], row["connected"], row["lastResult"]["phase"]) == ("edge-1", True, SUCCESSFUL)
     assert set(row["targets"]) >= {"k3s-agent"}
@@ -384,7 +385,7 @@ def test_confirmation_rejection_and_abort(fleet):
 def test_the_failure_budget_stops_a_job_and_a_retry_continues_it(fleet):
     fleet.create("broken", version=BROKEN, nodeNames=["edge-1", "edge-2"], failureTolerate="0")
     fleet.wait_for("Failure RolledBack", "Skipped BudgetExceeded")
-    wait_until(lambda: fleet.status().get("logs"), 60, "The agent's report with the log", fleet.cloud)
+    wait_until(lambda: fleet.status().get("logs"), "The agent's report with the log", 60, fleet.cloud)
     assert "LOG   edge-1   1| panic: runtime error" in fleet.beehive("job", "logs", "broken", "--node", "edge-1")
     assert fleet.versions() == [OLD, OLD]
     fleet.push(BROKEN, Variant.GOOD)
@@ -415,7 +416,7 @@ def test_a_node_without_an_agent_is_skipped_failed_or_waited_for(fleet):
         fleet.create(policy.lower(), nodeNames=["away"], onOffline=policy)
         fleet.wait_for(outcome)
     fleet.create("wait", nodeNames=["away", "edge-1"], onOffline="Wait")
-    wait_until(lambda: fleet.status().get("successful") == 1, 90, "The upgrade of the connected node")
+    wait_until(lambda: fleet.status().get("successful") == 1, "The upgrade of the connected node", 90)
     assert (fleet.status()["phase"], fleet.status()["pending"]) == ("InProgress", 1)
 
 
@@ -483,7 +484,7 @@ def test_pods_are_verified_once_the_chart_allows_it(fleet):
     options = ("--set", "allowPodVerification=true", "--show-only", "templates/pod-verification.yaml")
     fleet.server.kubectl("apply", "-f", "-", stdin=render(HELM.path(), *options))
     may_list = ("auth", "can-i", "list", "pods", "-A", "--as", "system:serviceaccount:kubeedge:beehive")
-    wait_until(lambda: fleet.server.kubectl_result(*may_list).returncode == 0, 30, "The permission")
+    wait_until(lambda: fleet.server.kubectl_result(*may_list).returncode == 0, "The permission", 30)
     fleet.server.apply({"apiVersion": "v1", "kind": "ServiceAccount", "metadata": {"name": "default"}})
     for name, node, ready in (("web", "edge-1", True), ("broken", "edge-1", False), ("elsewhere", "edge-2", True)):
         spec = {"nodeName": node, "containers": [{"name": "main", "image": "unused"}]}
@@ -523,7 +524,7 @@ def test_nodes_of_a_suspended_job_prefetch_and_then_upgrade_without_the_registry
     pins = dict.fromkeys(("amd64", "arm64"), fleet.push(version, Variant.GOOD))
     spec = {"nodeNames": ["edge-1", "edge-2"], "imageDigestGatter": pins, "concurrency": 2}
     fleet.create("ahead", version=version, prefetch={"concurrency": 1}, suspend=True, **spec)
-    wait_until(lambda: fleet.status().get("prefetched") == 2, 90, "The prefetch", fleet.cloud)
+    wait_until(lambda: fleet.status().get("prefetched") == 2, "The prefetch", 90, fleet.cloud)
     assert "0/2 done, 2 prefetched" in fleet.beehive("job", "describe", "ahead")
     assert fleet.versions() == [OLD, OLD]
     fleet.registry.process.stop()
@@ -557,7 +558,7 @@ _REQUIRED = (f"labelSelector.matchExpressions.{field}" for field in ("key", "ope
 )
 def test_node_waits_for_an_alert_and_for_a_custom_resource(fleet):
     def wait_until_held_by(text):
-        wait_until(lambda: text in fleet.status().get("waiting", ""), 90, f"Waiting for {text}", fleet.cloud)
+        wait_until(lambda: text in fleet.status().get("waiting", ""), f"Waiting for {text}", 90, fleet.cloud)
 
     def set_health(health):
         metadata = {"name": "main", "namespace": "default", "labels": {"app": "shop"}}
@@ -581,7 +582,7 @@ def test_node_waits_for_an_alert_and_for_a_custom_resource(fleet):
     expression = "object.status.health == 'ok' && node.labels.region == 'north'"
     store = {"name": "store", "objects": objects, "expr": expression, "allowEmpty": False}
     fleet.prometheus.start()
-    wait_until(lambda: fleet.prometheus.query("backup_running > 0"), 60, "The first scrape")
+    wait_until(lambda: fleet.prometheus.query("backup_running > 0"), "The first scrape", 60)
     fleet.create("careful", pauseSeconds=1, waitFor=[{"name": "backup", "query": "backup_running > 0"}, store])
     wait_until_held_by("waitFor backup: the query returns backup_running{")
     fleet.backup_running = 0
@@ -632,7 +633,7 @@ def test_pods_are_evicted_once_the_chart_and_their_budget_allow_it(fleet):
     server.kubectl("apply", "-f", "-", stdin=render(HELM.path(), *options))
     account = ("--as", "system:serviceaccount:kubeedge:beehive")
     may_evict = ("auth", "can-i", "create", "pods", "--subresource=eviction", "-A", *account)
-    wait_until(lambda: server.kubectl_result(*may_evict).returncode == 0, 30, "The permission")
+    wait_until(lambda: server.kubectl_result(*may_evict).returncode == 0, "The permission", 30)
     server.kubectl("delete", "pods", "--all", "--force")
     server.apply({"apiVersion": "v1", "kind": "ServiceAccount", "metadata": {"name": "default"}})
     owner = {"apiVersion": "apps/v1", "kind": "DaemonSet", "name": "logs", "uid": "1", "controller": True}
@@ -661,7 +662,7 @@ def test_pods_are_evicted_once_the_chart_and_their_budget_allow_it(fleet):
     fleet.create("careful", drain={"timeoutSeconds": 1}, **edge_2)
     assert "Pod default/web (and 1 more) has an emptyDir volume" in fleet.wait_for("Failure DrainFailed")[0]["reason"]
     cordon = ("get", "node", "edge-2", "-o", "jsonpath={.spec.unschedulable}")
-    wait_until(lambda: not server.kubectl(*cordon), 60, "The uncordon", fleet.cloud)
+    wait_until(lambda: not server.kubectl(*cordon), "The uncordon", 60, fleet.cloud)
     fleet.create("thorough", drain={"deleteEmptyDirData": True, "force": True}, **edge_2)
     budget = "The disruption budget keep-web needs 1 healthy pods and has 1 currently"
     fleet.wait_until_waiting(f"edge-2: draining: Pod default/web cannot be evicted: {budget}")
@@ -676,7 +677,7 @@ def test_pods_are_evicted_once_the_chart_and_their_budget_allow_it(fleet):
     assert server.kubectl("get", "pods", "-o", "name").split() == ["pod/logs", "pod/static"]
     server.kubectl("delete", "pods", "--all", "--force")
     server.kubectl("delete", "clusterrolebinding", "beehive-drain")
-    wait_until(lambda: server.kubectl_result(*may_evict).returncode != 0, 30, "The end of the permission")
+    wait_until(lambda: server.kubectl_result(*may_evict).returncode != 0, "The end of the permission", 30)
 
 
 @covers(
@@ -703,7 +704,7 @@ def test_finished_job_is_deleted_after_its_ttl(fleet):
     fleet.wait_for("Failure NotFound")
     fleet.edit(ttlSecondsAfterFinished=0)
     wait_until(
-        lambda: "expiring" not in fleet.server.kubectl("get", "nuj", "-o", "name"), 60, "The deletion", fleet.cloud
+        lambda: "expiring" not in fleet.server.kubectl("get", "nuj", "-o", "name"), "The deletion", 60, fleet.cloud
     )
 
 
@@ -714,7 +715,7 @@ def test_etcd_node_without_a_verdict_starts_only_if_quorum_loss_is_allowed(fleet
     try:
         fleet.create("careful")
         unknown = "it is not known whether etcd needs it"
-        wait_until(lambda: unknown in fleet.status().get("waiting", ""), 60, "The wait", fleet.cloud)
+        wait_until(lambda: unknown in fleet.status().get("waiting", ""), "The wait", 60, fleet.cloud)
         fleet.server.kubectl("delete", "nuj", "careful")
         fleet.create("regardless", allowQuorumLoss=True)
         fleet.wait_for(SUCCESSFUL)
@@ -745,7 +746,7 @@ def check_etcd_example(fleet, cluster, file, metadata, settings):
         return [one["node"] for one in json.loads(text)["members"] if one["status"] == "True"]
 
     try:
-        wait_until(lambda: voters() == ["server-1"], 60, "The report", cloud)
+        wait_until(lambda: voters() == ["server-1"], "The report", 60, cloud)
     finally:
         cloud.end()
         fleet.server.kubectl("delete", "node", "server-1")
@@ -772,4 +773,4 @@ def test_etcd_in_the_cluster(fleet, etcd_cluster):
     finally:
         fleet.cloud = Child("cloud", fleet.cloud.arguments, fleet.cloud.log)
         for host in fleet.hosts.values():
-            wait_until(host.is_connected, 90, f"The connection of {host.name}", fleet.cloud)
+            wait_until(host.is_connected, f"The connection of {host.name}", 90, fleet.cloud)

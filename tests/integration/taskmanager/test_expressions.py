@@ -12,7 +12,7 @@ from modules.clients.expressions.evaluation import find_objections
 from modules.clients.expressions.syntax import expression_problems
 from tests.support.servers.apiserver import ApiServer
 from tests.support.servers.build import POLICY_APISERVER
-from tests.support.servers.processes import wait_until
+from tests.support.tools.waiting import wait_until
 
 ELEMENTS = {"t": {"reason": "X"}, "f": {"reason": "Y"}, "e": {}}
 LISTS = {
@@ -144,7 +144,7 @@ def test_results_are_those_of_kube_apiserver(server):
     cases = {f"case-{number}": expression for number, expression in enumerate((*EXPRESSIONS, *INVALID))}
     refused = {name for name, expression in cases.items() if create(name, expression) == 422}
     theirs = {
-        expression: "refused" if name in refused else wait_until(lambda name=name: result(name), 60, expression)
+        expression: "refused" if name in refused else wait_until(lambda name=name: result(name), expression, 60)
         for name, expression in cases.items()
     }
     assert [cases[name] for name in cases if name in refused] == INVALID

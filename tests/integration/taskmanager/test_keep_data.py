@@ -10,7 +10,7 @@ from beehive_cli.console.job.rollback import Selection, manifests_keeping_data
 from beehive_cli.demo.children import COMMAND as TODAY
 from tests.compat.released import RELEASES, Released
 from tests.support.fakes.edge_host import NEW, OLD
-from tests.support.mixed_versions import MixedFleet
+from tests.support.fleets.mixed_versions import MixedFleet
 
 pytestmark = pytest.mark.timeout(400)
 SUCCESSFUL = ("Successful", "")

@@ -18,7 +18,7 @@ from modules.informer.config import Config
 from tests.support.contracts.api_fixture import JOBS, NODES
 from tests.support.contracts.faults import Proxy, breaks
 from tests.support.fakes.killable_cloud import CloudHarness, EffectLog, Timing
-from tests.support.rollout import LEASE, RolloutEnvironment
+from tests.support.fleets.scripted_agents import LEASE, RolloutEnvironment
 from tests.support.servers.apiserver import ApiServer
 from tests.support.taskmanager.kill_points import FAILING, TWENTY, assert_consistent
 

@@ -4,9 +4,9 @@ import json
 
 import pytest
 
-from beehive_cli.demo.children import wait_until
-from tests.support.fleet import beehive
+from tests.support.fleets.real_agents import beehive
 from tests.support.servers.apiserver import KubectlError
+from tests.support.tools.waiting import wait_until
 
 pytestmark = pytest.mark.timeout(300)
 
@@ -65,17 +65,17 @@ def test_optional_kinds_are_adopted_and_operated_like_upgrades(fleet):
     # A job under KubeEdge's CRD is left alone until Beehive's replaces it, while the cloud keeps running.
     install_permissive(server, "ConfigUpdateJob")
     server.apply(a_job("ConfigUpdateJob", "same", {"updateFields": {"a.b": "1"}, "nodeNames": ["edge-1"]}))
-    wait_until(lambda: "beehive crd configupdatejobs | kubectl" in fleet.cloud.log.read_text(), 60, "The advice")
+    wait_until(lambda: "beehive crd configupdatejobs | kubectl" in fleet.cloud.log.read_text(), "The advice", 60)
     assert status("configupdatejobs/same") == {}
     for plural in ("imageprepulljobs", "configupdatejobs"):
         install(server, plural)
     assert "beehive job watch ippj/same" in job(*pull, "--tolerate", "1")
-    wait_until(lambda: status("ippj/same").get("done") == "1/2", 60, "The start of the pull")
-    wait_until(lambda: status("configupdatejobs/same").get("total") == 1, 90, "The start of the update")
+    wait_until(lambda: status("ippj/same").get("done") == "1/2", "The start of the pull", 60)
+    wait_until(lambda: status("configupdatejobs/same").get("total") == 1, "The start of the update", 90)
 
     assert "write ippj/same or cuj/same" in job("suspend", "same", code=1)
     job("suspend", "ippj/same")
-    wait_until(lambda: "suspended" in status("ippj/same")["waiting"], 30, "The suspension")
+    wait_until(lambda: "suspended" in status("ippj/same")["waiting"], "The suspension", 30)
     listed = [line.split()[:2] for line in job("list").splitlines()[1:]]
     assert sorted(listed) == [["cuj/same", "a.b"], ["ippj/same", "nginx:1.27"]]
     assert json.loads(job("list", "-o", "json"))["items"] == []
@@ -96,5 +96,5 @@ def test_optional_kinds_are_adopted_and_operated_like_upgrades(fleet):
     spec = {"updateFields": {"a.b": "1"}, "nodeNames": ["edge-1"]}
     server.apply(a_job("ConfigUpdateJob", "restored", spec, annotations={"beehive/original-uid": "another"}))
     wait_until(
-        lambda: "job resume cuj/restored" in status("configupdatejobs/restored").get("waiting", ""), 30, "The hold"
+        lambda: "job resume cuj/restored" in status("configupdatejobs/restored").get("waiting", ""), "The hold", 30
     )

@@ -18,7 +18,7 @@ import pytest
 
 from tests.support.contracts.faults import Proxy
 from tests.support.fakes.edges import Records, names
-from tests.support.rollout import QUICK, RolloutEnvironment
+from tests.support.fleets.scripted_agents import QUICK, RolloutEnvironment
 from tests.support.servers.apiserver import ApiServer
 
 NODES = names(20)

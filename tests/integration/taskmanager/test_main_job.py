@@ -8,9 +8,9 @@ from pathlib import Path
 
 import pytest
 
-from beehive_cli.demo.children import wait_until
-from tests.support.fleet import HISTORY, NEW, OLD, Fleet, assert_runs, beehive
+from tests.support.fleets.real_agents import HISTORY, NEW, OLD, Fleet, assert_runs, beehive
 from tests.support.servers.standins import Variant
+from tests.support.tools.waiting import wait_until
 
 
 @pytest.mark.exhaustive
@@ -32,7 +32,7 @@ def test_job_has_three_kinds_of_outcome(fleet: Fleet) -> None:
     assert_runs(good, NEW, [OLD, NEW])
     assert_runs(unsuited, OLD, [OLD, NEW, OLD])
     assert_runs(offline, OLD, [OLD])
-    wait_until(lambda: not any(fleet.node(name)["spec"].get("unschedulable") for name in entries), 20, "all uncordoned")
+    wait_until(lambda: not any(fleet.node(name)["spec"].get("unschedulable") for name in entries), "all uncordoned", 20)
     assert fleet.node("edge-1")["metadata"]["annotations"][HISTORY] == f"{OLD}->{NEW}"
     assert HISTORY not in fleet.node("edge-2")["metadata"].get("annotations", {})
     table = fleet.server.kubectl("get", "nuj", "north").splitlines()
@@ -47,11 +47,11 @@ def test_nothing_runs_twice_when_cloud_and_agent_are_killed(fleet: Fleet) -> Non
     second = fleet.add_host("edge-2", schema=8)
     fleet.apply_job("south", nodeNames=["edge-1", "edge-2"], concurrency=1)
     journal = first.directory / "var/lib/beehive/journal/taskmanager/attempt.json"
-    wait_until(lambda: '"builds"' in journal.read_text(), 60, "edge-1 gets the job's build, which it waits for")
+    wait_until(lambda: '"builds"' in journal.read_text(), "edge-1 gets the job's build, which it waits for", 60)
     assert fleet.cloud.process is not None
     fleet.cloud.process.kill()
     assert first.agent is not None
-    wait_until(lambda: len(first.starts()) > 1, 60, "edge-1 starts its new program while the cloud is dead")
+    wait_until(lambda: len(first.starts()) > 1, "edge-1 starts its new program while the cloud is dead", 60)
     first.agent.kill()
     fleet.cloud.start()
     fleet.cloud.wait_until_ready()
@@ -85,12 +85,12 @@ def test_a_bad_release_stops_itself(fleet: Fleet) -> None:
 @pytest.mark.exhaustive
 def test_cloud_waits_for_api_server_and_second_cloud_fails_on_used_ports(fleet: Fleet, tmp_path: Path) -> None:
     fleet.server.process.stop()
-    wait_until(lambda: "[-] informer waits for" in fleet.cloud.readyz(), 60, "readyz says what is missing")
+    wait_until(lambda: "[-] informer waits for" in fleet.cloud.readyz(), "readyz says what is missing", 60)
     assert fleet.server.url in fleet.cloud.readyz()
     assert fleet.cloud.process is not None
     assert fleet.cloud.process.runs()
     fleet.server.start()
-    wait_until(lambda: "ready\n" in fleet.cloud.readyz().splitlines(keepends=True)[-1], 60, "ready again")
+    wait_until(lambda: "ready\n" in fleet.cloud.readyz().splitlines(keepends=True)[-1], "ready again", 60)
     settings = json.loads(fleet.cloud.config.read_text())
     settings["runtime"]["data"] = str(tmp_path / "second")
     second = tmp_path / "second.yaml"

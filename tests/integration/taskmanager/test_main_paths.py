@@ -4,13 +4,14 @@ import json
 
 import pytest
 
-from beehive_cli.demo.children import COMMAND, wait_until
+from beehive_cli.demo.children import COMMAND
 from beehive_cli.demo.cloud import Cloud
 from beehive_cli.demo.hosts import SETTINGS, program
 from tests import TOP
-from tests.support.fleet import NEW, OLD, assert_runs
-from tests.support.mixed_versions import MixedFleet
+from tests.support.fleets.mixed_versions import MixedFleet
+from tests.support.fleets.real_agents import NEW, OLD, assert_runs
 from tests.support.servers.images import installation_package
+from tests.support.tools.waiting import wait_until
 
 pytestmark = [pytest.mark.main_path, pytest.mark.timeout(600)]
 BROKEN = "v1.24.0"
@@ -66,7 +67,7 @@ def test_rollout_waits_for_its_approval_and_continues_under_another_leader(fleet
     configure(fleet.cloud.config, "informer", leaderElection=True, lease=lease)
     standby = Cloud(tmp_path / "standby", json.loads(fleet.cloud.config.read_text())["informer"])
     fleet.start_cloud(COMMAND)
-    wait_until(lambda: "accepting nodes" in fleet.cloud.log.read_text(), 60, "The first cloud's leadership")
+    wait_until(lambda: "accepting nodes" in fleet.cloud.log.read_text(), "The first cloud's leadership", 60)
     standby.start()
     try:
         hosts = [add_host(fleet, name, standby) for name in ("edge-1", "edge-2")]
@@ -97,7 +98,7 @@ def test_server_waits_while_etcd_needs_it_for_its_quorum(fleet, etcd_cluster):
     fleet.server.kubectl("wait", "--for=condition=EtcdIsVoter", "node/server-1", "--timeout=80s")
     fleet.apply_job("servers", NEW)
     needed = "server-1: etcd needs this node for its quorum"
-    wait_until(lambda: needed in fleet.status("servers").get("waiting", ""), 120, "The wait for etcd")
+    wait_until(lambda: needed in fleet.status("servers").get("waiting", ""), "The wait for etcd", 120)
     assert_runs(host, OLD, [OLD])
     members[2].process.start()
     assert fleet.outcome("servers") == [SUCCESSFUL]

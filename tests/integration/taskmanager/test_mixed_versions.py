@@ -10,12 +10,12 @@ from pathlib import Path
 import pytest
 
 from beehive_cli.demo.children import COMMAND as TODAY
-from beehive_cli.demo.children import wait_until
 from tests.compat.released import FIRST, LATER, RELEASES, Released
 from tests.support.fakes.edge_host import NEW, OLD
-from tests.support.mixed_versions import MixedFleet, run
+from tests.support.fleets.mixed_versions import MixedFleet, run
 from tests.support.servers.images import installation_package
 from tests.support.servers.nats import nats_cluster
+from tests.support.tools.waiting import wait_until
 
 pytestmark = pytest.mark.timeout(300)
 SUCCESSFUL, ROLLED_BACK = ("Successful", ""), ("Failure", "RolledBack")
@@ -174,19 +174,19 @@ def test_the_released_agent_takes_over_after_a_rolled_back_self_upgrade(fleet, r
     host.start_program()
     fleet.apply_job("self", NEW)
 
-    wait_until(lambda: host.starts() == [OLD, NEW], 90, "The start of today's agent")
+    wait_until(lambda: host.starts() == [OLD, NEW], "The start of today's agent", 90)
     journal = host.directory / "var/lib/beehive/journal/taskmanager/attempt.json"
     by_released = journal.read_bytes()
     # keadm is paused so that the current agent has time to write the journal, even on a busy machine.
-    keadm = wait_until(lambda: only_keadm(host), 60, "The keadm process")
+    keadm = wait_until(lambda: only_keadm(host), "The keadm process", 60)
     os.kill(keadm, signal.SIGSTOP)
-    wait_until(lambda: journal.read_bytes() != by_released, 60, "A write of today's agent to the journal")
+    wait_until(lambda: journal.read_bytes() != by_released, "A write of today's agent to the journal", 60)
     os.kill(int((host.directory / "var/lib/kubeedge/starts.log").read_text().split()[-1]), signal.SIGKILL)
     assert json.loads(released.run("tests.compat.formats", host.directory))["problems"] == []
     os.kill(keadm, signal.SIGCONT)
 
     assert fleet.outcome("self") == [ROLLED_BACK]
-    wait_until(lambda: json.loads(journal.read_bytes()).get("finished"), 60, "The released agent's final report")
+    wait_until(lambda: json.loads(journal.read_bytes()).get("finished"), "The released agent's final report", 60)
     assert host.starts() == [OLD, NEW, OLD]
     (finished,) = json.loads(journal.read_bytes())["finished"]
     assert [one["action"] for one in finished["report"]["results"]] == ["Check", "BackUp", "Upgrade", "RollBack"]

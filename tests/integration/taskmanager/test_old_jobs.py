@@ -3,8 +3,8 @@
 import sys
 
 from beehive_cli.demo.children import Child
-from tests.support.kubeedge_jobs import leave, leave_jobs_of_kubeedge
-from tests.support.rollout import JOBS, RolloutEnvironment
+from tests.support.fleets.scripted_agents import JOBS, RolloutEnvironment
+from tests.support.samples.kubeedge_jobs import leave, leave_jobs_of_kubeedge
 from tests.vectors import vector
 
 # The API server sets creationTimestamp itself, so this cloud counts every job as old.

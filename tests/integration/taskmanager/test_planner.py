@@ -18,8 +18,8 @@ from beehive.api.node import HISTORY
 from beehive_cli.demo.children import Child
 from tests.support.fakes.edges import edge_node, names
 from tests.support.fakes.jobs import NEW, OLD
-from tests.support.kubeedge_jobs import LEFT, leave, leave_jobs_of_kubeedge
-from tests.support.rollout import JOBS, RolloutEnvironment
+from tests.support.fleets.scripted_agents import JOBS, RolloutEnvironment
+from tests.support.samples.kubeedge_jobs import LEFT, leave, leave_jobs_of_kubeedge
 from tests.support.servers.apiserver import ApiServer
 from tests.support.servers.registry import Registry
 from tests.vectors import vector

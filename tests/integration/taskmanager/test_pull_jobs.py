@@ -5,9 +5,9 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.fleet import beehive
-from tests.support.servers.processes import wait_until
+from tests.support.fleets.real_agents import beehive
 from tests.support.servers.registry import PASSWORD, USER
+from tests.support.tools.waiting import wait_until
 from tests.support.upgrader.pulls import hosts_file, runtime
 
 pytestmark = pytest.mark.system(reason="containerd's CRI needs root")
@@ -46,20 +46,20 @@ def test_secret_is_refused_until_it_is_labelled_and_a_restarted_agent_gets_it_ag
     kind = {"apiVersion": "operations.kubeedge.io/v1alpha2", "kind": "ImagePrePullJob"}
     with runtime(root) as real:
         server.apply({**kind, "metadata": {"name": "shop"}, "spec": spec})
-        wait_until(lambda: entry().get("phase") == "Failure", 60, "the node fails")
+        wait_until(lambda: entry().get("phase") == "Failure", "the node fails", 60)
         assert entry()["reasonCode"] == "PullSecretUnusable"
         server.kubectl(*entry()["reason"].partition("run: kubectl ")[2].split())
 
         secure_registry.process.pause()
         try:
             server.kubectl("patch", "imageprepulljob", "shop", "--type=merge", "-p", '{"spec": {"retry": 1}}')
-            wait_until(lambda: "Unknown" in json.dumps(entry().get("imageStatus")), 60, "the pull has begun")
+            wait_until(lambda: "Unknown" in json.dumps(entry().get("imageStatus")), "the pull has begun", 60)
             host.agent.kill()
         finally:
             secure_registry.process.resume()
         assert "jobs/private" not in real.ctr("images", "list")
         host.start_agent()
-        wait_until(lambda: entry()["phase"] not in ("Pending", "InProgress"), 90, "the node ends")
+        wait_until(lambda: entry()["phase"] not in ("Pending", "InProgress"), "the node ends", 90)
         assert (entry()["phase"], entry()["imageStatus"][0]["status"]) == ("Successful", "True"), entry()
         assert "jobs/private" in real.ctr("images", "list")
     written = (path for top in (host.directory, fleet.cloud.config.parent) for path in top.rglob("*") if path.is_file())

@@ -11,7 +11,7 @@ import pytest
 
 from benchmarks.wave import wave
 from tests.support.fakes.edges import names
-from tests.support.rollout import RolloutEnvironment
+from tests.support.fleets.scripted_agents import RolloutEnvironment
 from tests.support.servers.apiserver import ApiServer
 
 NODES = names(1000)

@@ -14,12 +14,12 @@ from playwright.sync_api import expect
 from beehive.api import noderebootpolicy
 from beehive.api.noderebootpolicy_crd import policy_crd
 from shipping.manifests import render
-from tests.support.browser import PHONE, Ui, chromium, opened
-from tests.support.fleet import NEW, OLD, REPOSITORY, Fleet, beehive
+from tests.support.fleets.real_agents import NEW, OLD, REPOSITORY, Fleet, beehive
 from tests.support.servers import rollout_crd
 from tests.support.servers.apiserver import ApiServer, remove_directory
+from tests.support.servers.browser import PHONE, Ui, chromium, opened
 from tests.support.servers.build import HELM
-from tests.support.servers.processes import wait_until
+from tests.support.tools.waiting import wait_until
 
 pytestmark = pytest.mark.timeout(600)
 MARKUP = '<img src=x onerror="document.title=1"><b>bold</b>'
@@ -63,7 +63,7 @@ def paused(fleet, request):
     """The name of a suspended job."""
     name = request.function.__name__.replace("_", "-")[:50].strip("-")
     fleet.apply_job(name, version="v1.30.0", nodeNames=["edge-1"], suspend=True)
-    wait_until(lambda: fleet.entries(name), 90, "the job has begun")
+    wait_until(lambda: fleet.entries(name), "the job has begun", 90)
     return name
 
 
@@ -145,7 +145,7 @@ def test_reboot_policy_is_shown_once_its_crd_is_installed_and_can_be_suspended(b
         expect(page.locator("#connection")).to_contain_text("Live")
         expect(page.locator(".notice")).to_have_count(0)
         fleet.server.apply(policy_crd())
-        wait_until(lambda: fleet.server.request("POST", noderebootpolicy.PATH, policy).status == 201, 60, "the CRD")
+        wait_until(lambda: fleet.server.request("POST", noderebootpolicy.PATH, policy).status == 201, "the CRD", 60)
         page.get_by_role("link", name="Fleet").click()
         expect(page.locator(".attention")).to_contain_text("Reboot policy monthly")
         page.get_by_role("link", name="monthly").click()
@@ -202,7 +202,7 @@ def test_target_that_is_down_is_counted_and_explained(browser, ui, fleet):
             expect(page.locator("main")).to_contain_text("exited with code 0")
     finally:
         host.services.start(host.service)
-        wait_until(lambda: '"state":"Healthy"' in str(fleet.node("edge-2")), 180, "its recovery", pause=0.5)
+        wait_until(lambda: '"state":"Healthy"' in str(fleet.node("edge-2")), "its recovery", 180, pause=0.5)
 
 
 def test_rollout_is_planned_copied_and_created_from_the_form(browser, ui, fleet):
@@ -232,7 +232,7 @@ def test_rollout_is_planned_copied_and_created_from_the_form(browser, ui, fleet)
 def test_markup_from_a_node_stays_text(browser, ui, fleet):
     fleet.push("v1.24.0")
     fleet.apply_job("asks", version="v1.24.0", nodeNames=["edge-1", "edge-2"], requireConfirmation=True)
-    wait_until(lambda: fleet.entries("asks").get("edge-1", {}).get("reasonCode"), 120, "the host waits")
+    wait_until(lambda: fleet.entries("asks").get("edge-1", {}).get("reasonCode"), "the host waits", 120)
     settings = fleet.hosts["edge-1"].agent.arguments[-1]
     assert beehive("edge", "reject", "--reason", MARKUP, "--config", settings).returncode == 0
     with opened(browser, ui.address("/jobs/asks?group=site")) as page:
@@ -331,7 +331,7 @@ def test_other_pages_and_users_are_refused(browser, ui, fleet, paused):
         expect(page.locator("#banner")).to_contain_text("Open the address that beehive ui printed")
         assert paused not in page.content()
     assert fleet.job(paused)["spec"]["suspend"]
-    wait_until(lambda: resume(ui, paused, fleet).status_code == 200, 60, "the same request is accepted from the page")
+    wait_until(lambda: resume(ui, paused, fleet).status_code == 200, "the same request is accepted from the page", 60)
     assert not fleet.job(paused)["spec"]["suspend"]
 
 

@@ -6,7 +6,7 @@ import sys
 import pytest
 
 from tests import TOP
-from tests.support.browser import LAPTOP, TIMEOUT_MILLISECONDS, chromium
+from tests.support.servers.browser import LAPTOP, TIMEOUT_MILLISECONDS, chromium
 
 CUT_OFF = """() => [...document.querySelectorAll(".wy-table-responsive, table")]
     .filter(box => box.scrollWidth > box.clientWidth + 1)

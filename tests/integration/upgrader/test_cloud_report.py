@@ -2,8 +2,8 @@
 
 import pytest
 
-from beehive_cli.demo.children import wait_until
-from tests.support.fleet import HISTORY, NEW, OLD, Fleet, assert_runs
+from tests.support.fleets.real_agents import HISTORY, NEW, OLD, Fleet, assert_runs
+from tests.support.tools.waiting import wait_until
 
 RECORDS = "var/lib/beehive/upgrader/records"
 
@@ -18,7 +18,7 @@ def test_job_finishes_with_dead_agents_and_late_reports_change_no_count(fleet: F
     good, unsuited = fleet.add_host("edge-1", schema=8), fleet.add_host("edge-2", schema=9)
     fleet.apply_job("north", nodeNames=["edge-1", "edge-2"], concurrency=2, failureTolerate="50%", timeoutSeconds=600)
     for host in (good, unsuited):
-        wait_until(lambda: list((host.directory / RECORDS).glob("*.json")), 60, f"{host.name}'s tool is at work")  # noqa: B023
+        wait_until(lambda: list((host.directory / RECORDS).glob("*.json")), f"{host.name}'s tool is at work", 60)  # noqa: B023
         assert host.agent is not None
         host.agent.kill()
     job = fleet.wait_for_end("north")
@@ -32,7 +32,7 @@ def test_job_finishes_with_dead_agents_and_late_reports_change_no_count(fleet: F
     assert_runs(unsuited, OLD, [OLD, NEW, OLD])
     for host in (good, unsuited):
         host.start_agent()
-    wait_until(lambda: all(one["revision"] > 0 for one in fleet.entries("north").values()), 60, "both agents' words")
+    wait_until(lambda: all(one["revision"] > 0 for one in fleet.entries("north").values()), "both agents' words", 60)
     assert outcome(fleet) == right
     status = fleet.job("north")["status"]
     assert {key: status[key] for key in counted} == counted

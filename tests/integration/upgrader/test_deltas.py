@@ -10,10 +10,10 @@ import anyio.to_thread
 import pytest
 
 from tests.support.fakes.edge_host import NEW, OLD
+from tests.support.manual.typed_docs import blocks
 from tests.support.servers.cosign import Cosign, Format
 from tests.support.servers.images import OciLayout
 from tests.support.servers.registry import PASSWORD, USER, Registry
-from tests.support.typed_docs import blocks
 from tests.support.upgrader.delivery import (
     ARCHITECTURE,
     OTHER_ARCHITECTURE,

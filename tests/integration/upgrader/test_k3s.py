@@ -11,8 +11,8 @@ import pytest
 from modules.upgrader.host.host import Host
 from modules.upgrader.keadm import main
 from tests.support.fakes.edge_host import NEW, OLD, EdgeHost
-from tests.support.servers.processes import wait_until
 from tests.support.servers.standins import Variant, standin
+from tests.support.tools.waiting import wait_until
 from tests.support.upgrader.k3s import STATE, TARGET
 
 
@@ -64,7 +64,7 @@ def upgrade(edge: EdgeHost, new: bytes) -> int:
 def wait_for_copy(edge: EdgeHost) -> Path:
     """Wait until the program has unpacked itself, which is after its service is up, and return the copy's path."""
     link = Path(f"/proc/{edge.host.services.status(edge.host.service).pid}/exe")
-    wait_until(lambda: STATE in os.path.realpath(link), 10, "it runs from its copy")
+    wait_until(lambda: STATE in os.path.realpath(link), "it runs from its copy", 10)
     return link.readlink()
 
 

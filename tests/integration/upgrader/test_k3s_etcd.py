@@ -14,8 +14,9 @@ from modules.upgrader.host.kubernetes.etcd_data import cluster_version
 from modules.upgrader.keadm import main
 from tests.support.servers.build import ETCD, ETCDCTL, ETCDUTL, OLD_ETCD, build
 from tests.support.servers.images import OciLayout
-from tests.support.servers.processes import free_ports, wait_until
+from tests.support.servers.processes import free_ports
 from tests.support.servers.store import etcdctl
+from tests.support.tools.waiting import wait_until
 
 pytestmark = [pytest.mark.usefixtures("_programs"), pytest.mark.timeout(900)]
 OLD, NEW = "v1.33.6+k3s1", "v1.34.1+k3s1"
@@ -59,7 +60,7 @@ class Server:
 
     def start(self):
         self.host.services.start(self.host.service)
-        wait_until(lambda: self.data() and self.keys(), 60, "etcd serves")
+        wait_until(lambda: self.data() and self.keys(), "etcd serves", 60)
 
     def keys(self):
         return etcdctl((f"--endpoints={self.url}", "get", "--prefix", "v", "--keys-only")).split()
@@ -92,7 +93,7 @@ def server(tmp_path, request):
 @pytest.mark.exhaustive
 def test_requested_rollback_is_refused_and_the_procedure_works(server, capsys):
     assert (server.data(), server.upgrade()) == ((3, 5), 0)
-    wait_until(lambda: server.data() == (3, 6), 60, "the cluster's version rises")
+    wait_until(lambda: server.data() == (3, 6), "the cluster's version rises", 60)
     pid, (snapshot,) = server.pid(), (server.db / "snapshots").iterdir()
     assert server.keadm("rollback") != 0
     assert f"--cluster-reset-restore-path={snapshot}" in capsys.readouterr().err

@@ -10,8 +10,9 @@ import pytest
 
 from modules.upgrader.host.host import Host
 from modules.upgrader.keadm import main
-from tests.support.fakes.edge_host import NEW, OLD, EdgeHost, until
+from tests.support.fakes.edge_host import NEW, OLD, EdgeHost
 from tests.support.servers.standins import Variant, standin
+from tests.support.tools.waiting import wait_until
 
 
 @pytest.fixture
@@ -76,4 +77,4 @@ def test_running_program_replaced_on_disk_is_not_mistaken_for_new_version(edge: 
     status = edge.host.services.status(edge.host.service)
     assert status.active
     assert not edge.host.runs_installed(status)
-    until(lambda: edge.host.installed() == NEW, "the new file's word")
+    wait_until(lambda: edge.host.installed() == NEW, "the new file's word")

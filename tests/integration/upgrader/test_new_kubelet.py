@@ -10,7 +10,7 @@ from modules.upgrader.host.host import Host
 from modules.upgrader.host.kubernetes.new_kubelet import check_kubelet
 from modules.upgrader.kinds.configuration.kubelet import HEADER
 from modules.upgrader.targets import Targets
-from tests.support import versions
+from tests.support.servers import versions
 from tests.support.servers.build import build, kubernetes
 
 VALID = {"failCgroupV1": False, "staticPodURLHeader": {"Authorization": ["hunter2"]}}

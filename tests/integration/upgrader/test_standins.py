@@ -10,8 +10,9 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.servers.processes import Daemon, StartError, wait_until
+from tests.support.servers.processes import Daemon, StartError
 from tests.support.servers.standins import Variant
+from tests.support.tools.waiting import wait_until
 
 Standin = Callable[..., Path]
 
@@ -95,7 +96,7 @@ def test_faulty_variant_exits_with_code_1_and_reason(
 def test_hanging_variant_ignores_sigterm(host: Host, standin: Standin) -> None:
     host.install(standin("v1.23.0", Variant.HANGING))
     with subprocess.Popen([host.executable], stderr=subprocess.DEVNULL) as service:
-        wait_until((host.state / "running").exists, 10, "it runs")
+        wait_until((host.state / "running").exists, "it runs", 10)
         service.terminate()
         with pytest.raises(subprocess.TimeoutExpired):
             service.wait(0.3)

@@ -1,6 +1,5 @@
 """Helpers that run the webhook on a real bus with TLS on loopback, against in-memory API objects."""
 
-import asyncio
 import socket
 import ssl
 from collections.abc import AsyncIterator
@@ -26,6 +25,7 @@ from beehive.messages.kubernetes import (
 from modules.admission.config import Config
 from modules.admission.module import Admission
 from tests.support.fakes.peers import Peers, alone
+from tests.support.tools.waiting import until
 
 ENVIRONMENT = Environment()
 
@@ -80,13 +80,6 @@ async def serving(module: Admission, secrets: Secrets) -> AsyncIterator[Peers]:
 def listens(port: int) -> bool:
     with socket.socket() as probe:
         return probe.connect_ex(("127.0.0.1", port)) == 0
-
-
-async def until(check: Any) -> None:
-    """Wait until `check()` holds."""
-    async with asyncio.timeout(20):
-        while not check():  # noqa: ASYNC110 - the condition sets no event
-            await asyncio.sleep(0.01)
 
 
 def client(module: Admission) -> httpx.AsyncClient:

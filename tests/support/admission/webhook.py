@@ -14,10 +14,11 @@ from modules.admission.config import Config, Register
 from modules.admission.module import Admission
 from modules.clients.kube.client import STRATEGIC_PATCH
 from tests import TOP
-from tests.support.admission.serving import Secrets, answering, listens, until
+from tests.support.admission.serving import Secrets, answering, listens
 from tests.support.fakes.peers import alone
 from tests.support.servers.apiserver import ApiServer, HttpResponse
-from tests.support.servers.processes import free_ports, wait_until
+from tests.support.servers.processes import free_ports
+from tests.support.tools.waiting import until, wait_until
 
 CONFIGS = TOP / "configs"
 CRD = CONFIGS / "crd/nodeupgradejobs.yaml"
@@ -43,8 +44,8 @@ def installed(server: ApiServer) -> str:
     """Install the shipped CRD, RBAC rules and webhook configurations, and return a ServiceAccount token."""
     server.kubectl("apply", "-f", str(CRD))
     token = server.service_account_token("beehive", "kubeedge", CONFIGS / "rbac.yaml", CONFIGS / "webhooks.yaml")
-    wait_until(lambda: server.request("GET", JOBS).status == 200, 20, "the API server to serve the jobs")
-    wait_until(lambda: not server.kubectl_result("get", "nuj").returncode, 20, "kubectl to know the short name")
+    wait_until(lambda: server.request("GET", JOBS).status == 200, "the API server to serve the jobs", 20)
+    wait_until(lambda: not server.kubectl_result("get", "nuj").returncode, "kubectl to know the short name", 20)
     return token
 
 
@@ -109,7 +110,7 @@ def wait_until_called(server: ApiServer, seconds: float = 30) -> None:
         converted = server.request("POST", f"{JOBS1}?dryRun=All", job("probe", "v1alpha1"))
         return converted.status == 201 and all(successful_calls(name) > count for name, count in before.items())
 
-    wait_until(is_called, seconds, "the API server to call the webhook")
+    wait_until(is_called, "the API server to call the webhook", seconds)
 
 
 def webhook_calls(server: ApiServer, name: str, *labels: str) -> int:

@@ -8,7 +8,7 @@ import zipfile
 from collections.abc import Callable
 from pathlib import Path
 
-from tests.support.archives import extract
+from tests.support.tools.archives import extract
 
 _BROKEN_CODEC = """
 import codecs

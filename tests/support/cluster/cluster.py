@@ -13,7 +13,7 @@ from tests.support.hosts.forge import HostFactory
 from tests.support.hosts.machine import Machine
 from tests.support.hosts.root import base_image
 from tests.support.servers.images import Files
-from tests.support.servers.processes import wait_until
+from tests.support.tools.waiting import wait_until
 
 SLEEP = ("/bin/sh", "-c", "trap exit TERM INT; sleep 2000000000 & wait")
 
@@ -63,7 +63,7 @@ class Cluster:
             return is_ready and status["nodeInfo"]["kubeletVersion"].endswith(version)
 
         try:
-            wait_until(ready, 240, f"Node {name} is Ready at {version}", pause=1)
+            wait_until(ready, f"Node {name} is Ready at {version}", 240, pause=1)
         except AssertionError as error:
             if name not in self.nodes:
                 raise
@@ -85,12 +85,12 @@ class Cluster:
         def status() -> dict[str, Any]:
             return self.api.get("nodeupgradejob", name).get("status", {})
 
-        wait_until(lambda: status().get("phase") in ("Completed", "Failure"), 900, f"job {name} ends", pause=1)
+        wait_until(lambda: status().get("phase") in ("Completed", "Failure"), f"job {name} ends", 900, pause=1)
         assert status()["phase"] == phase, status()
 
     def run_pod(self, name: str, node: str, image: str = PAUSE) -> None:
         """Run a Pod on this node and wait until it is Ready."""
-        wait_until(lambda: self.api.succeeds("get", "serviceaccount", "default"), 120, "the default account", pause=1)
+        wait_until(lambda: self.api.succeeds("get", "serviceaccount", "default"), "the default account", 120, pause=1)
         spec = {"nodeName": node, "automountServiceAccountToken": False, "containers": [{"name": "c", "image": image}]}
         self.api.apply({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": name}, "spec": spec})
         self.api.kubectl("wait", "--for=condition=Ready", f"pod/{name}", "--timeout=240s")

@@ -14,10 +14,10 @@ from tests.support.cluster.network import GATEWAY
 from tests.support.cluster.node import Node
 from tests.support.cluster.quickstart import IMAGE, pods_of
 from tests.support.cluster.workstation import Workstation
-from tests.support.docs import blocks
+from tests.support.manual.docs import blocks
 from tests.support.servers.build import build, kubernetes
 from tests.support.servers.cosign import Cosign
-from tests.support.servers.processes import wait_until
+from tests.support.tools.waiting import wait_until
 
 _LAYOUT = "/srv/beehive/layout"
 
@@ -40,7 +40,7 @@ def deliver(cluster: Cluster, workstation: Workstation, old: str, new: str, unsi
     cosign.sign(f"{GATEWAY}/kubelet", image["Digest"], "bundle", "--allow-insecure-registry")
     workstation.type(f"{copy}skopeo copy docker://$image:{unsigned} oci:layout:$image:{unsigned}")
     shutil.copytree(workstation.clone / "layout", layout, dirs_exist_ok=True)
-    wait_until(lambda: len(pods_of(cluster, "cloud")) == 2, 240, "the old replicas have ended", pause=1)
+    wait_until(lambda: len(pods_of(cluster, "cloud")) == 2, "the old replicas have ended", 240, pause=1)
     layers = (layout / "blobs" / digest.replace(":", "/") for digest in image["Layers"])
     return cosign.public_key, sum(layer.stat().st_size for layer in layers)
 

@@ -14,7 +14,7 @@ from tests.support.cluster.cluster import SLEEP, Cluster
 from tests.support.cluster.network import GATEWAY, SERVICES
 from tests.support.cluster.node import KUBELET_SETTINGS, PROXY_FLAGS, Node
 from tests.support.servers.build import ETCD, NEW_ETCD, build, kubernetes
-from tests.support.versions import KUBEADM_GUIDE, numbers
+from tests.support.servers.versions import KUBEADM_GUIDE, numbers
 
 OLD, NEW = KUBEADM_GUIDE
 REFUSES_CGROUP_V1 = (1, 35)

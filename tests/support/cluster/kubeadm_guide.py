@@ -14,10 +14,10 @@ from tests.support.cluster.kubeadm import COMPONENTS, NEW, OLD, PROGRAMS, Kubead
 from tests.support.cluster.node import PAUSE, Node
 from tests.support.cluster.quickstart import build_and_publish, versions
 from tests.support.cluster.workstation import Workstation
-from tests.support.docs import blocks
 from tests.support.hosts.forge import HostFactory
+from tests.support.manual.docs import blocks
 from tests.support.servers.build import build, kubernetes
-from tests.support.servers.processes import wait_until
+from tests.support.tools.waiting import wait_until
 
 PAGE = "kubeadm.md"
 HOME = "/etc/kubeedge/targets/kubernetes"
@@ -40,7 +40,7 @@ class Guide:
         self.type(blocks(PAGE, "Upgrade")[0].replace(NEW, self.version))
         self.cluster.publish_images(self.version)
         for name in self.cluster.nodes:
-            wait_until(lambda name=name: "kubernetes" in versions(self.cluster, name), 300, "the inventory", pause=2)
+            wait_until(lambda name=name: "kubernetes" in versions(self.cluster, name), "the inventory", 300, pause=2)
 
     def create_rollout(self) -> None:
         """Create the rollout."""
@@ -77,13 +77,13 @@ class Guide:
 
     def wait_for(self, phase: str, *, other: tuple[str, ...] = ("Completed", "Failed")) -> None:
         """Wait until the rollout is in `phase`, and fail if it reaches one of the `other` phases instead."""
-        wait_until(lambda: self.has_phase(phase, *other), 2400, f"the rollout is {phase}", pause=3)
+        wait_until(lambda: self.has_phase(phase, *other), f"the rollout is {phase}", 2400, pause=3)
         assert self.has_phase(phase), json.dumps([self.api.get("noderollout", "k8s")["status"], self.entries()])
 
     def retry(self) -> None:
         """Retry the rollout, and wait until it has left the phase Failed."""
         self.type("beehive rollout retry k8s --yes")
-        wait_until(lambda: self.has_phase("Progressing"), 300, "the rollout continues", pause=1)
+        wait_until(lambda: self.has_phase("Progressing"), "the rollout continues", 300, pause=1)
 
     def entries(self) -> dict[str, dict[str, Any]]:
         """Return the latest entry of each node, with the name of its `job`."""

@@ -5,8 +5,8 @@ from tests.support.cluster.node import Node
 from tests.support.cluster.quickstart import pods_of
 from tests.support.cluster.registry import PASSWORD, PRIVATE, USER
 from tests.support.cluster.workstation import Workstation
-from tests.support.docs import blocks
-from tests.support.servers.processes import wait_until
+from tests.support.manual.docs import blocks
+from tests.support.tools.waiting import wait_until
 
 PAGE, IMAGE = "image-pulls.md", f"{PRIVATE}/shop:v1"
 
@@ -21,7 +21,7 @@ def pull_private_image_and_run_it(cluster: Cluster, workstation: Workstation, no
     login = f"--docker-server={PRIVATE} --docker-username={USER} --docker-password={PASSWORD}"
     workstation.type(f"kubectl create namespace shop; kubectl -n shop create secret docker-registry registry {login}")
     workstation.type(blocks(PAGE, "Private registries")[0])
-    wait_until(lambda: len(pods_of(cluster, "cloud")) == 2, 240, "the old replicas have ended", pause=1)
+    wait_until(lambda: len(pods_of(cluster, "cloud")) == 2, "the old replicas have ended", 240, pause=1)
     with cluster.registry.private("shop:v1", [cluster.busybox(), {"/shop": b"private"}], SLEEP):
         refusal = node.type(f"ctr images pull {IMAGE} || true")
         assert "401 Unauthorized" in refusal, refusal

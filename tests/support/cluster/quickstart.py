@@ -6,7 +6,7 @@ from typing import Any
 from tests.support.cluster.cluster import Cluster
 from tests.support.cluster.node import Node
 from tests.support.cluster.workstation import Workstation
-from tests.support.docs import blocks
+from tests.support.manual.docs import blocks
 
 PAGE = "quickstart.md"
 OLD, NEW, PATCHED, FAULTY = "1.33.4", "1.34.3", "1.34.0", "v1.34.9"

@@ -5,11 +5,11 @@ import shutil
 import subprocess
 from pathlib import Path
 
-from tests.support import versions
 from tests.support.cluster.network import GATEWAY
 from tests.support.cluster.node import PAUSE
 from tests.support.cluster.registry import HOSTS_FILE
 from tests.support.hosts.root import base_image
+from tests.support.servers import versions
 
 ADDRESS, REPOSITORY = "192.0.2.100", "/srv/repository"
 _PACKAGES = (

@@ -1,8 +1,7 @@
 """Helpers that create, change and delete objects as other clients would, while an informer watches."""
 
-import asyncio
 import uuid
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable
 from typing import Any
 
 import msgspec
@@ -113,18 +112,3 @@ class ApiFixture:
 
     async def suspend(self, name: str, value: bool = True) -> Object:
         return await self.merge(f"{JOBS}/{name}", {"spec": {"suspend": value}})
-
-
-async def until(condition: Callable[[], object], what: str, seconds: float = 20.0) -> None:
-    """Wait until `condition`, which may be async, is true. After `seconds`, fail the test with `what` in the
-    message.
-    """
-    try:
-        async with asyncio.timeout(seconds):
-            while True:
-                value = condition()
-                if await value if isinstance(value, Awaitable) else value:
-                    return
-                await asyncio.sleep(0.02)
-    except TimeoutError:
-        raise AssertionError(f"{what}: not within {seconds:g} s") from None

@@ -24,8 +24,8 @@ from modules.upgrader.host.layout import Layout
 from modules.upgrader.host.program import buildinfo
 from modules.upgrader.host.program.keadm import is_upstream_keadm
 from modules.upgrader.host.program.version_probe import version_of, version_of_running
-from tests.support.hosts.machine import wait_until
 from tests.support.hosts.network import Network
+from tests.support.tools.waiting import wait_until
 
 OLD, NEW = "v1.22.2", "v1.23.1"
 _ENTER = """
@@ -82,7 +82,7 @@ class IsolatedHost:
     def serve(self, version, *arguments):
         """Start EdgeCore and wait until this process answers on dmi.sock."""
         process = self.start("edgecore", version, *arguments)
-        wait_until(lambda: self.dmi_owner() == process.pid, "EdgeCore answers on dmi.sock", 60, self.log)
+        wait_until(lambda: self.dmi_owner() == process.pid, "EdgeCore answers on dmi.sock", 60, seen=self.log)
         return process
 
     def dmi_owner(self):
@@ -131,7 +131,7 @@ class EdgeCoreContract:
         assert version_of_running(first.pid, Target(), host.layout.executable, 60) == OLD
         assert host.dmi_owner() == first.pid
         second = host.start("edgecore", OLD, "--version")
-        wait_until(lambda: host.dmi_owner() != first.pid, "the first loses dmi.sock", 60, host.log)
+        wait_until(lambda: host.dmi_owner() != first.pid, "the first loses dmi.sock", 60, seen=host.log)
         assert host.log().count(f"] Version: {OLD}") == 2
         second.kill()
         second.wait()
@@ -148,7 +148,7 @@ class EdgeCoreContract:
         before = digest_of(host.layout.database)
         host.serve(NEW)
         assert yaml.safe_load(host.layout.config.read_text())["edgecoreVersion"] == NEW
-        wait_until(lambda: digest_of(host.layout.database) != before, "the database changes", 60, host.log)
+        wait_until(lambda: digest_of(host.layout.database) != before, "the database changes", 60, seen=host.log)
 
     def test_a_backup_that_keadm_overwrote_stays_usable_unless_it_is_damaged(self, host):
         layout = host.layout

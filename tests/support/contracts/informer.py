@@ -31,9 +31,9 @@ from beehive.messages.kubernetes import (
     Rejected,
     WriteResult,
 )
-from tests.support import versions
 from tests.support.contracts.api_fixture import JOBS, NODES, ApiFixture, Object, fresh
 from tests.support.fakes.peers import Peers, alone
+from tests.support.servers import versions
 
 M = TypeVar("M", bound=Message)
 

@@ -28,9 +28,10 @@ from beehive.messages.kubernetes import (
     Unreachable,
     WriteResult,
 )
-from tests.support.contracts.api_fixture import ApiFixture, Object, fresh, until
+from tests.support.contracts.api_fixture import ApiFixture, Object, fresh
 from tests.support.contracts.informer import INIT, guards, leading, op, receive
 from tests.support.fakes.peers import alone
+from tests.support.tools.waiting import until
 
 
 class InformerOthersContract:

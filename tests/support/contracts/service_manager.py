@@ -9,7 +9,7 @@ import pytest
 
 from beehive.errors import UnavailableError
 from modules.upgrader.host.services.service import Service, ServiceManager, describe_exit
-from tests.support.fakes.edge_host import until
+from tests.support.tools.waiting import wait_until
 from tests.support.upgrader.exits import lifetime_in
 
 
@@ -61,11 +61,11 @@ class Contract:
     def test_restart_runs_the_file_that_is_there_now(self, manager: ServiceManager, tmp_path: Path, first: str) -> None:
         service = Service("swapped", (str(script(tmp_path, f"echo old\n{first}")),))
         manager.start(service)
-        until(lambda: manager.log_tail(service, 1) == ["old"], "the old program's line")
+        wait_until(lambda: manager.log_tail(service, 1) == ["old"], "the old program's line")
         (tmp_path / "program").unlink()
         script(tmp_path, f"echo new\n{STAYS}")
         manager.restart(service)
-        until(lambda: manager.log_tail(service, 1) == ["new"], "the new program's line")
+        wait_until(lambda: manager.log_tail(service, 1) == ["new"], "the new program's line")
         assert (manager.status(service).active, manager.status(service).restarts) == (True, 0)
         manager.stop(service)
 
@@ -73,7 +73,7 @@ class Contract:
         service = Service("crash", (str(script(tmp_path, "echo first\necho 'last words' >&2\nsleep 0.2\nexit 7")),))
         began = time.monotonic()
         manager.start(service)
-        until(lambda: not manager.status(service).active, "the end")
+        wait_until(lambda: not manager.status(service).active, "the end")
         status = manager.status(service)
         assert (status.exit_code, status.signal) == (7, 0)
         assert status.lasted is not None
@@ -85,25 +85,25 @@ class Contract:
         service = Service("shot", (str(script(tmp_path, STAYS)),))
         manager.start(service)
         os.kill(manager.status(service).pid, signal.SIGKILL)
-        until(lambda: not manager.status(service).active, "the end")
+        wait_until(lambda: not manager.status(service).active, "the end")
         assert (manager.status(service).exit_code, manager.status(service).signal) == (None, signal.SIGKILL)
         assert "was killed by SIGKILL" in describe_exit(manager.status(service))
 
     def test_service_that_ignores_sigterm_is_killed(self, manager: ServiceManager, tmp_path: Path) -> None:
         service = Service("stubborn", (str(script(tmp_path, "trap '' TERM\necho up\nwhile :; do sleep 60; done")),))
         manager.start(service)
-        until(lambda: manager.log_tail(service, 5) == ["up"], "its first line")
+        wait_until(lambda: manager.log_tail(service, 5) == ["up"], "its first line")
         manager.stop(service)
         assert not manager.status(service).active
 
     def test_log_tail_covers_only_the_last_start(self, manager: ServiceManager, tmp_path: Path) -> None:
         service = Service("talks", (str(script(tmp_path, f"echo run $$\n{STAYS}")),))
         manager.start(service)
-        until(lambda: manager.log_tail(service, 5), "its first line")
+        wait_until(lambda: manager.log_tail(service, 5), "its first line")
         before = manager.log_tail(service, 5)
         manager.stop(service)
         manager.start(service)
-        until(lambda: manager.log_tail(service, 5) not in ([], before), "its line of the second run")
+        wait_until(lambda: manager.log_tail(service, 5) not in ([], before), "its line of the second run")
         assert len(manager.log_tail(service, 5)) == 1
         manager.stop(service)
 

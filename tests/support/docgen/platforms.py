@@ -1,9 +1,9 @@
-"""Writes the table of docs/platforms.md that says which versions were run, from `tests/support/versions.py`."""
+"""Writes the table of docs/platforms.md that says which versions were run, from `tests/support/servers/versions.py`."""
 
 import re
 
 from tests import TOP
-from tests.support import versions
+from tests.support.servers import versions
 
 _HEAD = "| Program | Versions | What was run |\n|---|---|---|\n"
 _ROWS = (

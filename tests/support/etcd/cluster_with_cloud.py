@@ -10,11 +10,12 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
 
-from beehive_cli.demo.children import COMMAND, Child, http_get, wait_until
+from beehive_cli.demo.children import COMMAND, Child, http_get
 from beehive_cli.demo.cloud import Cloud
 from tests import TOP
 from tests.support.servers.apiserver import ApiServer
 from tests.support.servers.etcd import EtcdCluster, Identity
+from tests.support.tools.waiting import wait_until
 
 RBAC = TOP / "configs" / "rbac.yaml"
 WRITES = re.compile(
@@ -109,12 +110,12 @@ class EtcdEnvironment:
         """Wait until each cloud has run this many more cycles, so that all pending writes are done."""
         wanted = {id(one): counted(one)["passes"] + passes for one in self.running()}
         wait_until(
-            lambda: all(counted(one)["passes"] >= wanted[id(one)] for one in self.running()), 60, f"{passes} passes"
+            lambda: all(counted(one)["passes"] >= wanted[id(one)] for one in self.running()), f"{passes} passes", 60
         )
 
     def wait(self, wanted: Mapping[str, str], seconds: float = 30) -> None:
         """Wait until the conditions have these reasons."""
-        wait_until(lambda: self.conditions() == wanted, seconds, f"the conditions are {wanted}")
+        wait_until(lambda: self.conditions() == wanted, f"the conditions are {wanted}", seconds)
 
     def end(self) -> None:
         """Stop the clouds."""

@@ -14,7 +14,8 @@ from aetcd import rpc
 from tests.support.etcd.links import Links
 from tests.support.servers.build import ETCDUTL, OLD_ETCD, PACKAGED_ETCD
 from tests.support.servers.etcd import EtcdCluster
-from tests.support.servers.processes import Daemon, StartError, free_ports, wait_until
+from tests.support.servers.processes import Daemon, StartError, free_ports
+from tests.support.tools.waiting import wait_until
 
 FORCE = "--force-new-cluster"
 _CHECK = "--feature-gates=InitialCorruptCheck=true"
@@ -99,7 +100,7 @@ class FaultyCluster(EtcdCluster):
 
     def settle(self):
         """Wait until every voter takes a write. Return their names, with the leader's first."""
-        wait_until(lambda: all(map(self.put, self.voters)), 90, "every voter takes a write", pause=0.1)
+        wait_until(lambda: all(map(self.put, self.voters)), "every voter takes a write", 90, pause=0.1)
         return sorted(self.voters, key=lambda name: (one := self.status(name)).leader != one.header.member_id)
 
     @contextlib.contextmanager
@@ -200,7 +201,7 @@ class FaultyCluster(EtcdCluster):
         """Add a learner, which stays one."""
         client, peer = free_ports(2)
         url = f"https://127.0.0.1:{peer}"
-        wait_until(lambda: self._added("learner", url), 60, "the learner is added", pause=1)
+        wait_until(lambda: self._added("learner", url), "the learner is added", 60, pause=1)
         joining = (f"{self._initial_cluster(self.voters)},learner={url}", "--initial-cluster-state=existing")
         self._launch("learner", client, peer, *joining)
 
@@ -277,7 +278,7 @@ class FaultyCluster(EtcdCluster):
         for name in self.voters:
             if not self[name].process.running:
                 self.run(name)
-        wait_until(self._disarmed, 90, "the alarms are disarmed", pause=0.3)
+        wait_until(self._disarmed, "the alarms are disarmed", 90, pause=0.3)
         self.settle()
 
     def _disarmed(self):
@@ -289,5 +290,5 @@ class FaultyCluster(EtcdCluster):
 
 def _within(seconds, check):
     with contextlib.suppress(AssertionError):
-        return wait_until(check, seconds, "", pause=0.2)
+        return wait_until(check, "", seconds, pause=0.2)
     return False

@@ -18,17 +18,18 @@ from urllib.parse import urlsplit
 
 import yaml
 
-from beehive_cli.demo.children import COMMAND, Child, wait_until
+from beehive_cli.demo.children import COMMAND, Child
 from beehive_cli.demo.cloud import Cloud, reserved_port
 from beehive_cli.demo.hosts import STATE, Host
 from shipping.manifests import render
 from tests import TOP
-from tests.support.fleet import OLD, REPOSITORY, Build, Fleet, beehive
+from tests.support.fleets.real_agents import OLD, REPOSITORY, Build, Fleet, beehive
 from tests.support.servers.apiserver import ApiServer
 from tests.support.servers.build import HELM
 from tests.support.servers.etcd import EtcdCluster, Member
 from tests.support.servers.processes import Daemon, with_free_ports
 from tests.support.servers.registry import Registry
+from tests.support.tools.waiting import wait_until
 
 EXAMPLES = TOP / "configs" / "examples" / "etcd"
 NAMES = ("server-1", "server-2", "server-3")
@@ -73,7 +74,7 @@ class Server(Host):
     def stop_program(self) -> None:
         """Stop the program and its member. The agent keeps running."""
         super().stop_program()
-        wait_until(lambda: not self.listens(), 60, f"the member of {self.name} has stopped")
+        wait_until(lambda: not self.listens(), f"the member of {self.name} has stopped", 60)
 
     def listens(self) -> bool:
         """Return whether the member's process has its client port open."""
@@ -142,7 +143,7 @@ class Servers(Fleet):
             if not self.hosts[name].runs():
                 self.hosts[name].start_program()
         for name in names:
-            wait_until(lambda name=name: self._is_healthy(self.hosts[name].member), 120, f"{name} is healthy")
+            wait_until(lambda name=name: self._is_healthy(self.hosts[name].member), f"{name} is healthy", 120)
         self.wait_for_api()
 
     def stop(self, name: str) -> None:
@@ -167,11 +168,11 @@ class Servers(Fleet):
 
     def wait_for_api(self) -> None:
         """Wait until the API server can read from etcd."""
-        wait_until(lambda: self.server.request("GET", "/api/v1/namespaces/default").status == 200, 120, "the API works")
+        wait_until(lambda: self.server.request("GET", "/api/v1/namespaces/default").status == 200, "the API works", 120)
 
     def wait_until_connected(self) -> None:
         for name, host in self.hosts.items():
-            wait_until(host.is_connected, 120, f"{name} is connected")
+            wait_until(host.is_connected, f"{name} is connected", 120)
 
     def job_status(self, name: str) -> dict[str, Any]:
         """Return a job's status, or an empty one while the API server cannot read it."""

@@ -2,14 +2,13 @@
 
 import json
 import shlex
-import time
-from collections.abc import Callable
 from pathlib import Path
 
 from beehive.config import Duration
 from modules.upgrader.config import Config, Images, Target
 from modules.upgrader.host.host import Host
 from tests.support.servers.images import OciLayout, installation_package
+from tests.support.tools.waiting import wait_until
 
 OLD, NEW = "v1.22.0", "v1.23.0"
 IMAGE = "kubeedge/installation-package"
@@ -107,19 +106,10 @@ class EdgeHost:
         """Start the target as a boot would, and wait until it has logged its start."""
         before = len(self.starts())
         self.host.services.start(self.host.service)
-        until(lambda: len(self.starts()) > before, "the target's start in its log")
+        wait_until(lambda: len(self.starts()) > before, "the target's start in its log")
 
     def end(self) -> None:
         """Stop every process that was started on this host."""
         for spec in self.layout.running.glob("*.spec"):
             name = spec.stem.replace("_", "@", 1) if spec.stem.startswith("beehive-tool") else spec.stem
             self.host.services.stop(type(self.host.service)(name))
-
-
-def until(condition: Callable[[], object], what: str, seconds: float = 10.0) -> None:
-    """Wait for a condition. On timeout, fail with a message that names `what`."""
-    deadline = time.monotonic() + seconds
-    while not condition():
-        if time.monotonic() > deadline:
-            raise AssertionError(f"{what} did not come within {seconds:g} s")
-        time.sleep(0.01)

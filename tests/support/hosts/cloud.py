@@ -5,8 +5,8 @@ import json
 import subprocess
 
 from beehive_cli.demo.cluster import Cluster
-from tests.support.hosts.machine import wait_until
 from tests.support.servers.build import KUBECTL, build
+from tests.support.tools.waiting import wait_until
 
 
 @contextlib.contextmanager
@@ -39,4 +39,4 @@ def await_target(cluster, name, target):
         inventory = node["metadata"].get("annotations", {}).get("beehive/inventory", "")
         return f'"{target}"' in inventory and "BeehiveAgentConnected" in str(node["status"])
 
-    wait_until(is_reported, f"{name} reports {target}", 120, lambda: str(cluster.node(name)))
+    wait_until(is_reported, f"{name} reports {target}", 120, seen=lambda: str(cluster.node(name)))

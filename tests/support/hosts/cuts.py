@@ -15,9 +15,9 @@ from modules.upgrader.versions.report_file import encode, report_of
 from tests.support.hosts.database import damage
 from tests.support.hosts.edge import NEW, OLD, UNIT, Edge
 from tests.support.hosts.forge import HostFactory
-from tests.support.hosts.machine import wait_until
 from tests.support.hosts.root import HostsError
 from tests.support.hosts.treehost import TreeEdge
+from tests.support.tools.waiting import NotInTimeError, wait_until
 
 SOAK = 0.3
 SHAPES: dict[str, type[Edge]] = {"file": Edge, "tree": TreeEdge}
@@ -89,7 +89,7 @@ def _reached(host: Edge, cut: Path, number: int) -> str:
     def over() -> bool:
         return bool(number) and host.state(UNIT) in ("inactive", "failed")
 
-    wait_until(lambda: reached(cut)[:1] == [str(number)] or over(), f"moment {number}", 60, host.explain)
+    wait_until(lambda: reached(cut)[:1] == [str(number)] or over(), f"moment {number}", 60, seen=host.explain)
     at, name = [*reached(cut), "", ""][:2]
     return name if at == str(number) else ""
 
@@ -106,9 +106,9 @@ def recovered(forge: HostFactory, cut: Cut, new: Path, old: Path, matrix: Matrix
     host = cut.shape(forge.machine(cut.disk), soak=SOAK)
     try:
         host.machine.boot()
-        wait_until(lambda: is_settled(host), "the attempt is at its end", 45, host.explain)
+        wait_until(lambda: is_settled(host), "the attempt is at its end", 45, seen=host.explain)
         _note(matrix, cut, host, classify_host(host, new, old), 1)
-    except HostsError as problem:
+    except (HostsError, NotInTimeError) as problem:
         matrix.wrong.append(f"{cut.run} {cut.number} {cut.name}: {problem}")
     finally:
         host.machine.remove()
@@ -218,9 +218,9 @@ def random_cuts(forge: HostFactory, seed: int, new: Path, old: Path, matrix: Mat
             boots += 1
             moment = time.monotonic() + chance.uniform(0.3, 3.5)
         wait_until(host.machine.has_booted, "its last boot", 60)
-        wait_until(lambda: is_settled(host), "the attempt is at its end", 45, host.explain)
+        wait_until(lambda: is_settled(host), "the attempt is at its end", 45, seen=host.explain)
         _note(matrix, cut, host, classify_host(host, new, old), boots - 1)
-    except HostsError as problem:
+    except (HostsError, NotInTimeError) as problem:
         matrix.wrong.append(f"random {kind} {seed}, boot {boots}: {problem}")
     finally:
         host.machine.remove()

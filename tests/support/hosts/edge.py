@@ -29,8 +29,9 @@ from modules.upgrader.staging.stager import Extracted
 from tests import TOP, VERSION
 from tests.support.hosts import python
 from tests.support.hosts.database import make_database
-from tests.support.hosts.machine import Machine, wait_until
+from tests.support.hosts.machine import Machine
 from tests.support.servers.images import OciLayout, installation_package
+from tests.support.tools.waiting import wait_until
 
 OLD, NEW = "v1.22.0", "v1.23.0"
 UID = "6b1f2c34-0000-4000-8000-000000000000"
@@ -234,7 +235,7 @@ class Edge:
 
     def until_result(self, seconds: float = 60.0) -> Record:
         """Wait until the attempt has a result and keadm has exited, and return the record."""
-        wait_until(self._settled, "the attempt has a verdict and no tool runs", seconds, self.explain)
+        wait_until(self._settled, "the attempt has a verdict and no tool runs", seconds, seen=self.explain)
         record = self.record()
         assert record
         return record
@@ -242,7 +243,9 @@ class Edge:
     def until_manual_end(self, seconds: float = 60.0) -> None:
         """Wait until a keadm that was run by hand has finished. Its report exists before the new version starts."""
         layout = self.layout
-        wait_until(lambda: layout.report.exists() and not layout.lock.exists(), "keadm ends", seconds, self.explain)
+        wait_until(
+            lambda: layout.report.exists() and not layout.lock.exists(), "keadm ends", seconds, seen=self.explain
+        )
 
     def _settled(self) -> bool:
         record = self.record()
@@ -309,7 +312,7 @@ def _put(path: Path, text: str, mode: int) -> None:
 
 def final_report(host: Edge) -> TaskReport:
     """Wait for the attempt to end and return the agent's single final report."""
-    wait_until(lambda: host.agent().attempt is None, "the agent has its final report", 90, host.explain)
+    wait_until(lambda: host.agent().attempt is None, "the agent has its final report", 90, seen=host.explain)
     (kept,) = host.agent().finished
     assert kept.report.final
     return kept.report

@@ -5,20 +5,18 @@ import os
 import shutil
 import signal
 import subprocess
-import time
 import uuid
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from pathlib import Path
 
-from beehive_cli.demo.children import pause_after_poll
 from tests.support.hosts import groups, remains
 from tests.support.hosts.network import Network
 from tests.support.hosts.root import HostsError
 from tests.support.servers import secret_leaks
+from tests.support.tools.waiting import wait_until
 
 _BOOT = 60.0
 _END = 20.0
-_POLL = 0.02
 _ENVIRONMENT = ("/usr/bin/env", "-i", "PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin", "HOME=/root")
 
 
@@ -64,14 +62,14 @@ class Machine:
     def unmount(self) -> None:
         """Unmount the disk, which flushes all writes to the image."""
         if os.path.ismount(self.root):
-            _until(lambda: _works(["umount", str(self.root)]), "its disk is let go", _END)
+            wait_until(lambda: _works(["umount", str(self.root)]), "its disk is let go", _END)
 
     # ---- Power ------------------------------------------------------------------------------------------------------
 
     def boot(self) -> None:
         """Power on and wait until systemd has finished booting."""
         self.power_on()
-        _until(self.has_booted, f"{self.directory.name} boots", _BOOT, self._console)
+        wait_until(self.has_booted, f"{self.directory.name} boots", _BOOT, seen=self._console)
 
     def power_on(self) -> None:
         """Start booting without waiting."""
@@ -118,7 +116,7 @@ class Machine:
     def until_it_reboots(self, seconds: float = 120.0) -> None:
         """Wait until the host has gone down for a reboot. It stays down until `boot` is called."""
         assert self._nspawn is not None
-        _until(lambda: self._nspawn.poll() is not None, "the host goes down", seconds, self._console)
+        wait_until(lambda: self._nspawn.poll() is not None, "the host goes down", seconds, seen=self._console)
         assert self._nspawn.returncode == 133, "systemd-nspawn reports a reboot with this exit code"
         self._leader = 0
         self._kill()
@@ -196,7 +194,7 @@ class Machine:
         if self._nspawn is None:
             return
         # Kill the host's processes first, because they would survive nspawn and could no longer be found.
-        _until(self._is_dead, "the host ends", _END)
+        wait_until(self._is_dead, "the host ends", _END)
         with contextlib.suppress(subprocess.TimeoutExpired):
             self._nspawn.wait(_END)  # Let nspawn clean up.
         self._nspawn.kill()
@@ -279,23 +277,6 @@ class Machine:
 def copy_image(source: Path, target: Path) -> None:
     """Copy a disk image, preserving holes."""
     _do(["cp", "--sparse=auto", "--reflink=auto", str(source), str(target)])
-
-
-def wait_until(
-    condition: Callable[[], object], what: str, seconds: float = 30.0, seen: Callable[[], str] = str
-) -> None:
-    """Wait for a condition. On timeout, raise HostsError with the output of `seen`."""
-    _until(condition, what, seconds, seen)
-
-
-def _until(condition: Callable[[], object], what: str, seconds: float, seen: Callable[[], str] = str) -> None:
-    began = time.monotonic()
-    deadline = began + seconds
-    while not condition():
-        if time.monotonic() > deadline:
-            raise HostsError(f"not within {seconds:g} s: {what}. {seen()}")
-        pause_after_poll(began, _POLL)
-        began = time.monotonic()
 
 
 def _child_of(pid: int) -> int:

@@ -21,9 +21,10 @@ from modules.taskmanager.edge.state import Attempt
 from modules.taskmanager.edge.state import Record as Kept
 from tests.support.hosts.edge import OLD, PYTHON, Edge
 from tests.support.hosts.forge import HostFactory
-from tests.support.hosts.machine import copy_image, wait_until
+from tests.support.hosts.machine import copy_image
 from tests.support.hosts.root import PACKAGES, SUITE, base_image
 from tests.support.servers.standins import Variant, standin
+from tests.support.tools.waiting import wait_until
 
 PROGRAM, CONFIG, LIBRARY = "/usr/bin/broker", "/etc/broker.conf", "/usr/share/libbroker/version"
 REPOSITORY, IMAGES = "/srv/repository", "/var/lib/beehive/images"
@@ -153,7 +154,7 @@ class PackageHost(abc.ABC):
     def wait_until_paused(self) -> None:
         """Wait until a package's script waits."""
         wait_until(
-            lambda: not self.machine.try_run("test", "-e", PAUSED).returncode, "a script waits", 200, self.explain
+            lambda: not self.machine.try_run("test", "-e", PAUSED).returncode, "a script waits", 200, seen=self.explain
         )
 
     def serve_with_key(self) -> None:
@@ -352,5 +353,5 @@ def give_job(host, version, **spec):
 
 def results(host):
     """Wait for the agent's final report, and return its results by step."""
-    wait_until(lambda: host.edge.agent().attempt is None, "the attempt ends", 300, host.explain)
+    wait_until(lambda: host.edge.agent().attempt is None, "the attempt ends", 300, seen=host.explain)
     return {one.action: one for one in host.edge.agent().finished[-1].report.results}

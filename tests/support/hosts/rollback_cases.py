@@ -9,10 +9,10 @@ import random
 import shutil
 
 from tests.support.hosts.edge import NEW, OLD
-from tests.support.hosts.machine import wait_until
 from tests.support.hosts.packages import IMAGES, PROGRAM, REPOSITORY
 from tests.support.servers.images import OciLayout
 from tests.support.servers.standins import Variant, standin
+from tests.support.tools.waiting import wait_until
 from tests.support.upgrader.broker import put
 from tests.support.upgrader.generated_hosts import differences, run
 
@@ -207,7 +207,7 @@ class RollbackCase:
             assert event not in self.events or name in output or "…" in output, f"left without a word: {output}"
         host.machine.shut_down()
         host.machine.boot()
-        wait_until(lambda: host.edge.state("broker.service") == "active", "the service starts", 60, host.explain)
+        wait_until(lambda: host.edge.state("broker.service") == "active", "the service starts", 60, seen=host.explain)
         self._judge("after the second boot")
 
     def _judge(self, context):

@@ -1,6 +1,7 @@
 """A script that notes what it finds in a booted host, and the comparison with its run after a real login of root."""
 
-from tests.support.hosts.machine import Machine, wait_until
+from tests.support.hosts.machine import Machine
+from tests.support.tools.waiting import wait_until
 
 OBSERVE = "/usr/local/bin/observe"
 """The script. Its argument names its notes, its mount and its background process."""

@@ -7,8 +7,8 @@ from modules.clients.file_digests import digest_of
 from modules.upgrader.attempt.record import open_records
 from tests.support.hosts.database import damage
 from tests.support.hosts.edge import NEW, OLD, Edge
-from tests.support.hosts.machine import wait_until
 from tests.support.servers.standins import standin
+from tests.support.tools.waiting import wait_until
 
 BLOCK = 4096
 
@@ -52,7 +52,7 @@ def is_idle(host: Edge) -> bool:
 
 def host_problems(host: Edge) -> str:
     """Describe the problems of an idle host, or return an empty string if it runs an intact version."""
-    wait_until(host.running, "the target runs", 20, host.explain)
+    wait_until(host.running, "the target runs", 20, seen=host.explain)
     runs, layout = host.running(), host.layout
     places = (layout.executable.parent, layout.records, layout.etc, layout.backups, layout.upgrades)
     left = [path.name for place in places if place.is_dir() for path in place.glob(".*")]

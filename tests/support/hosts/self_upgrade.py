@@ -12,10 +12,10 @@ from beehive.messages.tasks import TaskReport, TaskSpec
 from modules.taskmanager.edge.module import RECORD
 from modules.taskmanager.edge.state import Attempt
 from modules.taskmanager.edge.state import Record as Kept
-from tests.support.archives import extract
-from tests.support.hosts.machine import wait_until
 from tests.support.hosts.shipped import AGENT, TREE, Bare
 from tests.support.servers.images import OciLayout
+from tests.support.tools.archives import extract
+from tests.support.tools.waiting import wait_until
 
 NEXT = "0.99.0"
 LIB = "/usr/local/lib/beehive"
@@ -47,7 +47,7 @@ class SelfUpgradingHost(Bare):
         self.machine.sync()
         self.machine.run("systemctl", "daemon-reload")
         self.machine.run("systemctl", "enable", "--now", AGENT)
-        wait_until(lambda: self.speaks() is not None, "the agent answers", 60, self.explain)
+        wait_until(lambda: self.speaks() is not None, "the agent answers", 60, seen=self.explain)
 
     def status(self) -> dict[str, object]:
         """Return the output of `beehive edge status -o json`, or {} if it fails."""
@@ -72,7 +72,7 @@ class SelfUpgradingHost(Bare):
 
     def final_report(self) -> TaskReport:
         """Wait for the attempt to end and return its final report, from whichever agent version then runs."""
-        wait_until(self._has_ended, "the agent has its final report", 240, self.explain)
+        wait_until(self._has_ended, "the agent has its final report", 240, seen=self.explain)
         return self.agent().finished[-1].report
 
     def _has_ended(self) -> bool:

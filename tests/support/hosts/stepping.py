@@ -6,7 +6,7 @@ from pathlib import Path
 
 from tests.support.hosts.cuts import reached
 from tests.support.hosts.edge import Edge
-from tests.support.hosts.machine import wait_until
+from tests.support.tools.waiting import wait_until
 
 
 class Stepping:
@@ -25,7 +25,7 @@ class Stepping:
 
     def wait(self, host: Edge, seconds: float = 60.0) -> None:
         """Wait until a process has reached the pause point."""
-        wait_until(lambda: reached(self._cut), f"the moment {self.moment}", seconds, host.explain)
+        wait_until(lambda: reached(self._cut), f"the moment {self.moment}", seconds, seen=host.explain)
 
     def no_more(self) -> None:
         """Disable pausing for processes that start from now on."""

@@ -4,8 +4,8 @@ import json
 import shutil
 
 from tests.support.hosts import python
-from tests.support.hosts.machine import wait_until
 from tests.support.hosts.packages import IMAGES, DebHost, give_job, results
+from tests.support.tools.waiting import wait_until
 from tests.support.upgrader.broker import put
 from tests.support.upgrader.delivery import ARCHITECTURE, image_command
 
@@ -94,7 +94,7 @@ class WriterHost(DebHost):
         return self.outcome()
 
     def wait_for(self, version):
-        wait_until(lambda: self.started() == version, f"{version} runs", 60, self.explain)
+        wait_until(lambda: self.started() == version, f"{version} runs", 60, seen=self.explain)
 
     def started(self):
         """Return the version that has last started without crashing in this boot."""

@@ -3,7 +3,7 @@
 import asyncio
 import ssl
 import tempfile
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator
 from contextlib import AsyncExitStack, asynccontextmanager
 from pathlib import Path
 from typing import Any
@@ -40,6 +40,7 @@ from modules.edgehub.module import EdgeHub
 from tests.support.fakes.peers import Peers, alone
 from tests.support.hub import bridged
 from tests.support.servers.nats import nats_cluster
+from tests.support.tools.waiting import until
 
 SEPARATE = False
 """Whether `hub` puts NATS between the hub and the controller. The fixture `topology` sets it."""
@@ -201,16 +202,3 @@ async def raw(
         url, ssl=context or its_context, additional_headers=headers, compression=None, ping_interval=None,
         close_timeout=1, **settings,
     )  # fmt: skip
-
-
-async def until(condition: Callable[[], Any], what: str, timeout: float = 10.0) -> None:
-    """Wait until a condition holds. The condition may be a function or a coroutine function."""
-    try:
-        async with asyncio.timeout(timeout):
-            while True:
-                answer = condition()
-                if await answer if asyncio.iscoroutine(answer) else answer:
-                    return
-                await asyncio.sleep(0.01)
-    except TimeoutError:
-        raise AssertionError(f"not within {timeout:g} s: {what}") from None

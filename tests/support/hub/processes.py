@@ -9,7 +9,7 @@ import msgspec
 
 from beehive_cli.demo.children import COMMAND, Child, http_get
 from beehive_cli.demo.cloud import Cloud
-from tests.support.rollout import RolloutEnvironment
+from tests.support.fleets.scripted_agents import RolloutEnvironment
 from tests.support.servers.nats import NatsCluster
 
 

@@ -24,8 +24,7 @@ from contextlib import contextmanager
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from tests.support import versions
-from tests.support.servers import conda
+from tests.support.servers import conda, versions
 from tests.support.servers.go import BuildError, find_go, go_environment, install_go
 
 SERVERS = Path(__file__).resolve().parent.parent / "programs"

@@ -11,8 +11,9 @@ from pathlib import Path
 import trustme
 
 from tests.support.servers.build import ETCD, build
-from tests.support.servers.processes import Daemon, free_ports, wait_until, with_free_ports
+from tests.support.servers.processes import Daemon, free_ports, with_free_ports
 from tests.support.servers.store import EtcdctlError, etcdctl, healthy
+from tests.support.tools.waiting import wait_until
 
 
 @dataclass(frozen=True)
@@ -151,7 +152,7 @@ class EtcdCluster:
         """
         client, port = free_ports(2)
         peer = f"https://127.0.0.1:{through(port)}"
-        wait_until(lambda: self._added(name, peer), 30, f"{name} is added as a learner")
+        wait_until(lambda: self._added(name, peer), f"{name} is added as a learner", 30)
         peers = ",".join(f"{member.name}={member.peer_url}" for member in self.members)
         joining = (f"--initial-cluster={peers},{name}={peer}", "--initial-cluster-state=existing")
         return self._launch(name, client, port, *joining, known_as=peer)
@@ -159,7 +160,7 @@ class EtcdCluster:
     def add_unstarted_learner(self, name: str) -> None:
         """Add a learner whose process never starts."""
         peer = f"https://127.0.0.1:{free_ports(1)[0]}"
-        wait_until(lambda: self._added(name, peer), 30, f"{name} is added as a learner")
+        wait_until(lambda: self._added(name, peer), f"{name} is added as a learner", 30)
 
     def _added(self, name: str, peer: str) -> bool:
         try:

@@ -9,8 +9,8 @@ from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 from typing import TypeVar
 
-from beehive_cli.demo.children import pause_after_poll
 from beehive_cli.demo.cloud import reserved_port
+from tests.support.tools.waiting import wait_until
 
 T = TypeVar("T")
 
@@ -116,7 +116,7 @@ class Daemon:
         received the signal is scheduled.
         """
         os.kill(self.pid, signal.SIGSTOP)
-        wait_until(lambda: _stands(self.pid), 10, f"{self.name} stands")
+        wait_until(lambda: _stands(self.pid), f"{self.name} stands", 10)
 
     def resume(self) -> None:
         """Resume a paused process."""
@@ -171,16 +171,3 @@ def with_free_ports(start: Callable[[list[int]], T], count: int) -> T:
         except PortTakenError:
             continue
     return start(free_ports(count))
-
-
-def wait_until(check: Callable[[], T], seconds: float, what: str, pause: float = 0.02) -> T:
-    """Poll ``check`` and return its first true result. After ``seconds``, fail with its last result."""
-    end = time.monotonic() + seconds
-    while True:
-        began = time.monotonic()
-        answer = check()
-        if answer:
-            return answer
-        if time.monotonic() > end:
-            raise AssertionError(f"not within {seconds:g} s: {what}; seen instead: {answer!r}")
-        pause_after_poll(began, pause)

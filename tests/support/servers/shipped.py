@@ -23,7 +23,7 @@ from shipping.single_file import archive_in
 from shipping.toolchain import this_machine
 from tests import TOP
 from tests.compat.released import FIRST, Release
-from tests.support.archives import extract
+from tests.support.tools.archives import extract
 
 PARTS = (
     *("beehive", "modules", "cmd", "shipping", "configs"),

@@ -50,13 +50,14 @@ from modules.taskmanager.config import CloudConfig
 from tests.support.fakes.jobs import NEW, OLD
 from tests.support.fakes.kubernetes import Store
 from tests.support.fakes.peers import Peers, alone
+from tests.support.tools.waiting import until
 
 WRITES = (PatchJobStatus, PatchJob, PatchNode)
 CONFIG = CloudConfig(offline_after=Duration(2))
 Write = PatchJobStatus | PatchJob | PatchNode
 
 
-class Cluster:
+class ControllerHarness:
     """The cluster state that survives controller restarts, with helpers to change and inspect it."""
 
     def __init__(self, environment: Environment, *nodes: str) -> None:
@@ -281,12 +282,7 @@ class Cluster:
 
     async def until(self, holds: Callable[[], object], what: str, limit: float = 600.0) -> None:
         """Advance virtual time until the condition holds. Fail after `limit` seconds."""
-        end = self.environment.now() + limit
-        while not holds():
-            if self.environment.now() > end:
-                states = {name: job.status for name, job in self.store.jobs.items()}
-                raise AssertionError(f"{what}: not within {limit:g} s; {states}")
-            await asyncio.sleep(0.01)
+        await until(holds, what, limit, seen=lambda: {name: job.status for name, job in self.store.jobs.items()})
 
     async def advance(self, seconds: float = 5.0) -> None:
         """Advance virtual time so that pending work can finish."""

@@ -24,17 +24,17 @@ from beehive.messages.workloads import ListObjects, Objects
 from beehive_cli.console.doctor import unattended as doctor
 from beehive_cli.console.doctor.findings import Check
 from beehive_cli.ui.cluster import Snapshot
-from beehive_cli.ui.views.fleet import Fleet as FleetView
+from beehive_cli.ui.views.fleet import GeneratedFleet as FleetView
 from modules.notifier.config import Config
 from modules.notifier.metrics import ATTENTION, FAILING
 from modules.notifier.module import Notifier
 from modules.rollout.config import Config as RolloutConfig
 from tests.support.fakes.jobs import a_job
-from tests.support.noderollouts import REST, decoded, manifest
+from tests.support.samples.noderollouts import REST, decoded, manifest
 from tests.support.year.agent import TARGET
 from tests.support.year.channel import Channel
 from tests.support.year.cloud import _Informer
-from tests.support.year.generated import NEW, OLD, Fleet
+from tests.support.year.generated import NEW, OLD, GeneratedFleet
 from tests.support.year.host import DAY, HOUR
 from tests.support.year.unattended import Unattended
 from tests.support.year.year import NAME
@@ -75,7 +75,7 @@ class _Objects(Unattended):
         return super()._answer(endpoint, request)
 
 
-class BrokenFleet(Fleet):
+class BrokenFleet(GeneratedFleet):
     """`run` raises AssertionError if somebody is not told, or is still told after the repair."""
 
     kind, noun = api.KIND, "Rollout"

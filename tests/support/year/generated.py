@@ -20,7 +20,7 @@ from typing import NamedTuple
 from beehive.api import noderollout as api
 from tests.compat.released import RELEASES, Released
 from tests.support.fakes.virtual_time import virtual_environment
-from tests.support.noderollouts import REST, decoded, manifest
+from tests.support.samples.noderollouts import REST, decoded, manifest
 from tests.support.year.agent import TARGET
 from tests.support.year.cloud import Cloud
 from tests.support.year.host import DAY, HOUR, Build, Host
@@ -206,7 +206,7 @@ class Outcome:
     waiting: str = ""
 
 
-class Fleet:
+class GeneratedFleet:
     """One seeded fleet. It lives for a while, and then gets a release with this effect, or with None a good one."""
 
     is_registry_up = True
@@ -316,7 +316,7 @@ class Fleet:
 
 def run_case(seed, *, is_bad):
     with tempfile.TemporaryDirectory() as name:
-        return Fleet(seed, Path(name), list(EFFECTS)[seed % len(EFFECTS)] if is_bad else None).run()
+        return GeneratedFleet(seed, Path(name), list(EFFECTS)[seed % len(EFFECTS)] if is_bad else None).run()
 
 
 def measure(seeds):

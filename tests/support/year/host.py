@@ -26,7 +26,7 @@ from beehive.messages.tasks import (
 from modules.upgrader.attempt.kind import run_guarded
 from modules.upgrader.versions import provenance
 from tests.support.fakes.jobs import a_report, result, rolled_back, success
-from tests.support.rollout_hosts import BY_ROLLOUT, Program
+from tests.support.rollouts.hosts import BY_ROLLOUT, Program
 from tests.support.year.agent import TARGET, ObservedService
 
 HOUR, DAY = 3600.0, 86400.0

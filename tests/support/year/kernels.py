@@ -18,7 +18,7 @@ from msgspec.structs import replace
 from beehive.api.nodeupgradejob import LabelSelector
 from beehive_cli.console.reboot_policy import resume_patch, suspend_patch
 from tests.support.year import generated
-from tests.support.year.generated import NEW, Fleet, spread
+from tests.support.year.generated import NEW, GeneratedFleet, spread
 from tests.support.year.host import DAY, HOUR
 from tests.support.year.unattended import Unattended
 from tests.support.year.year import Score
@@ -26,7 +26,7 @@ from tests.support.year.year import Score
 EFFECTS = (*generated.EFFECTS, "kubelet")
 
 
-class RebootedFleet(Fleet):
+class RebootedFleet(GeneratedFleet):
     """All hosts get a kernel with this effect. With None it is good, and two policies share the hosts.
 
     Each host is a member of a storage cluster, which needs time after each reboot. Some hosts' sentinels lie.

@@ -13,7 +13,7 @@ from beehive.errors import RejectedError
 from modules.informer import node_metrics
 from modules.rollout import metrics
 from tests.support.fakes.virtual_time import VirtualLoop, virtual_environment
-from tests.support.noderollouts import REST, decoded, manifest
+from tests.support.samples.noderollouts import REST, decoded, manifest
 from tests.support.year import life
 from tests.support.year.agent import TARGET
 from tests.support.year.channel import Channel

@@ -4,7 +4,7 @@ import asyncio
 import contextlib
 import gc
 import weakref
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
@@ -15,6 +15,7 @@ from beehive.gc_scheduler import GcScheduler, is_due
 from beehive.message import Command, Envelope
 from beehive.router import Declaration
 from tests.support.core.process import running
+from tests.support.tools.waiting import until
 
 
 class Filler(Command, frozen=True, kw_only=True, gc=False, tag="test.word"):
@@ -127,12 +128,6 @@ async def test_frozen_objects_are_collected_later(bus: Bus, closing: contextlib.
     assert knot() is not None, "it is set aside"
     now = 61.0
     await until(lambda: knot() is None)
-
-
-async def until(condition: Callable[[], bool]) -> None:
-    async with asyncio.timeout(30):
-        while not condition():  # noqa: ASYNC110 - waits for the scheduler's timer
-            await asyncio.sleep(0.01)
 
 
 @pytest.mark.parametrize(("mode", "ours"), [("cloud", True), ("edge", False)])

@@ -12,8 +12,8 @@ from beehive.module import Endpoint
 from beehive.router import Declaration
 from beehive.tracing import TraceBuffer
 from tests.support.core.messages import Do, Done, Double
-from tests.support.fakes.simulation import Simulation
-from tests.support.scenario_runner import ScenarioRunner
+from tests.support.fakes.simulation import JobSimulation
+from tests.support.scenarios.runner import ScenarioRunner
 
 pytestmark = pytest.mark.virtual_time
 
@@ -141,7 +141,7 @@ async def test_task_trace_leads_from_start_to_final_report(environment: Environm
     """Use the real edge task manager and bus, where each step runs in a task of the upgrader."""
     record = TraceBuffer()
     runner = ScenarioRunner(environment, tmp_path)
-    runner.simulation = Simulation(environment, tmp_path, lambda side: record if side == "a" else None)
+    runner.simulation = JobSimulation(environment, tmp_path, lambda side: record if side == "a" else None)
     for command in ("host a v1.23.0", "start cloud", "start a", "job north v1.24.0 a", "until north ended"):
         await runner.tell(command)
     start = next(entry.id for entry in record.entries if entry.text.startswith("StartTask"))

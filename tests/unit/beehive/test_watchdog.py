@@ -23,9 +23,9 @@ from beehive.module import Endpoint
 from beehive.router import Declaration, Kinds
 from beehive.supervisor import Supervisor
 from beehive.watchdog import Ages, Starved, Watchdog
-from tests.support.contracts.api_fixture import until
 from tests.support.core.messages import Do
 from tests.support.core.supervised import RecordingObserver
+from tests.support.tools.waiting import until
 
 
 class Blocks(RecordingObserver):

@@ -5,7 +5,7 @@ import subprocess
 import sys
 
 from tests import TOP
-from tests.support.source_tree import relative, tracked
+from tests.support.tools.source_tree import relative, tracked
 
 
 def test_site_is_built_and_a_broken_link_fails_it(tmp_path):

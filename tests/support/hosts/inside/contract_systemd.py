@@ -12,7 +12,7 @@ from modules.upgrader.host.services import systemd
 from modules.upgrader.host.services.service import Service, ServiceManager
 from modules.upgrader.host.services.systemd import SystemdServices
 from tests.support.contracts.service_manager import Contract, script
-from tests.support.fakes.edge_host import until
+from tests.support.tools.waiting import wait_until
 
 _UNITS = Path("/run/systemd/system")
 
@@ -49,7 +49,7 @@ class TestSystemdServices(Contract):
         manager.extra = "Restart=always\nRestartSec=60\n"
         service = Service("again", (str(script(tmp_path, "echo 'last words'\nexit 7")),))
         manager.start(service)
-        until(lambda: manager.status(service).exit_code == 7, "the end is seen")
+        wait_until(lambda: manager.status(service).exit_code == 7, "the end is seen")
         status = manager.status(service)
         assert (status.pid, status.restarts) == (0, 0)
         assert manager.log_tail(service, 1) == ["last words"]
@@ -60,7 +60,7 @@ class TestSystemdServices(Contract):
         manager.extra = "Restart=always\nRestartSec=0\nStartLimitBurst=100\n"
         service = Service("dies", (str(script(tmp_path, "sleep 0.1\nexit 1")),))
         manager.start(service)
-        until(lambda: manager.status(service).restarts >= 2, "two restarts")
+        wait_until(lambda: manager.status(service).restarts >= 2, "two restarts")
         manager.stop(service)
         manager.start(service)
         assert manager.status(service).restarts == 0
@@ -70,7 +70,7 @@ class TestSystemdServices(Contract):
         service = Service("limited", (str(script(tmp_path, "exit 1")),))
         for _ in range(8):  # systemd's limit is five starts in ten seconds.
             manager.start(service)
-            until(lambda: not manager.status(service).active, "the end")
+            wait_until(lambda: not manager.status(service).active, "the end")
         assert manager.status(service).exit_code == 1
 
     def test_launch_does_not_wait_for_dependencies(self, manager: UnitWriting, tmp_path: Path) -> None:
@@ -83,7 +83,7 @@ class TestSystemdServices(Contract):
         manager.launch(Service("later"))
         assert not manager.status(Service("later")).active
         subprocess.run(["systemctl", "stop", "first"], check=True)
-        until(lambda: manager.status(Service("later")).active, "its turn")
+        wait_until(lambda: manager.status(Service("later")).active, "its turn")
 
     def test_dependents_are_the_running_units_that_a_stop_takes_down(self, manager: UnitWriting) -> None:
         needs = {"base": "", "a\\x2db": "Requires=base.service", "part": "PartOf=a\\x2db.service"}
@@ -95,10 +95,10 @@ class TestSystemdServices(Contract):
         found = manager.dependents(Service("base"))
         assert set(found) == {"a\\x2db.service", "part.service", "bound.service"}
         manager.stop(Service("base"))
-        until(lambda: not manager.dependents(Service("base")), "their stop")
+        wait_until(lambda: not manager.dependents(Service("base")), "their stop")
         manager.start(Service("base"))
         manager.launch_units(found)
-        until(lambda: set(manager.dependents(Service("base"))) == set(found), "their start")
+        wait_until(lambda: set(manager.dependents(Service("base"))) == set(found), "their start")
 
     @pytest.mark.parametrize(
         ("own", "limit", "error"),
@@ -123,7 +123,7 @@ class TestSystemdServices(Contract):
         text = f"trap 'sleep 1.5; touch {tmp_path}/flushed; exit' TERM\necho up\nwhile :; do sleep 0.1; done"
         service = Service("flushes", (str(script(tmp_path, text)),), limit=30)
         manager.start(service)
-        until(lambda: manager.log_tail(service, 1) == ["up"], "its first line")
+        wait_until(lambda: manager.log_tail(service, 1) == ["up"], "its first line")
         manager.stop(service)
         assert (tmp_path / "flushed").exists()
 
@@ -138,7 +138,7 @@ class TestSystemdServices(Contract):
         reported = []
         service = Service("saves", (str(script(tmp_path, text)),), limit=30, may_finish=True, on_kill=reported.append)
         manager.start(service)
-        until(lambda: manager.log_tail(service, 1) == ["up"], "its first line")
+        wait_until(lambda: manager.log_tail(service, 1) == ["up"], "its first line")
         getattr(manager, action)(service)
         assert (reported, (tmp_path / "saved").exists()) == (kills, not kills)
 
@@ -148,7 +148,7 @@ class TestSystemdServices(Contract):
         text = "trap '' TERM\necho up\nwhile :; do sleep 0.1; done"
         service = Service("deaf", (str(script(tmp_path, text)),), limit=30, on_kill=reported.append)
         manager.start(service)
-        until(lambda: manager.log_tail(service, 1) == ["up"], "its first line")
+        wait_until(lambda: manager.log_tail(service, 1) == ["up"], "its first line")
         SystemdServices(start_timeout=5, stop_timeout=30).restart(service)
         assert reported == ["deaf after 1s (TimeoutStopSec)"]
 

@@ -1,4 +1,4 @@
-"""Plays `tests.support.ordinary_life.CASES` on real systemd, and prints what the agent makes of each as JSON.
+"""Plays `tests.support.upgrader.ordinary_life.CASES` on real systemd, and prints what the agent makes of each as JSON.
 
 It must only be run inside a test host.
 """
@@ -15,8 +15,8 @@ from modules.upgrader.agent.health import HealthMonitor
 from modules.upgrader.attempt.hosts import Hosts
 from modules.upgrader.config import Config, Target
 from modules.upgrader.host.host import Host
-from tests.support.fakes.edge_host import until
-from tests.support.ordinary_life import ALWAYS, CASES
+from tests.support.tools.waiting import wait_until
+from tests.support.upgrader.ordinary_life import ALWAYS, CASES
 
 _UNITS = Path("/run/systemd/system")
 _PROGRAM = Path("/usr/local/bin/exits-on-request")
@@ -51,9 +51,9 @@ def _play(name, case):
         elif step != "time limit":
             _systemctl("restart" if step == "hang" else step, name)
         if step != "stop" and ALWAYS in case.unit:
-            until(lambda run=run: (status := host.status()).pid and status.run != run, f"{name} restarts", 60)
+            wait_until(lambda run=run: (status := host.status()).pid and status.run != run, f"{name} restarts", 60)
         else:
-            until(lambda: not host.status().active, f"{name} ends", 60)
+            wait_until(lambda: not host.status().active, f"{name} ends", 60)
     for _ in range(4):
         now[0] += 100
         monitor.watch(WatchHealth(job="", uid="", target=name, sent_at=now[0], seconds=0, needs_answer=True))

@@ -40,7 +40,7 @@ from tests.support.hosts.inside.settings_cases import (
     Case,
     text_of,
 )
-from tests.support.seeds import seeded
+from tests.support.tools.seeds import seeded
 from tests.support.upgrader.updates import preview_of, run_update
 
 _LINE = re.compile(r"(\S+): (?:stays|(.*?) ->) (.*) \[([^\[]*)\]")

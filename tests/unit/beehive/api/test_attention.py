@@ -14,7 +14,8 @@ from beehive.api.noderollout import UID_LABEL, StageStatus
 from beehive.api.nodeupgradejob import DisruptionBudget, JobStatus, LabelSelector, Window
 from beehive.environment import rfc3339
 from modules.notifier import marks, notices
-from tests.support.attention import (
+from tests.support.fakes.jobs import NEW, START, a_job, an_entry, with_status
+from tests.support.samples.attention import (
     CRASHED,
     DAY,
     HOUR,
@@ -31,7 +32,6 @@ from tests.support.attention import (
     topics,
     with_readiness,
 )
-from tests.support.fakes.jobs import NEW, START, a_job, an_entry, with_status
 
 
 def window(opens, closes):

@@ -15,9 +15,9 @@ from beehive.api import v1alpha1
 from beehive.api.convert import MAX_ANNOTATIONS_SIZE, ONLY_V1ALPHA1, ONLY_V1ALPHA2, V1ALPHA1, V1ALPHA2, converted
 from beehive.api.nodeupgradejob import NodeUpgradeJob
 from beehive.errors import RejectedError
-from tests.support.job_specs import DEFAULTS, job1, job2
-from tests.support.job_strategies import JOBS1, JOBS2, STATUS1, STATUS2
-from tests.support.yardstick import yardstick
+from tests.support.samples.job_specs import DEFAULTS, job1, job2
+from tests.support.samples.job_strategies import JOBS1, JOBS2, STATUS1, STATUS2
+from tests.support.tools.yardstick import yardstick
 from tests.vectors import vector
 
 A, B = "sha256:" + "a" * 64, "sha256:" + "b" * 64

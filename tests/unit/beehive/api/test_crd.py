@@ -16,7 +16,7 @@ from beehive.api.schema_rules import OF_FIELDS, OF_OBJECTS
 from beehive.api.validate import problems
 from beehive_cli import inspect
 from tests import TOP
-from tests.support.schemas import every
+from tests.support.tools.schemas import every
 
 ROOT = TOP
 COMMITTED = ROOT / "configs/crd/nodeupgradejobs.yaml"

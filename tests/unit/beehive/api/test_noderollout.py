@@ -7,7 +7,7 @@ from beehive.api.crd import schema
 from beehive.api.noderollout import NOT_IN_TEMPLATE, revision_hash
 from beehive.api.noderollout_crd import rollout_crd_yaml, rollout_schema
 from beehive.api.noderollout_validate import rollout_problems, rollout_warnings
-from tests.support.noderollouts import CANARY, CRD, INVALID, REST, decoded, manifest
+from tests.support.samples.noderollouts import CANARY, CRD, INVALID, REST, decoded, manifest
 
 
 def problems(item):

@@ -4,7 +4,7 @@ import pytest
 
 from beehive.api.noderollout_validate import rollout_problems, rollout_warnings, stored_problems
 from beehive.api.tag_range import read_range
-from tests.support.noderollouts import decoded, manifest
+from tests.support.samples.noderollouts import decoded, manifest
 
 VERSIONS = ("1.9.0", "2.1.0", "2.1.7", "2.2.0-rc.1", "2.2.0", "3.0.0")
 

@@ -10,7 +10,7 @@ from hypothesis import strategies as st
 from beehive.api.nodeupgradejob import NodeUpgradeJob, NodeUpgradeJobSpec
 from beehive.api.validate import problems
 from beehive.api.version import numbers
-from tests.support.job_specs import spec
+from tests.support.samples.job_specs import spec
 from tests.vectors import vector
 
 A, B = "sha256:" + "a" * 64, "sha256:" + "b" * 64

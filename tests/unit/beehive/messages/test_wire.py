@@ -25,7 +25,20 @@ from beehive.messages.tasks import (
     Upstream,
 )
 from beehive.messages.wire import decode, kubeedge
-from tests.support.frames import ALL, FULL, NAMES, NOW, REPORTS, TASK_RESOURCE, TEXTS, UID, UIDS, UP, frame, report
+from tests.support.samples.frames import (
+    ALL,
+    FULL,
+    NAMES,
+    NOW,
+    REPORTS,
+    TASK_RESOURCE,
+    TEXTS,
+    UID,
+    UIDS,
+    UP,
+    frame,
+    report,
+)
 
 SPEC = TaskSpec(version="v1.23.1", image="registry.example.org/kubeedge/installation-package")
 

@@ -12,7 +12,7 @@ from beehive.errors import RejectedError
 from beehive.messages import wire
 from beehive.messages.tasks import StartTask, TaskReport, TaskSpec
 from beehive.messages.wire import decode
-from tests.support.frames import ALL, NAMES, NOW, REPORTS, TASK_RESOURCE, TEXTS, UID, UP, frame
+from tests.support.samples.frames import ALL, NAMES, NOW, REPORTS, TASK_RESOURCE, TEXTS, UID, UP, frame
 
 PARTS = (
     b'"header":{', b'"header":null', b'"header":{"msg_id":7,', b'"header":{"timestamp":"x",', b'"route":{',

@@ -17,7 +17,7 @@ from modules.clients.kube.responses import Reply
 from modules.notifier.record import Receiver, encode
 from modules.notifier.urls import receiver_id
 from modules.registry import MODULES
-from tests.support.noderollouts import manifest
+from tests.support.samples.noderollouts import manifest
 
 ALLOWED = "digests: {hosts: [registry.example]}"
 NOTIFIER = "notifier: {urlsFile: /var/run/notifier/urls}"

@@ -5,7 +5,7 @@ from types import SimpleNamespace
 import pytest
 
 from beehive_cli.console.doctor.installation import Check, kubernetes
-from tests.support import versions
+from tests.support.servers import versions
 
 NEWEST = versions.numbers(versions.NEWEST_KUBERNETES)[1]
 

@@ -5,7 +5,7 @@ from click.testing import CliRunner
 
 from beehive_cli.console.manifests import validate_text
 from beehive_cli.job_validate import validate
-from tests.support.guides import titled
+from tests.support.manual.guides import titled
 
 POLICY = titled("../reboots.md", "reboots.yaml")
 

@@ -3,7 +3,7 @@
 import pytest
 
 from beehive_cli.console.promql import metric_names
-from tests.support.promql import QUERIES
+from tests.support.samples.promql import QUERIES
 
 
 @pytest.mark.parametrize("query", QUERIES)

@@ -15,20 +15,20 @@ from beehive_cli.root import run
 from modules.rollout.plan.model import CheckResult
 from tests import TOP
 from tests.support.fakes.jobs import NEW, OLD
-from tests.support.noderollouts import CANARY, INVALID, REST, decoded, manifest
-from tests.support.rollout_simulation import Simulation
+from tests.support.rollouts.simulation import RolloutSimulation
+from tests.support.samples.noderollouts import CANARY, INVALID, REST, decoded, manifest
 
 CREATE = ("rollout", "create", "--dry-run=client")
 GATED = {**CANARY, "soakSeconds": 3600, "approval": "Manual", "checks": [{"name": "errors", "query": "errors"}]}
 
 
-def fleet() -> Simulation:
-    sim = Simulation(5)
+def fleet() -> RolloutSimulation:
+    sim = RolloutSimulation(5)
     sim.set_label("edge-00", "canary", "true")
     return sim
 
 
-def cluster(sim: Simulation) -> plan.Cluster:
+def cluster(sim: RolloutSimulation) -> plan.Cluster:
     return plan.Cluster(list(sim.rollouts.values()), list(sim.jobs.values()), sim.nodes)
 
 
@@ -91,7 +91,7 @@ def test_example_in_the_manual_is_valid(pytestconfig):
     example = re.findall(r"```yaml\n(.*?)```", page.read_text(), re.DOTALL)[0]
     rollout = build.rollout_of(build.from_text(example, "the manual"))
     assert [stage.name for stage in rollout.spec.stages] == ["canary", "early", "rest"]
-    sim = Simulation()
+    sim = RolloutSimulation()
     for number in range(1000):
         sim.add_node(f"edge-{number}", region="north", canary=str(number < 2).lower())
     text = "\n".join(plan.lines(plan.preview(rollout, cluster(sim), sim.now)))

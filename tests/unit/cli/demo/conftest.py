@@ -9,7 +9,7 @@ from beehive.api.crd import crd
 from beehive_cli.demo.apiserver.server import Config
 from tests.support.contracts.api import Api, Forget
 from tests.support.contracts.rollout import CRD
-from tests.support.embedded_apiserver import TOKEN, Embedded, embedded
+from tests.support.servers.embedded_apiserver import TOKEN, Embedded, embedded
 
 
 @pytest.fixture(scope="module")

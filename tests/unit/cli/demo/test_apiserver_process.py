@@ -15,7 +15,7 @@ import yaml
 from beehive_cli.demo.apiserver.__main__ import main
 from beehive_cli.demo.apiserver.server import Config
 from tests.support.contracts.rollout import CRD, ROLLOUTS
-from tests.support.embedded_apiserver import TOKEN, embedded, subprocess_server
+from tests.support.servers.embedded_apiserver import TOKEN, embedded, subprocess_server
 
 
 def test_exits_when_stdin_closes_despite_open_watch(tmp_path: Path) -> None:

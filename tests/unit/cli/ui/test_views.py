@@ -36,7 +36,7 @@ from modules.rollout.plan.model import CheckResult
 from tests.support.console.etcd import report_of
 from tests.support.etcd.members import NOW
 from tests.support.fakes.jobs import NEW, OLD, START, a_job, a_node, an_entry, with_status
-from tests.support.rollout_simulation import Simulation
+from tests.support.rollouts.simulation import RolloutSimulation
 from tests.support.taskmanager.planning import entry_changed
 
 
@@ -124,7 +124,7 @@ async def test_cluster_without_an_observer_of_etcd_is_no_error(status, is_off):
 
 
 def test_failed_check_is_marked_whatever_the_message_says():
-    sim = Simulation(1)
+    sim = RolloutSimulation(1)
     sim.prometheus = lambda query: CheckResult(sim.now, found="errors{}" if query == "errors" else "")
     checks = [{"name": name, "query": name} for name in ("latency", "errors")]
     sim.apply(stages=[{"name": "all", "soakSeconds": 600, "checks": checks}])

@@ -6,8 +6,9 @@ from beehive.config import Duration
 from modules.admission.certificates import make_ca, make_server
 from modules.admission.config import Files
 from modules.admission.module import Admission
-from tests.support.admission.serving import ENVIRONMENT, JSON, Secrets, answering, client, config, until
+from tests.support.admission.serving import ENVIRONMENT, JSON, Secrets, answering, client, config
 from tests.support.fakes.peers import alone
+from tests.support.tools.waiting import until
 
 
 async def test_api_outage_keeps_webhook_ready() -> None:

@@ -19,7 +19,7 @@ from modules.admission.conversion import (
     failed,
 )
 from modules.admission.review_types import Reply
-from tests.support.job_specs import job1, job2
+from tests.support.samples.job_specs import job1, job2
 
 JSON = "application/json"
 

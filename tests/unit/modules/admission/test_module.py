@@ -20,18 +20,9 @@ from modules.admission.server import Webhook
 from modules.clients.net.transports import abort
 from tests.support.admission.reviews import UID, job, request
 from tests.support.admission.reviews import review as asked
-from tests.support.admission.serving import (
-    ENVIRONMENT,
-    JSON,
-    Secrets,
-    answering,
-    client,
-    config,
-    listens,
-    serving,
-    until,
-)
+from tests.support.admission.serving import ENVIRONMENT, JSON, Secrets, answering, client, config, listens, serving
 from tests.support.fakes.peers import alone
+from tests.support.tools.waiting import until
 
 
 async def test_validates_on_beehive_and_kubeedge_paths() -> None:

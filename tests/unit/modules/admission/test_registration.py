@@ -30,18 +30,9 @@ from modules.clients.net.transports import abort
 from tests import TOP
 from tests.support.admission.reviews import job, request
 from tests.support.admission.reviews import review as asked
-from tests.support.admission.serving import (
-    ENVIRONMENT,
-    JSON,
-    Secrets,
-    answering,
-    client,
-    config,
-    listens,
-    serving,
-    until,
-)
+from tests.support.admission.serving import ENVIRONMENT, JSON, Secrets, answering, client, config, listens, serving
 from tests.support.fakes.peers import alone
+from tests.support.tools.waiting import until
 
 # ---- certificates ------------------------------------------------------------------------------------------------
 

@@ -11,7 +11,7 @@ from beehive.api.node import EDGE_LABEL, Node, NodeCondition, NodeInfo, NodeStat
 from beehive.api.nodeupgradejob import JobStatus, LabelSelector, NodeEntry, NodeUpgradeJob, NodeUpgradeJobSpec, Rollback
 from modules.admission.cluster_view import EMPTY_VIEW, ClusterView, build_view
 from modules.admission.warnings import MAX_WARNING_LENGTH, warnings_for
-from tests.support.job_specs import spec
+from tests.support.samples.job_specs import spec
 
 
 def node(name: str, version: str = "v1.22.0", ready: bool = True, **labels: str) -> Node:

@@ -21,7 +21,8 @@ from modules.bridge.config import Config
 from modules.bridge.hub_side import HubBridge
 from modules.bridge.link import Link, Side
 from tests.support.fakes.jobs import success
-from tests.support.hub.loopback import TASK, until
+from tests.support.hub.loopback import TASK
+from tests.support.tools.waiting import until
 
 
 def test_messages_are_unchanged():

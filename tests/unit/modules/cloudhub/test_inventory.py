@@ -12,7 +12,8 @@ from beehive.messages.fleet import InventoryReported, SendToNode
 from beehive.messages.host import HostDescribed
 from beehive.messages.tasks import FEATURES, StartTask, TaskSpec
 from beehive.messages.uplink import CloudReached
-from tests.support.hub.loopback import edge, hub, raw, until
+from tests.support.hub.loopback import edge, hub, raw
+from tests.support.tools.waiting import until
 
 KUBELET = TargetInfo(name="kubelet", version="v1.33.4", shown_by_node=True, kubernetes=True)
 

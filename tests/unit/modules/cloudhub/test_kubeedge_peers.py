@@ -1,6 +1,7 @@
 """Each end warns when its peer is a KubeEdge program, which sends no Beehive-Protocol header."""
 
-from tests.support.hub.loopback import edge, hub, raw, until
+from tests.support.hub.loopback import edge, hub, raw
+from tests.support.tools.waiting import until
 
 PAGE = "docs/beside-kubeedge.md"
 

@@ -21,7 +21,8 @@ from modules.cloudhub.listener import Listener
 from modules.cloudhub.module import CloudHub
 from tests.support.fakes.peers import alone
 from tests.support.hub.certificates import certificate, client, csr
-from tests.support.hub.loopback import hub, until
+from tests.support.hub.loopback import hub
+from tests.support.tools.waiting import until
 
 
 async def test_ipv6_wildcard_also_accepts_ipv4() -> None:

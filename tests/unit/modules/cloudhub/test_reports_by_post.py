@@ -17,8 +17,9 @@ from modules.cloudhub import pending_posts, routes
 from modules.edgehub import identity
 from tests.support.fakes.jobs import a_node
 from tests.support.hub.certificates import client
-from tests.support.hub.loopback import UID, hub, until
+from tests.support.hub.loopback import UID, hub
 from tests.support.hub.posts import VERDICT
+from tests.support.tools.waiting import until
 from tests.vectors import KUBEEDGE
 
 

@@ -12,7 +12,8 @@ from beehive.messages.kubernetes import GetSecret, PutSecret, SecretChanged
 from modules.cloudhub import revocations
 from modules.cloudhub.config import Secrets as Names
 from modules.cloudhub.secret_store import SecretStore
-from tests.support.hub.loopback import Secrets, hub, raw, until
+from tests.support.hub.loopback import Secrets, hub, raw
+from tests.support.tools.waiting import until
 
 NOW = 1767225600.0
 

@@ -10,7 +10,8 @@ from websockets.exceptions import InvalidStatus
 
 from modules.clients.net.transports import abort
 from modules.cloudhub.connection import NodeConnection
-from tests.support.hub.loopback import hub, raw, until
+from tests.support.hub.loopback import hub, raw
+from tests.support.tools.waiting import until
 
 
 @pytest.fixture

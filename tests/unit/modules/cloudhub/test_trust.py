@@ -18,7 +18,8 @@ from modules.cloudhub import pki, trust, trust_monitor
 from modules.cloudhub.config import Secrets as Names
 from modules.cloudhub.secret_store import RESTORED, SecretStore
 from tests.support.fakes.jobs import a_node
-from tests.support.hub.loopback import Secrets, hub, raw, until
+from tests.support.hub.loopback import Secrets, hub, raw
+from tests.support.tools.waiting import until
 
 CA, SERVER, REVOKED = "beehive-ca", "beehive-hub", "beehive-revoked"
 NOW = 1_800_000_000.0

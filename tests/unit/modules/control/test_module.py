@@ -9,7 +9,7 @@ import socket
 import stat
 import sys
 import tempfile
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator
 from pathlib import Path
 
 import msgspec
@@ -32,6 +32,7 @@ from modules.control.module import Control
 from modules.control.requests import ControlRequest, Decide, Hello, Logs, Status
 from tests.support.fakes.peers import Peers, alone
 from tests.support.servers.processes import free_ports
+from tests.support.tools.waiting import until
 
 NODE = HostState(service="edgecore", active=True, pid=812, version="v1.22.0")
 IN_HAND = Attempts(CurrentAttempt(job="north", uid="u1", attempt=1, version="v1.23.0", step="Check"))
@@ -57,14 +58,6 @@ async def serving(place: Path, **settings: object) -> AsyncIterator[Peers]:
         peers.answer(ReadLogs, lambda request: LogLines(tuple(f"line {one}" for one in range(request.lines))))
         await until(place.exists, "the socket")
         yield peers
-
-
-async def until(condition: Callable[[], bool], what: str) -> None:
-    """Wait up to ten seconds for a condition, and fail naming `what` otherwise."""
-    end = asyncio.get_running_loop().time() + 10
-    while not condition():
-        assert asyncio.get_running_loop().time() < end, f"{what} did not come"
-        await asyncio.sleep(0.01)
 
 
 async def answer(place: Path, question: ControlRequest) -> dict[str, object]:

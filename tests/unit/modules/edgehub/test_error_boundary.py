@@ -11,7 +11,8 @@ from beehive.messages.fleet import NodeMessage, SendToNode
 from beehive.messages.tasks import StartTask, TaskReport
 from beehive.messages.uplink import CloudReached, LinkState, SendToCloud
 from modules.edgehub import unsupported_tasks
-from tests.support.hub.loopback import TASK, edge, hub, until
+from tests.support.hub.loopback import TASK, edge, hub
+from tests.support.tools.waiting import until
 
 
 async def test_handler_exception_drops_only_that_message(

@@ -7,7 +7,7 @@ from beehive.api.inventory import INVENTORY
 from beehive.environment import rfc3339
 from modules.informer.failed_nodes import count_failed_nodes
 from tests.support.fakes.jobs import NEW, OLD, START, a_job, a_node, an_entry, with_status
-from tests.support.health import CRASHED, WELL, inventory
+from tests.support.samples.health import CRASHED, WELL, inventory
 
 LATER = "v1.24.0"
 

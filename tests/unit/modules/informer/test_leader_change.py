@@ -15,7 +15,7 @@ from modules.informer.module import Informer
 from tests.support.fakes.killable_cloud import CloudHarness
 from tests.support.fakes.memory_api import MemoryClient
 from tests.support.fakes.peers import alone
-from tests.support.informer import PODS, Pods, numbered_event
+from tests.support.informer.helpers import PODS, Pods, numbered_event
 
 pytestmark = pytest.mark.virtual_time
 EVENTS = "/api/v1/namespaces/default/events"

@@ -3,7 +3,7 @@
 import asyncio
 import contextlib
 import math
-from collections.abc import AsyncIterator, Awaitable, Callable
+from collections.abc import AsyncIterator
 from typing import Any
 
 from beehive_cli.demo.apiserver.server import Server
@@ -11,7 +11,8 @@ from modules.clients.kube.client import Client
 from modules.clients.kube.connection import Connection
 from modules.informer.config import Config
 from modules.informer.leader_label import LeaderLabel
-from tests.support.informer import Pods
+from tests.support.informer.helpers import Pods
+from tests.support.tools.waiting import until
 
 
 @contextlib.asynccontextmanager
@@ -31,10 +32,11 @@ async def running(role: LeaderLabel) -> AsyncIterator[None]:
             await task
 
 
-async def until(look: Callable[[], Awaitable[list[str]]], wanted: list[str]) -> None:
-    async with asyncio.timeout(10):
-        while await look() != wanted:  # noqa: ASYNC110 - polls the API server
-            await asyncio.sleep(0.01)
+async def leaders_become(known, wanted):
+    async def are_labelled():
+        return await known.leaders() == wanted
+
+    await until(are_labelled, f"the leaders are {wanted}")
 
 
 async def test_label_follows_leadership(server: Server) -> None:
@@ -43,14 +45,14 @@ async def test_label_follows_leadership(server: Server) -> None:
         await known.made("two")
         one, two = (LeaderLabel(known.client, "kubeedge", name, lambda: math.inf) for name in ("one", "two"))
         async with running(one), running(two):
-            await until(known.leaders, [])
+            await leaders_become(known, [])
             one.set_leader(True)
-            await until(known.leaders, ["one"])
+            await leaders_become(known, ["one"])
             one.set_leader(False)
             two.set_leader(True)
-            await until(known.leaders, ["two"])
+            await leaders_become(known, ["two"])
             two.set_leader(False)
-            await until(known.leaders, [])
+            await leaders_become(known, [])
 
 
 async def test_new_leader_removes_label_from_dead_pod(server: Server) -> None:
@@ -60,7 +62,7 @@ async def test_new_leader_removes_label_from_dead_pod(server: Server) -> None:
         role = LeaderLabel(known.client, "kubeedge", "new", lambda: math.inf)
         async with running(role):
             role.set_leader(True)
-            await until(known.leaders, ["new"])
+            await leaders_become(known, ["new"])
 
 
 async def test_labeling_is_retried_until_pod_exists(server: Server, monkeypatch: Any, caplog: Any) -> None:
@@ -73,5 +75,5 @@ async def test_labeling_is_retried_until_pod_exists(server: Server, monkeypatch:
                 while "may not find the leader" not in caplog.text:  # noqa: ASYNC110
                     await asyncio.sleep(0.01)
             await known.made("late")
-            await until(known.leaders, ["late"])
+            await leaders_become(known, ["late"])
         assert caplog.text.count("may not find the leader") == 1, "the same trouble is said once"

@@ -13,10 +13,11 @@ from beehive.messages.kubernetes import (
     Unreachable,
 )
 from beehive.messages.runtime import Draining
-from tests.support.contracts.api_fixture import NODES, ApiFixture, Object, until
+from tests.support.contracts.api_fixture import NODES, ApiFixture, Object
 from tests.support.contracts.faults import Proxy, calls, hangs
 from tests.support.contracts.informer import guards, leading, op
 from tests.support.fakes.peers import alone
+from tests.support.tools.waiting import until
 
 CORDON = (op("add", "/spec/unschedulable", True),)
 

@@ -16,7 +16,7 @@ from modules.clients.kube.client import Client
 from modules.clients.kube.responses import Reply
 from modules.informer import recorder as recorder_module
 from modules.informer.recorder import Recorder
-from tests.support.informer import numbered_event
+from tests.support.informer.helpers import numbered_event
 
 pytestmark = pytest.mark.virtual_time
 

@@ -13,7 +13,7 @@ from modules.informer.module import Informer
 from tests.support.contracts.api_fixture import JOBS, NODES
 from tests.support.fakes.killable_cloud import CloudHarness, EffectLog
 from tests.support.fakes.peers import alone
-from tests.support.informer import cordon
+from tests.support.informer.helpers import cordon
 
 pytestmark = pytest.mark.virtual_time
 

@@ -20,7 +20,7 @@ from beehive.messages.kubernetes import (
 )
 from beehive_cli.demo.apiserver.server import Server
 from modules.informer import Config
-from tests.support.contracts.api_fixture import JOBS, NODES, ApiFixture, until
+from tests.support.contracts.api_fixture import JOBS, NODES, ApiFixture
 from tests.support.contracts.faults import (
     Act,
     Proxy,
@@ -35,6 +35,7 @@ from tests.support.contracts.faults import (
 )
 from tests.support.contracts.informer import guards, leading, op, receive
 from tests.support.fakes.peers import Peers, alone
+from tests.support.tools.waiting import until
 
 GONE = '{"type":"ERROR","object":{"kind":"Status","code":410,"reason":"Expired","message":"too old"}}\n'
 BROKEN = '{"type":"ERROR","object":{"kind":"Status","code":500,"reason":"InternalError","message":"etcd"}}\n'

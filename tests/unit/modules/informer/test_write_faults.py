@@ -26,11 +26,12 @@ from beehive_cli.demo.apiserver.server import Server
 from modules.informer import Config
 from modules.informer.config import Lease
 from modules.informer.module import Informer
-from tests.support.contracts.api_fixture import NODES, ApiFixture, until
+from tests.support.contracts.api_fixture import NODES, ApiFixture
 from tests.support.contracts.faults import Act, Proxy, answers, breaks, calls, hangs, refuses
 from tests.support.contracts.informer import leading
 from tests.support.fakes.peers import alone
-from tests.support.informer import cordon
+from tests.support.informer.helpers import cordon
+from tests.support.tools.waiting import until
 
 SLOW = Lease(duration=Duration(15), renew_deadline=Duration(10), retry_period=Duration(0.2))
 

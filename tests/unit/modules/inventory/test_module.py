@@ -41,7 +41,7 @@ pytestmark = pytest.mark.virtual_time
 FIRST, SECOND = '{"agentVersion":"v1"}', '{"agentVersion":"v2"}'
 
 
-class Fleet:
+class InventoryHarness:
     """The Nodes and the hub's sessions. `leader` runs one leader term on them."""
 
     def __init__(self, environment, *names):
@@ -100,7 +100,7 @@ class Fleet:
 
 
 async def test_only_changes_are_written(environment):
-    fleet = Fleet(environment, "a", "without-agent")
+    fleet = InventoryHarness(environment, "a", "without-agent")
     async with fleet.leader():
         fleet.connect("a")
         await asyncio.sleep(600)
@@ -111,7 +111,7 @@ async def test_only_changes_are_written(environment):
 
 
 async def test_absence_counts_after_offline_after_and_is_dated_back(environment):
-    fleet = Fleet(environment, "a")
+    fleet = InventoryHarness(environment, "a")
     async with fleet.leader():
         for _ in range(3):
             fleet.connect("a")
@@ -131,7 +131,7 @@ async def test_absence_counts_after_offline_after_and_is_dated_back(environment)
 @pytest.mark.parametrize("count", [20, 5000])
 async def test_leader_change_writes_only_the_node_that_stays_away(environment, count):
     names = [f"edge-{number}" for number in range(count)]
-    fleet = Fleet(environment, *names)
+    fleet = InventoryHarness(environment, *names)
     async with fleet.leader():
         for name in names:
             fleet.connect(name)
@@ -152,7 +152,7 @@ async def test_leader_change_writes_only_the_node_that_stays_away(environment, c
 
 
 async def test_older_agent_removes_the_inventory_and_edgecore_is_no_agent(environment):
-    fleet = Fleet(environment, "a", "b")
+    fleet = InventoryHarness(environment, "a", "b")
     async with fleet.leader():
         fleet.connect("a")
         await asyncio.sleep(10)
@@ -163,7 +163,7 @@ async def test_older_agent_removes_the_inventory_and_edgecore_is_no_agent(enviro
 
 
 async def test_removed_inventory_returns_and_missed_events_are_listed(environment):
-    fleet = Fleet(environment, "a")
+    fleet = InventoryHarness(environment, "a")
     async with fleet.leader():
         fleet.connect("a")
         await asyncio.sleep(10)
@@ -177,7 +177,7 @@ async def test_removed_inventory_returns_and_missed_events_are_listed(environmen
 
 
 async def test_agent_that_keeps_changing_its_inventory_is_written_once_a_second(environment):
-    fleet = Fleet(environment, "a")
+    fleet = InventoryHarness(environment, "a")
     async with fleet.leader():
         fleet.connect("a")
         for number in range(500):
@@ -189,7 +189,7 @@ async def test_agent_that_keeps_changing_its_inventory_is_written_once_a_second(
 
 
 async def test_rejected_write_is_reported_and_retried_with_backoff(environment):
-    fleet = Fleet(environment, "a")
+    fleet = InventoryHarness(environment, "a")
     fleet.refusal = "nodes is forbidden"
     async with fleet.leader():
         fleet.connect("a")
@@ -208,7 +208,7 @@ async def test_offline_after_follows_the_task_manager(own, seconds):
 
 
 async def test_absence_counts_only_while_presence_is_known(environment):
-    fleet = Fleet(environment, "a")
+    fleet = InventoryHarness(environment, "a")
     async with fleet.leader():
         fleet.connect("a")
         await asyncio.sleep(5)
@@ -225,7 +225,7 @@ async def test_absence_counts_only_while_presence_is_known(environment):
 
 
 async def test_nodes_that_wait_for_their_write_have_no_task(environment):
-    fleet, tasks = Fleet(environment, *map(str, range(500))), []
+    fleet, tasks = InventoryHarness(environment, *map(str, range(500))), []
     async with fleet.leader():
         fleet.peers.answer(PatchNode, lambda request: tasks.append(len(asyncio.all_tasks())) or fleet._patch(request))
         for name in fleet.nodes:
@@ -260,7 +260,7 @@ def test_host_is_labelled_only_while_kubelet_and_agent_are_silent(ready, connect
 
 async def test_inventory_that_arrives_just_before_the_session_ends_is_stored(environment):
     """It is the one that announces a shutdown."""
-    fleet = Fleet(environment, "a")
+    fleet = InventoryHarness(environment, "a")
     async with fleet.leader():
         fleet.connect("a")
         await asyncio.sleep(60)

@@ -9,9 +9,9 @@ from beehive.api.last_change import LAST_CHANGE
 from beehive.api.noderollout import UID_LABEL
 from beehive.messages.kubernetes import JobEnded
 from modules.taskmanager.cloud.features.cordon.rules import _record
-from tests.support.attention import DAY, HOUR, MINUTE, OFF, ended, host, job, reboot, rollout, topics
 from tests.support.fakes.jobs import an_entry
-from tests.support.notifier import Cluster, in_virtual_time
+from tests.support.notifier.harness import NotifierHarness, in_virtual_time
+from tests.support.samples.attention import DAY, HOUR, MINUTE, OFF, ended, host, job, reboot, rollout, topics
 
 FAILED = ended("Failure", "CheckFailed")
 
@@ -22,7 +22,7 @@ def owned(work, uid):
 
 @pytest.mark.parametrize("is_listed", [True, False])
 def test_failure_of_an_expired_job_reaches_a_receiver_that_was_down(tmp_path, is_listed):
-    cluster = Cluster(tmp_path, urls=("dead", "chat"))
+    cluster = NotifierHarness(tmp_path, urls=("dead", "chat"))
     work = ended("Failure", "CheckFailed", ttl_seconds_after_finished=0)
     cluster.nodes, cluster.jobs = [host()], [work] if is_listed else []
 
@@ -50,7 +50,7 @@ def test_failure_of_an_expired_job_reaches_a_receiver_that_was_down(tmp_path, is
     ],
 )
 def test_host_is_watched_by_a_leader_that_never_saw_its_job(tmp_path, work, node, wait, is_lost):
-    cluster = Cluster(tmp_path)
+    cluster = NotifierHarness(tmp_path)
     (record,) = _record(node, work, work.status.node_status[0])
     annotations = node.metadata.annotations | {LAST_CHANGE: record.value}
     cluster.nodes = [replace(node, metadata=replace(node.metadata, annotations=annotations))]
@@ -80,7 +80,7 @@ def test_job_without_its_owner_is_judged_itself(work, topic):
     ("lifetime", "is_loading", "is_told"), [(40, False, False), (300, True, False), (300, False, True)]
 )
 def test_garbage_collection_and_slow_list_make_no_orphan(tmp_path, lifetime, is_loading, is_told):
-    cluster = Cluster(tmp_path)
+    cluster = NotifierHarness(tmp_path)
     cluster.nodes, cluster.is_loading = [host()], is_loading
 
     async def scenario():

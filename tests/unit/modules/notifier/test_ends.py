@@ -12,7 +12,9 @@ from beehive.api.nodeupgradejob import JobStatus
 from beehive.environment import rfc3339
 from modules.notifier.notices import about_problems
 from modules.notifier.record import Receiver
-from tests.support.attention import (
+from tests.support.fakes.jobs import NEW, OLD, START, an_entry, with_status
+from tests.support.notifier.harness import FAILURE, MINUTE, NotifierHarness, in_virtual_time
+from tests.support.samples.attention import (
     CRASHED,
     DAY,
     HOUR,
@@ -29,15 +31,13 @@ from tests.support.attention import (
     topics,
     with_readiness,
 )
-from tests.support.fakes.jobs import NEW, OLD, START, an_entry, with_status
-from tests.support.notifier import FAILURE, MINUTE, Cluster, in_virtual_time
 
 LATER = rfc3339(START + MINUTE)
 
 
 def told(directory, *states):
     """Give each state to a new leader, and return the messages of each, as a mapping from title to type."""
-    cluster = Cluster(directory)
+    cluster = NotifierHarness(directory)
     messages = []
 
     async def scenario():
@@ -155,7 +155,7 @@ def test_last_change_is_named():
 
 
 def test_host_that_is_told_beside_another_is_remembered_at_once(tmp_path):
-    cluster = Cluster(tmp_path)
+    cluster = NotifierHarness(tmp_path)
     cluster.nodes = [host(health=OFF, left=-HOUR), host("b", CRASHED, record={"result": "Succeeded"})]
 
     async def scenario():

@@ -11,11 +11,11 @@ from beehive.messages.etcd import QuorumEvaluated
 from modules.notifier.metrics import FAILING
 from modules.notifier.notices import about_news, as_text
 from tests.support.fakes.jobs import START
-from tests.support.notifier import DAY, FAILURE, MINUTE, Cluster, in_virtual_time
+from tests.support.notifier.harness import DAY, FAILURE, MINUTE, NotifierHarness, in_virtual_time
 
 
 def test_new_leader_sends_what_is_due_and_nothing_old(tmp_path):
-    cluster = Cluster(tmp_path)
+    cluster = NotifierHarness(tmp_path)
 
     async def scenario():
         async with cluster.leader():
@@ -34,7 +34,7 @@ def test_new_leader_sends_what_is_due_and_nothing_old(tmp_path):
 
 @pytest.mark.parametrize("held", [False, True])
 def test_held_rollout_has_not_begun(tmp_path, held):
-    cluster = Cluster(tmp_path)
+    cluster = NotifierHarness(tmp_path)
     cluster.set_status(2, held=held)
     news = about_news(Objects(rollouts=[cluster.rollout]), [], START)
     assert [notice.title.endswith("has begun") for notice in news] == ([] if held else [True])
@@ -42,7 +42,7 @@ def test_held_rollout_has_not_begun(tmp_path, held):
 
 @pytest.mark.parametrize("has_record", [False, True])
 def test_slow_first_list_repeats_no_old_message(tmp_path, has_record):
-    cluster = Cluster(tmp_path)
+    cluster = NotifierHarness(tmp_path)
 
     async def scenario():
         if has_record:
@@ -62,7 +62,7 @@ def test_slow_first_list_repeats_no_old_message(tmp_path, has_record):
 
 
 def test_only_lasting_trouble_is_announced(tmp_path):
-    cluster = Cluster(tmp_path)
+    cluster = NotifierHarness(tmp_path)
 
     async def scenario():
         async with cluster.leader() as peers:
@@ -83,7 +83,7 @@ def test_only_lasting_trouble_is_announced(tmp_path):
 
 
 def test_dead_receiver_holds_up_nothing_and_gets_a_standing_problem_from_the_next_leader(tmp_path, caplog):
-    cluster = Cluster(tmp_path, urls=("dead", "chat"))
+    cluster = NotifierHarness(tmp_path, urls=("dead", "chat"))
 
     async def scenario():
         async with cluster.leader():
@@ -101,7 +101,7 @@ def test_dead_receiver_holds_up_nothing_and_gets_a_standing_problem_from_the_nex
 
 
 def test_corrected_url_gets_the_problem_with_the_clusters_name(tmp_path):
-    cluster = Cluster(tmp_path, urls=("dead",))
+    cluster = NotifierHarness(tmp_path, urls=("dead",))
     cluster.set_status(1, age=2 * DAY, failure=FAILURE)
 
     async def scenario():
@@ -115,7 +115,7 @@ def test_corrected_url_gets_the_problem_with_the_clusters_name(tmp_path):
 
 @pytest.mark.parametrize("has_config_map", [True, False])
 def test_problem_is_news_at_the_first_start_and_each_time_that_it_begins(tmp_path, has_config_map):
-    cluster = Cluster(tmp_path)
+    cluster = NotifierHarness(tmp_path)
     cluster.has_config_map = has_config_map
     cluster.set_status(1, age=2 * DAY, reason="CheckUnavailable")
 
@@ -134,7 +134,7 @@ def test_problem_is_news_at_the_first_start_and_each_time_that_it_begins(tmp_pat
 
 @pytest.mark.parametrize(("days", "ends"), [(0.1, ["Resolved: v1 has failed"]), (3, [])])
 def test_end_is_told_only_if_it_is_known_and_recent(tmp_path, days, ends):
-    cluster = Cluster(tmp_path)
+    cluster = NotifierHarness(tmp_path)
     cluster.set_status(1, age=2 * DAY, failure=FAILURE)
 
     async def scenario():
@@ -151,7 +151,7 @@ def test_end_is_told_only_if_it_is_known_and_recent(tmp_path, days, ends):
 
 
 def test_record_of_the_earlier_release_is_taken_over(tmp_path):
-    cluster = Cluster(tmp_path)
+    cluster = NotifierHarness(tmp_path)
     cluster.set_status(2, stage="")
     cluster.config_map = {"sent": '{"uid/begun": "2", "uid/completed": "1"}'}
 
@@ -165,7 +165,7 @@ def test_record_of_the_earlier_release_is_taken_over(tmp_path):
 @pytest.mark.parametrize(("number", "completed", "is_named"), [(2, False, True), (2, True, False), (1, False, False)])
 def test_new_revision_names_the_unfinished_one_that_it_replaces(tmp_path, number, completed, is_named):
     """A waiting release replaces a failed one at once, so the failure itself may never be seen."""
-    cluster = Cluster(tmp_path)
+    cluster = NotifierHarness(tmp_path)
     cluster.set_status(3, abandoned=(Revision(revision=number, release="", version="v2", completed=completed),))
     (notice,) = about_news(Objects(rollouts=[cluster.rollout]), [], START)
     assert ("It replaces v2, which did not complete." in notice.body()) == is_named

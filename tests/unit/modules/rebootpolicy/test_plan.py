@@ -24,12 +24,12 @@ from modules.rebootpolicy.plan import decide
 from modules.rebootpolicy.records import Observed
 from modules.taskmanager.cloud.rules.jobs import is_retried
 from tests.support.fakes.jobs import START, a_node, an_entry
-from tests.support.noderollouts import decoded, manifest
+from tests.support.samples.noderollouts import decoded, manifest
 
 HOUR = 3600
 
 
-class Cluster:
+class PolicySimulation:
     """One policy with its Nodes and jobs."""
 
     def __init__(self, pending="abc", **template):
@@ -122,7 +122,7 @@ class Cluster:
 @pytest.mark.parametrize("saved", [{}, {api.RESUME: "earlier"}])
 @pytest.mark.parametrize("has_status", [False, True])
 def test_restored_policy_reboots_nothing_until_it_is_resumed(saved, has_status):
-    cluster = Cluster(pending="")
+    cluster = PolicySimulation(pending="")
     meta = replace(cluster.policy.metadata, uid="copy", annotations={ORIGINAL_UID: "uid", **saved})
     status = cluster.status if has_status else api.RebootPolicyStatus()
     cluster.policy = api.NodeRebootPolicy(metadata=meta, spec=cluster.policy.spec, status=status)
@@ -136,24 +136,24 @@ def test_restored_policy_reboots_nothing_until_it_is_resumed(saved, has_status):
 
 
 def test_idle_policy_writes_nothing():
-    cluster = Cluster(pending="")
+    cluster = PolicySimulation(pending="")
     before = cluster.policy
     cluster.run(30 * 24 * HOUR)
     assert (cluster.policy, cluster.status.phase, cluster.created) == (before, "Idle", [])
 
 
 def test_job_takes_one_host_at_a_time_tolerates_nothing_and_asks_each_host_again():
-    spec = Cluster(pending="ab").job.spec
+    spec = PolicySimulation(pending="ab").job.spec
     assert (spec.node_names, spec.concurrency, spec.failure_tolerate) == (("a", "b"), 1, "0%")
     assert spec.work.if_required
 
 
 def test_job_with_a_pause_knows_the_policys_selector():
-    assert Cluster(pauseSeconds=5).job.metadata.annotations == {OWNER_SELECTOR: "{}", api.CLEARED: "0"}
+    assert PolicySimulation(pauseSeconds=5).job.metadata.annotations == {OWNER_SELECTOR: "{}", api.CLEARED: "0"}
 
 
 def test_host_is_rebooted_each_month_and_old_jobs_are_pruned():
-    cluster = Cluster(pending="")
+    cluster = PolicySimulation(pending="")
     for _ in range(6):
         cluster.set_host("a")
         cluster.run(30 * 24 * HOUR)
@@ -162,7 +162,7 @@ def test_host_is_rebooted_each_month_and_old_jobs_are_pruned():
 
 
 def test_host_that_does_not_return_stops_the_policy_until_it_is_healthy():
-    cluster = Cluster()
+    cluster = PolicySimulation()
     cluster.lose("a")
     cluster.jobs.clear()
     cluster.run(24 * HOUR)
@@ -176,7 +176,7 @@ def test_host_that_does_not_return_stops_the_policy_until_it_is_healthy():
 
 
 def test_resume_continues_once_and_deleting_the_node_does_not():
-    cluster = Cluster()
+    cluster = PolicySimulation()
     cluster.lose("a")
     del cluster.nodes["a"]
     cluster.run(HOUR)
@@ -189,7 +189,7 @@ def test_resume_continues_once_and_deleting_the_node_does_not():
 
 @pytest.mark.parametrize("fate", ["healthy", "never returns", "dies in its pause"])
 def test_ending_a_suspension_forgives_no_host(fate):
-    cluster = Cluster(pending="a", pauseSeconds=60)
+    cluster = PolicySimulation(pending="a", pauseSeconds=60)
     if fate == "never returns":
         cluster.lose("a")
     else:
@@ -205,7 +205,7 @@ def test_ending_a_suspension_forgives_no_host(fate):
 
 
 def test_hosts_are_retried_only_through_the_policy():
-    cluster = Cluster(pending="a")
+    cluster = PolicySimulation(pending="a")
     cluster.report("a", "Failure", "DrainFailed", job_phase="Failure")
     with pytest.raises(RejectedError, match="run: beehive reboot-policy resume monthly"):
         actions.retry(cluster.job)
@@ -217,7 +217,7 @@ def test_hosts_are_retried_only_through_the_policy():
 
 
 def test_failures_count_over_all_jobs():
-    cluster = Cluster(pending="a", failureTolerate="34%")
+    cluster = PolicySimulation(pending="a", failureTolerate="34%")
     cluster.lose("a")
     cluster.set_host("b")
     cluster.run()
@@ -227,7 +227,7 @@ def test_failures_count_over_all_jobs():
 
 
 def test_host_whose_job_is_deleted_in_mid_reboot_must_be_seen_to_return():
-    cluster = Cluster()
+    cluster = PolicySimulation()
     cluster.report("a", "InProgress")
     cluster.jobs.clear()
     cluster.run()
@@ -238,7 +238,7 @@ def test_host_whose_job_is_deleted_in_mid_reboot_must_be_seen_to_return():
 
 
 def test_host_that_defers_its_reboot_has_not_failed():
-    cluster = Cluster()
+    cluster = PolicySimulation()
     cluster.report("a", "InProgress")
     cluster.report("a", "Pending", "Deferred")
     cluster.run(HOUR)
@@ -246,14 +246,14 @@ def test_host_that_defers_its_reboot_has_not_failed():
 
 
 def test_failure_on_a_healthy_host_needs_a_person():
-    cluster = Cluster()
+    cluster = PolicySimulation()
     cluster.report("a", "Failure", "HookFailed", job_phase="Failure")
     cluster.run(24 * HOUR)
     assert cluster.status.phase == "Stopped"
 
 
 def test_blocked_drain_holds_up_no_other_host_and_is_repeated_later():
-    cluster = Cluster(pending="ab")
+    cluster = PolicySimulation(pending="ab")
     cluster.report("a", "Failure", "DrainFailed", job_phase="Failure")
     cluster.reboot("b")
     assert cluster.created == ["ab", "b"]
@@ -262,7 +262,7 @@ def test_blocked_drain_holds_up_no_other_host_and_is_repeated_later():
 
 
 def test_hosts_that_a_reboot_cannot_help_are_named_and_left_alone():
-    cluster = Cluster(pending="a")
+    cluster = PolicySimulation(pending="a")
     cluster.reboot("a", helps=False)
     cluster.set_host("b", allows=False)
     cluster.run(30 * 24 * HOUR)
@@ -274,7 +274,7 @@ def test_hosts_that_a_reboot_cannot_help_are_named_and_left_alone():
 
 @pytest.mark.parametrize(("asked_after", "reboots"), [(-HOUR, 1), (HOUR, 2)])
 def test_only_a_request_from_after_the_reboot_gets_another(asked_after, reboots):
-    cluster = Cluster(pending="a")
+    cluster = PolicySimulation(pending="a")
     cluster.reboot("a", helps=False)
     cluster.set_host("a", asked_at=cluster.now + asked_after)
     cluster.run(24 * HOUR)
@@ -282,7 +282,7 @@ def test_only_a_request_from_after_the_reboot_gets_another(asked_after, reboots)
 
 
 def test_host_that_asks_anew_after_each_boot_rests_between_reboots():
-    cluster = Cluster(pending="a")
+    cluster = PolicySimulation(pending="a")
     cluster.reboot("a")
     cluster.set_host("a")
     cluster.set_host("b")
@@ -295,7 +295,7 @@ def test_host_that_asks_anew_after_each_boot_rests_between_reboots():
 
 
 def test_waiting_host_holds_up_no_other():
-    cluster = Cluster(pending="a")
+    cluster = PolicySimulation(pending="a")
     cluster.set_host("b")
     cluster.run(10)
     assert cluster.created == ["a"]
@@ -304,7 +304,7 @@ def test_waiting_host_holds_up_no_other():
 
 
 def test_canary_in_its_soak_is_left_until_later():
-    cluster = Cluster(pending="ab")
+    cluster = PolicySimulation(pending="ab")
     rollout = decoded(manifest())
     soaking = RolloutStatus(revision=2, stage="canary", stages=(StageStatus(name="canary", phase="Soaking"),))
     cluster.rollouts = [replace(rollout, metadata=replace(rollout.metadata, uid="north"), status=soaking)]
@@ -320,7 +320,7 @@ def test_canary_in_its_soak_is_left_until_later():
 
 @pytest.mark.parametrize("edit", [{"suspend": True}, {"template": {"concurrency": -1}}])
 def test_host_in_progress_finishes_after_an_edit_and_no_other_starts(edit):
-    cluster = Cluster()
+    cluster = PolicySimulation()
     cluster.report("a", "InProgress")
     cluster.edit(**edit)
     assert cluster.job.spec.suspend
@@ -330,7 +330,7 @@ def test_host_in_progress_finishes_after_an_edit_and_no_other_starts(edit):
 
 
 def test_job_that_a_person_has_suspended_is_not_replaced():
-    cluster = Cluster(pending="a")
+    cluster = PolicySimulation(pending="a")
     cluster.edit_job(suspend=True)
     cluster.set_host("b")
     cluster.run(HOUR)
@@ -340,7 +340,7 @@ def test_job_that_a_person_has_suspended_is_not_replaced():
 
 
 def test_job_that_a_person_has_aborted_stops_the_policy_until_it_is_resumed():
-    cluster = Cluster(pending="a")
+    cluster = PolicySimulation(pending="a")
     cluster.edit(history_limit=0)
     cluster.edit_job(abort=True)
     cluster.report("a", "Skipped", "Aborted", job_phase="Failure")
@@ -351,7 +351,7 @@ def test_job_that_a_person_has_aborted_stops_the_policy_until_it_is_resumed():
 
 
 def test_pause_also_holds_between_jobs():
-    cluster = Cluster(pending="a", pauseSeconds=600)
+    cluster = PolicySimulation(pending="a", pauseSeconds=600)
     cluster.set_host("b")
     cluster.reboot("a")
     cluster.run(500)
@@ -369,7 +369,7 @@ def test_pause_also_holds_between_jobs():
     ],
 )
 def test_host_that_gets_no_job_needs_a_person_until_it_is_repaired(state, cause):
-    cluster = Cluster(pending="")
+    cluster = PolicySimulation(pending="")
     cluster.set_host("a", **state)
     cluster.run(HOUR)
     assert cluster.causes() == []
@@ -381,7 +381,7 @@ def test_host_that_gets_no_job_needs_a_person_until_it_is_repaired(state, cause)
 
 
 def test_host_that_cannot_be_drained_needs_a_person_through_all_retries():
-    cluster = Cluster(pending="a")
+    cluster = PolicySimulation(pending="a")
     for _ in range(3):
         cluster.report("a", "Failure", "DrainFailed", job_phase="Failure")
         cluster.run(HOUR)
@@ -392,7 +392,7 @@ def test_host_that_cannot_be_drained_needs_a_person_through_all_retries():
 
 
 def test_job_is_halted_while_a_rebooted_host_is_away_but_not_for_a_pause():
-    cluster = Cluster(pauseSeconds=60, concurrency=2)
+    cluster = PolicySimulation(pauseSeconds=60, concurrency=2)
     cluster.report("b", "InProgress")
     cluster.report("a", "Successful")
     assert cluster.job.metadata.annotations[api.CLEARED] == ""
@@ -404,7 +404,7 @@ def test_job_is_halted_while_a_rebooted_host_is_away_but_not_for_a_pause():
 
 
 def test_stopped_policy_halts_its_job_and_does_not_blame_the_host_that_loses_its_turn():
-    cluster = Cluster(concurrency=2)
+    cluster = PolicySimulation(concurrency=2)
     cluster.report("b", "InProgress")
     cluster.report("a", "Unknown", "Timeout")
     assert cluster.job.metadata.annotations[api.CLEARED] == api.HALTED
@@ -414,7 +414,7 @@ def test_stopped_policy_halts_its_job_and_does_not_blame_the_host_that_loses_its
 
 @pytest.mark.parametrize("pause", [0, 1800, 2 * HOUR])
 def test_hosts_that_cannot_be_drained_take_turns_with_all_others(pause):
-    cluster = Cluster(pauseSeconds=pause, drain={"timeoutSeconds": HOUR})
+    cluster = PolicySimulation(pauseSeconds=pause, drain={"timeoutSeconds": HOUR})
     for name in "abcabc":
         assert cluster.job.spec.node_names[0] == name
         cluster.report(name, "InProgress")
@@ -424,7 +424,7 @@ def test_hosts_that_cannot_be_drained_take_turns_with_all_others(pause):
 
 
 def test_invalid_job_is_explained_and_repeated_slowly_or_after_an_edit():
-    cluster = Cluster(drain={})
+    cluster = PolicySimulation(drain={})
     cluster.edit(history_limit=0)
     for count in range(1, 30):
         cluster.run(10)
@@ -442,13 +442,13 @@ def test_invalid_job_is_explained_and_repeated_slowly_or_after_an_edit():
 
 
 def test_invalid_policy_does_not_hand_its_hosts_to_a_newer_one():
-    cluster = Cluster(concurrency="many")
-    newer = replace(Cluster().policy, metadata=ObjectMeta(name="rest"))
+    cluster = PolicySimulation(concurrency="many")
+    newer = replace(PolicySimulation().policy, metadata=ObjectMeta(name="rest"))
     assert [names for _, names in share_nodes([cluster.policy, newer], cluster.nodes)] == [[], []]
 
 
 def test_job_stays_during_its_pause_for_other_jobs_to_see():
-    cluster = Cluster(pending="a", pauseSeconds=600)
+    cluster = PolicySimulation(pending="a", pauseSeconds=600)
     cluster.edit(history_limit=0)
     cluster.report("a", "Successful", job_phase="Completed")
     assert cluster.jobs
@@ -467,7 +467,7 @@ def test_job_stays_during_its_pause_for_other_jobs_to_see():
     ],
 )
 def test_recreated_policy_awaits_the_host_that_it_has_rebooted(job, hours_ago, is_up, waits):
-    cluster = Cluster(pauseSeconds=600)
+    cluster = PolicySimulation(pauseSeconds=600)
     name = cluster.job.metadata.name.replace("monthly", job)
     change = LastChange(job=f"nrj/{name}", uid="job", ended=rfc3339(START - hours_ago * HOUR), is_of_host=True)
     cluster.set_host(

@@ -12,11 +12,11 @@ from beehive_cli.console.rollout.releases import describe_releases
 from modules.rollout import channels, metrics
 from modules.rollout.config import Config
 from modules.rollout.plan.model import ImageLookup, LookupResult
-from tests.support.attention import topics
 from tests.support.fakes.jobs import NEW, OLD, START
-from tests.support.noderollouts import REST
-from tests.support.rollout_cases import K3S_NEW, K3S_NEXT, K3S_OLD, K3S_PATCH, SOAK, add_k3s_node, k3s_cluster
-from tests.support.rollout_simulation import Simulation
+from tests.support.rollouts.cases import K3S_NEW, K3S_NEXT, K3S_OLD, K3S_PATCH, SOAK, add_k3s_node, k3s_cluster
+from tests.support.rollouts.simulation import RolloutSimulation
+from tests.support.samples.attention import topics
+from tests.support.samples.noderollouts import REST
 
 SECOND, THIRD, FOURTH = "v1.24.0", "v1.25.0", "v1.26.0"
 DAY = 86400
@@ -51,7 +51,7 @@ def settle(sim, soaks=3):
 
 def following(follow=STABLE, **spec):
     """Return three hosts at NEW, under a rollout whose source offers nothing later."""
-    sim = Simulation(3)
+    sim = RolloutSimulation(3)
     sim.checks_cache = True
     sim.look_up = Source(NEW)
     sim.apply(follow=follow, stages=STAGES, **spec)
@@ -407,7 +407,7 @@ def test_release_waits_only_for_architectures_that_the_running_one_has(running):
     ],
 )
 def test_release_has_the_shape_of_the_templates_version(start, taken, tag):
-    sim = Simulation(1)
+    sim = RolloutSimulation(1)
     sim.look_up = Source("v2", "v2.2", "v2.2.0", "2.3.0", "v2.1.5-alpine", "v2.4.0-rc1-alpine", "v2.5.0-1", "latest")
     sim.apply(template={"version": start, "target": "broker"}, follow={"tags": "^2"})
     sim.run()
@@ -424,7 +424,7 @@ def test_failed_release_is_no_floor():
 
 
 def test_reach_is_measured_from_what_the_nodes_run():
-    sim = Simulation()
+    sim = RolloutSimulation()
     add_k3s_node(sim, "server", "server", K3S_NEXT)
     sim.look_up = Source("v1.32.1+k3s1")
     sim.apply(template={"version": K3S_OLD}, follow=STABLE)
@@ -573,7 +573,7 @@ def test_tag_that_never_reaches_its_age_is_reported():
     [("1.2.4-debian-r0", True), ("1.2.2-debian-r0", False), ("2.0.0-debian-r0", False), ("1.2.4-alpine", False)],
 )
 def test_later_release_with_another_number_in_its_variant_is_named(other, is_named):
-    sim = Simulation(1)
+    sim = RolloutSimulation(1)
     sim.look_up = Source("1.2.3-debian-r1", other)
     sim.apply(template={"version": "1.2.3-debian-r1"}, follow={"tags": "^1"})
     sim.run()
@@ -646,7 +646,7 @@ def test_agents_skip_a_release_that_has_failed_on_the_servers():
 
 
 def test_host_that_loses_its_version_while_it_waits_in_a_job_does_not_jump():
-    sim = Simulation()
+    sim = RolloutSimulation()
     for name in "ab":
         sim.add_node(name, SECOND)
     sim.slow.update("ab")
@@ -660,7 +660,7 @@ def test_host_that_loses_its_version_while_it_waits_in_a_job_does_not_jump():
 
 
 def with_via(count=3):
-    sim = Simulation(count)
+    sim = RolloutSimulation(count)
     sim.checks_cache = True
     sim.apply(template={"version": THIRD}, via=[SECOND, NEW, FOURTH, "v1.0.0"], stages=STAGES)
     return sim
@@ -694,7 +694,7 @@ def test_failed_entry_of_via_stops_the_rollout():
 
 
 def test_edit_of_the_goal_does_not_end_the_soak_of_an_entry():
-    sim = Simulation(1)
+    sim = RolloutSimulation(1)
     sim.apply(template={"version": SECOND}, via=[NEW], stages=STAGES)
     sim.run()
     sim.edit(template=replace(sim.rollout.spec.template, version=THIRD))

@@ -7,23 +7,23 @@ import pytest
 from hypothesis import settings
 from hypothesis.stateful import run_state_machine_as_test
 
-from tests.support import rollout_simulation
-from tests.support.noderollouts import REST
-from tests.support.rollout_machine import Operator
-from tests.support.rollout_simulation import Simulation, job_size
+from tests.support.rollouts import simulation as rollout_simulation
+from tests.support.rollouts.machine import Operator
+from tests.support.rollouts.simulation import RolloutSimulation, job_size
+from tests.support.samples.noderollouts import REST
 
 EXAMPLES = int(os.environ.get("BEEHIVE_CASES", "8"))
 
 
 @pytest.mark.timeout(3600)
 def test_indexes_change_no_decision_whatever_operators_do(monkeypatch):
-    monkeypatch.setattr(Simulation, "checks_cache", True)
+    monkeypatch.setattr(RolloutSimulation, "checks_cache", True)
     run_state_machine_as_test(Operator, settings=settings(max_examples=EXAMPLES, stateful_step_count=30))
 
 
 def lines_for_some_upgrades(count, monkeypatch):
     """Count the lines of Python that the planner executes for the same few jobs in a fleet of this size."""
-    sim, lines, plain = Simulation(), 0, rollout_simulation.decide
+    sim, lines, plain = RolloutSimulation(), 0, rollout_simulation.decide
     sim.checks_cache = False
     for number in range(count):
         sim.add_node(f"edge-{number}", architecture=("amd64", "arm64")[number % 2], site=str(number % 5))

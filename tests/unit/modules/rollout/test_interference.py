@@ -13,9 +13,9 @@ from beehive_cli.console.job import rollback as job_rollback
 from beehive_cli.console.rollout import actions
 from modules.rollout.plan.model import CheckResult
 from tests.support.fakes.jobs import NEW, OLD
-from tests.support.noderollouts import CANARY, REST
-from tests.support.rollout_hosts import BROKER, CURRENT, FIRST, SECOND
-from tests.support.rollout_simulation import HOLD, Simulation
+from tests.support.rollouts.hosts import BROKER, CURRENT, FIRST, SECOND
+from tests.support.rollouts.simulation import HOLD, RolloutSimulation
+from tests.support.samples.noderollouts import CANARY, REST
 
 NEWER, NEWEST = "v1.24.0", "v1.25.0"
 APPROVED = {**CANARY, "approval": "Manual"}
@@ -25,7 +25,7 @@ ONE = "edge-0"
 FIRST_SUNDAY, WEEK = 3 * 86400, 7 * 86400
 
 
-class Fleet(Simulation):
+class Fleet(RolloutSimulation):
     """Hosts with one kind of agent, of which the first is the canary, and a rollout of one target."""
 
     def __init__(self, agent=CURRENT, target=None, count=3):

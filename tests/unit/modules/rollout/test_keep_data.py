@@ -9,8 +9,8 @@ from beehive_cli.console.job import explain
 from beehive_cli.console.job import rollback as job_rollback
 from beehive_cli.console.rollout import actions
 from tests.support.fakes.jobs import NEW, OLD
-from tests.support.noderollouts import CANARY, REST
-from tests.support.rollout_simulation import Simulation
+from tests.support.rollouts.simulation import RolloutSimulation
+from tests.support.samples.noderollouts import CANARY, REST
 
 OLDER = "v1.21.0"
 undo_keeping_data = partial(actions.undo, keeps_data=True)
@@ -18,7 +18,7 @@ undo_keeping_data = partial(actions.undo, keeps_data=True)
 
 @pytest.fixture
 def sim():
-    made = Simulation()
+    made = RolloutSimulation()
     made.add_node("edge-0", canary="true")
     made.add_node("edge-1")
     made.add_node("edge-2", OLDER)

@@ -51,14 +51,14 @@ from modules.rollout.module import RolloutModule
 from tests.support.fakes.jobs import NEW
 from tests.support.fakes.peers import alone
 from tests.support.fakes.virtual_time import iterations, virtual_environment
-from tests.support.noderollouts import CANARY, REST
-from tests.support.rollout_simulation import Simulation
+from tests.support.rollouts.simulation import RolloutSimulation
+from tests.support.samples.noderollouts import CANARY, REST
 
 pytestmark = pytest.mark.virtual_time
 
 
 class Harness:
-    """The module, with the objects of a `Simulation` in place of the informer's."""
+    """The module, with the objects of a `RolloutSimulation` in place of the informer's."""
 
     def __init__(self, sim, peers, module):
         self.sim, self.peers, self.module = sim, peers, module
@@ -104,7 +104,7 @@ class Harness:
 
 @asynccontextmanager
 async def running(query=None, read_channel=None, **spec):
-    sim, environment = Simulation(2), virtual_environment()
+    sim, environment = RolloutSimulation(2), virtual_environment()
     sim.apply(**spec)
     module = RolloutModule(Config(prometheus=Prometheus(interval=Duration(30))), environment, query, read_channel)
     async with alone(module, environment=environment) as peers:

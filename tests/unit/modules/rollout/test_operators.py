@@ -1,4 +1,4 @@
-"""A rollout stays right while operators interfere. The invariants are in `tests/support/rollout_machine.py`."""
+"""A rollout stays right while operators interfere. The invariants are in `tests/support/rollouts/machine.py`."""
 
 import json
 import os
@@ -8,7 +8,7 @@ from hypothesis import settings
 from hypothesis.stateful import run_state_machine_as_test
 
 from tests.compat.released import RELEASES, Released
-from tests.support.rollout_machine import FAULTS, Operator, find_violation
+from tests.support.rollouts.machine import FAULTS, Operator, find_violation
 
 EXAMPLES = 500 if os.environ.get("TESTS_RANDOM_EXAMPLES") == "1" else 40
 
@@ -36,5 +36,5 @@ def test_invariants_hold_when_targets_crash_and_agents_are_lost(others):
 @pytest.mark.timeout(3600)
 def test_machine_finds_each_fault_of_the_release_that_relied_on_its_jobs(tmp_path):
     (release,) = (one for one in RELEASES if one.version == "0.2.0")
-    found = json.loads(Released(release, tmp_path).run("tests.support.rollout_machine"))
+    found = json.loads(Released(release, tmp_path).run("tests.support.rollouts.machine"))
     assert found == {fault: invariant for fault, (invariant, _) in FAULTS.items()}

@@ -6,8 +6,8 @@ from beehive.api import noderollout as api
 from beehive.errors import RejectedError
 from beehive_cli.console.rollout import actions, render
 from modules.rollout.plan.model import CheckResult
-from tests.support.noderollouts import REST
-from tests.support.rollout_cases import SOAK, broker, completed, soaking
+from tests.support.rollouts.cases import SOAK, broker, completed, soaking
+from tests.support.samples.noderollouts import REST
 
 LATER = ({"name": "early", "size": 1, "soakSeconds": SOAK, "approval": "Manual"}, {**REST, "soakSeconds": SOAK})
 

@@ -1,4 +1,4 @@
-"""Properties of the rollout rules. `Simulation` checks concurrency, windows, budgets and tolerance at every start."""
+"""Properties of the rollout rules. The simulation checks concurrency, windows, budgets and tolerance at every start."""
 
 import contextlib
 import os
@@ -16,8 +16,8 @@ from beehive_cli.console.rollout import actions, plan
 from modules.rollout.plan.jobs import ratio
 from modules.rollout.plan.spread import ShuffledNodes, Spread, place_of
 from tests.support.fakes.jobs import NEW, OLD
-from tests.support.noderollouts import REST, decoded, manifest
-from tests.support.rollout_simulation import Simulation, job_size
+from tests.support.rollouts.simulation import RolloutSimulation, job_size
+from tests.support.samples.noderollouts import REST, decoded, manifest
 
 EXAMPLES = 400 if os.environ.get("TESTS_RANDOM_EXAMPLES") == "1" else 40
 NODES = st.lists(
@@ -68,7 +68,7 @@ def specs(draw, templates=TEMPLATES):
 
 def simulation(nodes):
     """Return a simulation with these nodes. One of them matches each selector, so that no stage must wait."""
-    sim = Simulation()
+    sim = RolloutSimulation()
     for number, node in enumerate([*nodes, {"ring": "0", "site": "a"}]):
         sim.add_node(f"edge-{number:02}", **node)
     return sim

@@ -20,12 +20,12 @@ from modules.rollout.plan.claims import claims
 from modules.rollout.plan.model import CheckResult, Observed
 from modules.rollout.plan.planner import decide, take_snapshot
 from tests import TOP
-from tests.support import rollout_cases as cases
 from tests.support.fakes.jobs import NEW, OLD
-from tests.support.noderollouts import REST
-from tests.support.rollout_cases import HEALTHY, REGISTRY_DOWN, SOAK, STOPPED, broker, completed, fleet, soaking, start
-from tests.support.rollout_hosts import BROKER, Program
-from tests.support.rollout_simulation import HOLD
+from tests.support.rollouts import cases
+from tests.support.rollouts.cases import HEALTHY, REGISTRY_DOWN, SOAK, STOPPED, broker, completed, fleet, soaking, start
+from tests.support.rollouts.hosts import BROKER, Program
+from tests.support.rollouts.simulation import HOLD
+from tests.support.samples.noderollouts import REST
 
 
 class NeedsPerson(NamedTuple):

@@ -6,8 +6,8 @@ import pytest
 
 from beehive.api.noderollout import Follow
 from modules.rollout.plan.model import ImageLookup, LookupResult
-from tests.support.noderollouts import REST
-from tests.support.rollout_simulation import Simulation
+from tests.support.rollouts.simulation import RolloutSimulation
+from tests.support.samples.noderollouts import REST
 
 HOUR = 3600
 MIN_AGE = 2 * HOUR
@@ -26,7 +26,7 @@ def minor_of(version):
 class History:
     def __init__(self, seed):
         self.random = Random(seed)
-        self.sim = Simulation(2)
+        self.sim = RolloutSimulation(2)
         self.sim.add_node("pi", architecture="arm64")
         self.sim.look_up, self.sim.on_start = self.answer, self.judge
         self.images, self.pushed_at, self.bad, self.failed = {}, {}, set(), set()

@@ -21,7 +21,7 @@ from modules.rollout.config import Config
 from modules.rollout.module import RolloutModule
 from tests.support.fakes.jobs import a_report
 from tests.support.fakes.virtual_time import virtual_environment
-from tests.support.noderollouts import REST, decoded, manifest
+from tests.support.samples.noderollouts import REST, decoded, manifest
 from tests.support.year.agent import TARGET
 from tests.support.year.cloud import Cloud
 from tests.support.year.host import DAY, HOUR, Build, Host

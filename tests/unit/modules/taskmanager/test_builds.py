@@ -9,8 +9,8 @@ from beehive.messages.tasks import ReportAck
 from beehive_cli.console.rollout import actions
 from modules.taskmanager.cloud.rules.commands import start_task
 from tests.support.fakes.jobs import NEW, a_report
-from tests.support.noderollouts import REST
-from tests.support.rollout_simulation import Simulation, job_size
+from tests.support.rollouts.simulation import RolloutSimulation, job_size
+from tests.support.samples.noderollouts import REST
 from tests.support.taskmanager.edge_logic import attempt, done, hellos, play, ran, report, start
 
 FIRST = Build(architecture="amd64", program="sha256:" + "a" * 64, manifest="sha256:" + "a" * 64)
@@ -71,7 +71,7 @@ def sent(sim):
 
 @pytest.fixture
 def sim():
-    made = Simulation()
+    made = RolloutSimulation()
     for name in "abc":
         made.add_node(name)
     made.slow = set("abc")

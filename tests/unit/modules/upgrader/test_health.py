@@ -22,10 +22,11 @@ from modules.upgrader.attempt.verify import baseline
 from modules.upgrader.config import Probe, Probing, Provider, Target
 from modules.upgrader.keadm.attempts import executor_of, run_request
 from modules.upgrader.versions import planning
-from tests.support.fakes.edge_host import NEW, OLD, SCRIPT, program, until
+from tests.support.fakes.edge_host import NEW, OLD, SCRIPT, program
 from tests.support.fakes.memory_host import KUBELET, Killed, MemoryHost
 from tests.support.fakes.peers import alone
 from tests.support.servers.standins import Variant, standin
+from tests.support.tools.waiting import wait_until
 from tests.support.upgrader.driver import UID, after_exit, done, look, run_step, upgrader
 
 MIGRATES = 'echo 8 > "$database"'
@@ -269,7 +270,7 @@ async def test_undecided_attempt_is_resumed_instead_of_counting_as_the_version(e
     save_record(host.host.files, host.layout, "0a-0", record)
     async with alone(upgrader(host)) as peers:
         assert (await done(peers, "Check")).code == "Busy"
-        await anyio.to_thread.run_sync(until, lambda: inspection.result_of(host.host, "0a", 0), "its result", 60)
+        await anyio.to_thread.run_sync(wait_until, lambda: inspection.result_of(host.host, "0a", 0), "its result", 60)
         assert (await done(peers, "Check")).code == "AlreadyAtVersion"
 
 
@@ -301,7 +302,7 @@ async def in_soak(host, peers):
         assert (await done(peers, step)).ok
     await peers.send(run_step("Upgrade"))
     record = lambda: inspection.record_of(host.host, UID, 0)  # noqa: E731
-    await anyio.to_thread.run_sync(until, lambda: record() and record().phase is Phase.VERIFY, "the soak", 60)
+    await anyio.to_thread.run_sync(wait_until, lambda: record() and record().phase is Phase.VERIFY, "the soak", 60)
 
 
 async def test_agent_without_its_journal_reaches_the_true_outcome(edge):
@@ -324,7 +325,7 @@ async def test_lost_record_ends_in_a_rollback_that_names_it(edge, loss):
     host = edge(program(NEW, manner=MIGRATES), soak=60)
     async with alone(upgrader(host)) as peers:
         await in_soak(host, peers)
-    await anyio.to_thread.run_sync(until, lambda: host.layout.database.read_text() == "8\n", "the migration")
+    await anyio.to_thread.run_sync(wait_until, lambda: host.layout.database.read_text() == "8\n", "the migration")
     unit = host.host.tool_unit(UID, 0)
     os.kill(host.host.services.status(unit).pid, signal.SIGSTOP)
     host.host.services.stop(unit)

@@ -18,8 +18,9 @@ from modules.upgrader.host import process_supervisor
 from modules.upgrader.host.lock import Holder, take_lock
 from modules.upgrader.host.services.service import Service
 from modules.upgrader.versions import planning
-from tests.support.fakes.edge_host import NEW, OLD, EdgeHost, program, until
+from tests.support.fakes.edge_host import NEW, OLD, EdgeHost, program
 from tests.support.fakes.peers import alone
+from tests.support.tools.waiting import wait_until
 from tests.support.upgrader.driver import UID, Make, done, look, run_step, upgrader
 
 
@@ -28,7 +29,7 @@ async def test_restarted_agent_waits_for_the_running_keadm(edge: Make) -> None:
     async with alone(upgrader(host)) as peers:
         assert (await done(peers, "Check")).ok
         await peers.send(run_step("Upgrade"))
-        await anyio.to_thread.run_sync(until, lambda: host.starts() == [OLD, NEW], "the new version's start")
+        await anyio.to_thread.run_sync(wait_until, lambda: host.starts() == [OLD, NEW], "the new version's start")
     async with alone(upgrader(host)) as peers:
         evidence = await look(peers)
         assert evidence.unit_runs
@@ -44,7 +45,7 @@ async def test_agent_restarts_keadm_if_its_supervisor_died_too(edge: Make) -> No
     async with alone(upgrader(host)) as peers:
         assert (await done(peers, "Check")).ok
         await peers.send(run_step("Upgrade"))
-        await anyio.to_thread.run_sync(until, lambda: host.starts() == [OLD, NEW], "the new version's start")
+        await anyio.to_thread.run_sync(wait_until, lambda: host.starts() == [OLD, NEW], "the new version's start")
         unit = host.host.tool_unit(UID, 0)
         pid = host.host.services.status(unit).pid
         parent = int(Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[1])
@@ -57,12 +58,12 @@ async def test_agent_restarts_keadm_if_its_supervisor_died_too(edge: Make) -> No
 def kill_with_its_keeper(host: EdgeHost) -> None:
     """Kill the next keadm process together with the supervisor that would restart it."""
     unit = host.host.tool_unit(UID, 0)
-    until(lambda: host.host.services.status(unit).active, "the next tool", 30)
+    wait_until(lambda: host.host.services.status(unit).active, "the next tool", 30)
     pid = host.host.services.status(unit).pid
     parent = int(Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[1])
     for one in (parent, pid):
         os.kill(one, signal.SIGKILL)
-    until(lambda: not process_supervisor.start_ticks(pid), "its end")
+    wait_until(lambda: not process_supervisor.start_ticks(pid), "its end")
 
 
 async def test_repeatedly_killed_keadm_triggers_a_rollback(edge: Make) -> None:
@@ -71,7 +72,7 @@ async def test_repeatedly_killed_keadm_triggers_a_rollback(edge: Make) -> None:
     async with alone(upgrader(host)) as peers:
         assert (await done(peers, "Check")).ok
         await peers.send(run_step("Upgrade"))
-        await anyio.to_thread.run_sync(until, lambda: host.starts() == [OLD, NEW], "the new version's start", 30)
+        await anyio.to_thread.run_sync(wait_until, lambda: host.starts() == [OLD, NEW], "the new version's start", 30)
         for _ in range(3):
             await anyio.to_thread.run_sync(kill_with_its_keeper, host)
         ended = await peers.receive(StepDone, 60)
@@ -107,7 +108,7 @@ async def test_agent_waits_for_recovery_of_the_same_attempt(edge: Make) -> None:
         with take_lock(host.layout.lock, Holder(job="north", uid=UID, attempt=0, step="Recover")):
             await peers.send(run_step("Upgrade"))
             turned_away = lambda: host.host.services.status(unit).exit_code == 3  # noqa: E731
-            await anyio.to_thread.run_sync(until, turned_away, "the tool is turned away")
+            await anyio.to_thread.run_sync(wait_until, turned_away, "the tool is turned away")
             with pytest.raises(AssertionError):
                 await peers.receive(StepDone, 1.5)
         assert (await peers.receive(StepDone, 60)).ok
@@ -266,11 +267,11 @@ async def test_started_upgrade_waits_for_the_lock(edge: Make) -> None:
     async with alone(upgrader(host)) as peers:
         assert (await done(peers, "Check")).ok
         await peers.send(run_step("Upgrade"))
-        await anyio.to_thread.run_sync(until, lambda: host.starts() == [OLD, NEW], "the new version's start", 30)
+        await anyio.to_thread.run_sync(wait_until, lambda: host.starts() == [OLD, NEW], "the new version's start", 30)
         await anyio.to_thread.run_sync(kill_with_its_keeper, host)
         with take_lock(host.layout.lock, Holder(step="Upgrade", pid=7)):
             turned_away = lambda: host.host.services.status(host.host.tool_unit(UID, 0)).exit_code == 3  # noqa: E731
-            await anyio.to_thread.run_sync(until, turned_away, "the tool is turned away", 30)
+            await anyio.to_thread.run_sync(wait_until, turned_away, "the tool is turned away", 30)
             with pytest.raises(AssertionError):
                 await peers.receive(StepDone, 1.5)
         assert (await peers.receive(StepDone, 60)).ok

@@ -13,7 +13,7 @@ from beehive_cli import keadm
 from beehive_cli.console.doctor.bundle import redacted
 from modules.upgrader.kinds.configuration import values
 from modules.upgrader.redaction import arguments_of, log_excerpt, sanitised, without_values
-from tests.support.yardstick import grows_linearly
+from tests.support.tools.yardstick import grows_linearly
 
 PIECES = ["pass", "token", "--", "a://", "bearer", "authorization", "eyJ", "-----BEGIN A-----", *"a1-.:=@?/, \n\"'\\{"]
 TEXTS = st.lists(st.sampled_from(PIECES), min_size=1, max_size=4).map("".join)

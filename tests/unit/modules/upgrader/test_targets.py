@@ -17,9 +17,10 @@ from modules.upgrader.attempt.record import Record, all_records, open_records, p
 from modules.upgrader.config import NamedTarget
 from modules.upgrader.host.lock import Holder, take_lock
 from modules.upgrader.keadm import main
-from tests.support.fakes.edge_host import NEW, OLD, program, until
+from tests.support.fakes.edge_host import NEW, OLD, program
 from tests.support.fakes.peers import alone
-from tests.support.health import WELL
+from tests.support.samples.health import WELL
+from tests.support.tools.waiting import wait_until
 from tests.support.upgrader.driver import after_exit, done, upgrader
 
 IMAGE = "docker.io/rancher/k3s-upgrade"
@@ -54,7 +55,7 @@ class TwoTargets:
         self.k3s.layout.executable.write_bytes(old or k3s(OLD))
         self.k3s.layout.executable.chmod(0o755)
         self.k3s.services.start(self.k3s.service)
-        until(self.starts, "the start of K3s")
+        wait_until(self.starts, "the start of K3s")
 
     def offer(self, content):
         self.edge.images.add(NEW, [{"/opt/k3s": content, "/usr/local/bin/edgecore": program(NEW)}])

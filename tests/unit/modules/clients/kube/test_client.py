@@ -20,7 +20,7 @@ from beehive.errors import UnavailableError
 from modules.clients.kube.client import JSON_PATCH, Client
 from modules.clients.kube.config import Config
 from modules.clients.kube.connection import Connection
-from tests.support.informer import kubeconfig
+from tests.support.informer.helpers import kubeconfig
 
 HEAD = b"HTTP/1.1 200 OK\r\n"
 CHUNKED = HEAD + b"Transfer-Encoding: chunked\r\n\r\n"

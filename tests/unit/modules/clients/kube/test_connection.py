@@ -13,7 +13,7 @@ from modules.clients.kube.config import Config
 from modules.clients.kube.connection import Connection
 from modules.clients.kube.kubeconfig import select
 from tests.support.contracts.faults import Proxy, answers
-from tests.support.informer import kubeconfig
+from tests.support.informer.helpers import kubeconfig
 
 
 @pytest.fixture

@@ -14,9 +14,10 @@ from modules.clients.kube.cache import Change
 from modules.clients.kube.kinds import JOBS
 from modules.clients.kube.reflector import Reflector
 from modules.clients.kube.responses import Reply
-from tests.support.contracts.api_fixture import ApiFixture, until
+from tests.support.contracts.api_fixture import ApiFixture
 from tests.support.contracts.faults import Proxy, streams, watches
 from tests.support.fakes.peers import alone
+from tests.support.tools.waiting import until
 
 LARGE = tuple(f"edge-{number:040}" for number in range(5000))
 

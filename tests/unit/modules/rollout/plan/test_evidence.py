@@ -6,8 +6,7 @@ import pytest
 
 from beehive_cli.console.rollout import actions, render
 from tests.support.fakes.jobs import NEW, OLD
-from tests.support.noderollouts import REST
-from tests.support.rollout_cases import (
+from tests.support.rollouts.cases import (
     HEALTHY,
     REGISTRY_DOWN,
     SOAK,
@@ -18,8 +17,9 @@ from tests.support.rollout_cases import (
     soaking,
     start,
 )
-from tests.support.rollout_hosts import BROKER, CURRENT, FIFTH, SIXTH, Program
-from tests.support.rollout_simulation import HOLD, Simulation
+from tests.support.rollouts.hosts import BROKER, CURRENT, FIFTH, SIXTH, Program
+from tests.support.rollouts.simulation import HOLD, RolloutSimulation
+from tests.support.samples.noderollouts import REST
 
 NIGHT = 12 * 3600
 DAY = 86400
@@ -177,7 +177,7 @@ def test_release_that_cuts_the_network_after_each_boot_never_soaks(agent):
 @pytest.mark.parametrize("agent", [CURRENT, SIXTH])
 def test_large_stage_times_a_sample_of_its_hosts(monkeypatch, agent):
     monkeypatch.setattr("modules.rollout.plan.verdicts._MAX_TIMED", 8)
-    sim = Simulation(32)
+    sim = RolloutSimulation(32)
     for host in sim.hosts.values():
         host.agent = agent
     sim.apply(template={"target": BROKER, "concurrency": 32}, stages=[{**REST, "soakSeconds": SOAK}])
@@ -211,7 +211,7 @@ def test_stage_goes_on_without_an_absent_host_that_is_held():
     ("shuts_down", "after", "started"), [(False, 0, 3), (True, 0, 3), (False, 7200, 3), (True, 7200, 10)]
 )
 def test_no_node_starts_while_more_upgraded_hosts_are_unusually_absent_than_are_tolerated(shuts_down, after, started):
-    sim = Simulation(10)
+    sim = RolloutSimulation(10)
     sim.apply(template={"target": BROKER, "timeoutSeconds": DAY}, onFailure="RollBack")
     while len(sim.started) < 3:
         sim.turn()
@@ -498,7 +498,7 @@ def test_temporary_fault_is_retried_with_a_backoff_and_its_jobs_are_pruned():
 
 
 def test_another_node_takes_the_place_of_one_whose_fault_lasts():
-    sim = Simulation(3)
+    sim = RolloutSimulation(3)
     sim.on_start = lambda _, name: sim.refusals or sim.refusals.update({name: REGISTRY_DOWN})
     sim.apply(stages=[{"name": "canary", "size": 1}, REST])
     sim.run()
@@ -531,7 +531,7 @@ def test_fault_of_a_host_stops_the_stage_but_rolls_nothing_back(code, phase):
 
 @pytest.mark.parametrize("way", ["newer", "reimaged", "reimaged with a new Node"])
 def test_canary_that_leaves_the_version_without_a_rollback_is_no_evidence(way):
-    sim = Simulation(3)
+    sim = RolloutSimulation(3)
     sim.apply(template={"target": BROKER}, stages=[{"name": "canary", "size": 1, "soakSeconds": SOAK}, REST])
     sim.run()
     sim.run(600)

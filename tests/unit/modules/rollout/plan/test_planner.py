@@ -12,17 +12,17 @@ from modules.rollout.plan import observe
 from modules.rollout.plan.classify import Snapshot
 from modules.rollout.plan.model import CheckResult
 from tests.support.fakes.jobs import NEW, OLD
-from tests.support.noderollouts import CANARY, REST
-from tests.support.rollout_hosts import FIRST, Program
-from tests.support.rollout_simulation import Simulation, job_size
+from tests.support.rollouts.hosts import FIRST, Program
+from tests.support.rollouts.simulation import RolloutSimulation, job_size
+from tests.support.samples.noderollouts import CANARY, REST
 
 NEWEST = "v1.24.0"
 CHECKED = {**CANARY, "soakSeconds": 600, "checks": [{"name": "errors", "query": "errors > 0"}]}
 NORTH = {"matchLabels": {"region": "north"}}
 
 
-def fleet(count: int = 5, canaries: int = 1) -> Simulation:
-    made = Simulation(count)
+def fleet(count: int = 5, canaries: int = 1) -> RolloutSimulation:
+    made = RolloutSimulation(count)
     for name in list(made.nodes)[:canaries]:
         made.set_label(name, "canary", "true")
     return made
@@ -118,7 +118,7 @@ def test_canary_that_has_the_version_is_observed_and_approved_like_an_upgraded_o
 
 
 def test_fleet_at_the_version_is_ready_at_once():
-    sim = Simulation()
+    sim = RolloutSimulation()
     sim.add_node("done", NEW)
     sim.apply(stages=[{**CHECKED, "approval": "Manual"}, REST])
     sim.turn()
@@ -210,7 +210,7 @@ def test_later_jobs_get_the_digest_that_the_first_looked_up():
 
 
 def test_node_that_loses_the_label_is_not_started():
-    sim = Simulation()
+    sim = RolloutSimulation()
     for name in "abc":
         sim.add_node(name, region="north")
     sim.slow = set(sim.nodes)
@@ -430,7 +430,7 @@ def test_lost_status_continues_the_revision_that_the_nodes_name():
 
 
 def test_nodes_that_join_return_or_get_the_label_are_caught_up():
-    sim = Simulation()
+    sim = RolloutSimulation()
     for name, region in (("first", "north"), ("away", "north"), ("moved", "south")):
         sim.add_node(name, region=region)
     sim.online.discard("away")
@@ -481,7 +481,7 @@ def test_failed_joiner_is_not_retried_until_its_node_is_replaced_and_rolls_nothi
 
 @pytest.mark.parametrize("shows_versions", [True, False])
 def test_history_is_pruned_and_an_undo_needs_none_of_it(shows_versions):
-    sim = Simulation()
+    sim = RolloutSimulation()
     sim.shows_versions = shows_versions
     sim.add_node("first", agent=FIRST)
     sim.apply(historyLimit=2)
@@ -507,7 +507,7 @@ def test_jobs_for_nodes_that_were_offline_in_their_stage_are_pruned_too():
 
 
 def test_older_rollout_has_a_node_unless_the_targets_differ():
-    sim = Simulation()
+    sim = RolloutSimulation()
     sim.add_node("shared", region="north")
     sim.add_node("other")
     sim.apply("older", selector=NORTH, suspend=True)
@@ -524,7 +524,7 @@ def test_older_rollout_has_a_node_unless_the_targets_differ():
 
 
 def test_pass_derives_facts_and_states_only_for_the_nodes_that_have_changed():
-    sim = Simulation(30)
+    sim = RolloutSimulation(30)
     sim.checks_cache = True
     sim.apply(template={"concurrency": 10})
     with job_size(10):
@@ -541,7 +541,7 @@ def test_pass_derives_facts_and_states_only_for_the_nodes_that_have_changed():
 
 def test_cached_pass_decides_like_a_first_one_while_nodes_and_jobs_change():
     """The simulation compares each claim and each decision with one that is made without a cache."""
-    sim = Simulation(8)
+    sim = RolloutSimulation(8)
     sim.checks_cache = True
     for name in sim.nodes:
         sim.set_label(name, "site", "lab")

@@ -5,8 +5,8 @@ import pytest
 from beehive.api.noderollout import PREFETCH_LABEL
 from beehive_cli.console.rollout import actions
 from tests.support.fakes.jobs import NEW
-from tests.support.noderollouts import REST
-from tests.support.rollout_simulation import Simulation, job_size
+from tests.support.rollouts.simulation import RolloutSimulation, job_size
+from tests.support.samples.noderollouts import REST
 
 TEMPLATE = {"concurrency": 3, "prefetch": {"concurrency": 2}}
 STAGES = [
@@ -27,7 +27,7 @@ def counts(sim):
 
 
 def test_exactly_the_nodes_of_the_next_stage_prefetch():
-    sim = Simulation(12)
+    sim = RolloutSimulation(12)
     with job_size(2):
         sim.apply(template=TEMPLATE, stages=STAGES)
         sim.run()
@@ -44,7 +44,7 @@ def test_exactly_the_nodes_of_the_next_stage_prefetch():
 
 
 def test_nothing_is_prefetched_before_the_canary_is_upgraded_or_without_the_field():
-    sim, plain = Simulation(8), Simulation(8)
+    sim, plain = RolloutSimulation(8), RolloutSimulation(8)
     sim.slow = set(sim.nodes)
     sim.apply(template=TEMPLATE, stages=STAGES)
     plain.apply(stages=STAGES)
@@ -55,7 +55,7 @@ def test_nothing_is_prefetched_before_the_canary_is_upgraded_or_without_the_fiel
 
 @pytest.mark.parametrize("event", ["failure", "new version"])
 def test_prefetch_ends_with_its_revision(event):
-    sim = Simulation(8)
+    sim = RolloutSimulation(8)
     sim.apply(template=TEMPLATE, stages=STAGES)
     sim.run()
     assert prefetching(sim)
@@ -69,7 +69,7 @@ def test_prefetch_ends_with_its_revision(event):
 
 
 def test_prefetch_jobs_are_pinned_to_the_digest_that_the_canary_got():
-    sim = Simulation(8)
+    sim = RolloutSimulation(8)
     sim.digest = "sha256:" + "a" * 64
     lookup = {"imageDigestGatter": {"registryAPI": {"host": "registry.example", "token": ""}}}
     sim.apply(template=TEMPLATE | lookup, stages=STAGES)

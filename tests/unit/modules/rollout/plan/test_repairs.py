@@ -4,10 +4,10 @@ import pytest
 
 from modules.rollout.plan.model import LookupResult
 from tests.support.fakes.jobs import OLD
-from tests.support.noderollouts import CANARY, REST
-from tests.support.rollout_cases import SOAK, broker
-from tests.support.rollout_hosts import BROKER
-from tests.support.rollout_simulation import HOLD, Simulation
+from tests.support.rollouts.cases import SOAK, broker
+from tests.support.rollouts.hosts import BROKER
+from tests.support.rollouts.simulation import HOLD, RolloutSimulation
+from tests.support.samples.noderollouts import CANARY, REST
 
 BAD, FIX = ("v1.23.0", "v1.24.0", "v1.25.0"), "v1.26.0"
 
@@ -18,7 +18,7 @@ def offer(sim, version):
 
 
 def following(canary=None):
-    sim = Simulation(4)
+    sim = RolloutSimulation(4)
     sim.checks_cache = True
     sim.set_label("edge-00", "canary", "true")
     stages = [{**(canary or {"name": "canary", "size": 1}), "soakSeconds": SOAK}, REST]

@@ -4,7 +4,7 @@ import pytest
 
 from beehive_cli.console.doctor.unattended import find_uncovered
 from beehive_cli.console.rollout import actions
-from tests.support.rollout_cases import (
+from tests.support.rollouts.cases import (
     K3S_NEW,
     K3S_NEXT,
     K3S_OLD,

@@ -6,15 +6,15 @@ from msgspec.structs import replace
 from beehive.api.nodeupgradejob import LabelSelector
 from beehive_cli.console.rollout import actions, render
 from tests.support.fakes.jobs import NEW, OLD
-from tests.support.noderollouts import CANARY, REST
-from tests.support.rollout_hosts import BROKER, CURRENT, EXIT, SECOND
-from tests.support.rollout_simulation import Simulation
+from tests.support.rollouts.hosts import BROKER, CURRENT, EXIT, SECOND
+from tests.support.rollouts.simulation import RolloutSimulation
+from tests.support.samples.noderollouts import CANARY, REST
 
 STOPPED, HEALTHY = {"state": "Down", "reason": "is stopped"}, {"state": "Healthy"}
 
 
 def soaking(agent=CURRENT, canaries="a", template=None, **spec):
-    sim = Simulation(3)
+    sim = RolloutSimulation(3)
     for name in canaries:
         sim.add_node(name, agent=agent, canary="true")
     template = {"target": BROKER, "timeoutSeconds": 86400, **(template or {})}
@@ -106,7 +106,7 @@ def test_passed_stage_fails_for_a_crash_and_waits_for_a_stopped_service(crashes)
 
 
 def test_crash_stops_a_stage_that_is_still_upgrading():
-    sim = Simulation(5)
+    sim = RolloutSimulation(5)
     sim.apply(template={"target": BROKER})
     while len(sim.started) < 2:
         sim.turn()

@@ -13,7 +13,7 @@ from modules.clients.kube.responses import Reply, write_failure
 from modules.taskmanager.cloud.job_state import JobState
 from modules.taskmanager.config import CloudConfig
 from tests.support.fakes.jobs import a_report, phases, success
-from tests.support.taskmanager.controller import Cluster, Write, unreachable
+from tests.support.taskmanager.controller import ControllerHarness, Write, unreachable
 
 pytestmark = pytest.mark.virtual_time
 MINE: dict[str, Any] = {"uid": "uid-of-north"}
@@ -25,8 +25,8 @@ WEBHOOK = Reply(400, b'{"message":"admission webhook freeze denied the request"}
 POLICY = Reply(422, b'{"reason":"Invalid","details":{"causes":[{"message":"ValidatingAdmissionPolicy denied it"}]}}')
 
 
-def connected(environment: Environment, *nodes: str) -> Cluster:
-    cluster = Cluster(environment, *nodes)
+def connected(environment: Environment, *nodes: str) -> ControllerHarness:
+    cluster = ControllerHarness(environment, *nodes)
     cluster.connect(*nodes)
     return cluster
 
@@ -60,7 +60,7 @@ async def test_writes_resume_soon_after_an_outage(environment: Environment, kind
         await cluster.until(lambda: cluster.acknowledged() and not cluster.is_cordoned("a"), "all stands", limit=BACK)
 
 
-def fail_from_the_first_cordon(cluster: Cluster, answer: object) -> None:
+def fail_from_the_first_cordon(cluster: ControllerHarness, answer: object) -> None:
     def intercept(request: Write) -> object:
         if not isinstance(request, PatchNode):
             return None
@@ -70,7 +70,7 @@ def fail_from_the_first_cordon(cluster: Cluster, answer: object) -> None:
     cluster.intercept = intercept
 
 
-async def must_have_their_whole_time(cluster: Cluster) -> None:
+async def must_have_their_whole_time(cluster: ControllerHarness) -> None:
     """End the outage and check that both nodes get their full timeout. One reports late, and the other never."""
     cluster.intercept = None
     await cluster.until(lambda: len(cluster.started()) == 2, "both are told", limit=BACK)

@@ -14,7 +14,7 @@ from beehive.messages.kubernetes import Jobs, PatchJob, PatchNode, RecordEvent
 from beehive_cli.console.job import actions
 from beehive_cli.console.job.explain import reasons
 from tests.support.fakes.jobs import phases
-from tests.support.taskmanager.controller import Cluster, unreachable
+from tests.support.taskmanager.controller import ControllerHarness, unreachable
 from tests.vectors import vector
 
 pytestmark = pytest.mark.virtual_time
@@ -25,7 +25,7 @@ both_kinds = pytest.mark.parametrize("begun", [False, True], ids=["never-started
 
 def left_over(environment, begun, age=DAY + 60):
     """Build a cluster with a job left by KubeEdge. If `begun`, edge-a is in progress and edge-b has failed."""
-    cluster = Cluster(environment, "edge-a", "edge-b")
+    cluster = ControllerHarness(environment, "edge-a", "edge-b")
     spec = NodeUpgradeJobSpec(version="v1.23.1", node_names=("edge-a", "edge-b"), failure_tolerate="0.5")
     job = cluster.store.add_job("north", spec)
     if begun:
@@ -163,7 +163,7 @@ async def test_an_old_job_that_has_ended_is_not_held(environment):
 @pytest.mark.parametrize("with_status", [False, True], ids=["spec-only", "with-status"])
 @pytest.mark.parametrize("by_label", [False, True], ids=["annotation", "velero-label"])
 async def test_restored_copy_is_held_until_it_is_resumed(environment, with_status, by_label):
-    original = Cluster(environment, "edge-a")
+    original = ControllerHarness(environment, "edge-a")
     original.connect("edge-a")
     async with original.run_controller():
         original.apply("edge-a", allow_downgrade=True, retry=2)
@@ -173,7 +173,7 @@ async def test_restored_copy_is_held_until_it_is_resumed(environment, with_statu
     marks = {"annotations": None, "labels": {"velero.io/restore-name": "nightly"}} if by_label else {}
     metadata = replace(saved.metadata, uid="new-uid", creation_timestamp=rfc3339(environment.now()), **marks)
 
-    cluster = Cluster(environment, "edge-a")
+    cluster = ControllerHarness(environment, "edge-a")
     cluster.store.jobs["north"] = replace(
         saved,
         metadata=replace(metadata, resource_version=cluster.store.next()),

@@ -13,13 +13,13 @@ from beehive.environment import Environment
 from beehive.messages.etcd import QuorumEvaluated
 from beehive.messages.kubernetes import JobChanged, NodeGone, PatchJob, PatchNode, Rejected
 from tests.support.fakes.jobs import NEW, OLD, phases, rolled_back, success
-from tests.support.taskmanager.controller import Cluster, Write, unreachable
+from tests.support.taskmanager.controller import ControllerHarness, Write, unreachable
 
 pytestmark = pytest.mark.virtual_time
 MINE: dict[str, Any] = {"uid": "uid-of-north"}
 
 
-async def in_flight(cluster: Cluster, *nodes: str, **spec: Any) -> None:
+async def in_flight(cluster: ControllerHarness, *nodes: str, **spec: Any) -> None:
     cluster.connect(*nodes)
     cluster.apply(*nodes, concurrency=len(nodes), **{"timeout_seconds": 600, "failure_tolerate": "1", **spec})
     await cluster.until(lambda: len(cluster.started()) == len(nodes), "all are told")
@@ -31,7 +31,7 @@ async def in_flight(cluster: Cluster, *nodes: str, **spec: Any) -> None:
 @pytest.mark.parametrize("end", ["success", "failure", "timeout", "abort", "deletion"])
 @pytest.mark.parametrize("was", [False, True])
 async def test_unschedulable_is_restored(environment: Environment, end: str, was: bool) -> None:
-    cluster = Cluster(environment, "a")
+    cluster = ControllerHarness(environment, "a")
     async with cluster.run_controller():
         cluster.change_node("a", unschedulable=was)
         await in_flight(cluster, "a")
@@ -57,7 +57,7 @@ async def test_unschedulable_is_restored(environment: Environment, end: str, was
 async def test_unschedulable_is_restored_after_controller_downtime(
     environment: Environment, how: str, owner: str
 ) -> None:
-    cluster = Cluster(environment, "a")
+    cluster = ControllerHarness(environment, "a")
     was = owner == "had cordoned it before"
     async with cluster.run_controller():
         cluster.change_node("a", unschedulable=was)
@@ -82,7 +82,7 @@ async def test_unschedulable_is_restored_after_controller_downtime(
         await end_of(cluster, was, spoken=how == "restarts")
 
 
-async def end_of(cluster: Cluster, was: bool, spoken: bool = True) -> None:
+async def end_of(cluster: ControllerHarness, was: bool, spoken: bool = True) -> None:
     """Send the node's final report if `spoken`, then check that its flag is restored and stays so."""
     if spoken:
         await cluster.advance(5)
@@ -95,7 +95,7 @@ async def end_of(cluster: Cluster, was: bool, spoken: bool = True) -> None:
 
 
 async def test_uncordon_when_job_vanished_during_downtime(environment: Environment) -> None:
-    cluster = Cluster(environment, "a")
+    cluster = ControllerHarness(environment, "a")
     async with cluster.run_controller():
         await in_flight(cluster, "a")
     del cluster.store.jobs["north"]
@@ -105,7 +105,7 @@ async def test_uncordon_when_job_vanished_during_downtime(environment: Environme
 
 
 async def test_next_leader_finishes_uncordon_and_history(environment: Environment) -> None:
-    cluster = Cluster(environment, "a")
+    cluster = ControllerHarness(environment, "a")
     async with cluster.run_controller():
         await in_flight(cluster, "a")
         cluster.intercept = lambda request: unreachable(request) if isinstance(request, PatchNode) else None
@@ -118,7 +118,7 @@ async def test_next_leader_finishes_uncordon_and_history(environment: Environmen
 
 
 async def test_uncordon_during_the_job_is_respected(environment: Environment) -> None:
-    cluster = Cluster(environment, "a")
+    cluster = ControllerHarness(environment, "a")
     async with cluster.run_controller():
         await in_flight(cluster, "a")
         cluster.change_node("a", unschedulable=False)
@@ -131,7 +131,7 @@ async def test_uncordon_during_the_job_is_respected(environment: Environment) ->
 
 
 async def test_keep_cordoned_annotation_is_respected(environment: Environment) -> None:
-    cluster = Cluster(environment, "a")
+    cluster = ControllerHarness(environment, "a")
     async with cluster.run_controller():
         await in_flight(cluster, "a")
         notes = cluster.store.nodes["a"].metadata.annotations or {}
@@ -142,7 +142,7 @@ async def test_keep_cordoned_annotation_is_respected(environment: Environment) -
 
 
 async def test_other_annotations_are_preserved(environment: Environment) -> None:
-    cluster = Cluster(environment, "a")
+    cluster = ControllerHarness(environment, "a")
     async with cluster.run_controller():
         cluster.change_node("a", annotations={"theirs": "1", HISTORY: "v1.21.0->v1.22.0"})
         await in_flight(cluster, "a")
@@ -157,7 +157,7 @@ async def test_other_annotations_are_preserved(environment: Environment) -> None
 
 
 async def test_invalid_cordon_annotation_is_removed(environment: Environment) -> None:
-    cluster = Cluster(environment, "a")
+    cluster = ControllerHarness(environment, "a")
     cluster.connect("a")
     async with cluster.run_controller():
         cluster.change_node("a", annotations={CORDON: "rubbish"}, unschedulable=True)
@@ -169,7 +169,7 @@ async def test_invalid_cordon_annotation_is_removed(environment: Environment) ->
 
 
 async def test_cordon_is_recomputed_after_a_conflict(environment: Environment) -> None:
-    cluster = Cluster(environment, "a")
+    cluster = ControllerHarness(environment, "a")
     touched: list[object] = []
 
     def touch_first(request: Write) -> object:
@@ -189,7 +189,7 @@ async def test_cordon_is_recomputed_after_a_conflict(environment: Environment) -
 
 
 async def test_rejected_cordon_fails_node_at_its_deadline(environment: Environment) -> None:
-    cluster = Cluster(environment, "a", "b")
+    cluster = ControllerHarness(environment, "a", "b")
     cluster.connect("a", "b")
     tries: list[float] = []
 
@@ -211,7 +211,7 @@ async def test_rejected_cordon_fails_node_at_its_deadline(environment: Environme
 
 
 async def test_delayed_cordon_starts_the_node(environment: Environment) -> None:
-    cluster = Cluster(environment, "a")
+    cluster = ControllerHarness(environment, "a")
     cluster.intercept = lambda request: unreachable(request) if isinstance(request, PatchNode) else None
     cluster.connect("a")
     async with cluster.run_controller():
@@ -223,7 +223,7 @@ async def test_delayed_cordon_starts_the_node(environment: Environment) -> None:
 
 
 async def test_rejected_uncordon_is_retried_after_job_ends(environment: Environment) -> None:
-    cluster = Cluster(environment, "a")
+    cluster = ControllerHarness(environment, "a")
     async with cluster.run_controller():
         await in_flight(cluster, "a")
         cluster.intercept = lambda request: Rejected("no") if isinstance(request, PatchNode) else None
@@ -235,7 +235,7 @@ async def test_rejected_uncordon_is_retried_after_job_ends(environment: Environm
 
 
 async def test_upgrade_continues_when_node_is_deleted(environment: Environment) -> None:
-    cluster = Cluster(environment, "a")
+    cluster = ControllerHarness(environment, "a")
     async with cluster.run_controller():
         await in_flight(cluster, "a")
         node = cluster.store.nodes.pop("a")
@@ -251,7 +251,7 @@ async def test_upgrade_continues_when_node_is_deleted(environment: Environment) 
 
 
 async def test_recreated_node_is_cordoned_again(environment: Environment) -> None:
-    cluster = Cluster(environment, "a")
+    cluster = ControllerHarness(environment, "a")
     async with cluster.run_controller():
         await in_flight(cluster, "a")
         old = cluster.store.nodes.pop("a")
@@ -265,7 +265,7 @@ async def test_recreated_node_is_cordoned_again(environment: Environment) -> Non
 
 async def test_cordons_run_concurrently_up_to_the_limit(environment: Environment) -> None:
     names = [f"n{number}" for number in range(200)]
-    cluster = Cluster(environment, *names)
+    cluster = ControllerHarness(environment, *names)
     now = most = 0
 
     async def slow(request: Write) -> object:
@@ -289,7 +289,7 @@ async def test_cordons_run_concurrently_up_to_the_limit(environment: Environment
 
 
 async def test_node_passes_from_one_job_to_the_next(environment: Environment) -> None:
-    cluster = Cluster(environment, "a")
+    cluster = ControllerHarness(environment, "a")
     async with cluster.run_controller():
         await in_flight(cluster, "a")
         cluster.apply("a", name="south", version="v1.24.0")
@@ -304,7 +304,7 @@ async def test_node_passes_from_one_job_to_the_next(environment: Environment) ->
 
 
 async def test_quorum_critical_node_waits(environment: Environment) -> None:
-    cluster = Cluster(environment, "a")
+    cluster = ControllerHarness(environment, "a")
     cluster.connect("a")
     async with cluster.run_controller():
         cluster.peers.publish(QuorumEvaluated(critical_nodes=("a",)))
@@ -319,7 +319,7 @@ async def test_quorum_critical_node_waits(environment: Environment) -> None:
 
 
 async def test_deletion_cancels_and_uncordons_nodes(environment: Environment) -> None:
-    cluster = Cluster(environment, "a", "b")
+    cluster = ControllerHarness(environment, "a", "b")
     async with cluster.run_controller():
         await in_flight(cluster, "a", "b")
         cluster.delete()
@@ -333,7 +333,7 @@ async def test_deletion_cancels_and_uncordons_nodes(environment: Environment) ->
 
 
 async def test_deletion_does_not_hang_on_a_failing_uncordon(environment: Environment) -> None:
-    cluster = Cluster(environment, "a")
+    cluster = ControllerHarness(environment, "a")
     async with cluster.run_controller():
         await in_flight(cluster, "a")
         cluster.intercept = lambda request: Rejected("no") if isinstance(request, PatchNode) else None
@@ -344,7 +344,7 @@ async def test_deletion_does_not_hang_on_a_failing_uncordon(environment: Environ
 
 
 async def test_deletion_answers_a_pending_post(environment: Environment) -> None:
-    cluster = Cluster(environment, "a")
+    cluster = ControllerHarness(environment, "a")
     async with cluster.run_controller():
         await in_flight(cluster, "a")
         await cluster.deliver("a", success(**MINE), "", ticket=3)
@@ -354,7 +354,7 @@ async def test_deletion_answers_a_pending_post(environment: Environment) -> None
 
 
 async def test_finished_job_is_deleted_at_once(environment: Environment) -> None:
-    cluster = Cluster(environment, "a")
+    cluster = ControllerHarness(environment, "a")
     async with cluster.run_controller():
         await in_flight(cluster, "a")
         await cluster.deliver("a", success(**MINE))
@@ -365,7 +365,7 @@ async def test_finished_job_is_deleted_at_once(environment: Environment) -> None
 
 
 async def test_deletion_during_downtime_completes_after_restart(environment: Environment) -> None:
-    cluster = Cluster(environment, "a")
+    cluster = ControllerHarness(environment, "a")
     async with cluster.run_controller():
         await in_flight(cluster, "a")
         cluster.peers.sent.clear()
@@ -379,7 +379,7 @@ async def test_deletion_during_downtime_completes_after_restart(environment: Env
 
 
 async def test_rejected_finalizer_blocks_start_and_is_retried(environment: Environment) -> None:
-    cluster = Cluster(environment, "a")
+    cluster = ControllerHarness(environment, "a")
     cluster.connect("a")
     cluster.intercept = lambda request: Rejected("no") if isinstance(request, PatchJob) else None
     async with cluster.run_controller():

@@ -9,20 +9,20 @@ from beehive.api.nodeupgradejob import ImageDigests, RegistryAPI
 from beehive.environment import Environment
 from beehive.messages.images import Digests, DigestsResult, LookUpDigests, NoDigests
 from beehive.messages.tasks import StartTask
-from tests.support.taskmanager.controller import Cluster
+from tests.support.taskmanager.controller import ControllerHarness
 
 pytestmark = pytest.mark.virtual_time
 PINS = ImageDigests(registry_api=RegistryAPI(host="r.io:5000", token="secret"))
 FOUND = {"amd64": f"sha256:{'a' * 64}"}
 
 
-def sentence(cluster: Cluster) -> str:
+def sentence(cluster: ControllerHarness) -> str:
     accepted = condition(cluster.status().conditions or (), "Accepted")
     return accepted.message if accepted else ""
 
 
 async def test_one_lookup_and_nodes_get_only_the_digests(environment: Environment) -> None:
-    cluster = Cluster(environment, "a", "b")
+    cluster = ControllerHarness(environment, "a", "b")
     cluster.connect("a", "b")
     async with cluster.run_controller():
         cluster.peers.answer(LookUpDigests, lambda _: Digests(FOUND))
@@ -38,7 +38,7 @@ async def test_one_lookup_and_nodes_get_only_the_digests(environment: Environmen
 
 async def test_new_leader_keeps_the_stored_digests(environment: Environment) -> None:
     """The tag may have moved meanwhile, but all nodes of a job must get the same image."""
-    cluster = Cluster(environment, "a", "b")
+    cluster = ControllerHarness(environment, "a", "b")
     cluster.connect("a", "b")
     async with cluster.run_controller():
         cluster.peers.answer(LookUpDigests, lambda _: Digests(FOUND))
@@ -52,7 +52,7 @@ async def test_new_leader_keeps_the_stored_digests(environment: Environment) -> 
 
 
 async def test_permanent_lookup_error_fails_the_job(environment: Environment) -> None:
-    cluster = Cluster(environment, "a")
+    cluster = ControllerHarness(environment, "a")
     cluster.connect("a")
     async with cluster.run_controller():
         cluster.peers.answer(LookUpDigests, lambda _: NoDigests("registry r.io:5000 may not be asked"))
@@ -66,7 +66,7 @@ async def test_permanent_lookup_error_fails_the_job(environment: Environment) ->
 
 
 async def test_transient_lookup_error_is_reported_and_retried(environment: Environment) -> None:
-    cluster = Cluster(environment, "a", "b")
+    cluster = ControllerHarness(environment, "a", "b")
     cluster.connect("a", "b")
     answers: list[DigestsResult] = [NoDigests("registry r.io did not answer", may_pass=True)] * 2
     async with cluster.run_controller():
@@ -81,7 +81,7 @@ async def test_transient_lookup_error_is_reported_and_retried(environment: Envir
 
 
 async def test_job_fails_after_five_transient_errors(environment: Environment) -> None:
-    cluster = Cluster(environment, "a")
+    cluster = ControllerHarness(environment, "a")
     cluster.connect("a")
     async with cluster.run_controller():
         cluster.peers.answer(LookUpDigests, lambda _: NoDigests("registry r.io did not answer", may_pass=True))
@@ -93,7 +93,7 @@ async def test_job_fails_after_five_transient_errors(environment: Environment) -
 
 async def test_retry_starts_a_job_whose_lookup_failed(environment: Environment) -> None:
     """Such a job has no entries to retry, so it must start as if it were new."""
-    cluster = Cluster(environment, "a")
+    cluster = ControllerHarness(environment, "a")
     cluster.connect("a")
     async with cluster.run_controller():
         cluster.peers.answer(LookUpDigests, lambda _: NoDigests("registry r.io did not answer", may_pass=True))
@@ -110,7 +110,7 @@ async def test_retry_starts_a_job_whose_lookup_failed(environment: Environment) 
 
 
 async def test_deletion_stops_the_lookup(environment: Environment) -> None:
-    cluster = Cluster(environment, "a")
+    cluster = ControllerHarness(environment, "a")
     cluster.connect("a")
     async with cluster.run_controller():
         cluster.peers.answer(LookUpDigests, lambda _: NoDigests("registry r.io did not answer", may_pass=True))
@@ -124,7 +124,7 @@ async def test_deletion_stops_the_lookup(environment: Environment) -> None:
 
 
 async def test_older_job_keeps_priority_during_its_lookup(environment: Environment) -> None:
-    cluster = Cluster(environment, "a", "b")
+    cluster = ControllerHarness(environment, "a", "b")
     cluster.connect("a", "b")
     async with cluster.run_controller():
         cluster.peers.answer(LookUpDigests, lambda _: asyncio.sleep(5, Digests(FOUND)))

@@ -8,7 +8,7 @@ from beehive.messages.drain import CheckDrainAccess, Evicted, EvictPod, ListNode
 from beehive.messages.kubernetes import Rejected
 from modules.taskmanager.cloud.features.drain.rules import objection, to_evict
 from tests.support.fakes.jobs import phases
-from tests.support.taskmanager.controller import Cluster, unreachable
+from tests.support.taskmanager.controller import ControllerHarness, unreachable
 
 BUDGET = Rejected("The disruption budget web needs 1 healthy pods and has 1 currently")
 
@@ -17,7 +17,7 @@ def pod(name, **more):
     return NodePod(namespace="shop", name=name, uid=f"uid-{name}", **{"controller": "ReplicaSet", **more})
 
 
-class Draining(Cluster):
+class Draining(ControllerHarness):
     """A cluster whose node a runs `pods`. An eviction removes a Pod at once unless it is `protected`."""
 
     def __init__(self, environment):

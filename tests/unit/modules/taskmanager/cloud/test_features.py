@@ -10,7 +10,7 @@ from modules.taskmanager.cloud.lookup import Lookup
 from modules.taskmanager.cloud.rules.model import End, Wait
 from modules.taskmanager.cloud.rules.result import OK, Failed, Pending
 from tests.support.fakes.jobs import success
-from tests.support.taskmanager.controller import Cluster
+from tests.support.taskmanager.controller import ControllerHarness
 
 pytestmark = pytest.mark.virtual_time
 
@@ -56,7 +56,7 @@ class LoadBalancer(PreparationStep):
 
 @pytest.fixture
 async def cluster(environment):
-    cluster = Cluster(environment, "a")
+    cluster = ControllerHarness(environment, "a")
     cluster.connect("a")
     FEATURES.append(LoadBalancer)
     yield cluster

@@ -7,22 +7,22 @@ from beehive.api.nodeupgradejob import FINALIZER
 from beehive.environment import Environment
 from beehive.messages.kubernetes import JobChanged, PatchJob, PatchNode, Rejected
 from tests.support.fakes.jobs import rolled_back, success
-from tests.support.taskmanager.controller import Cluster, Write, unreachable
+from tests.support.taskmanager.controller import ControllerHarness, Write, unreachable
 
 pytestmark = pytest.mark.virtual_time
 
 
-def finalizers(cluster: Cluster) -> tuple[str, ...]:
+def finalizers(cluster: ControllerHarness) -> tuple[str, ...]:
     return cluster.store.jobs["north"].metadata.finalizers or ()
 
 
-def put_finalizers(cluster: Cluster, *names: str) -> None:
+def put_finalizers(cluster: ControllerHarness, *names: str) -> None:
     job = cluster.store.jobs["north"]
     metadata = replace(job.metadata, finalizers=names, resource_version=cluster.store.next())
     cluster.store.jobs["north"] = replace(job, metadata=metadata)
 
 
-async def start(cluster: Cluster, **spec) -> dict[str, str]:
+async def start(cluster: ControllerHarness, **spec) -> dict[str, str]:
     """Start a job on node a, and return the fields that identify the job in a report."""
     cluster.connect("a")
     job = cluster.apply("a", **spec)
@@ -31,7 +31,7 @@ async def start(cluster: Cluster, **spec) -> dict[str, str]:
 
 
 async def test_released_after_the_last_cordon_is_undone(environment: Environment) -> None:
-    cluster = Cluster(environment, "a")
+    cluster = ControllerHarness(environment, "a")
     async with cluster.run_controller():
         job = await start(cluster)
         cluster.intercept = lambda request: Rejected("no") if isinstance(request, PatchNode) else None
@@ -45,7 +45,7 @@ async def test_released_after_the_last_cordon_is_undone(environment: Environment
 
 
 async def test_released_from_a_job_that_an_earlier_version_finished(environment: Environment) -> None:
-    cluster = Cluster(environment, "a")
+    cluster = ControllerHarness(environment, "a")
     async with cluster.run_controller():
         await cluster.deliver("a", success(**await start(cluster)))
         await cluster.advance()
@@ -56,7 +56,7 @@ async def test_released_from_a_job_that_an_earlier_version_finished(environment:
 
 
 async def test_retry_restores_finalizer_before_the_job_reopens(environment: Environment) -> None:
-    cluster = Cluster(environment, "a")
+    cluster = ControllerHarness(environment, "a")
     async with cluster.run_controller():
         job = await start(cluster)
         await cluster.deliver("a", rolled_back(**job))
@@ -75,7 +75,7 @@ async def test_retry_restores_finalizer_before_the_job_reopens(environment: Envi
 
 async def test_no_write_loop_if_another_controller_readds_it(environment: Environment) -> None:
     """KubeEdge's controller uses the same finalizer and adds it to every job that lacks it."""
-    cluster = Cluster(environment, "a")
+    cluster = ControllerHarness(environment, "a")
     async with cluster.run_controller():
         await cluster.deliver("a", success(**await start(cluster)))
         await cluster.until(lambda: not finalizers(cluster), "the finalizer is released", limit=30)
@@ -89,7 +89,7 @@ async def test_no_write_loop_if_another_controller_readds_it(environment: Enviro
 
 
 async def test_a_rejected_release_does_not_block_a_late_report(environment: Environment) -> None:
-    cluster = Cluster(environment, "a")
+    cluster = ControllerHarness(environment, "a")
     async with cluster.run_controller():
         job = await start(cluster, timeout_seconds=10)
         cluster.intercept = lambda request: Rejected("no") if isinstance(request, PatchJob) else None
@@ -100,7 +100,7 @@ async def test_a_rejected_release_does_not_block_a_late_report(environment: Envi
 
 
 async def test_lost_release_response_leaves_no_warning(environment: Environment) -> None:
-    cluster = Cluster(environment, "a")
+    cluster = ControllerHarness(environment, "a")
 
     def lose_the_response(request: Write) -> object:
         return unreachable(cluster.commit(request)) if isinstance(request, PatchJob) else None

@@ -8,7 +8,7 @@ import pytest
 from beehive.api.nodeupgradejob import JobStatus
 from beehive.environment import Environment
 from tests.support.fakes.jobs import success
-from tests.support.taskmanager.controller import Cluster
+from tests.support.taskmanager.controller import ControllerHarness
 
 pytestmark = pytest.mark.virtual_time
 MINE: dict[str, Any] = {"uid": "uid-of-north"}
@@ -22,7 +22,7 @@ def phases_in_memory() -> list[str]:
 
 async def test_only_the_latest_status_stays_in_memory(environment: Environment) -> None:
     """The previous status is just as large: 3 MB for 5,000 nodes."""
-    cluster = Cluster(environment, "only-here")
+    cluster = ControllerHarness(environment, "only-here")
     cluster.connect("only-here")
     async with cluster.run_controller():
         cluster.apply("only-here")

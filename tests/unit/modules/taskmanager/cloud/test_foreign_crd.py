@@ -11,7 +11,7 @@ from beehive.messages.kubernetes import Jobs, ListJobs, PatchJob, PatchJobStatus
 from beehive.messages.tasks import LeaseRequest
 from modules.clients.kube.crd_check import FOREIGN_CRD
 from tests.support.fakes.jobs import a_report, success
-from tests.support.taskmanager.controller import Cluster
+from tests.support.taskmanager.controller import ControllerHarness
 
 pytestmark = pytest.mark.virtual_time
 MINE: dict[str, Any] = {"uid": "uid-of-north"}
@@ -20,7 +20,7 @@ MINE: dict[str, Any] = {"uid": "uid-of-north"}
 class OtherDefinition:
     """A simulated foreign CRD. While it is `installed`, jobs have only KubeEdge's fields and writes are rejected."""
 
-    def __init__(self, cluster: Cluster, installed: bool = True) -> None:
+    def __init__(self, cluster: ControllerHarness, installed: bool = True) -> None:
         self.cluster, self.installed, self.writes = cluster, installed, 0
         cluster.intercept, cluster.lists = self.refuse, self.read
 
@@ -45,7 +45,7 @@ def pruned(job: NodeUpgradeJob) -> NodeUpgradeJob:
 
 
 async def test_foreign_crd_is_reported_and_job_resumes_after_fix(environment: Environment) -> None:
-    cluster = Cluster(environment, "a", "b")
+    cluster = ControllerHarness(environment, "a", "b")
     cluster.connect("a", "b")
     definition = OtherDefinition(cluster)
     async with cluster.run_controller():
@@ -63,7 +63,7 @@ async def test_foreign_crd_is_reported_and_job_resumes_after_fix(environment: En
 
 async def test_crd_replaced_during_a_job_loses_nothing(environment: Environment) -> None:
     """A KubeEdge upgrade replaces Beehive's CRD with its own while nodes are being upgraded."""
-    cluster = Cluster(environment, "a", "b")
+    cluster = ControllerHarness(environment, "a", "b")
     cluster.connect("a", "b")
     definition = OtherDefinition(cluster, installed=False)
     async with cluster.run_controller():
@@ -86,7 +86,7 @@ async def test_crd_replaced_during_a_job_loses_nothing(environment: Environment)
 
 async def test_restart_under_foreign_crd_cancels_and_loses_nothing(environment: Environment) -> None:
     """Under that CRD the job has no attempts and is not suspended. Both return at the same resourceVersion."""
-    cluster = Cluster(environment, "a", "b", "c")
+    cluster = ControllerHarness(environment, "a", "b", "c")
     cluster.connect("a", "b", "c")
     definition = OtherDefinition(cluster, installed=False)
     async with cluster.run_controller():
@@ -114,7 +114,7 @@ async def test_restart_under_foreign_crd_cancels_and_loses_nothing(environment: 
 
 
 async def test_late_report_under_foreign_crd_is_not_acked(environment: Environment) -> None:
-    cluster = Cluster(environment, "a")
+    cluster = ControllerHarness(environment, "a")
     cluster.connect("a")
     async with cluster.run_controller():
         cluster.apply("a")
@@ -132,7 +132,7 @@ async def test_late_report_under_foreign_crd_is_not_acked(environment: Environme
 
 
 async def test_deletion_under_foreign_crd_cancels_the_attempt(environment: Environment) -> None:
-    cluster = Cluster(environment, "a")
+    cluster = ControllerHarness(environment, "a")
     cluster.connect("a")
     async with cluster.run_controller():
         cluster.apply("a")

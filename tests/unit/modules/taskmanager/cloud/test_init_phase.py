@@ -4,7 +4,7 @@ import pytest
 from msgspec.structs import replace
 
 from beehive.messages.apiserver import CloudCoreDetected
-from tests.support.taskmanager.controller import CONFIG, Cluster
+from tests.support.taskmanager.controller import CONFIG, ControllerHarness
 
 pytestmark = pytest.mark.virtual_time
 
@@ -27,7 +27,7 @@ def recording_phases(cluster):
     ],
 )
 async def test_init_is_stored_unless_cloudcore_is_present(environment, setting, detections, has_init):
-    cluster = Cluster(environment, "edge-a")
+    cluster = ControllerHarness(environment, "edge-a")
     cluster.connect("edge-a")
     async with cluster.run_controller(replace(CONFIG, init_phase=setting), leads=False):
         for present in detections:
@@ -50,7 +50,7 @@ async def test_init_is_stored_unless_cloudcore_is_present(environment, setting, 
     ],
 )
 async def test_job_that_starts_no_node_skips_init_too(environment, nodes, spec, end):
-    cluster = Cluster(environment, "edge-a")
+    cluster = ControllerHarness(environment, "edge-a")
     async with cluster.run_controller(replace(CONFIG, init_phase="never")):
         seen = recording_phases(cluster)
         cluster.apply(*nodes, **spec)

@@ -13,7 +13,7 @@ from beehive.messages.kubernetes import GetLeaseRenewal, OtherJobChanged
 from beehive.messages.tasks import FEATURES, RollBackTask, StartTask
 from modules.taskmanager.cloud.plan import plan
 from tests.support.fakes.jobs import START, a_job, a_node, a_report, fleet, nodes, phases, result, success
-from tests.support.taskmanager.controller import Cluster
+from tests.support.taskmanager.controller import ControllerHarness
 from tests.support.taskmanager.planning import updates_of
 
 IMAGES = ["nginx:1.27", "registry.example/app@sha256:" + "a" * 64]
@@ -44,7 +44,7 @@ def updated(**more):
 
 @pytest.mark.virtual_time
 async def test_pull_leaves_the_node_schedulable_and_keeps_each_images_result(environment):
-    cluster = Cluster(environment, "a", "b", "old")
+    cluster = ControllerHarness(environment, "a", "b", "old")
     cluster.connect("a", "b", features=FEATURES)
     cluster.connect("old", features=RELEASED_FEATURES)
     async with cluster.run_controller():
@@ -74,7 +74,7 @@ async def test_pull_leaves_the_node_schedulable_and_keeps_each_images_result(env
 
 @pytest.mark.virtual_time
 async def test_update_succeeds_only_once_the_nodes_lease_is_renewed(environment):
-    cluster, renewal = Cluster(environment, "a"), ["version 1"]
+    cluster, renewal = ControllerHarness(environment, "a"), ["version 1"]
     cluster.connect("a", features=FEATURES)
     async with cluster.run_controller():
         cluster.peers.answer(GetLeaseRenewal, lambda _: renewal[0])
@@ -95,7 +95,7 @@ async def test_update_succeeds_only_once_the_nodes_lease_is_renewed(environment)
 
 @pytest.mark.virtual_time
 async def test_update_whose_kubelet_stays_silent_is_rolled_back_although_the_node_is_ready(environment):
-    cluster = Cluster(environment, "a", "b")
+    cluster = ControllerHarness(environment, "a", "b")
     cluster.connect("a", "b", features=FEATURES)
     async with cluster.run_controller():
         cluster.peers.answer(GetLeaseRenewal, lambda _: "version 1")
@@ -109,7 +109,7 @@ async def test_update_whose_kubelet_stays_silent_is_rolled_back_although_the_nod
 
 @pytest.mark.virtual_time
 async def test_agent_that_was_downgraded_in_mid_task_is_not_sent_the_task(environment):
-    cluster = Cluster(environment, "a")
+    cluster = ControllerHarness(environment, "a")
     cluster.connect("a", features=FEATURES)
     async with cluster.run_controller():
         apply(cluster, update("a", rollback={"job": "earlier"}))
@@ -201,7 +201,7 @@ def test_upgrade_of_the_agent_that_may_reboot_waits_for_etcd():
 
 @pytest.mark.virtual_time
 async def test_rebooting_node_keeps_its_slot_up_to_its_limit_and_then_stops_the_rest(environment):
-    cluster = Cluster(environment, "a", "b")
+    cluster = ControllerHarness(environment, "a", "b")
     cluster.connect("a", "b", features=FEATURES)
     async with cluster.run_controller():
         for name in ("a", "b"):
@@ -219,7 +219,7 @@ async def test_rebooting_node_keeps_its_slot_up_to_its_limit_and_then_stops_the_
 
 @pytest.mark.virtual_time
 async def test_deferred_node_gives_up_its_slot_and_cordon_and_is_asked_again(environment):
-    cluster = Cluster(environment, "a", "b")
+    cluster = ControllerHarness(environment, "a", "b")
     cluster.connect("a", "b", features=FEATURES)
     async with cluster.run_controller():
         cluster.apply("a", "b", failure_tolerate="0")

@@ -20,7 +20,7 @@ from modules.taskmanager.cloud.reconciler import Reconciler
 from modules.taskmanager.cloud.rules.commands import lease, start_task
 from tests.support.fakes.edges import names
 from tests.support.fakes.jobs import OLD, a_report, phases, success
-from tests.support.taskmanager.controller import Cluster, Write
+from tests.support.taskmanager.controller import ControllerHarness, Write
 
 pytestmark = pytest.mark.virtual_time
 _LONGEST = 100
@@ -58,7 +58,7 @@ def turns(monkeypatch: pytest.MonkeyPatch) -> list[float]:
     return found
 
 
-async def play(cluster: Cluster, seconds: float, counted: list[float]) -> None:
+async def play(cluster: ControllerHarness, seconds: float, counted: list[float]) -> None:
     """Connect the whole fleet and run one job on it, with the final reports spread over `seconds`."""
     nodes = tuple(cluster.store.nodes)
     cluster.connect(*nodes)
@@ -75,7 +75,7 @@ async def play(cluster: Cluster, seconds: float, counted: list[float]) -> None:
 
 
 async def test_reconciles_scale_with_writes_not_reports(environment: Environment, looks: list[float]) -> None:
-    cluster = Cluster(environment, *names(200))
+    cluster = ControllerHarness(environment, *names(200))
     async with cluster.run_controller():
         await play(cluster, 20, looks)
     assert cluster.writes() <= 30, "a write a second"
@@ -88,7 +88,7 @@ async def test_dispatch_log_follows_cordons_and_survives_lease_loss(
 ) -> None:
     caplog.set_level(logging.INFO)
     nodes, logged = names(count), list[int]()
-    cluster = Cluster(environment, *nodes)
+    cluster = ControllerHarness(environment, *nodes)
     cluster.connect(*nodes)
 
     def deposed_at_the_first_cordon(request: Write) -> None:
@@ -106,7 +106,7 @@ async def test_dispatch_log_follows_cordons_and_survives_lease_loss(
 
 async def test_cordon_window_grows_up_to_the_limit(environment: Environment) -> None:
     nodes, begun = names(116), Counter[int]()
-    cluster = Cluster(environment, *nodes)
+    cluster = ControllerHarness(environment, *nodes)
     cluster.connect(*nodes)
 
     async def takes_a_while(request: Write) -> None:
@@ -122,7 +122,7 @@ async def test_cordon_window_grows_up_to_the_limit(environment: Environment) -> 
 
 
 async def test_batch_gets_identical_starts_with_rounded_down_lease(environment: Environment) -> None:
-    cluster = Cluster(environment, "a")
+    cluster = ControllerHarness(environment, "a")
     cluster.connect("a")
     async with cluster.run_controller():
         cluster.apply("a")
@@ -135,7 +135,7 @@ async def test_batch_gets_identical_starts_with_rounded_down_lease(environment: 
 
 async def test_status_write_volume_for_600_nodes(environment: Environment, looks: list[float]) -> None:
     """Count the exact bytes that are sent, and those that the API server stores again as a result."""
-    cluster = Cluster(environment, *names(600))
+    cluster = ControllerHarness(environment, *names(600))
     sent = stored = 0
 
     def measure(request: Write) -> object:
@@ -159,7 +159,7 @@ async def test_event_loop_is_not_blocked_with_5000_nodes(environment: Environmen
     """Take the best of three runs. The garbage collector is off, as its cost depends on what other tests left."""
     longest = []
     for _ in range(3):
-        cluster = Cluster(environment, *names(5000))
+        cluster = ControllerHarness(environment, *names(5000))
         gc.disable()
         try:
             async with cluster.run_controller(inbox=100_000):
@@ -173,7 +173,7 @@ async def test_event_loop_is_not_blocked_with_5000_nodes(environment: Environmen
     raise AssertionError(f"the loop stood still for {longest} times as long as copying 5,000 entries")
 
 
-def yardstick(cluster: Cluster) -> float:
+def yardstick(cluster: ControllerHarness) -> float:
     """Return the CPU seconds that it takes to copy every entry of the job."""
     entries = cluster.status().node_status or ()
     assert len(entries) == 5000
@@ -191,7 +191,7 @@ async def test_free_report_counts_while_waiting_job_is_written(
     """The node signals only once that it is free, here by a final report for a deleted job. The waiting job is being
     written at that moment and must still learn of it.
     """
-    cluster = Cluster(environment, "a", "b")
+    cluster = ControllerHarness(environment, "a", "b")
     cluster.connect("a", "b")
     mine: dict[str, Any] = {"uid": "uid-of-north"}
     async with cluster.run_controller():
@@ -215,7 +215,7 @@ async def test_free_report_counts_while_waiting_job_is_written(
 
 @pytest.mark.virtual_time
 async def test_disruption_budget_follows_nodes_without_a_scan_of_the_fleet(environment: Environment) -> None:
-    cluster = Cluster(environment, "a", "b", "c")
+    cluster = ControllerHarness(environment, "a", "b", "c")
     cluster.connect("a")
     async with cluster.run_controller():
         cluster.report_node("b", OLD, ready=False)
@@ -230,7 +230,7 @@ async def test_disruption_budget_follows_nodes_without_a_scan_of_the_fleet(envir
 
 
 async def test_finished_job_is_not_planned_with_the_next_one(environment, monkeypatch):
-    cluster, planned, plain = Cluster(environment, "a"), [], planner.next_status
+    cluster, planned, plain = ControllerHarness(environment, "a"), [], planner.next_status
     cluster.connect("a")
     async with cluster.run_controller():
         await play(cluster, 1, [])
@@ -243,7 +243,7 @@ async def test_finished_job_is_not_planned_with_the_next_one(environment, monkey
 
 @pytest.mark.virtual_time
 async def test_sessions_of_nodes_outside_the_open_jobs_cause_no_reconcile(environment, monkeypatch):
-    cluster, planned, plain = Cluster(environment, "a", "b"), [], planner.next_status
+    cluster, planned, plain = ControllerHarness(environment, "a", "b"), [], planner.next_status
     cluster.connect("a", "b")
     async with cluster.run_controller():
         cluster.apply("a")
@@ -261,7 +261,7 @@ async def test_sessions_of_nodes_outside_the_open_jobs_cause_no_reconcile(enviro
 
 @pytest.mark.parametrize(("node", "fewest", "most"), [("done", 4, 6), ("outside", 4, 6), ("pending", 50, 60)])
 async def test_changes_of_nodes_that_no_job_waits_for_share_their_reconciles(environment, looks, node, fewest, most):
-    cluster = Cluster(environment, "done", "next", "pending", "outside")
+    cluster = ControllerHarness(environment, "done", "next", "pending", "outside")
     cluster.connect("done", "next", "pending")
     async with cluster.run_controller():
         cluster.apply("done", "next", "pending", concurrency=1)

@@ -9,13 +9,13 @@ import pytest
 from beehive import log as beehive_log
 from beehive.environment import Environment
 from tests.support.fakes.jobs import rolled_back, success
-from tests.support.taskmanager.controller import Cluster
+from tests.support.taskmanager.controller import ControllerHarness
 
 pytestmark = pytest.mark.virtual_time
 NODES = [f"edge-{number:04}" for number in range(1000)]
 
 
-async def upgrade(cluster: Cluster, *, bad: int) -> None:
+async def upgrade(cluster: ControllerHarness, *, bad: int) -> None:
     """Run a job on all nodes, 100 at a time, in which `bad` nodes roll back."""
     cluster.connect(*NODES)
     cluster.apply(*NODES, concurrency=100, failure_tolerate="10%")
@@ -35,7 +35,7 @@ async def test_large_job_logs_at_most_three_lines_per_node(
     environment: Environment, caplog: pytest.LogCaptureFixture
 ) -> None:
     caplog.set_level(logging.INFO)
-    cluster = Cluster(environment, *NODES)
+    cluster = ControllerHarness(environment, *NODES)
     async with cluster.run_controller():
         await upgrade(cluster, bad=7)
     lines = Counter(record.message for record in caplog.records)
@@ -53,7 +53,7 @@ async def test_failure_is_logged_as_a_warning_with_its_reason(
     environment: Environment, caplog: pytest.LogCaptureFixture
 ) -> None:
     caplog.set_level(logging.INFO)
-    cluster = Cluster(environment, "a")
+    cluster = ControllerHarness(environment, "a")
     async with cluster.run_controller():
         cluster.connect("a")
         cluster.apply("a", failure_tolerate="100%")
@@ -78,7 +78,7 @@ async def test_ineligible_nodes_are_counted_but_not_logged(
     environment: Environment, caplog: pytest.LogCaptureFixture
 ) -> None:
     caplog.set_level(logging.INFO)
-    cluster = Cluster(environment, "a")
+    cluster = ControllerHarness(environment, "a")
     async with cluster.run_controller():
         cluster.connect("a")
         cluster.apply("a", *(f"nowhere-{number}" for number in range(50)), failure_tolerate="100%")

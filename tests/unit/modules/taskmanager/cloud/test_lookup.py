@@ -11,14 +11,14 @@ from beehive.messages.kubernetes import ListPods
 from modules.taskmanager.cloud.lookup import Lookup
 from modules.taskmanager.cloud.requests import AsyncRequests
 from modules.taskmanager.cloud.rules.result import OK, Failed, Pending
-from tests.support.taskmanager.controller import Cluster
+from tests.support.taskmanager.controller import ControllerHarness
 
 pytestmark = pytest.mark.virtual_time
 
 
 @contextlib.asynccontextmanager
 async def leading(environment):
-    cluster = Cluster(environment)
+    cluster = ControllerHarness(environment)
     async with cluster.run_controller():
         await cluster.advance()
         yield cluster, cluster.manager._term

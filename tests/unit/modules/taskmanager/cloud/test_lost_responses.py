@@ -10,7 +10,7 @@ from beehive.environment import Environment
 from beehive.messages.kubernetes import Patched, PatchJobStatus
 from modules.taskmanager.config import CloudConfig
 from tests.support.fakes.jobs import NEW, OLD, phases, success
-from tests.support.taskmanager.controller import Cluster, Write, unreachable
+from tests.support.taskmanager.controller import ControllerHarness, Write, unreachable
 
 pytestmark = pytest.mark.virtual_time
 MINE: dict[str, Any] = {"uid": "uid-of-north"}
@@ -19,7 +19,7 @@ MINE: dict[str, Any] = {"uid": "uid-of-north"}
 class Deaf:
     """A write hook that drops the responses to the status writes of `north` with these numbers, counted from 1."""
 
-    def __init__(self, cluster: Cluster, *numbers: int, watched: bool = True) -> None:
+    def __init__(self, cluster: ControllerHarness, *numbers: int, watched: bool = True) -> None:
         self.cluster, self.numbers, self.watched = cluster, numbers, watched
         self.refuses = False
         """Whether the writes themselves are lost too."""
@@ -44,7 +44,7 @@ class Deaf:
 
 async def must_go_well(environment: Environment, first: int, watched: bool) -> int:
     """Run the job, dropping the responses to write `first` and the next one. Return how many of those were stored."""
-    cluster = Cluster(environment, "a", "b")
+    cluster = ControllerHarness(environment, "a", "b")
     cluster.connect("a", "b")
     cluster.intercept = deaf = Deaf(cluster, first, first + 1, watched=watched)
     async with cluster.run_controller():
@@ -73,7 +73,7 @@ async def test_two_lost_responses_at_any_point(environment: Environment, watched
 
 async def test_unanswered_final_write_releases_the_nodes(environment: Environment) -> None:
     """An earlier write was never applied, and its claims on the nodes must not remain."""
-    cluster = Cluster(environment, "a", "b")
+    cluster = ControllerHarness(environment, "a", "b")
     cluster.connect("a", "b")
     async with cluster.run_controller():
         cluster.apply("a", "b", concurrency=2, timeout_seconds=3600)
@@ -91,7 +91,7 @@ async def test_unanswered_final_write_releases_the_nodes(environment: Environmen
 
 
 async def test_late_success_with_lost_response_reaches_history(environment: Environment) -> None:
-    cluster = Cluster(environment, "a")
+    cluster = ControllerHarness(environment, "a")
     cluster.connect("a")
     async with cluster.run_controller():
         cluster.apply("a", timeout_seconds=60)
@@ -106,7 +106,7 @@ async def test_late_success_with_lost_response_reaches_history(environment: Envi
 
 async def test_stored_reports_are_acked_without_another_write(environment: Environment) -> None:
     """With 5,000 nodes on a slow server, the next write may be a minute away, and the ack does not need it."""
-    cluster = Cluster(environment, "a", "b")
+    cluster = ControllerHarness(environment, "a", "b")
     cluster.connect("a", "b")
     async with cluster.run_controller(CloudConfig(burst=3, flush=Duration(300))):
         cluster.apply("a", "b", concurrency=2)

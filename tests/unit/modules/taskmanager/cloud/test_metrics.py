@@ -6,7 +6,7 @@ from beehive.environment import Environment
 from beehive.messages.kubernetes import PatchJobStatus, Rejected
 from modules.taskmanager.cloud import metrics
 from tests.support.fakes.jobs import START, a_report, result, rolled_back, success
-from tests.support.taskmanager.controller import Cluster, unreachable
+from tests.support.taskmanager.controller import ControllerHarness, unreachable
 
 pytestmark = pytest.mark.virtual_time
 
@@ -30,7 +30,7 @@ def test_clock_jumps_give_zero_and_unknown_steps_are_skipped() -> None:
 
 
 async def test_steps_are_observed_once_per_finished_attempt(environment: Environment) -> None:
-    cluster = Cluster(environment, "a", "b")
+    cluster = ControllerHarness(environment, "a", "b")
     async with cluster.run_controller():
         cluster.connect("a", "b")
         cluster.apply("a", "b", concurrency=2, failure_tolerate="100%")
@@ -56,7 +56,7 @@ async def test_steps_are_observed_once_per_finished_attempt(environment: Environ
 
 
 async def test_pending_reports_and_write_errors_are_counted(environment: Environment) -> None:
-    cluster = Cluster(environment, "a")
+    cluster = ControllerHarness(environment, "a")
     async with cluster.run_controller():
         cluster.connect("a")
         cluster.apply("a", timeout_seconds=3600)

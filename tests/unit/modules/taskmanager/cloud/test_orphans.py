@@ -7,7 +7,7 @@ from msgspec.structs import replace
 
 from beehive.messages.kubernetes import PatchNode, RecordEvent
 from tests.support.fakes.jobs import NEW, OLD, rolled_back, success
-from tests.support.taskmanager.controller import Cluster, unreachable
+from tests.support.taskmanager.controller import ControllerHarness, unreachable
 
 pytestmark = pytest.mark.virtual_time
 UID = "uid-of-north"
@@ -18,7 +18,7 @@ UPGRADED = ("Upgraded", f"job north (deleted): upgraded to {NEW}; the Node was n
 async def cluster(environment, caplog):
     """A connected node whose Node a kubelet maintains."""
     caplog.set_level(logging.INFO)
-    made = Cluster(environment, "a")
+    made = ControllerHarness(environment, "a")
     made.store.leases.add("a")
     made.connect("a")
     return made

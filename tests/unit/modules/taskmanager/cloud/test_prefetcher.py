@@ -10,7 +10,7 @@ from beehive.messages.kubernetes import JobChanged
 from beehive.messages.tasks import FEATURES, PrefetchReport, PrefetchTask
 from modules.taskmanager.cloud.features.prefetch.prefetcher import RESEND_SECONDS
 from tests.support.fakes.jobs import NEW, phases
-from tests.support.taskmanager.controller import Cluster
+from tests.support.taskmanager.controller import ControllerHarness
 
 pytestmark = pytest.mark.virtual_time
 ONE, TWO = Prefetch(concurrency=1), Prefetch(concurrency=2)
@@ -18,7 +18,7 @@ ONE, TWO = Prefetch(concurrency=1), Prefetch(concurrency=2)
 
 @pytest.fixture
 async def cluster(environment):
-    made = Cluster(environment, *"abcd")
+    made = ControllerHarness(environment, *"abcd")
     made.connect(*"abcd", features=FEATURES)
     return made
 

@@ -9,7 +9,7 @@ from beehive.messages.tasks import FEATURES, StartTask
 from beehive.tracing import format_body
 from modules.taskmanager.cloud.features.images.logins import REFRESH_SECONDS
 from tests.support.fakes.jobs import a_report
-from tests.support.taskmanager.controller import Cluster
+from tests.support.taskmanager.controller import ControllerHarness
 
 pytestmark = pytest.mark.virtual_time
 DOWN = Logins(problem="the API server does not answer", is_transient=True)
@@ -36,7 +36,7 @@ async def finish(cluster, node):
 
 
 async def test_changed_secret_reaches_later_nodes_and_a_withdrawn_one_does_not(environment):
-    cluster, answer = Cluster(environment, "a", "b", "c"), DOWN
+    cluster, answer = ControllerHarness(environment, "a", "b", "c"), DOWN
     async with cluster.run_controller():
         cluster.peers.answer(ReadLogins, lambda _: answer)
         cluster.peers.publish(create(cluster, "a", "b", "c"))
@@ -61,7 +61,7 @@ async def test_changed_secret_reaches_later_nodes_and_a_withdrawn_one_does_not(e
 
 
 async def test_new_leader_repeats_a_start_only_with_its_logins(environment):
-    cluster, answer = Cluster(environment, "a"), logins("first")
+    cluster, answer = ControllerHarness(environment, "a"), logins("first")
     async with cluster.run_controller():
         cluster.peers.answer(ReadLogins, lambda _: answer)
         cluster.peers.publish(create(cluster, "a"))

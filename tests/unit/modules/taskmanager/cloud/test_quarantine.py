@@ -11,7 +11,7 @@ from beehive.messages.kubernetes import PatchJob, PatchJobStatus, Rejected
 from modules.taskmanager.cloud.plan import Planner
 from modules.taskmanager.cloud.plan.phases import next_status
 from tests.support.fakes.jobs import success
-from tests.support.taskmanager.controller import Cluster, Write, unreachable
+from tests.support.taskmanager.controller import ControllerHarness, Write, unreachable
 
 pytestmark = pytest.mark.virtual_time
 
@@ -35,7 +35,7 @@ def trip_on(monkeypatch: pytest.MonkeyPatch, rule: str, trigger: str) -> None:
     )
 
 
-def progressing_reason(cluster: Cluster) -> str:
+def progressing_reason(cluster: ControllerHarness) -> str:
     """Return the reason of the Progressing condition of the job `north`."""
     return next((one.reason for one in cluster.status().conditions or () if one.type == "Progressing"), "")
 
@@ -44,7 +44,7 @@ async def test_planning_error_quarantines_only_its_job(
     environment: Environment, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     trip(monkeypatch)
-    cluster = Cluster(environment, "a", "b")
+    cluster = ControllerHarness(environment, "a", "b")
     cluster.connect("a", "b")
     async with cluster.run_controller():
         cluster.apply("a")
@@ -64,7 +64,7 @@ async def test_planning_error_quarantines_only_its_job(
 async def test_quarantined_job_releases_its_pending_nodes(
     environment: Environment, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    cluster = Cluster(environment, "a", "b")
+    cluster = ControllerHarness(environment, "a", "b")
     cluster.connect("a", "b")
     async with cluster.run_controller():
         cluster.apply("a", "b")
@@ -81,7 +81,7 @@ async def test_quarantined_job_releases_its_pending_nodes(
 async def test_quarantine_condition_is_retried_until_stored(
     environment: Environment, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    cluster = Cluster(environment, "a")
+    cluster = ControllerHarness(environment, "a")
     cluster.connect("a")
     lost: list[Write] = []
 
@@ -105,7 +105,7 @@ async def test_quarantine_condition_is_retried_until_stored(
 
 
 async def test_permanently_rejected_job_releases_its_nodes(environment: Environment) -> None:
-    cluster = Cluster(environment, "a", "b")
+    cluster = ControllerHarness(environment, "a", "b")
     cluster.connect("a", "b")
 
     def refuses(request: Write) -> object:
@@ -121,7 +121,7 @@ async def test_permanently_rejected_job_releases_its_nodes(environment: Environm
 
 
 async def test_deleted_job_with_foreign_finalizer_releases_its_nodes(environment: Environment) -> None:
-    cluster = Cluster(environment, "a")
+    cluster = ControllerHarness(environment, "a")
     cluster.connect("a")
     async with cluster.run_controller():
         job = cluster.apply("a")
@@ -151,7 +151,7 @@ async def test_error_in_report_handling_spares_other_jobs(
 ) -> None:
     """If only the Events or log lines fail, the job itself continues too."""
     trip_on(monkeypatch, rule, "poison")
-    cluster = Cluster(environment, "a", "b")
+    cluster = ControllerHarness(environment, "a", "b")
     cluster.connect("a", "b")
     async with cluster.run_controller():
         cluster.apply("a")
@@ -169,7 +169,7 @@ async def test_error_in_cordon_or_start_spares_other_jobs(
     environment: Environment, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture, rule: str
 ) -> None:
     trip_on(monkeypatch, rule, "north")
-    cluster = Cluster(environment, "a", "b")
+    cluster = ControllerHarness(environment, "a", "b")
     cluster.connect("a", "b")
     async with cluster.run_controller():
         cluster.apply("a", timeout_seconds=60)
@@ -188,7 +188,7 @@ async def test_error_in_a_planner_step_spares_other_jobs(
 ) -> None:
     sound = getattr(Planner, rule)
     monkeypatch.setattr(Planner, rule, lambda one, job: 1 / 0 if job.metadata.name == "north" else sound(one, job))
-    cluster = Cluster(environment, "a", "b")
+    cluster = ControllerHarness(environment, "a", "b")
     cluster.connect("a", "b")
     async with cluster.run_controller():
         cluster.apply("a")
@@ -201,7 +201,7 @@ async def test_error_in_a_planner_step_spares_other_jobs(
 async def test_quarantined_job_keeps_its_running_nodes(
     environment: Environment, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    cluster = Cluster(environment, "a")
+    cluster = ControllerHarness(environment, "a")
     cluster.connect("a")
     async with cluster.run_controller():
         cluster.apply("a")
@@ -216,7 +216,7 @@ async def test_report_that_fails_to_merge_is_not_acked(
     environment: Environment, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     trip_on(monkeypatch, "cloud.plan.reports.merge", "Upgrade")
-    cluster = Cluster(environment, "a")
+    cluster = ControllerHarness(environment, "a")
     cluster.connect("a")
     async with cluster.run_controller():
         cluster.apply("a")
@@ -230,7 +230,7 @@ async def test_error_before_digest_lookup_spares_other_jobs(
     environment: Environment, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     trip_on(monkeypatch, "cloud.features.images.rules.problems", "r.io")
-    cluster = Cluster(environment, "a")
+    cluster = ControllerHarness(environment, "a")
     cluster.connect("a")
     async with cluster.run_controller():
         cluster.apply("a", image_digest_gatter=ImageDigests(registry_api=RegistryAPI(host="r.io", token="t")))
@@ -240,7 +240,7 @@ async def test_error_before_digest_lookup_spares_other_jobs(
 
 
 async def test_deletion_retries_a_rejected_finalizer_removal(environment: Environment) -> None:
-    cluster = Cluster(environment, "a")
+    cluster = ControllerHarness(environment, "a")
     cluster.connect("a")
     async with cluster.run_controller():
         cluster.apply("a")

@@ -10,18 +10,18 @@ from beehive.environment import Environment, rfc3339
 from beehive.messages.etcd import QuorumEvaluated
 from beehive.messages.tasks import TaskReport
 from tests.support.fakes.jobs import phases, success
-from tests.support.taskmanager.controller import Cluster
+from tests.support.taskmanager.controller import ControllerHarness
 
 pytestmark = pytest.mark.virtual_time
 
 
-def judge(cluster: Cluster, *critical: str) -> None:
+def judge(cluster: ControllerHarness, *critical: str) -> None:
     cluster.peers.publish(QuorumEvaluated(critical_nodes=critical))
 
 
-def with_member(environment: Environment) -> Cluster:
+def with_member(environment: Environment) -> ControllerHarness:
     """Build a cluster in which node `a` is an etcd member and `b` is not."""
-    cluster = Cluster(environment, "a", "b")
+    cluster = ControllerHarness(environment, "a", "b")
     cluster.connect("a", "b")
     node = cluster.store.nodes["a"]
     metadata = msgspec.structs.replace(node.metadata, labels={EDGE_LABEL: "", ETCD_LABEL: "true"})
@@ -29,13 +29,13 @@ def with_member(environment: Environment) -> Cluster:
     return cluster
 
 
-async def held_back(cluster: Cluster) -> None:
+async def held_back(cluster: ControllerHarness) -> None:
     judge(cluster, "a")
     cluster.apply("a")
     await cluster.until(lambda: phases(cluster.status()) == {"a": "Pending/QuorumAtRisk"}, "it is held back")
 
 
-async def still_held_back_until_judged(cluster: Cluster) -> None:
+async def still_held_back_until_judged(cluster: ControllerHarness) -> None:
     await cluster.advance(60)
     assert phases(cluster.status()) == {"a": "Pending/QuorumAtRisk"}
     assert cluster.started() == []
@@ -85,7 +85,7 @@ async def test_etcd_node_waits_without_etcdmanager(environment: Environment) -> 
 
 
 async def test_next_etcd_node_needs_a_probe_after_the_previous_one_has_ended(environment: Environment) -> None:
-    cluster = Cluster(environment, "a", "b")
+    cluster = ControllerHarness(environment, "a", "b")
     cluster.connect("a", "b")
 
     def probed(ago: float = 0) -> None:
@@ -203,7 +203,7 @@ async def probe_two(cluster, times, silent=()):
 async def test_etcd_node_waits_for_the_host_of_a_deleted_job(
     environment: Environment, has_begun: bool, allowed: bool
 ) -> None:
-    cluster = Cluster(environment, "a", "b")
+    cluster = ControllerHarness(environment, "a", "b")
     cluster.connect("a", "b")
 
     async with cluster.run_controller():
@@ -223,7 +223,7 @@ async def test_etcd_node_waits_for_the_host_of_a_deleted_job(
 @pytest.mark.parametrize("then", ["reports", "reconnects", "member stops", "job deleted", "later job"])
 async def test_etcd_node_waits_for_a_host_that_timed_out_while_its_member_runs(environment, then):
     """A host that has lost the hub goes on with its task, and cannot be cancelled."""
-    cluster = Cluster(environment, "a", "b")
+    cluster = ControllerHarness(environment, "a", "b")
     cluster.connect("a", "b")
 
     async with cluster.run_controller():
@@ -278,7 +278,7 @@ def set_connection(cluster, name, is_connected):
 @pytest.mark.parametrize("then", ["member stops", "returns", "annotation removed"])
 @pytest.mark.parametrize("erased_by", ["retry", "deletion"])
 async def test_etcd_node_waits_for_a_host_that_is_still_cut_off_when_its_entry_is_gone(environment, erased_by, then):
-    cluster = Cluster(environment, "a", "b")
+    cluster = ControllerHarness(environment, "a", "b")
     cluster.connect("a", "b")
     async with cluster.run_controller():
         job = cluster.apply("a", timeout_seconds=60, on_offline="Wait")
@@ -312,7 +312,7 @@ async def answer(cluster, name, uid, revision, code=""):
 
 async def test_etcd_node_waits_for_a_host_that_says_it_is_busy(environment):
     """After a retry, such a host may still be running the attempt that has timed out."""
-    cluster = Cluster(environment, "a", "b")
+    cluster = ControllerHarness(environment, "a", "b")
     cluster.connect("a", "b")
     async with cluster.run_controller():
         await probe_two(cluster, 1)
@@ -328,7 +328,7 @@ async def test_etcd_node_waits_for_a_host_that_says_it_is_busy(environment):
 
 @pytest.mark.parametrize("then", ["both are free", "their reports are lost"])
 async def test_two_busy_etcd_hosts_wait_for_each_other_but_not_for_ever(environment, then):
-    cluster = Cluster(environment, "a", "b")
+    cluster = ControllerHarness(environment, "a", "b")
     cluster.connect("a", "b")
     async with cluster.run_controller():
         await probe_two(cluster, 1)

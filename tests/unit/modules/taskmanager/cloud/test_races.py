@@ -8,22 +8,22 @@ from beehive.environment import Environment
 from beehive.messages.kubernetes import PatchJobStatus, PatchNode, StoreRestored
 from modules.taskmanager.config import CloudConfig
 from tests.support.fakes.jobs import NEW, OLD, a_report, phases, rolled_back, success
-from tests.support.taskmanager.controller import Cluster, Write, unreachable
+from tests.support.taskmanager.controller import ControllerHarness, Write, unreachable
 
 pytestmark = pytest.mark.virtual_time
 UID = "uid-of-north"
 
 
 @pytest.fixture
-async def cluster(environment: Environment) -> Cluster:
-    made = Cluster(environment, "a", "b")
+async def cluster(environment: Environment) -> ControllerHarness:
+    made = ControllerHarness(environment, "a", "b")
     made.connect("a", "b")
     return made
 
 
 @pytest.mark.parametrize("how", ["abort", "delete"])
 @pytest.mark.parametrize("gap", [0, 2])
-async def test_no_start_after_abort_or_deletion(cluster: Cluster, how: str, gap: float) -> None:
+async def test_no_start_after_abort_or_deletion(cluster: ControllerHarness, how: str, gap: float) -> None:
     """The cordon of `b` is applied `gap` seconds after the stop, while a status write hangs throughout.
 
     The job is stopped 2 s into the cordon of `b`. By then `a` has started, and its report at 1.5 s has called for a
@@ -54,7 +54,7 @@ async def test_no_start_after_abort_or_deletion(cluster: Cluster, how: str, gap:
         assert "a#1" in cluster.cancelled()
 
 
-async def test_retry_ignores_a_node_that_fails_in_the_same_write(cluster: Cluster) -> None:
+async def test_retry_ignores_a_node_that_fails_in_the_same_write(cluster: ControllerHarness) -> None:
     """The default `CloudConfig` collects changes for its `flush` interval of 1 s before it writes the status.
 
     The retry and the failure arrive together, 0.2 s after the first report, so one write stores both.
@@ -72,7 +72,7 @@ async def test_retry_ignores_a_node_that_fails_in_the_same_write(cluster: Cluste
 
 
 @pytest.mark.parametrize("fate", ["answered", "first one lost", "answers lost"])
-async def test_success_during_uncordon_is_recorded_once(cluster: Cluster, fate: str) -> None:
+async def test_success_during_uncordon_is_recorded_once(cluster: ControllerHarness, fate: str) -> None:
     patches: list[Write] = []
 
     async def slow(write: Write) -> object:
@@ -95,7 +95,7 @@ async def test_success_during_uncordon_is_recorded_once(cluster: Cluster, fate: 
         assert cluster.history("a") == f"{OLD}->{NEW}"
 
 
-async def test_administrator_cordon_after_manual_uncordon_stays(cluster: Cluster) -> None:
+async def test_administrator_cordon_after_manual_uncordon_stays(cluster: ControllerHarness) -> None:
     async with cluster.run_controller():
         cluster.apply("a")
         for flag in (False, True):
@@ -107,7 +107,7 @@ async def test_administrator_cordon_after_manual_uncordon_stays(cluster: Cluster
         assert (cluster.is_cordoned("a"), cluster.holds_annotation("a")) == (True, False)
 
 
-async def test_unnoticed_node_restore_causes_backoff(cluster: Cluster) -> None:
+async def test_unnoticed_node_restore_causes_backoff(cluster: ControllerHarness) -> None:
     cluster.intercept = lambda _: asyncio.sleep(0.05)
     async with cluster.run_controller():
         backup = cluster.store.nodes["a"]
@@ -120,7 +120,7 @@ async def test_unnoticed_node_restore_causes_backoff(cluster: Cluster) -> None:
         assert "restored" in cluster.manager.warning
 
 
-async def test_unnoticed_job_restore_raises_a_warning(cluster: Cluster) -> None:
+async def test_unnoticed_job_restore_raises_a_warning(cluster: ControllerHarness) -> None:
     async with cluster.run_controller():
         backup = cluster.apply("a")
         await cluster.advance()
@@ -131,7 +131,7 @@ async def test_unnoticed_job_restore_raises_a_warning(cluster: Cluster) -> None:
 
 
 @pytest.mark.parametrize("lapsed", [False, True])
-async def test_etcd_restore_restarts_agents_but_not_edgecore(cluster: Cluster, lapsed: bool) -> None:
+async def test_etcd_restore_restarts_agents_but_not_edgecore(cluster: ControllerHarness, lapsed: bool) -> None:
     cluster.connect("b", legacy=True)
     async with cluster.run_controller():
         backup = cluster.apply("a", "b", concurrency=2)

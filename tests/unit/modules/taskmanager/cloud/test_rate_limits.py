@@ -14,7 +14,7 @@ from modules.taskmanager.config import CloudConfig
 from tests.support.fakes.edges import names
 from tests.support.fakes.jobs import NEW, OLD, a_report, success
 from tests.support.fakes.virtual_time import VirtualLoop
-from tests.support.taskmanager.controller import Cluster, Write
+from tests.support.taskmanager.controller import ControllerHarness, Write
 
 pytestmark = pytest.mark.virtual_time
 COST = 0.03
@@ -38,7 +38,7 @@ def looks(monkeypatch: pytest.MonkeyPatch) -> list[float]:
 
 
 async def test_first_node_starts_without_reconcile_pauses(environment: Environment, looks: list[float]) -> None:
-    cluster = Cluster(environment, "a")
+    cluster = ControllerHarness(environment, "a")
     cluster.connect("a")
     async with cluster.run_controller():
         await cluster.advance()
@@ -50,7 +50,7 @@ async def test_first_node_starts_without_reconcile_pauses(environment: Environme
 
 async def test_busy_jobs_use_under_a_fifth_of_the_time(environment: Environment, looks: list[float]) -> None:
     nodes = names(40)
-    cluster = Cluster(environment, *nodes)
+    cluster = ControllerHarness(environment, *nodes)
     cluster.connect(*nodes)
     cluster.intercept = lambda write: asyncio.sleep(0.02 * nodes.index(write.name))  # staggers the responses
     async with cluster.run_controller():
@@ -78,7 +78,7 @@ async def test_pause_after_a_frozen_reconcile_is_capped(environment: Environment
 @pytest.mark.parametrize("hanging", [slice(2), slice(100, 120)])
 async def test_hanging_cordons_delay_others_only_briefly(environment: Environment, hanging: slice) -> None:
     nodes = names(300)
-    cluster = Cluster(environment, *nodes)
+    cluster = ControllerHarness(environment, *nodes)
     cluster.connect(*nodes)
     cluster.intercept = lambda write: asyncio.sleep(10 if write.name in nodes[hanging] else 0.01)
     async with cluster.run_controller():
@@ -90,7 +90,7 @@ async def test_hanging_cordons_delay_others_only_briefly(environment: Environmen
 async def test_final_events_do_not_wait_for_the_log(environment: Environment) -> None:
     """The next leader would not emit them."""
     nodes = names(300)
-    cluster = Cluster(environment, *nodes)
+    cluster = ControllerHarness(environment, *nodes)
     cluster.connect(*nodes)
     async with cluster.run_controller(inbox=10_000):
         uid = cluster.apply(*nodes, concurrency=len(nodes)).metadata.uid
@@ -104,7 +104,7 @@ async def test_final_events_do_not_wait_for_the_log(environment: Environment) ->
 
 async def test_first_cordons_precede_node_events(environment: Environment) -> None:
     nodes = names(20)
-    cluster = Cluster(environment, *nodes)
+    cluster = ControllerHarness(environment, *nodes)
     cluster.connect(*nodes)
     async with cluster.run_controller():
         cluster.apply(*nodes, concurrency=len(nodes))
@@ -120,7 +120,7 @@ async def test_an_eighth_of_a_large_batch_starts_first(
 ) -> None:
     """`writes` lists how many nodes were assigned and how many started when each status write began."""
     nodes, found = names(600), []
-    cluster = Cluster(environment, *nodes)
+    cluster = ControllerHarness(environment, *nodes)
     cluster.connect(*nodes)
 
     def note(write: Write) -> None:
@@ -136,7 +136,7 @@ async def test_an_eighth_of_a_large_batch_starts_first(
 
 async def test_queued_cordons_and_lease_renewals_cause_few_reconciles(environment, looks):
     nodes = names(400)
-    cluster = Cluster(environment, *nodes)
+    cluster = ControllerHarness(environment, *nodes)
     cluster.connect(*nodes)
     cluster.intercept = lambda write: asyncio.sleep(0.9) if write.name in nodes else None
     async with cluster.run_controller():
@@ -152,7 +152,7 @@ async def test_queued_cordons_and_lease_renewals_cause_few_reconciles(environmen
 
 async def test_responses_wait_for_space_in_the_inbox(environment):
     nodes = names(100)
-    cluster = Cluster(environment, *nodes)
+    cluster = ControllerHarness(environment, *nodes)
     cluster.connect(*nodes)
     async with cluster.run_controller(inbox=4):
         cluster.apply(*nodes, concurrency=len(nodes))
@@ -161,7 +161,7 @@ async def test_responses_wait_for_space_in_the_inbox(environment):
 
 @pytest.mark.parametrize("conflicts", [False, True])
 async def test_only_the_write_that_ends_a_job_is_ahead_of_the_rate_limit(environment, conflicts):
-    cluster = Cluster(environment, "a", "b")
+    cluster = ControllerHarness(environment, "a", "b")
     cluster.connect("a", "b")
     async with cluster.run_controller(CloudConfig(flush=Duration(60), burst=2)):
         cluster.report_node("b", OLD)
@@ -182,7 +182,7 @@ async def test_only_the_write_that_ends_a_job_is_ahead_of_the_rate_limit(environ
 
 
 async def test_slow_failure_does_not_lower_the_rate_limit(environment):
-    cluster = Cluster(environment, "a")
+    cluster = ControllerHarness(environment, "a")
     cluster.connect("a")
     async with cluster.run_controller(CloudConfig(burst=1)):
         uid = cluster.apply("a").metadata.uid

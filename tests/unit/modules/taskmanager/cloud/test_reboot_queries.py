@@ -12,12 +12,12 @@ from beehive.messages.kubernetes import OtherJobChanged, Rejected
 from beehive.messages.tasks import FEATURES, REBOOT_QUERY_FEATURE, PrefetchReport, PrefetchTask
 from modules.taskmanager.cloud.features.reboot.queries import TIMEOUT_SECONDS
 from tests.support.fakes.jobs import phases, success
-from tests.support.taskmanager.controller import Cluster
+from tests.support.taskmanager.controller import ControllerHarness
 
 pytestmark = pytest.mark.virtual_time
 
 
-class Rebooting(Cluster):
+class Rebooting(ControllerHarness):
     def __init__(self, environment, features=FEATURES):
         super().__init__(environment, "a", "b")
         self.connect("a", "b", features=features)

@@ -11,14 +11,14 @@ from beehive.messages.fleet import SendToNode
 from beehive.messages.kubernetes import Conflict, PatchJob, PatchJobStatus, PatchNode, Rejected
 from beehive.messages.tasks import LeaseRequest, StartTask
 from tests.support.fakes.jobs import NEW, OLD, a_report, phases, rolled_back, success
-from tests.support.taskmanager.controller import Cluster, unreachable
+from tests.support.taskmanager.controller import ControllerHarness, unreachable
 
 pytestmark = pytest.mark.virtual_time
 MINE: dict[str, Any] = {"uid": "uid-of-north"}
 
 
 async def test_job_completes_with_success_rollback_and_skip(environment: Environment) -> None:
-    cluster = Cluster(environment, "a", "b", "c")
+    cluster = ControllerHarness(environment, "a", "b", "c")
     cluster.connect("a", "b")
     async with cluster.run_controller():
         cluster.apply("a", "b", "c", concurrency=2, failure_tolerate="0.5")
@@ -48,7 +48,7 @@ async def test_job_completes_with_success_rollback_and_skip(environment: Environ
 
 
 async def test_job_fails_when_failure_budget_is_exceeded(environment: Environment) -> None:
-    cluster = Cluster(environment, "a", "b", "c")
+    cluster = ControllerHarness(environment, "a", "b", "c")
     cluster.connect("a", "b", "c")
     async with cluster.run_controller():
         cluster.apply("a", "b", "c", failure_tolerate="0")
@@ -61,7 +61,7 @@ async def test_job_fails_when_failure_budget_is_exceeded(environment: Environmen
 
 
 async def test_order_is_finalizer_init_assign_cordon_start(environment: Environment) -> None:
-    cluster = Cluster(environment, "a")
+    cluster = ControllerHarness(environment, "a")
     cluster.connect("a")
     async with cluster.run_controller():
         cluster.apply("a")
@@ -76,7 +76,7 @@ async def test_order_is_finalizer_init_assign_cordon_start(environment: Environm
 
 
 async def test_no_start_before_assignment_is_stored(environment: Environment) -> None:
-    cluster = Cluster(environment, "a")
+    cluster = ControllerHarness(environment, "a")
     cluster.connect("a")
     gate = asyncio.Event()
 
@@ -96,7 +96,7 @@ async def test_no_start_before_assignment_is_stored(environment: Environment) ->
 
 
 async def test_no_start_before_cordon_is_applied(environment: Environment) -> None:
-    cluster = Cluster(environment, "a", "b")
+    cluster = ControllerHarness(environment, "a", "b")
     cluster.connect("a", "b")
     gate = asyncio.Event()
 
@@ -120,7 +120,7 @@ async def test_no_start_before_cordon_is_applied(environment: Environment) -> No
 
 
 async def test_slow_write_does_not_block_other_jobs(environment: Environment) -> None:
-    cluster = Cluster(environment, "a", "b")
+    cluster = ControllerHarness(environment, "a", "b")
     cluster.connect("a", "b")
 
     async def hangs(request: object) -> object:
@@ -137,7 +137,7 @@ async def test_slow_write_does_not_block_other_jobs(environment: Environment) ->
 
 async def test_reports_share_a_write_and_are_acked_after_it(environment: Environment) -> None:
     names = [f"n{number}" for number in range(50)]
-    cluster = Cluster(environment, *names)
+    cluster = ControllerHarness(environment, *names)
     cluster.connect(*names)
     async with cluster.run_controller():
         cluster.apply(*names, concurrency=50)
@@ -157,7 +157,7 @@ async def test_reports_share_a_write_and_are_acked_after_it(environment: Environ
 
 
 async def test_status_writes_are_rate_limited(environment: Environment) -> None:
-    cluster = Cluster(environment, "a")
+    cluster = ControllerHarness(environment, "a")
     cluster.connect("a")
     async with cluster.run_controller():
         cluster.apply("a", timeout_seconds=3600)
@@ -175,7 +175,7 @@ async def test_failed_slow_writes_do_not_lower_the_write_rate(
     environment: Environment,
 ) -> None:
     """If the 20 s failures counted as write latency, later writes would be spaced too far apart."""
-    cluster = Cluster(environment, "a")
+    cluster = ControllerHarness(environment, "a")
     cluster.connect("a")
 
     async def hang(_: object) -> object:
@@ -194,7 +194,7 @@ async def test_failed_slow_writes_do_not_lower_the_write_rate(
 
 
 async def test_lease_is_the_remaining_time_and_renewed_by_acks(environment: Environment) -> None:
-    cluster = Cluster(environment, "a")
+    cluster = ControllerHarness(environment, "a")
     cluster.connect("a")
     async with cluster.run_controller():
         cluster.apply("a", timeout_seconds=100)
@@ -217,7 +217,7 @@ async def test_lease_is_the_remaining_time_and_renewed_by_acks(environment: Envi
 
 
 async def test_silent_node_times_out_and_is_cancelled_and_uncordoned(environment: Environment) -> None:
-    cluster = Cluster(environment, "a", "b")
+    cluster = ControllerHarness(environment, "a", "b")
     cluster.connect("a", "b")
     async with cluster.run_controller():
         cluster.apply("a", "b", timeout_seconds=30, failure_tolerate="1")
@@ -228,7 +228,7 @@ async def test_silent_node_times_out_and_is_cancelled_and_uncordoned(environment
 
 
 async def test_suspend_and_resume(environment: Environment) -> None:
-    cluster = Cluster(environment, "a", "b")
+    cluster = ControllerHarness(environment, "a", "b")
     cluster.connect("a", "b")
     async with cluster.run_controller():
         cluster.apply("a", "b")
@@ -243,7 +243,7 @@ async def test_suspend_and_resume(environment: Environment) -> None:
 
 
 async def test_abort_cancels_running_nodes_once_and_ends_job(environment: Environment) -> None:
-    cluster = Cluster(environment, "a", "b")
+    cluster = ControllerHarness(environment, "a", "b")
     cluster.connect("a", "b")
     async with cluster.run_controller():
         cluster.apply("a", "b")
@@ -259,7 +259,7 @@ async def test_abort_cancels_running_nodes_once_and_ends_job(environment: Enviro
 
 
 async def test_retry_runs_the_next_attempt(environment: Environment) -> None:
-    cluster = Cluster(environment, "a")
+    cluster = ControllerHarness(environment, "a")
     cluster.connect("a")
     async with cluster.run_controller():
         cluster.apply("a")
@@ -277,7 +277,7 @@ async def test_retry_runs_the_next_attempt(environment: Environment) -> None:
 
 
 async def test_busy_node_is_restarted_when_free(environment: Environment) -> None:
-    cluster = Cluster(environment, "a")
+    cluster = ControllerHarness(environment, "a")
     cluster.connect("a")
     async with cluster.run_controller():
         cluster.apply("a", timeout_seconds=3600)
@@ -294,7 +294,7 @@ async def test_busy_node_is_restarted_when_free(environment: Environment) -> Non
 
 async def test_briefly_busy_node_is_restarted(environment: Environment) -> None:
     """The Busy and free reports share a write, so no reconcile ever sees the node unassigned."""
-    cluster = Cluster(environment, "a")
+    cluster = ControllerHarness(environment, "a")
     cluster.connect("a")
     async with cluster.run_controller():
         cluster.apply("a")
@@ -312,7 +312,7 @@ async def test_briefly_busy_node_is_restarted(environment: Environment) -> None:
 
 async def test_spec_edit_during_a_write_is_respected(environment: Environment) -> None:
     """The spec changes between read and write, so the controller gets a 409, reads the job and plans again."""
-    cluster = Cluster(environment, "a", "b")
+    cluster = ControllerHarness(environment, "a", "b")
     cluster.connect("a", "b")
     stale: list[object] = []
 
@@ -335,7 +335,7 @@ async def test_spec_edit_during_a_write_is_respected(environment: Environment) -
 
 
 async def test_permanently_rejected_write_is_not_repeated(environment: Environment) -> None:
-    cluster = Cluster(environment, "a", "b")
+    cluster = ControllerHarness(environment, "a", "b")
     cluster.connect("a", "b")
     refused: list[PatchJobStatus] = []
 
@@ -363,7 +363,7 @@ async def test_permanently_rejected_write_is_not_repeated(environment: Environme
 
 async def test_forbidden_write_is_reported_and_retried(environment: Environment) -> None:
     """A 403 ends when permissions are granted, so the report must not have to wait for a spec edit."""
-    cluster = Cluster(environment, "a")
+    cluster = ControllerHarness(environment, "a")
     cluster.connect("a")
     async with cluster.run_controller():
         cluster.apply("a", timeout_seconds=36000)

@@ -14,7 +14,7 @@ import pytest
 from beehive.environment import Environment
 from beehive.messages.tasks import CancelTask, ReportAck, StartTask, TaskReport
 from tests.support.fakes.jobs import a_report, success
-from tests.support.taskmanager.controller import Cluster, Write, unreachable
+from tests.support.taskmanager.controller import ControllerHarness, Write, unreachable
 
 pytestmark = pytest.mark.virtual_time
 NODES = ("a", "b", "c")
@@ -25,7 +25,7 @@ Key = tuple[str, int]
 class Host:
     """A fake host that runs one attempt at a time, each only once. It reports Busy meanwhile, and free afterwards."""
 
-    def __init__(self, cluster: Cluster, node: str, dice: random.Random) -> None:
+    def __init__(self, cluster: ControllerHarness, node: str, dice: random.Random) -> None:
         self.cluster, self.node, self.dice = cluster, node, dice
         self.runs: list[Key] = []
         self._ends_at = 0.0
@@ -88,7 +88,7 @@ class Play:
 
     def __init__(self, environment: Environment, seed: int) -> None:
         self.dice = random.Random(seed)
-        self.cluster = Cluster(environment, *NODES)
+        self.cluster = ControllerHarness(environment, *NODES)
         self.cluster.connect(*NODES)
         self.hosts = {node: Host(self.cluster, node, self.dice) for node in NODES}
         self._read = 0

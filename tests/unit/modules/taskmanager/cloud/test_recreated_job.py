@@ -11,7 +11,7 @@ from beehive.api.meta import ObjectMeta
 from beehive.api.nodeupgradejob import NodeUpgradeJob
 from beehive.environment import Environment, rfc3339
 from tests.support.fakes.jobs import a_report, phases, rolled_back, success
-from tests.support.taskmanager.controller import Cluster
+from tests.support.taskmanager.controller import ControllerHarness
 
 pytestmark = pytest.mark.virtual_time
 OLD_ONE: dict[str, Any] = {"uid": "uid-of-north"}
@@ -23,7 +23,7 @@ ORDERS = [
 ]
 
 
-def make_again(cluster: Cluster, old: NodeUpgradeJob) -> None:
+def make_again(cluster: ControllerHarness, old: NodeUpgradeJob) -> None:
     """Create a new job with the same name and spec."""
     meta = ObjectMeta(
         name="north", uid="uid-2", generation=1, resource_version=cluster.store.next(),
@@ -34,7 +34,7 @@ def make_again(cluster: Cluster, old: NodeUpgradeJob) -> None:
 
 async def play(environment: Environment, order: Sequence[str]) -> None:
     """Run the steps in this order. `restart` replaces the controller at that point."""
-    cluster = Cluster(environment, "a")
+    cluster = ControllerHarness(environment, "a")
     cluster.connect("a")
     at, tickets = 0, 0
     old: NodeUpgradeJob | None = None
@@ -66,7 +66,7 @@ async def play(environment: Environment, order: Sequence[str]) -> None:
             await must_be_the_new_ones(cluster, order)
 
 
-async def must_be_the_new_ones(cluster: Cluster, order: Sequence[str]) -> None:
+async def must_be_the_new_ones(cluster: ControllerHarness, order: Sequence[str]) -> None:
     """Check that the new job starts the node, and that only reports for the new job affect it."""
     await cluster.until(lambda: cluster.status().phase == "InProgress", f"{order}: the new one is at work", limit=60)
     await cluster.advance(5)

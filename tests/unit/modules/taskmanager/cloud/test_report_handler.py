@@ -12,13 +12,13 @@ from beehive.messages.fleet import SendToNode
 from beehive.messages.kubernetes import Jobs, ListJobs, PatchJobStatus, PatchNode
 from beehive.messages.tasks import CancelTask, LeaseRequest, ReportAck, StartTask, TaskReport
 from tests.support.fakes.jobs import NEW, OLD, a_report, phases, result, rolled_back, success
-from tests.support.taskmanager.controller import Cluster, unreachable
+from tests.support.taskmanager.controller import ControllerHarness, unreachable
 
 pytestmark = pytest.mark.virtual_time
 MINE: dict[str, Any] = {"uid": "uid-of-north"}
 
 
-async def in_flight(cluster: Cluster, *nodes: str, **spec: Any) -> None:
+async def in_flight(cluster: ControllerHarness, *nodes: str, **spec: Any) -> None:
     """Create the job `north` and wait until these nodes are started."""
     cluster.connect(*nodes)
     cluster.apply(*nodes, concurrency=max(1, len(nodes)), **{"timeout_seconds": 3600, **spec})
@@ -29,7 +29,7 @@ async def in_flight(cluster: Cluster, *nodes: str, **spec: Any) -> None:
 
 
 async def test_report_is_acked_only_after_it_is_stored(environment: Environment) -> None:
-    cluster = Cluster(environment, "a")
+    cluster = ControllerHarness(environment, "a")
     async with cluster.run_controller():
         await in_flight(cluster, "a")
         cluster.intercept = lambda request: unreachable(request) if isinstance(request, PatchJobStatus) else None
@@ -42,7 +42,7 @@ async def test_report_is_acked_only_after_it_is_stored(environment: Environment)
 
 
 async def test_duplicate_reports_count_and_are_acked_once(environment: Environment) -> None:
-    cluster = Cluster(environment, "a", "b")
+    cluster = ControllerHarness(environment, "a", "b")
     async with cluster.run_controller():
         await in_flight(cluster, "a", "b")
         for number in range(500):
@@ -57,7 +57,7 @@ async def test_duplicate_reports_count_and_are_acked_once(environment: Environme
 
 
 async def test_report_order_does_not_matter(environment: Environment) -> None:
-    cluster = Cluster(environment, "a")
+    cluster = ControllerHarness(environment, "a")
     async with cluster.run_controller():
         await in_flight(cluster, "a")
         for report in (success(4, **MINE), a_report(3, action="BackUp", **MINE), a_report(1, **MINE)):
@@ -68,7 +68,7 @@ async def test_report_order_does_not_matter(environment: Environment) -> None:
 
 
 async def test_pending_reports_per_node_are_limited(environment: Environment) -> None:
-    cluster = Cluster(environment, "a")
+    cluster = ControllerHarness(environment, "a")
     async with cluster.run_controller():
         await in_flight(cluster, "a")
         cluster.intercept = lambda request: unreachable(request) if isinstance(request, PatchJobStatus) else None
@@ -84,7 +84,7 @@ async def test_pending_reports_per_node_are_limited(environment: Environment) ->
 
 
 async def test_post_is_answered_after_it_is_stored(environment: Environment) -> None:
-    cluster = Cluster(environment, "a")
+    cluster = ControllerHarness(environment, "a")
     async with cluster.run_controller():
         await in_flight(cluster, "a")
         await cluster.deliver("a", success(0, **MINE), "", ticket=7)
@@ -94,7 +94,7 @@ async def test_post_is_answered_after_it_is_stored(environment: Environment) -> 
 
 
 async def test_post_for_unknown_job_or_node_is_unknown(environment: Environment) -> None:
-    cluster = Cluster(environment, "a", "b")
+    cluster = ControllerHarness(environment, "a", "b")
     async with cluster.run_controller():
         await in_flight(cluster, "a")
         await cluster.deliver("a", success(0, uid="uid-of-nothing"), "", ticket=1)
@@ -104,7 +104,7 @@ async def test_post_for_unknown_job_or_node_is_unknown(environment: Environment)
 
 
 async def test_report_with_mismatched_name_or_uid_is_ignored(environment: Environment) -> None:
-    cluster = Cluster(environment, "a")
+    cluster = ControllerHarness(environment, "a")
     async with cluster.run_controller():
         await in_flight(cluster, "a")
         await cluster.deliver("a", structs.replace(success(0, **MINE), job="nojob"), "", ticket=1)
@@ -115,7 +115,7 @@ async def test_report_with_mismatched_name_or_uid_is_ignored(environment: Enviro
 
 
 async def test_post_during_api_outage_is_not_yet(environment: Environment) -> None:
-    cluster = Cluster(environment, "a")
+    cluster = ControllerHarness(environment, "a")
     async with cluster.run_controller():
         await in_flight(cluster, "a")
 
@@ -129,7 +129,7 @@ async def test_post_during_api_outage_is_not_yet(environment: Environment) -> No
 
 
 async def test_post_to_a_standby_is_not_yet(environment: Environment) -> None:
-    cluster = Cluster(environment, "a")
+    cluster = ControllerHarness(environment, "a")
     async with cluster.run_controller(leads=False):
         await cluster.deliver("a", success(0, **MINE), "", ticket=1)
         await cluster.deliver("a", success(1, **MINE))
@@ -141,7 +141,7 @@ async def test_post_to_a_standby_is_not_yet(environment: Environment) -> None:
 
 
 async def test_report_for_deleted_job_is_acked_and_cancelled(environment: Environment) -> None:
-    cluster = Cluster(environment, "a")
+    cluster = ControllerHarness(environment, "a")
     async with cluster.run_controller():
         await in_flight(cluster, "a")
         reads = len(cluster.peers.all_of(ListJobs))
@@ -155,7 +155,7 @@ async def test_report_for_deleted_job_is_acked_and_cancelled(environment: Enviro
 
 async def test_report_for_uncached_job_triggers_a_list(environment: Environment) -> None:
     """Another leader assigned the node and the watch is behind. One list finds the job, and nothing is lost."""
-    cluster = Cluster(environment, "a", "b")
+    cluster = ControllerHarness(environment, "a", "b")
     async with cluster.run_controller():
         await in_flight(cluster, "a")
         hidden = cluster.store.jobs["north"]
@@ -169,7 +169,7 @@ async def test_report_for_uncached_job_triggers_a_list(environment: Environment)
 
 
 async def test_reports_for_many_unknown_jobs_share_a_list(environment: Environment) -> None:
-    cluster = Cluster(environment, "a")
+    cluster = ControllerHarness(environment, "a")
     cluster.connect("a")
     async with cluster.run_controller():
         await cluster.advance(1)
@@ -182,7 +182,7 @@ async def test_reports_for_many_unknown_jobs_share_a_list(environment: Environme
 
 async def test_lists_for_unknown_jobs_are_rate_limited(environment: Environment) -> None:
     """Listing all jobs is expensive, and one node could trigger a list with every message."""
-    cluster = Cluster(environment, "a")
+    cluster = ControllerHarness(environment, "a")
     cluster.connect("a")
 
     async def read(_: ListJobs) -> Jobs:
@@ -202,7 +202,7 @@ async def test_lists_for_unknown_jobs_are_rate_limited(environment: Environment)
 
 @pytest.mark.parametrize("late", ["before", "after"])
 async def test_late_report_does_not_affect_a_recreated_job(environment: Environment, late: str) -> None:
-    cluster = Cluster(environment, "a")
+    cluster = ControllerHarness(environment, "a")
     async with cluster.run_controller():
         await in_flight(cluster, "a")
         cluster.delete()
@@ -227,7 +227,7 @@ async def test_late_report_does_not_affect_a_recreated_job(environment: Environm
 
 
 async def test_report_from_a_node_outside_the_job_is_ignored(environment: Environment) -> None:
-    cluster = Cluster(environment, "a", "intruder")
+    cluster = ControllerHarness(environment, "a", "intruder")
     async with cluster.run_controller():
         await in_flight(cluster, "a")
         cluster.connect("intruder")
@@ -238,7 +238,7 @@ async def test_report_from_a_node_outside_the_job_is_ignored(environment: Enviro
 
 
 async def test_report_for_an_unknown_attempt_is_dropped(environment: Environment) -> None:
-    cluster = Cluster(environment, "a")
+    cluster = ControllerHarness(environment, "a")
     async with cluster.run_controller():
         await in_flight(cluster, "a")
         await cluster.deliver("a", success(4, attempt=7, **MINE))
@@ -249,7 +249,7 @@ async def test_report_for_an_unknown_attempt_is_dropped(environment: Environment
 # ---- lease requests -------------------------------------------------------------------------------------------------
 
 
-async def greeted(cluster: Cluster, node: str, **more: Any) -> object:
+async def greeted(cluster: ControllerHarness, node: str, **more: Any) -> object:
     """Send a lease request from the node, and return the types of the messages that it gets in response."""
     cluster.collect_sent()
     before = len(cluster.sent_to_nodes)
@@ -260,14 +260,14 @@ async def greeted(cluster: Cluster, node: str, **more: Any) -> object:
 
 
 async def test_hello_from_assigned_node_gets_a_new_lease(environment: Environment) -> None:
-    cluster = Cluster(environment, "a")
+    cluster = ControllerHarness(environment, "a")
     async with cluster.run_controller():
         await in_flight(cluster, "a")
         assert await greeted(cluster, "a") == [StartTask]
 
 
 async def test_hello_from_unassigned_node_gets_a_cancel(environment: Environment) -> None:
-    cluster = Cluster(environment, "a", "b")
+    cluster = ControllerHarness(environment, "a", "b")
     async with cluster.run_controller():
         await in_flight(cluster, "a")
         cluster.connect("b")
@@ -280,7 +280,7 @@ async def test_hello_from_unassigned_node_gets_a_cancel(environment: Environment
 
 
 async def test_hello_after_abort_gets_a_cancel(environment: Environment) -> None:
-    cluster = Cluster(environment, "a")
+    cluster = ControllerHarness(environment, "a")
     async with cluster.run_controller():
         await in_flight(cluster, "a")
         cluster.edit("north", abort=True)
@@ -289,7 +289,7 @@ async def test_hello_after_abort_gets_a_cancel(environment: Environment) -> None
 
 
 async def test_hello_gets_no_lease_if_timeout_may_be_stored(environment: Environment) -> None:
-    cluster = Cluster(environment, "a")
+    cluster = ControllerHarness(environment, "a")
     async with cluster.run_controller():
         await in_flight(cluster, "a", timeout_seconds=30)
         cluster.intercept = lambda request: unreachable(request) if isinstance(request, PatchJobStatus) else None
@@ -298,7 +298,7 @@ async def test_hello_gets_no_lease_if_timeout_may_be_stored(environment: Environ
 
 
 async def test_progress_without_assignment_is_cancelled(environment: Environment) -> None:
-    cluster = Cluster(environment, "a")
+    cluster = ControllerHarness(environment, "a")
     async with cluster.run_controller():
         await in_flight(cluster, "a", timeout_seconds=30)
         await cluster.until(lambda: cluster.status().phase == "Failure", "it times out", limit=60)
@@ -315,10 +315,10 @@ async def test_progress_without_assignment_is_cancelled(environment: Environment
 async def test_disconnect_between_assignment_and_start(environment: Environment, policy: str) -> None:
     """The node is started if it reconnects in time. Otherwise `onOffline` applies at its deadline."""
     for back in (True, False):
-        cluster = Cluster(environment, "a")
+        cluster = ControllerHarness(environment, "a")
         cluster.connect("a")
 
-        def drops(request: object, cluster: Cluster = cluster) -> object:
+        def drops(request: object, cluster: ControllerHarness = cluster) -> object:
             if isinstance(request, PatchNode) and "a" in cluster.sessions and not cluster.is_cordoned("a"):
                 cluster.disconnect("a")
             return None
@@ -344,7 +344,7 @@ async def test_disconnect_between_assignment_and_start(environment: Environment,
 
 
 async def test_requeued_node_that_still_works_is_cancelled(environment: Environment) -> None:
-    cluster = Cluster(environment, "a")
+    cluster = ControllerHarness(environment, "a")
     async with cluster.run_controller():
         await in_flight(cluster, "a", timeout_seconds=30, on_offline="Wait")
         cluster.disconnect("a")
@@ -370,7 +370,7 @@ def legacy(action: str, code: str | None = None, ok: bool = True) -> TaskReport:
 
 
 async def test_edgecore_gets_one_start_and_nothing_else(environment: Environment) -> None:
-    cluster = Cluster(environment, "a")
+    cluster = ControllerHarness(environment, "a")
     cluster.connect("a", legacy=True)
     async with cluster.run_controller():
         cluster.apply("a", timeout_seconds=600)
@@ -389,7 +389,7 @@ async def test_edgecore_gets_one_start_and_nothing_else(environment: Environment
 
 
 async def test_edgecore_is_not_restarted_by_a_new_leader(environment: Environment) -> None:
-    cluster = Cluster(environment, "a", "b")
+    cluster = ControllerHarness(environment, "a", "b")
     cluster.connect("a", legacy=True)
     async with cluster.run_controller():
         cluster.apply("a", "b", timeout_seconds=600)
@@ -407,7 +407,7 @@ async def test_edgecore_is_not_restarted_by_a_new_leader(environment: Environmen
 
 
 async def test_missed_events_trigger_a_full_list(environment: Environment) -> None:
-    cluster = Cluster(environment, "a", "b")
+    cluster = ControllerHarness(environment, "a", "b")
     cluster.connect("a")
     async with cluster.run_controller():
         await cluster.advance(1)
@@ -423,7 +423,7 @@ async def test_missed_events_trigger_a_full_list(environment: Environment) -> No
 
 async def test_job_completes_with_a_small_inbox(environment: Environment) -> None:
     names = [f"n{number}" for number in range(30)]
-    cluster = Cluster(environment, *names)
+    cluster = ControllerHarness(environment, *names)
     cluster.connect(*names)
     async with cluster.run_controller(inbox=4):
         cluster.apply(*names, concurrency=30)
@@ -440,7 +440,7 @@ async def test_job_completes_with_a_small_inbox(environment: Environment) -> Non
 
 
 async def test_ack_names_the_message_it_answers(environment: Environment) -> None:
-    cluster = Cluster(environment, "a")
+    cluster = ControllerHarness(environment, "a")
     async with cluster.run_controller():
         await in_flight(cluster, "a")
         await cluster.deliver("a", success(**MINE), "message-17")

@@ -20,7 +20,7 @@ from beehive.messages.kubernetes import (
 )
 from beehive.messages.tasks import CancelTask, StartTask, TaskReport
 from tests.support.fakes.jobs import NEW, OLD, phases, rolled_back, success
-from tests.support.taskmanager.controller import Cluster, Write, unreachable
+from tests.support.taskmanager.controller import ControllerHarness, Write, unreachable
 
 pytestmark = pytest.mark.virtual_time
 MINE: dict[str, Any] = {"uid": "uid-of-north"}
@@ -30,7 +30,7 @@ NODES = ("a", "b", "c", "d")
 class Hosts:
     """Fake nodes that outlive the controller. Each runs an attempt once and reports it until acknowledged."""
 
-    def __init__(self, cluster: Cluster, fails: str = "") -> None:
+    def __init__(self, cluster: ControllerHarness, fails: str = "") -> None:
         self.cluster = cluster
         self.runs: list[str] = []
         """The upgrades that actually ran, as node#attempt."""
@@ -63,7 +63,7 @@ class Hosts:
             await asyncio.sleep(2)
 
 
-async def until_dead_or(cluster: Cluster, hosts: Hosts, holds: Callable[[], bool]) -> None:
+async def until_dead_or(cluster: ControllerHarness, hosts: Hosts, holds: Callable[[], bool]) -> None:
     """Run the hosts until the controller is killed or the condition holds."""
     running_hosts = asyncio.ensure_future(hosts.live())
     try:
@@ -72,7 +72,7 @@ async def until_dead_or(cluster: Cluster, hosts: Hosts, holds: Callable[[], bool
         running_hosts.cancel()
 
 
-def is_over(cluster: Cluster) -> bool:
+def is_over(cluster: ControllerHarness) -> bool:
     """Return whether the job has ended and no node still has the cordon annotation."""
     job = cluster.store.jobs.get("north")
     return (
@@ -82,9 +82,9 @@ def is_over(cluster: Cluster) -> bool:
     )
 
 
-async def played(environment: Environment, kill_at: int, when: str) -> tuple[Cluster, Hosts, int]:
+async def played(environment: Environment, kill_at: int, when: str) -> tuple[ControllerHarness, Hosts, int]:
     """Run a job of four nodes, kill the controller at write number `kill_at`, and let a second one finish."""
-    cluster = Cluster(environment, *NODES)
+    cluster = ControllerHarness(environment, *NODES)
     cluster.connect(*NODES)
     hosts = Hosts(cluster, fails="b")
     count = 0
@@ -110,7 +110,7 @@ async def played(environment: Environment, kill_at: int, when: str) -> tuple[Clu
     return cluster, hosts, count
 
 
-def must_be_right(cluster: Cluster, hosts: Hosts) -> None:
+def must_be_right(cluster: ControllerHarness, hosts: Hosts) -> None:
     assert phases(cluster.status()) == {
         "a": "Successful",
         "b": "Failure/RolledBack",
@@ -143,7 +143,7 @@ async def test_concurrency_limit_holds_across_kills(environment: Environment, wh
 
 async def test_next_leader_records_a_late_success(environment: Environment) -> None:
     """The history line is added once, and existing lines are not repeated."""
-    cluster = Cluster(environment, "a", "b")
+    cluster = ControllerHarness(environment, "a", "b")
     cluster.connect("a", "b")
     async with cluster.run_controller():
         cluster.apply("b", name="south")
@@ -165,7 +165,7 @@ async def test_next_leader_records_a_late_success(environment: Environment) -> N
 
 async def test_write_with_lost_response_is_not_duplicated(environment: Environment) -> None:
     """The write was stored, but the controller was told that the API server is unreachable."""
-    cluster = Cluster(environment, "a", "b")
+    cluster = ControllerHarness(environment, "a", "b")
     cluster.connect("a", "b")
     lost: list[PatchJobStatus] = []
 
@@ -186,7 +186,7 @@ async def test_write_with_lost_response_is_not_duplicated(environment: Environme
 
 
 async def test_reports_stored_by_an_unanswered_write_are_acked(environment: Environment) -> None:
-    cluster = Cluster(environment, "a")
+    cluster = ControllerHarness(environment, "a")
     cluster.connect("a")
     lost: list[PatchJobStatus] = []
 
@@ -210,7 +210,7 @@ async def test_reports_stored_by_an_unanswered_write_are_acked(environment: Envi
 
 
 async def test_stale_watch_event_is_ignored(environment: Environment) -> None:
-    cluster = Cluster(environment, "a", "b")
+    cluster = ControllerHarness(environment, "a", "b")
     cluster.connect("a", "b")
     async with cluster.run_controller():
         old = cluster.apply("a", "b")
@@ -223,7 +223,7 @@ async def test_stale_watch_event_is_ignored(environment: Environment) -> None:
 
 
 async def test_job_survives_a_five_minute_api_outage(environment: Environment) -> None:
-    cluster = Cluster(environment, *NODES)
+    cluster = ControllerHarness(environment, *NODES)
     cluster.connect(*NODES)
     hosts = Hosts(cluster)
     async with cluster.run_controller():
@@ -242,7 +242,7 @@ async def test_job_survives_a_five_minute_api_outage(environment: Environment) -
 
 
 async def test_writes_back_off_during_an_outage(environment: Environment) -> None:
-    cluster = Cluster(environment, "a")
+    cluster = ControllerHarness(environment, "a")
     cluster.connect("a")
     async with cluster.run_controller():
         cluster.apply("a")
@@ -259,7 +259,7 @@ async def test_writes_back_off_during_an_outage(environment: Environment) -> Non
 
 
 async def test_standby_does_nothing(environment: Environment) -> None:
-    cluster = Cluster(environment, "a")
+    cluster = ControllerHarness(environment, "a")
     cluster.connect("a")
     async with cluster.run_controller(leads=False):
         cluster.apply("a")
@@ -271,7 +271,7 @@ async def test_standby_does_nothing(environment: Environment) -> None:
 
 
 async def test_expired_lease_stops_all_activity(environment: Environment) -> None:
-    cluster = Cluster(environment, "a", "b")
+    cluster = ControllerHarness(environment, "a", "b")
     cluster.connect("a", "b")
     async with cluster.run_controller(leads=False):
         cluster.lead(15)
@@ -290,7 +290,7 @@ async def test_expired_lease_stops_all_activity(environment: Environment) -> Non
 
 
 async def test_lease_renewal_does_not_list_again(environment: Environment) -> None:
-    cluster = Cluster(environment, "a")
+    cluster = ControllerHarness(environment, "a")
     cluster.connect("a")
     async with cluster.run_controller(leads=False):
         for _ in range(20):
@@ -300,7 +300,7 @@ async def test_lease_renewal_does_not_list_again(environment: Environment) -> No
 
 
 async def test_write_from_an_earlier_term_is_abandoned(environment: Environment) -> None:
-    cluster = Cluster(environment, "a")
+    cluster = ControllerHarness(environment, "a")
     cluster.connect("a")
     gate = asyncio.Event()
 
@@ -323,7 +323,7 @@ async def test_write_from_an_earlier_term_is_abandoned(environment: Environment)
 
 
 async def test_failed_list_is_reported_and_retried(environment: Environment) -> None:
-    cluster = Cluster(environment, "a")
+    cluster = ControllerHarness(environment, "a")
     cluster.connect("a")
     async with cluster.run_controller(leads=False):
 
@@ -342,7 +342,7 @@ async def test_failed_list_is_reported_and_retried(environment: Environment) -> 
 
 
 async def test_report_before_the_first_list_is_not_acked(environment: Environment) -> None:
-    cluster = Cluster(environment, "a")
+    cluster = ControllerHarness(environment, "a")
     cluster.connect("a")
     async with cluster.run_controller():
         cluster.apply("a")
@@ -365,7 +365,7 @@ async def test_report_before_the_first_list_is_not_acked(environment: Environmen
 
 
 async def test_no_node_is_offline_before_the_hub_opens(environment: Environment) -> None:
-    cluster = Cluster(environment, "a")
+    cluster = ControllerHarness(environment, "a")
     cluster.open_since = 0.0
     async with cluster.run_controller():
         cluster.apply("a")
@@ -377,7 +377,7 @@ async def test_no_node_is_offline_before_the_hub_opens(environment: Environment)
 
 
 async def test_disconnected_node_is_skipped_after_offline_after(environment: Environment) -> None:
-    cluster = Cluster(environment, "a")
+    cluster = ControllerHarness(environment, "a")
     cluster.open_since = environment.now()
     async with cluster.run_controller():
         cluster.apply("a")
@@ -388,7 +388,7 @@ async def test_disconnected_node_is_skipped_after_offline_after(environment: Env
 
 
 async def test_no_node_is_skipped_while_the_fleet_returns(environment: Environment) -> None:
-    cluster = Cluster(environment, "a")
+    cluster = ControllerHarness(environment, "a")
     cluster.open_since = environment.now()
     async with cluster.run_controller():
         cluster.apply("a")
@@ -400,7 +400,7 @@ async def test_no_node_is_skipped_while_the_fleet_returns(environment: Environme
 
 
 async def test_nodes_that_a_full_hub_refuses_are_neither_skipped_nor_failed(environment: Environment) -> None:
-    cluster = Cluster(environment, "a", "b", "away")
+    cluster = ControllerHarness(environment, "a", "b", "away")
     cluster.open_since = environment.now()
     cluster.connect("a")
     async with cluster.run_controller():
@@ -419,7 +419,7 @@ async def test_nodes_that_a_full_hub_refuses_are_neither_skipped_nor_failed(envi
 async def test_nodes_that_queue_behind_many_refused_ones_are_neither_skipped_nor_failed(environment) -> None:
     """Each refusal takes a handshake, so most nodes of a lost hub go unnamed for longer than `offlineAfter`."""
     others = [f"other-{number}" for number in range(400)]
-    cluster = Cluster(environment, "a", "b", "silent", "away", *others)
+    cluster = ControllerHarness(environment, "a", "b", "silent", "away", *others)
     cluster.open_since = environment.now()
     cluster.connect("a", "silent")
     waiting = {"a": "InProgress", "b": "Pending", "silent": "Unknown/TimedOut", "away": "Pending"}
@@ -452,7 +452,7 @@ async def test_nodes_that_queue_behind_many_refused_ones_are_neither_skipped_nor
 
 async def test_refused_nodes_that_stopped_trying_do_not_keep_an_offline_node_waiting(environment) -> None:
     others = [f"other-{number}" for number in range(200)]
-    cluster = Cluster(environment, "away", "refused", *others)
+    cluster = ControllerHarness(environment, "away", "refused", *others)
     cluster.open_since = environment.now()
     async with cluster.run_controller():
         cluster.peers.publish(NodesRefused(nodes=("refused", *others)))
@@ -465,7 +465,7 @@ async def test_refused_nodes_that_stopped_trying_do_not_keep_an_offline_node_wai
 
 async def test_new_leader_repeats_the_recent_warnings_under_their_ids(environment: Environment) -> None:
     """The former leader may have died between the status write and the Events."""
-    cluster = Cluster(environment, "a")
+    cluster = ControllerHarness(environment, "a")
     cluster.connect("a")
 
     def warnings() -> set[RecordEvent]:
@@ -486,7 +486,7 @@ async def test_new_leader_repeats_the_recent_warnings_under_their_ids(environmen
 
 
 async def test_nodes_of_an_unreachable_hub_are_neither_skipped_nor_failed(environment: Environment) -> None:
-    cluster = Cluster(environment, "a", "b")
+    cluster = ControllerHarness(environment, "a", "b")
     cluster.connect("a", "b")
     async with cluster.run_controller():
         cluster.apply("a", "b", timeout_seconds=60)
@@ -503,7 +503,7 @@ async def test_nodes_of_an_unreachable_hub_are_neither_skipped_nor_failed(enviro
 
 async def test_takeover_from_a_stale_list_starts_no_extra_node(environment: Environment) -> None:
     """The list is older than the stored job, so the first write conflicts and the stored job takes over."""
-    cluster = Cluster(environment, "a", "b")
+    cluster = ControllerHarness(environment, "a", "b")
     cluster.connect("a", "b")
     old: list[Jobs] = []
 
@@ -525,7 +525,7 @@ async def test_takeover_from_a_stale_list_starts_no_extra_node(environment: Envi
 
 
 async def test_unresponsive_hub_does_not_block_the_controller(environment: Environment) -> None:
-    cluster = Cluster(environment, "a")
+    cluster = ControllerHarness(environment, "a")
     cluster.open_since = 0.0
     cluster.connect("a")
     async with cluster.run_controller():

@@ -7,14 +7,14 @@ from beehive.api.nodeupgradejob import LabelSelector, NodeUpgradeJobSpec, Select
 from beehive.api.warnings import selector_warnings
 from beehive_cli.console.job.explain import reasons
 from tests.support.fakes.jobs import phases
-from tests.support.taskmanager.controller import Cluster
+from tests.support.taskmanager.controller import ControllerHarness
 
 pytestmark = pytest.mark.virtual_time
 NO_TIER = LabelSelector(match_expressions=(SelectorRequirement(key="tier", operator="DoesNotExist"),))
 
 
 async def test_other_nodes_are_not_part_of_the_job(environment):
-    cluster = Cluster(environment, "control-plane", "edge-a", "edge-b")
+    cluster = ControllerHarness(environment, "control-plane", "edge-a", "edge-b")
     cluster.connect("edge-a", "edge-b")
     async with cluster.run_controller():
         cluster.change_node("control-plane", labels={})
@@ -28,7 +28,7 @@ async def test_other_nodes_are_not_part_of_the_job(environment):
 
 @pytest.mark.parametrize("labels", [{EDGE_LABEL: "", "tier": "critical"}, {}], ids=["other-label", "no-edge-label"])
 async def test_waiting_node_opts_out_by_label_and_returns_with_a_retry(environment, labels):
-    cluster = Cluster(environment, "edge-a")
+    cluster = ControllerHarness(environment, "edge-a")
     async with cluster.run_controller():
         cluster.apply(label_selector=NO_TIER, on_offline="Wait", failure_tolerate="0")
         await cluster.advance(60)

@@ -8,7 +8,7 @@ import pytest
 from beehive.environment import Environment
 from beehive.messages.kubernetes import Conflict, PatchJobStatus
 from tests.support.fakes.jobs import phases, rolled_back, success
-from tests.support.taskmanager.controller import Cluster
+from tests.support.taskmanager.controller import ControllerHarness
 
 pytestmark = pytest.mark.virtual_time
 MINE: dict[str, Any] = {"uid": "uid-of-north"}
@@ -17,7 +17,7 @@ MINE: dict[str, Any] = {"uid": "uid-of-north"}
 class Person:
     """A write hook that edits the job just before the status write with this number, causing a conflict."""
 
-    def __init__(self, cluster: Cluster, moment: int, event_delay: float, **changes: Any) -> None:
+    def __init__(self, cluster: ControllerHarness, moment: int, event_delay: float, **changes: Any) -> None:
         self.cluster, self.moment, self.event_delay, self.changes = cluster, moment, event_delay, changes
         self.writes = 0
         self.answer: object = None
@@ -37,7 +37,7 @@ class Person:
 class Nodes:
     """Fake nodes that each send one final report once started. `b` reports a rollback."""
 
-    def __init__(self, cluster: Cluster) -> None:
+    def __init__(self, cluster: ControllerHarness) -> None:
         self.cluster = cluster
         self.spoke: set[str] = set()
 
@@ -50,7 +50,7 @@ class Nodes:
 
 async def played(environment: Environment, moment: int, event_delay: float, **changes: Any) -> Person:
     """Run the whole job with an edit before write number `moment`. A suspended job is resumed after 30 s."""
-    cluster = Cluster(environment, "a", "b", "c")
+    cluster = ControllerHarness(environment, "a", "b", "c")
     cluster.connect("a", "b", "c")
     person, nodes = Person(cluster, moment, event_delay, **changes), Nodes(cluster)
     cluster.intercept = person
@@ -88,7 +88,7 @@ async def test_edit_before_each_status_write(
 
 async def test_conflict_already_seen_by_watch_needs_no_backoff(environment: Environment) -> None:
     """The first writes each conflict with an edit. The current job is known each time, so no backoff is needed."""
-    cluster = Cluster(environment, "a")
+    cluster = ControllerHarness(environment, "a")
     cluster.connect("a")
     edits = itertools.count(1)
 

@@ -19,7 +19,7 @@ from beehive.messages.kubernetes import (
 )
 from modules.taskmanager.cloud.requests import LookedUp, NodeWritten, StatusWritten
 from tests.support.fakes.jobs import success
-from tests.support.taskmanager.controller import Cluster
+from tests.support.taskmanager.controller import ControllerHarness
 
 pytestmark = pytest.mark.virtual_time
 MINE: dict[str, Any] = {"uid": "uid-of-north"}
@@ -27,7 +27,7 @@ MINE: dict[str, Any] = {"uid": "uid-of-north"}
 
 async def test_responses_from_an_earlier_term_are_ignored(environment: Environment) -> None:
     """The responses were still in the inbox when the next term began and listed everything again."""
-    cluster = Cluster(environment, "a")
+    cluster = ControllerHarness(environment, "a")
     cluster.connect("a")
     async with cluster.run_controller():
         cluster.apply("a", timeout_seconds=3600)
@@ -47,7 +47,7 @@ async def test_responses_from_an_earlier_term_are_ignored(environment: Environme
 
 
 async def test_older_object_from_the_watch_causes_no_write(environment: Environment) -> None:
-    cluster = Cluster(environment, "a")
+    cluster = ControllerHarness(environment, "a")
     cluster.connect("a")
     seen: list[NodeUpgradeJob] = []
     async with cluster.run_controller():
@@ -65,7 +65,7 @@ async def test_older_object_from_the_watch_causes_no_write(environment: Environm
 
 async def test_node_conflict_without_a_change_backs_off(environment: Environment) -> None:
     """The API server reports a conflict, but returns the same version that the patch was computed from."""
-    cluster = Cluster(environment, "a")
+    cluster = ControllerHarness(environment, "a")
     cluster.connect("a")
     tries: list[float] = []
 
@@ -86,7 +86,7 @@ async def test_node_conflict_without_a_change_backs_off(environment: Environment
 
 
 async def test_one_patch_at_a_time_per_node(environment: Environment) -> None:
-    cluster = Cluster(environment, "a")
+    cluster = ControllerHarness(environment, "a")
     cluster.connect("a")
 
     async def slowly(request: PatchNode) -> object:

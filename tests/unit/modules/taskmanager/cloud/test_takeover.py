@@ -9,15 +9,15 @@ from beehive.api.nodeupgradejob import JobStatus, NodeUpgradeJobSpec
 from beehive.environment import Environment
 from beehive.messages.kubernetes import PatchNode
 from tests.support.fakes.jobs import phases, success
-from tests.support.taskmanager.controller import Cluster
+from tests.support.taskmanager.controller import ControllerHarness
 from tests.vectors import vector
 
 pytestmark = pytest.mark.virtual_time
 
 
-async def left(environment: Environment, **more: Any) -> Cluster:
+async def left(environment: Environment, **more: Any) -> ControllerHarness:
     """Build a cluster with a job left by KubeEdge, in which edge-a is InProgress and edge-b has failed."""
-    cluster = Cluster(environment, "edge-a", "edge-b")
+    cluster = ControllerHarness(environment, "edge-a", "edge-b")
     async with cluster.run_controller(leads=False):
         job = cluster.apply("edge-a", "edge-b", version="v1.23.1", failure_tolerate="0.5", timeout_seconds=600, **more)
         status = msgspec.convert(vector("cr_v1alpha2_nodeupgradejob_in_progress")["status"], JobStatus)
@@ -44,7 +44,7 @@ async def test_adopted_node_is_started_once_with_an_attempt(environment: Environ
 
 async def test_edgecore_assigned_during_our_term_is_not_restarted(environment: Environment) -> None:
     """KubeEdge's controller was stopped a moment too late, so its assignment appears while Beehive leads."""
-    cluster = Cluster(environment, "edge-a", "edge-b")
+    cluster = ControllerHarness(environment, "edge-a", "edge-b")
     cluster.connect("edge-a", legacy=True)
     async with cluster.run_controller():
         await cluster.advance(5)

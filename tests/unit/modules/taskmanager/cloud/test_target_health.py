@@ -16,15 +16,15 @@ from beehive_cli.console.node.summary import summary
 from beehive_cli.console.output import table
 from modules.informer.node_metrics import health_states
 from tests.support.fakes.jobs import NEW, START, a_job, a_node, fleet, phases, result, rolled_back, success
-from tests.support.health import CHANGING, CRASHED, DEGRADED, EXIT, WELL, inventory
-from tests.support.taskmanager.controller import Cluster
+from tests.support.samples.health import CHANGING, CRASHED, DEGRADED, EXIT, WELL, inventory
+from tests.support.taskmanager.controller import ControllerHarness
 from tests.support.taskmanager.planning import settled
 
 pytestmark = pytest.mark.virtual_time
 UID = "uid-of-north"
 
 
-class Site(Cluster):
+class HealthHarness(ControllerHarness):
     async def report(self, health, node="a"):
         epoch = self.sessions[node].epoch
         self.peers.publish(InventoryReported(node=node, epoch=epoch, inventory=inventory(health)))
@@ -41,7 +41,7 @@ class Site(Cluster):
 
 @asynccontextmanager
 async def changing(environment, **spec):
-    site = Site(environment, "a", "b")
+    site = HealthHarness(environment, "a", "b")
     site.connect("a", "b", features=FEATURES)
     async with site.run_controller():
         site.apply("a", "b", failure_tolerate="1", **spec)

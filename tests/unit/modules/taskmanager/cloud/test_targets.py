@@ -13,7 +13,7 @@ from beehive.messages.tasks import FEATURES, VERSIONS_FEATURE
 from beehive_cli.console.job.plan import lines, preview
 from beehive_cli.console.job.plan_etcd import with_verdict
 from tests.support.fakes.jobs import NEW, OLD, START, a_job, a_node, fleet, phases, success
-from tests.support.taskmanager.controller import Cluster
+from tests.support.taskmanager.controller import ControllerHarness
 from tests.support.taskmanager.planning import begun
 
 AGENT = TargetInfo(name="beehive", version="v0.1.0", agent=True)
@@ -110,7 +110,7 @@ def test_quorum_does_not_hold_back_the_agents_own_upgrade(target, phase):
 @pytest.mark.virtual_time
 @pytest.mark.parametrize("role", [{}, {ETCD_LABEL: "true"}], ids=["edge", "unobserved etcd"])
 async def test_agent_is_upgraded_without_a_cordon_and_has_its_own_history(environment, role):
-    cluster = Cluster(environment, "a")
+    cluster = ControllerHarness(environment, "a")
     cluster.connect("a", features=FEATURES)
     async with cluster.run_controller():
         cluster.peers.answer(CheckDrainAccess, lambda _: None)

@@ -2,13 +2,13 @@
 
 import pytest
 
-from tests.support.taskmanager.controller import Cluster
+from tests.support.taskmanager.controller import ControllerHarness
 
 pytestmark = pytest.mark.virtual_time
 
 
 async def test_job_expires_across_a_leader_change(environment):
-    cluster = Cluster(environment)
+    cluster = ControllerHarness(environment)
     async with cluster.run_controller():
         cluster.apply("missing", ttl_seconds_after_finished=600)
         cluster.apply("missing", name="kept")
@@ -21,7 +21,7 @@ async def test_job_expires_across_a_leader_change(environment):
 
 
 async def test_retry_restarts_the_ttl(environment):
-    cluster = Cluster(environment)
+    cluster = ControllerHarness(environment)
     async with cluster.run_controller():
         cluster.apply("missing", ttl_seconds_after_finished=600)
         await cluster.advance(500)
@@ -33,7 +33,7 @@ async def test_retry_restarts_the_ttl(environment):
 
 
 async def test_open_job_does_not_expire(environment):
-    cluster = Cluster(environment, "edge-a")
+    cluster = ControllerHarness(environment, "edge-a")
     async with cluster.run_controller():
         cluster.apply("edge-a", on_offline="Wait", ttl_seconds_after_finished=0)
         await cluster.advance(1000)

@@ -18,7 +18,7 @@ from beehive.messages.kubernetes import (
 from beehive.messages.tasks import FEATURES, RollBackTask, StartTask
 from modules.taskmanager.cloud.features.verification.verifier import ROLLBACK_RESEND_SECONDS
 from tests.support.fakes.jobs import NEW, OLD, a_report, phases, result, rolled_back, success
-from tests.support.taskmanager.controller import Cluster, unreachable
+from tests.support.taskmanager.controller import ControllerHarness, unreachable
 
 pytestmark = pytest.mark.virtual_time
 UID = "uid-of-north"
@@ -28,7 +28,7 @@ TIMEOUT = 30
 @pytest.fixture
 async def cluster(environment):
     """Two connected nodes with current agents. A kubelet maintains each Node."""
-    made = Cluster(environment, "a", "b")
+    made = ControllerHarness(environment, "a", "b")
     made.store.leases = {"a", "b"}
     made.connect("a", "b", features=FEATURES)
     return made
@@ -73,7 +73,7 @@ async def request_rollback(cluster):
 
 async def test_healthy_node_needs_no_more_requests_than_without_verification(environment):
     async def requests(mode):
-        cluster = Cluster(environment, "a", "b")
+        cluster = ControllerHarness(environment, "a", "b")
         cluster.connect("a", "b", features=FEATURES)
         async with started(cluster, {"node": mode}):
             cluster.report_node("a", NEW)
@@ -413,7 +413,7 @@ async def test_running_rollback_is_not_sent_again_to_an_old_agent(cluster):
 
 
 async def test_lease_is_looked_up_late_once_the_nodes_of_a_job_show_their_versions(environment):
-    cluster = Cluster(environment, "a", "b", "c")
+    cluster = ControllerHarness(environment, "a", "b", "c")
     cluster.connect("a", "b", "c")
     async with cluster.run_controller():
         cluster.apply("a", "b", "c", concurrency=3)

@@ -18,8 +18,8 @@ from modules.clients.expressions.evaluation import Objection
 from modules.taskmanager.cloud.features.wait_for import check
 from modules.taskmanager.cloud.features.wait_for.rules import WorkloadAnswer
 from tests.support.fakes.jobs import START, a_job, a_node, a_report, phases, success
-from tests.support.health import CRASHED, inventory
-from tests.support.taskmanager.controller import Cluster
+from tests.support.samples.health import CRASHED, inventory
+from tests.support.taskmanager.controller import ControllerHarness
 from tests.support.taskmanager.planning import planned, settled, written
 
 ALERTS = WaitCondition(name="alerts", query="ALERTS")
@@ -175,7 +175,7 @@ def evaluated_here(monkeypatch):
 @pytest.mark.virtual_time
 async def test_nodes_wait_uncordoned_and_share_one_query(environment):
     names = [f"edge-{number}" for number in range(30)]
-    cluster = Cluster(environment, *names)
+    cluster = ControllerHarness(environment, *names)
     answers = [QueryResult('ALERTS{alertname="Backup"}')]
     queries = []
     async with cluster.run_controller():
@@ -198,7 +198,7 @@ async def test_nodes_wait_uncordoned_and_share_one_query(environment):
 @pytest.mark.usefixtures("evaluated_here")
 async def test_nodes_that_are_held_up_do_not_hide_one_that_may_start(environment):
     names = [f"edge-{number:02}" for number in range(45)]
-    cluster = Cluster(environment, *names)
+    cluster = ControllerHarness(environment, *names)
     async with cluster.run_controller():
         cluster.peers.answer(ListObjects, lambda _: Objects(tuple(pod(name, name) for name in names[:-1])))
         cluster.connect(*names)
@@ -219,7 +219,7 @@ async def test_nodes_that_are_held_up_do_not_hide_one_that_may_start(environment
     ],
 )
 async def test_entry_without_objects(environment, listed, allow_empty, waiting):
-    cluster = Cluster(environment, "a")
+    cluster = ControllerHarness(environment, "a")
     async with cluster.run_controller():
         cluster.peers.answer(ListObjects, lambda _: listed)
         cluster.connect("a")
@@ -236,7 +236,7 @@ async def test_entry_without_objects(environment, listed, allow_empty, waiting):
     [(success, ALERTS, 900), (a_report, ALERTS, 300 + 900), (None, ALERTS, 900), (a_report, query("backup"), 0)],
 )
 async def test_node_of_a_deleted_job_still_counts(environment, is_created_later, report, gate, seconds):
-    cluster = Cluster(environment, "a", "b")
+    cluster = ControllerHarness(environment, "a", "b")
     async with cluster.run_controller():
         cluster.peers.answer(RunQuery, lambda _: QueryResult(None))
         cluster.connect("a", "b")
@@ -260,7 +260,7 @@ async def test_node_of_a_deleted_job_still_counts(environment, is_created_later,
 @pytest.mark.parametrize("has_leader", [False, True])
 @pytest.mark.parametrize(("gates", "seconds"), [((ALERTS,), 300 + 900), (None, 0)])
 async def test_node_of_a_deleted_job_counts_for_the_next_leader(environment, has_leader, gates, seconds):
-    cluster = Cluster(environment, "a", "b")
+    cluster = ControllerHarness(environment, "a", "b")
     async with cluster.run_controller():
         cluster.peers.answer(RunQuery, lambda _: QueryResult(None))
         cluster.connect("a", "b")

@@ -7,7 +7,7 @@ import pytest
 from beehive.api.nodeupgradejob import NodeUpgradeJobSpec, Window
 from beehive.environment import rfc3339
 from tests.support.fakes.jobs import NEW, OLD, phases
-from tests.support.fakes.simulation import Simulation
+from tests.support.fakes.simulation import JobSimulation
 
 pytestmark = pytest.mark.virtual_time
 FIRST, SECOND = 600, 1800
@@ -18,7 +18,7 @@ class Night:
     """A job for one node whose windows open after `FIRST` and `SECOND` seconds. Its timeout is far shorter."""
 
     def __init__(self, environment, directory):
-        self.system = Simulation(environment, directory)
+        self.system = JobSimulation(environment, directory)
         self.now = environment.now
         self.began = self.now() // 60 * 60
         self.system.add_host("a", OLD)

@@ -23,7 +23,7 @@ from modules.taskmanager.cloud.yielder import LeadershipLostError, Yielder
 from tests.support.fakes.edges import names
 from tests.support.fakes.jobs import a_report, rolled_back, success
 from tests.support.fakes.virtual_time import VirtualLoop
-from tests.support.taskmanager.controller import CONFIG, Cluster
+from tests.support.taskmanager.controller import CONFIG, ControllerHarness
 
 pytestmark = pytest.mark.virtual_time
 NODES = names(600)
@@ -31,7 +31,7 @@ LONG: dict[str, Any] = {"concurrency": 600, "failure_tolerate": "100%", "timeout
 MINE: dict[str, Any] = {"uid": "uid-of-north"}
 
 
-async def stopped_until_granted_anew(cluster: Cluster, begun: Callable[[], object]) -> None:
+async def stopped_until_granted_anew(cluster: ControllerHarness, begun: Callable[[], object]) -> None:
     """Freeze the process for a minute, as SIGSTOP would, at its first yield after `begun` becomes true.
 
     Meanwhile the lease expires and the job is aborted. Afterwards this process acquires the lease again.
@@ -51,7 +51,7 @@ async def stopped_until_granted_anew(cluster: Cluster, begun: Callable[[], objec
 
 
 async def test_lease_loss_stops_dispatching(environment: Environment) -> None:
-    cluster = Cluster(environment, *NODES)
+    cluster = ControllerHarness(environment, *NODES)
     cluster.connect(*NODES)
     async with cluster.run_controller(inbox=10_000):
         cluster.apply(*NODES, **LONG)
@@ -67,7 +67,7 @@ async def test_lease_loss_stops_dispatching(environment: Environment) -> None:
 
 async def test_lease_loss_stops_renewing_node_leases(environment: Environment) -> None:
     """An acknowledgement renews the node's lease, which lets it begin the upgrade without asking."""
-    cluster = Cluster(environment, *NODES)
+    cluster = ControllerHarness(environment, *NODES)
     cluster.connect(*NODES)
     turns: list[asyncio.Task[None]] = []
 
@@ -90,7 +90,7 @@ async def test_lease_loss_stops_renewing_node_leases(environment: Environment) -
 
 
 async def test_lease_loss_discards_the_planned_write(environment: Environment, monkeypatch: pytest.MonkeyPatch) -> None:
-    cluster = Cluster(environment, "a")
+    cluster = ControllerHarness(environment, "a")
     cluster.connect("a")
     turns: list[asyncio.Task[None]] = []
     plain = Reconciler._plan
@@ -150,7 +150,7 @@ async def test_controller_yields_between_merging_and_planning(
 
         monkeypatch.setattr(rule, call)
 
-    cluster = Cluster(environment, *NODES)
+    cluster = ControllerHarness(environment, *NODES)
     cluster.connect(*NODES)
     async with cluster.run_controller(inbox=10_000):
         cluster.apply(*NODES, **LONG)

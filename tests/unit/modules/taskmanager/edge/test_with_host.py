@@ -35,8 +35,9 @@ from modules.taskmanager.config import EdgeConfig
 from modules.taskmanager.edge.module import EdgeTaskManager
 from modules.upgrader.host import process_supervisor
 from modules.upgrader.module import Upgrader
-from tests.support.fakes.edge_host import IMAGE, NEW, OLD, EdgeHost, program, until
+from tests.support.fakes.edge_host import IMAGE, NEW, OLD, EdgeHost, program
 from tests.support.fakes.simulation import SimulatedProcess
+from tests.support.tools.waiting import wait_until
 
 UID = "6b1f2c34-0000-4000-8000-000000000000"
 CRASHING = program(NEW, suits="9")
@@ -173,7 +174,7 @@ async def test_soak_is_repeated_when_agent_and_keadm_are_killed(host: EdgeHost) 
     async with agent(host) as (cloud, _):
         await cloud.send(order())
         await cloud.until(action="Upgrade")
-        await anyio.to_thread.run_sync(until, lambda: host.starts() == [OLD, NEW], "the new version's start", 30)
+        await anyio.to_thread.run_sync(wait_until, lambda: host.starts() == [OLD, NEW], "the new version's start", 30)
         await anyio.to_thread.run_sync(kill_tool_and_keeper, host)
     async with agent(host) as (cloud, _):
         await cloud.until(action="Upgrade", reason="was interrupted once")
@@ -190,7 +191,7 @@ def kill_tool_and_keeper(host: EdgeHost) -> None:
     keeper_of_it = int(Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[1])
     for one in (keeper_of_it, pid):
         os.kill(one, signal.SIGKILL)
-    until(lambda: process_supervisor.start_ticks(pid) == 0, "its end")
+    wait_until(lambda: process_supervisor.start_ticks(pid) == 0, "its end")
 
 
 async def test_attempt_cancelled_during_confirmation_can_restart(

@@ -18,9 +18,10 @@ from modules.upgrader.agent.health import HealthMonitor
 from modules.upgrader.attempt.hosts import Hosts
 from modules.upgrader.config import Probe, Probing
 from modules.upgrader.module import Upgrader
-from tests.support.fakes.edge_host import OLD, SCRIPT, until
+from tests.support.fakes.edge_host import OLD, SCRIPT
 from tests.support.fakes.peers import alone
-from tests.support.health import inventory
+from tests.support.samples.health import inventory
+from tests.support.tools.waiting import wait_until
 from tests.support.upgrader.driver import done, upgrader
 
 
@@ -51,7 +52,7 @@ class Watched:
     def crash(self):
         pid = self.host.status().pid
         os.killpg(pid, signal.SIGKILL)
-        until(lambda: self.host.status().pid != pid, "the exit", 60)
+        wait_until(lambda: self.host.status().pid != pid, "the exit", 60)
 
     def files(self, pattern="*"):
         return {path: path.stat().st_ctime_ns for path in self.edge.root.rglob(pattern)}
@@ -90,7 +91,7 @@ def test_crash_between_two_observations_is_noticed_but_a_restart_is_none(one):
     one.host.services.start(replace(one.host.service, restarts=1))
     assert (one.look(2).state, one.look().failure) == ("Healthy", "")
     one.crash()
-    until(lambda: one.host.age(one.host.status()) > 0.3, "the restart", 60)
+    wait_until(lambda: one.host.age(one.host.status()) > 0.3, "the restart", 60)
     assert one.look().failure == "exited, and was restarted"
 
 

@@ -6,7 +6,7 @@ import signal
 import pytest
 
 from modules.upgrader.host.services.run_ends import read_ends
-from tests.support.ordinary_life import ALWAYS, CASES
+from tests.support.upgrader.ordinary_life import ALWAYS, CASES
 from tests.support.year.machine import Machine
 
 

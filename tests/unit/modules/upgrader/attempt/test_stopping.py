@@ -15,8 +15,9 @@ from modules.upgrader.attempt.stopping import remarks_on_processes
 from modules.upgrader.host.host import Host
 from modules.upgrader.keadm.attempts import run_attempt
 from modules.upgrader.versions import planning
-from tests.support.fakes.edge_host import NEW, OLD, SCRIPT, program, until
+from tests.support.fakes.edge_host import NEW, OLD, SCRIPT, program
 from tests.support.fakes.peers import alone
+from tests.support.tools.waiting import wait_until
 from tests.support.upgrader.driver import done, upgrader
 
 OWN = replace(SCRIPT, service="broker", executable="/opt/broker")
@@ -72,20 +73,20 @@ def run(host, plan):
 
 def pid_of(host, name):
     path = host.layout.database.with_name(name)
-    until(lambda: path.exists() and path.read_text(), "the worker")
+    wait_until(lambda: path.exists() and path.read_text(), "the worker")
     return int(path.read_text())
 
 
 def test_healthy_version_may_take_longer_than_the_stop_timeout(make):
     host = make(slow_stop(0.8))
-    until(host.layout.database.with_name("up").exists, "its signal handler")
+    wait_until(host.layout.database.with_name("up").exists, "its signal handler")
     result, remarks = upgrade(host)
     assert (result.step, remarks, host.layout.database.read_text()) == ("Upgrade", [], "saved\n")
 
 
 def test_healthy_version_is_killed_at_the_timeout_of_the_job(make):
     host = make(slow_stop(60))
-    until(host.layout.database.with_name("up").exists, "its signal handler")
+    wait_until(host.layout.database.with_name("up").exists, "its signal handler")
     result, remarks = upgrade(host, timeout=0.6)
     assert result.step == "Upgrade"
     assert remarks == ["killed before it had stopped: broker after 0.6 s (the job's timeoutSeconds)"]

@@ -19,9 +19,10 @@ from modules.upgrader.attempt.request import AttemptRequest, write_request
 from modules.upgrader.host.names import attempt_key, unit_key
 from modules.upgrader.keadm import main
 from modules.upgrader.keadm.recovery import at_boot
-from tests.support.fakes.edge_host import NEW, OLD, EdgeHost, until
+from tests.support.fakes.edge_host import NEW, OLD, EdgeHost
 from tests.support.fakes.memory_host import MemoryHost
 from tests.support.hub.loopback import TASK, UID, hub
+from tests.support.tools.waiting import wait_until
 from tests.support.upgrader.cloud_report import GOOD, ORDER, joined, write_upgrade_request
 from tests.support.upgrader.recovery import given_up
 from tests.support.upgrader.recovery import run as run_recovery
@@ -104,8 +105,8 @@ def test_recovery_rollback_is_posted_without_a_reboot(
     (host.layout.identity / "identity.json").write_text("{}")
     unit, services = host.host.tool_unit(plan.uid, plan.attempt), host.host.services
     assert run_recovery(host) == 0
-    until(lambda: "Rolled back; edgecore" in "\n".join(services.log_tail(unit, 9)), "the tool says it", 30)
-    until(lambda: not services.status(unit).active, "the tool ends", 30)
+    wait_until(lambda: "Rolled back; edgecore" in "\n".join(services.log_tail(unit, 9)), "the tool says it", 30)
+    wait_until(lambda: not services.status(unit).active, "the tool ends", 30)
     first = services.status(unit).run
     assert first
     assert run_recovery(host) == 0
@@ -156,7 +157,7 @@ def record_of(host: EdgeHost) -> Record | None:
 
 
 def wait_for(condition: Callable[[], bool]) -> None:
-    until(condition, "the verdict", 30)
+    wait_until(condition, "the verdict", 30)
 
 
 def of_cloudcore():

@@ -14,8 +14,9 @@ from modules.clients.file_digests import digest_of
 from modules.upgrader.attempt.record import load_record, open_records
 from modules.upgrader.attempt.request import AttemptRequest, settings_of, write_request
 from modules.upgrader.keadm import main
-from tests.support.fakes.edge_host import NEW, OLD, EdgeHost, program, until
+from tests.support.fakes.edge_host import NEW, OLD, EdgeHost, program
 from tests.support.fakes.killed_keadm import run
+from tests.support.tools.waiting import wait_until
 
 GOOD, CRASHING = program(NEW), program(NEW, suits="9")
 UID = "6b1f2c34-0000-4000-8000-000000000000"
@@ -124,10 +125,10 @@ def test_supervisor_restarts_a_killed_keadm(edge: Make) -> None:
     request = request_of(host, GOOD)
     unit = host.host.tool_unit(UID, 0)
     host.host.services.start(unit)
-    until(lambda: host.starts() == [OLD, NEW], "the start of the new version")
+    wait_until(lambda: host.starts() == [OLD, NEW], "the start of the new version")
     os.kill(host.host.services.status(unit).pid, 9)
-    until(host.layout.report.exists, "the report", 30)
-    until(lambda: not host.host.services.status(unit).active, "the end of the tool")
+    wait_until(host.layout.report.exists, "the report", 30)
+    wait_until(lambda: not host.host.services.status(unit).active, "the end of the tool")
     assert request.exists()
     assert host.starts() == [OLD, NEW]
     assert host.host.services.status(unit).restarts == 1

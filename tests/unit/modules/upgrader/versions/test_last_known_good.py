@@ -25,9 +25,10 @@ from modules.upgrader.host.layout import MANIFEST
 from modules.upgrader.keadm.attempts import run_attempt, run_request
 from modules.upgrader.versions import planning
 from modules.upgrader.versions.workflow import VersionFallbacks
-from tests.support.fakes.edge_host import NEW, OLD, SCRIPT, program, until
+from tests.support.fakes.edge_host import NEW, OLD, SCRIPT, program
 from tests.support.fakes.memory_host import FILE, Killed, MemoryHost
 from tests.support.fakes.peers import alone
+from tests.support.tools.waiting import wait_until
 from tests.support.upgrader.driver import UID, done, run_step, upgrader
 
 OLDER = "v1.21.0"
@@ -244,7 +245,7 @@ async def test_host_that_lost_its_journal_and_records_returns_to_the_old_version
             assert (await done(peers, step)).ok
         await peers.send(run_step("Upgrade"))
         record = lambda: inspection.record_of(host.host, UID, 0)  # noqa: E731
-        await anyio.to_thread.run_sync(until, lambda: record() and record().phase is Phase.VERIFY, "the soak", 60)
+        await anyio.to_thread.run_sync(wait_until, lambda: record() and record().phase is Phase.VERIFY, "the soak", 60)
     unit = host.host.tool_unit(UID, 0)
     os.kill(host.host.services.status(unit).pid, signal.SIGSTOP)
     host.host.services.stop(unit)
@@ -253,7 +254,7 @@ async def test_host_that_lost_its_journal_and_records_returns_to_the_old_version
     if crashes:
         host.layout.database.with_name("die").touch()
         await anyio.to_thread.run_sync(
-            until, lambda: not host.host.services.status(host.host.service).active, "its end"
+            wait_until, lambda: not host.host.services.status(host.host.service).active, "its end"
         )
     async with alone(upgrader(host, soak=Duration(1))) as peers:
         for step in ("Check", "BackUp"):

@@ -25,9 +25,10 @@ from modules.upgrader.kinds.table import workflow_of
 from modules.upgrader.staging import stager
 from modules.upgrader.versions.planning import is_complete
 from modules.upgrader.versions.providers import argv_of
-from tests.support.fakes.edge_host import IMAGE, NEW, OLD, EdgeHost, program, until
+from tests.support.fakes.edge_host import IMAGE, NEW, OLD, EdgeHost, program
 from tests.support.fakes.memory_host import Killed, MemoryHost
 from tests.support.fakes.peers import alone
+from tests.support.tools.waiting import wait_until
 from tests.support.upgrader.driver import UID, done, upgrader
 
 Make = Callable[..., EdgeHost]
@@ -136,7 +137,7 @@ def test_host_stays_locked_while_the_provider_runs(edge: Make, capsys: pytest.Ca
     tool = threading.Thread(target=upgrade, args=(host, "image-keadm", extracted.program))
     tool.start()
     try:
-        until((host.root / "began").exists, "the image's keadm at work")
+        wait_until((host.root / "began").exists, "the image's keadm at work")
         holder = current_holder(host.layout.lock)
         assert holder
         assert (holder.job, holder.uid, holder.step) == ("north", UID, "Upgrade")

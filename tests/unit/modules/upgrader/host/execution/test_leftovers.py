@@ -22,7 +22,8 @@ from modules.upgrader.host.names import unit_key
 from modules.upgrader.keadm import main
 from modules.upgrader.versions import providers
 from modules.upgrader.versions.providers import kill_provider
-from tests.support.fakes.edge_host import NEW, OLD, EdgeHost, program, until
+from tests.support.fakes.edge_host import NEW, OLD, EdgeHost, program
+from tests.support.tools.waiting import wait_until
 from tests.support.upgrader.driver import UID
 
 Make = Callable[..., EdgeHost]
@@ -108,7 +109,7 @@ def interrupted(edge: Make) -> tuple[EdgeHost, Path, AttemptRequest, "subprocess
     place = str(host.layout.request(unit_key(UID, 0)))
     argv = (sys.executable, "-m", "modules.upgrader.tool", "upgrade", "edge", "--force", "--request", place)
     tool = subprocess.Popen(argv, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
-    until(lambda: began.exists() and began.read_text().count("\n") == 1, "the command", 20)
+    wait_until(lambda: began.exists() and began.read_text().count("\n") == 1, "the command", 20)
     return host, began, request, tool
 
 

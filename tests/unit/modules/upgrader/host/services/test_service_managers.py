@@ -15,7 +15,7 @@ from modules.upgrader.host import process_supervisor
 from modules.upgrader.host.services.process import ProcessServices
 from modules.upgrader.host.services.service import Service, ServiceManager
 from tests.support.contracts.service_manager import STAYS, Contract, script
-from tests.support.fakes.edge_host import until
+from tests.support.tools.waiting import wait_until
 
 
 class TestProcessServices(Contract):
@@ -44,8 +44,8 @@ class TestProcessServices(Contract):
         service = Service("vanishes", (str(program),), restarts=1)
         manager.start(service)
         reason = f"{program} cannot be started: No such file or directory"
-        until(lambda: manager.log_tail(service, 1) == [reason], "the reason in the log")
-        until(lambda: not manager.status(service).active, "the end")
+        wait_until(lambda: manager.log_tail(service, 1) == [reason], "the reason in the log")
+        wait_until(lambda: not manager.status(service).active, "the end")
 
     def test_reused_pid_is_not_mistaken_for_the_service(self, manager: ServiceManager, tmp_path: Path) -> None:
         service = Service("reused", (str(script(tmp_path, STAYS)),))
@@ -87,7 +87,7 @@ class TestProcessServices(Contract):
         log = tmp_path / "runs"
         service = Service("tool", (str(script(tmp_path, f"echo x >> {log}\n{code}")),), restarts=2)
         manager.start(service)
-        until(lambda: not manager.status(service).active, "the last end")
+        wait_until(lambda: not manager.status(service).active, "the last end")
         assert len(log.read_text().splitlines()) == runs
         assert manager.status(service).restarts == runs - 1
 
@@ -95,7 +95,7 @@ class TestProcessServices(Contract):
         log = tmp_path / "runs"
         service = Service("again", (str(script(tmp_path, f"echo x >> {log}\nexit 9")),), restarts=1000)
         manager.start(service)
-        until(log.exists, "the first run")
+        wait_until(log.exists, "the first run")
         manager.stop(service)
         assert not manager.status(service).active
         assert len(log.read_text().splitlines()) < 20

@@ -6,7 +6,7 @@ from msgspec.structs import replace
 from beehive.errors import RejectedError
 from modules.upgrader.host.services.service import Status
 from modules.upgrader.kinds.configuration import kubelet_fields
-from tests.support import kubelet_table
+from tests.support.upgrader import kubelet_table
 from tests.support.upgrader.updates import StoppedHost, preview_of
 
 K3S = "/etc/rancher/k3s/config.yaml"

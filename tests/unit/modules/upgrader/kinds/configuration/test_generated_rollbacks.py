@@ -11,7 +11,7 @@ from modules.upgrader.kinds.configuration.edgecore import EdgeCore
 from modules.upgrader.kinds.configuration.effective import Sources
 from modules.upgrader.kinds.configuration.kubelet import Kubelet
 from tests.support.hosts.inside.settings_cases import EDGED, Case, text_of
-from tests.support.seeds import seeded, seeds
+from tests.support.tools.seeds import seeded, seeds
 
 
 def generate(name, case, chance):

@@ -8,8 +8,8 @@ from typing import Any
 from beehive.api.nodeupgradejob import COMPLETED, FAILURE, NodeUpgradeJobSpec
 from beehive.environment import Environment
 from tests.support.fakes.kubernetes import MemoryInformer
-from tests.support.fakes.simulation import Simulation, Transcript
-from tests.support.transcript import line
+from tests.support.fakes.simulation import JobSimulation, Transcript
+from tests.support.scenarios.transcript import line
 
 
 class ScenarioRunner:
@@ -17,7 +17,7 @@ class ScenarioRunner:
 
     def __init__(self, environment: Environment, directory: Path) -> None:
         self.lines: list[str] = []
-        self.simulation = Simulation(environment, directory, lambda side: Transcript(side, self.lines, line))
+        self.simulation = JobSimulation(environment, directory, lambda side: Transcript(side, self.lines, line))
         self._begun = environment.now()
 
     async def tell(self, command: str) -> list[str]:

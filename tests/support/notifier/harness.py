@@ -28,14 +28,14 @@ from modules.notifier.module import Notifier
 from tests.support.fakes.jobs import START
 from tests.support.fakes.peers import alone
 from tests.support.fakes.virtual_time import VirtualLoop
-from tests.support.noderollouts import decoded, manifest
+from tests.support.samples.noderollouts import decoded, manifest
 
 MINUTE = 60
 DAY = 86400
 FAILURE = Failure(stage="all", reason="TooManyFailures", message="a failed")
 
 
-class Cluster:
+class NotifierHarness:
     """What outlives a leader: one rollout, the ConfigMap and the receivers."""
 
     def __init__(self, directory, urls=("chat",)):

@@ -1,6 +1,6 @@
 """Read the commands of a documentation page."""
 
-from tests.support import docs
+from tests.support.manual import docs
 
 NEEDS_A_CLUSTER = ("rollout status", " exec ")
 

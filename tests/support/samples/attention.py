@@ -15,7 +15,7 @@ from beehive.api.rollout_records import INSTALLATION
 from beehive.environment import rfc3339
 from modules.taskmanager.cloud.rules.summary import counted
 from tests.support.fakes.jobs import NEW, OLD, START, a_job, a_node, an_entry, with_status
-from tests.support.noderollouts import decoded, manifest
+from tests.support.samples.noderollouts import decoded, manifest
 
 MINUTE, HOUR, DAY = 60, 3600, 86400
 THEN = rfc3339(START)

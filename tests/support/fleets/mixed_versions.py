@@ -8,7 +8,7 @@ from typing import Any
 
 import msgspec
 
-from beehive_cli.demo.children import COMMAND, Child, wait_until
+from beehive_cli.demo.children import COMMAND, Child
 from beehive_cli.demo.cloud import Cloud, reserved_port
 from beehive_cli.demo.hosts import Host
 from tests.compat.released import TOP
@@ -17,6 +17,7 @@ from tests.support.hub.processes import HubProcess
 from tests.support.servers.apiserver import ApiServer
 from tests.support.servers.images import OciLayout, installation_package
 from tests.support.servers.nats import NatsCluster
+from tests.support.tools.waiting import wait_until
 
 CRD = "crd/nodeupgradejobs.operations.kubeedge.io"
 STAY_UP = "while :; do sleep 0.2; done"
@@ -128,7 +129,7 @@ class MixedFleet:
             host.agent.end()
         arguments = (*beehive, "--mode", "edge", "--config", str(host.directory / "edge.yaml"))
         host.agent = Child(host.name, arguments, host.directory / "agent.log")
-        wait_until(host.is_connected, 60, f"The connection of {host.name}", host.agent)
+        wait_until(host.is_connected, f"The connection of {host.name}", 60, host.agent)
 
     def apply_job(self, name: str, version: str, **spec: Any) -> None:
         """Create a job for all hosts."""
@@ -151,7 +152,7 @@ class MixedFleet:
             status = self.server.request("GET", path).json().get("status", {})
             return bool(status.get("stages") and condition(status))
 
-        wait_until(is_met, 120, f"The expected status of rollout {name}", self.cloud.process)
+        wait_until(is_met, f"The expected status of rollout {name}", 120, self.cloud.process)
         return status
 
     def status(self, job: str) -> Any:
@@ -160,7 +161,7 @@ class MixedFleet:
 
     def outcome(self, job: str) -> list[tuple[str, str]]:
         """Wait for the job to end, and return the phase and reason code of each node."""
-        wait_until(lambda: self.status(job).get("completionTime"), 90, f"The end of job {job}", self.cloud.process)
+        wait_until(lambda: self.status(job).get("completionTime"), f"The end of job {job}", 90, self.cloud.process)
         return [(one["phase"], one.get("reasonCode", "")) for one in self.status(job)["nodeStatus"]]
 
     def end(self) -> None:

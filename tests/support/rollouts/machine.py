@@ -1,8 +1,8 @@
 """A Hypothesis state machine that interleaves a rollout with everything that an operator or another tool can do.
 
 Its oracle knows what the operator did and what the simulated hosts run. It never reads a job or a record to excuse the
-rollout. `python -m tests.support.rollout_machine FAULT…` prints which invariant each set of operations breaks, which is
-how the machine is shown to find the faults of release 0.2.0.
+rollout. `python -m tests.support.rollouts.machine FAULT…` prints which invariant each set of operations breaks, which
+is how the machine is shown to find the faults of release 0.2.0.
 """
 
 import contextlib
@@ -20,9 +20,9 @@ from beehive.api.nodeupgradejob import DisruptionBudget, Rollback
 from beehive.api.version import is_newer
 from beehive.errors import RejectedError
 from tests.support.fakes.jobs import NEW, OLD
-from tests.support.noderollouts import REST
-from tests.support.rollout_hosts import BROKER, BY_HAND, BY_ROLLOUT, BY_UNDO, CURRENT, SECOND
-from tests.support.rollout_simulation import HOLD, Simulation, job_size, record_patch
+from tests.support.rollouts.hosts import BROKER, BY_HAND, BY_ROLLOUT, BY_UNDO, CURRENT, SECOND
+from tests.support.rollouts.simulation import HOLD, RolloutSimulation, job_size, record_patch
+from tests.support.samples.noderollouts import REST
 
 try:
     from beehive_cli.console.rollout import actions
@@ -88,7 +88,7 @@ class Operator(RuleBasedStateMachine):
         pause=PAUSE,
     )
     def create(self, program, on_failure, size, old_agents, pause):
-        sim = self.sim = Simulation()
+        sim = self.sim = RolloutSimulation()
         self.sizes = job_size(2)
         self.sizes.__enter__()
         for number, name in enumerate(NAMES):

@@ -2,9 +2,9 @@
 
 from beehive.api.installation import TEMPORARY
 from beehive.api.node import CONTROL_PLANE_LABEL
-from tests.support.noderollouts import CANARY, REST
-from tests.support.rollout_hosts import BROKER, CURRENT
-from tests.support.rollout_simulation import Simulation
+from tests.support.rollouts.hosts import BROKER, CURRENT
+from tests.support.rollouts.simulation import RolloutSimulation
+from tests.support.samples.noderollouts import CANARY, REST
 
 SOAK = 3600
 STOPPED, HEALTHY = {"state": "Down", "reason": "is stopped"}, {"state": "Healthy"}
@@ -13,7 +13,7 @@ K3S_OLD, K3S_PATCH, K3S_NEW, K3S_NEXT = "v1.30.4+k3s1", "v1.30.5+k3s1", "v1.31.1
 
 
 def fleet(canaries="a", others=3, agent=CURRENT):
-    sim = Simulation(others)
+    sim = RolloutSimulation(others)
     for name in canaries:
         sim.add_node(name, agent=agent, canary="true")
     return sim
@@ -51,7 +51,7 @@ def add_k3s_node(sim, name, role, version=K3S_OLD):
 
 
 def k3s_cluster():
-    sim = Simulation()
+    sim = RolloutSimulation()
     add_k3s_node(sim, "server", "server")
     for name in ("agent-1", "agent-2"):
         add_k3s_node(sim, name, "agent")

@@ -3,9 +3,9 @@
 import subprocess
 
 from beehive_cli.demo.children import COMMAND
-from tests.support.noderollouts import ROLLOUTS, decoded
-from tests.support.rollout import JOBS
-from tests.support.servers.processes import wait_until
+from tests.support.fleets.scripted_agents import JOBS
+from tests.support.samples.noderollouts import ROLLOUTS, decoded
+from tests.support.tools.waiting import wait_until
 
 MERGE = "application/merge-patch+json"
 _TIMEOUT = 120
@@ -38,7 +38,7 @@ class Operator:
             return all(getattr(last[0], name) == value for name, value in expected.items())
 
         try:
-            wait_until(matches, _TIMEOUT, f"the status {expected}", pause=0.1)
+            wait_until(matches, f"the status {expected}", _TIMEOUT, pause=0.1)
         except Exception as error:
             raise AssertionError(f"{error}: {last}") from None
         return last[0]
@@ -55,5 +55,5 @@ class Operator:
         path = "/api/v1/namespaces/default/events?fieldSelector=involvedObject.kind%3DNodeRollout"
         wait_until(
             lambda: set(reasons) <= {one["reason"] for one in self.server.request("GET", path).json()["items"]},
-            _TIMEOUT, f"the Events {reasons}", pause=0.1,
+            f"the Events {reasons}", _TIMEOUT, pause=0.1,
         )  # fmt: skip

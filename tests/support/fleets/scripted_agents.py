@@ -20,8 +20,6 @@ import msgspec
 from beehive.api.crd import crd
 from beehive.api.inventory import is_connected
 from beehive.api.node import Node
-from beehive.errors import RuntimeFailedError
-from beehive_cli.demo.children import wait_until
 from beehive_cli.demo.cloud import Cloud
 from modules.clients.kube.client import Client
 from modules.clients.kube.connection import Connection
@@ -31,6 +29,7 @@ from tests import TOP
 from tests.support.fakes.edges import Records, Settings, edge_node, issue
 from tests.support.fakes.jobs import NEW
 from tests.support.servers.apiserver import ApiServer
+from tests.support.tools.waiting import NotInTimeError, wait_until
 
 JOBS = "/apis/operations.kubeedge.io/v1alpha2/nodeupgradejobs"
 LEASE = "/apis/coordination.k8s.io/v1/namespaces/kubeedge/leases/beehive"
@@ -153,14 +152,14 @@ class RolloutEnvironment:
         return self.job(name).get("status", {})
 
     def wait(self, holds: Callable[[], object], what: str, seconds: float = 40) -> None:
-        wait_until(holds, seconds, what)
+        wait_until(holds, what, seconds)
 
     def wait_for_end(self, name: str, seconds: float = 40) -> Any:
         """Wait until the job is Completed or Failure and has released all nodes. Return its status."""
         try:
             self.wait(lambda: self.status(name).get("phase") in ("Completed", "Failure"), f"job {name} ends", seconds)
             self.wait(lambda: not self.held_nodes(), f"no node is held by job {name}", seconds)
-        except RuntimeFailedError as late:
+        except NotInTimeError as late:
             raise AssertionError(f"{late} status: {self.status(name)}; held: {self.held_nodes()}") from None
         return self.status(name)
 

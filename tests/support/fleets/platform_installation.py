@@ -13,17 +13,18 @@ import msgspec
 import yaml
 
 from beehive_cli.console.installation import variables_of
-from beehive_cli.demo.children import COMMAND, Child, http_get, wait_until
+from beehive_cli.demo.children import COMMAND, Child, http_get
 from beehive_cli.demo.cloud import Cloud
 from beehive_cli.demo.hosts import Host, program
 from shipping.manifests import CHART, render
 from tests import TOP
-from tests.support.fleet import NEW, OLD, beehive
-from tests.support.installed_chart import add_pod, helm
+from tests.support.fleets.installed_chart import add_pod, helm
+from tests.support.fleets.real_agents import NEW, OLD, beehive
 from tests.support.servers.apiserver import ApiServer
 from tests.support.servers.build import HELM, POLICY_APISERVER
 from tests.support.servers.images import OciLayout, installation_package
 from tests.support.servers.nats import nats_cluster
+from tests.support.tools.waiting import wait_until
 
 _HAPROXY = "global\n maxconn 100\ndefaults\n mode tcp\n timeout connect 5s\n timeout client 50s\n timeout server 50s\n"
 
@@ -32,7 +33,7 @@ def blocks(guide, language):
     return re.findall(rf"```{language}\n(.*?)```", (TOP / "docs/guides" / guide).read_text(), re.DOTALL)
 
 
-class Site(contextlib.ExitStack):
+class PlatformInstallation(contextlib.ExitStack):
     """One cluster. `address` is that of its Pods, as a URL has it."""
 
     def __init__(self, directory, namespace, address="127.0.0.1", flags=()):
@@ -121,10 +122,10 @@ class Site(contextlib.ExitStack):
             hub = self._run("hub", "beehive-hub", bridge=bridge, runtime={"admin": {"port": 0}})
         cloud = self._run("cloud", "beehive", **more)
         self.hub = hub if separate else cloud
-        wait_until(lambda: http_get(f"http://{self.address}:10350/readyz").status_code == 200, 120, "Readiness", cloud)
-        wait_until(lambda: "accepting nodes" in self.hub.log.read_text(), 120, "The hub's start", self.hub)
+        wait_until(lambda: http_get(f"http://{self.address}:10350/readyz").status_code == 200, "Readiness", 120, cloud)
+        wait_until(lambda: "accepting nodes" in self.hub.log.read_text(), "The hub's start", 120, self.hub)
         last = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions/imageprepulljobs.operations.kubeedge.io"
-        wait_until(lambda: "caBundle" in json.dumps(self.server.get(last)["spec"]["conversion"]), 120, "Registration")
+        wait_until(lambda: "caBundle" in json.dumps(self.server.get(last)["spec"]["conversion"]), "Registration", 120)
 
     def _run(self, mode, name, **sections):
         deployment = self.get("deploy", name)
@@ -162,7 +163,7 @@ class Site(contextlib.ExitStack):
         host.start_program()
         host.start_agent()
         node = f"/api/v1/nodes/{name}"
-        wait_until(lambda: "AgentConnected" in json.dumps(self.server.get(node)), 120, "The connection", host.agent)
+        wait_until(lambda: "AgentConnected" in json.dumps(self.server.get(node)), "The connection", 120, host.agent)
         return host
 
     def upgrade(self, host):
@@ -172,4 +173,4 @@ class Site(contextlib.ExitStack):
 
     def revoke(self, host):
         self.beehive("edge", "revoke", host.name)
-        wait_until(lambda: not host.is_connected(), 60, "The end of the revoked session")
+        wait_until(lambda: not host.is_connected(), "The end of the revoked session", 60)

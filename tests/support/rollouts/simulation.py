@@ -34,8 +34,7 @@ from modules.rollout.plan.model import CheckResult, Decision, JobChange, Observe
 from modules.rollout.plan.planner import decide
 from modules.taskmanager.cloud.plan import Fleet, PendingUpdates, plan
 from tests.support.fakes.jobs import HOUR_AGO, OLD, START, a_node, a_report, rolled_back, success
-from tests.support.noderollouts import decoded, manifest
-from tests.support.rollout_hosts import (
+from tests.support.rollouts.hosts import (
     BROKER,
     BY_HAND,
     BY_ROLLOUT,
@@ -47,6 +46,7 @@ from tests.support.rollout_hosts import (
     Host,
     Program,
 )
+from tests.support.samples.noderollouts import decoded, manifest
 
 try:
     from modules.rollout.plan.claims import Claims
@@ -86,7 +86,7 @@ class Started(NamedTuple):
     at: float
 
 
-class Simulation:
+class RolloutSimulation:
     """Nodes, hosts, rollouts and jobs. `rollout` is the rollout named north."""
 
     checks_cache = os.environ.get("TESTS_RANDOM_EXAMPLES") == "1" and record_patch is not None

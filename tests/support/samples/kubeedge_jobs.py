@@ -4,7 +4,7 @@ from collections.abc import Mapping
 from typing import Any
 
 from beehive.api.crd import crd
-from tests.support.rollout import JOBS
+from tests.support.fleets.scripted_agents import JOBS
 from tests.support.servers.apiserver import ApiServer
 from tests.vectors import vector
 

@@ -14,7 +14,7 @@ from typing import NamedTuple
 import pytest
 
 from tests import TOP
-from tests.support.source_tree import relative, tracked
+from tests.support.tools.source_tree import relative, tracked
 
 DIRECTORY = TOP / ".progress"
 PASSED, FAILED, STARTED = "passed", "failed", "started"

@@ -6,7 +6,8 @@ import shutil
 
 from playwright.sync_api import expect, sync_playwright
 
-from beehive_cli.demo.children import COMMAND, Child, wait_until
+from beehive_cli.demo.children import COMMAND, Child
+from tests.support.tools.waiting import wait_until
 
 TIMEOUT_MILLISECONDS = 120_000
 LAPTOP, PHONE = {"width": 1280, "height": 800}, {"width": 390, "height": 800}
@@ -48,7 +49,7 @@ class Ui:
         arguments = (*command, "ui", "--kubeconfig", str(kubeconfig), *options)
         self.process = Child("beehive ui", arguments, directory / "ui.log")
         printed = re.compile(r"(http://\S+)/#token=(\S+)\n")
-        found = wait_until(lambda: printed.search(self.process.log.read_text()), 90, "The address", self.process)
+        found = wait_until(lambda: printed.search(self.process.log.read_text()), "The address", 90, self.process)
         self.origin, self.token = found.groups()
 
     def address(self, path):

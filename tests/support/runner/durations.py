@@ -14,7 +14,7 @@ from collections.abc import Iterable, Iterator, Mapping
 import pytest
 
 from tests import TOP
-from tests.support import progress
+from tests.support.runner import progress
 
 FILE = TOP / "tests/durations.json"
 LONG = 0.05

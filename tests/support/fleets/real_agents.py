@@ -9,15 +9,16 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
-from beehive_cli.demo.children import COMMAND, wait_until
+from beehive_cli.demo.children import COMMAND
 from beehive_cli.demo.cloud import Cloud
 from beehive_cli.demo.hosts import Host
 from tests import TOP
-from tests.support import versions
+from tests.support.servers import versions
 from tests.support.servers.apiserver import ApiServer
 from tests.support.servers.images import installation_package
 from tests.support.servers.registry import Registry
 from tests.support.servers.standins import Variant
+from tests.support.tools.waiting import wait_until
 
 OLD, NEW = "v1.22.0", "v1.23.0"
 REPOSITORY = "kubeedge/installation-package"
@@ -70,11 +71,11 @@ class Fleet:
         self.add_node(name, {"node-role.kubernetes.io/edge": ""})
         token = host.directory / "join.token"
         token.write_text(self.cloud.join_token())
-        wait_until(self._accepts_nodes, 60, "The cloud's leadership", self.cloud.process)
+        wait_until(self._accepts_nodes, "The cloud's leadership", 60, self.cloud.process)
         host.join(token)
         if online:
             host.start_agent()
-            wait_until(host.is_connected, 30, f"{name} is connected")
+            wait_until(host.is_connected, f"{name} is connected", 30)
         return host
 
     def _accepts_nodes(self) -> bool:
@@ -132,7 +133,7 @@ class Fleet:
             flow = self.entries(job).get(node, {}).get("actionFlow", [])
             return any(one["action"] == action for one in flow)
 
-        wait_until(reported, 60, f"{node} has ended {action}")
+        wait_until(reported, f"{node} has ended {action}", 60)
 
     def end(self) -> None:
         for host in self.hosts.values():

@@ -19,7 +19,7 @@ from typing import NamedTuple
 
 import pytest
 
-from tests.support import durations, progress
+from tests.support.runner import durations, progress
 
 LIMIT = 40 * 60
 """The seconds that a shard should take at most."""
