@@ -25,7 +25,6 @@ from modules.taskmanager.edge.state import Moment
 from tests.support.fakes.hosts import Disk, MemoryUpgrader
 from tests.support.fakes.kubernetes import MemoryInformer, Store
 from tests.support.fakes.wire import MemoryHub, MemoryUplink, Wire
-from tests.support.tools.waiting import until
 
 
 class SimulatedProcess:
@@ -125,18 +124,14 @@ class JobSimulation:
 
     async def until(self, holds: Callable[[], bool], what: str, limit: float = 3600) -> None:
         """Advance time until the condition holds. Fail if a module raises or `limit` virtual seconds pass."""
-
-        def holds_or_fails():
-            if holds():
-                return True
+        end = self.environment.now() + limit
+        while not holds():
             for side in self.sides.values():
                 side.must_live()
-            return False
-
-        def states():
-            return {name: job.status for name, job in self.store.jobs.items()}
-
-        await until(holds_or_fails, what, limit, pause=0.1, seen=states)
+            if self.environment.now() > end:
+                states = {name: job.status for name, job in self.store.jobs.items()}
+                raise AssertionError(f"{what}: not within {limit:g} s; {states}")
+            await asyncio.sleep(0.1)
 
     async def stop(self) -> None:
         """Stop the agents, then the cloud."""
