@@ -11,6 +11,7 @@ from bisect import bisect_left
 from collections.abc import Callable, Iterator, Sequence
 from importlib.machinery import ModuleSpec
 from itertools import accumulate, pairwise
+from operator import attrgetter
 from types import ModuleType
 from typing import Any
 
@@ -39,6 +40,16 @@ MODULES: dict[str, str] = {
 }
 """Old module -> current module."""
 
+_REMARK_PREFIXES = """
+    IGNORED_PROBES UNVERIFIED_TARGETS NO_BACKUP NOT_BACKED_UP NOT_RESTORED LEFT_BEHIND NOT_ALL_KEPT
+    SETTINGS_NOT_SAVED SETTINGS_UNDONE NO_LONGER_NAMED NEW_VOLUME WILL_BE_REFUSED NOT_FOLLOWED COPIED_FROM_MEMORY
+    RUNS_AS_ROOT KILLED_AT_STOP WORKERS_KILLED FILES_IN_USE LEFT_RUNNING LEFT_OUT EDITS_REPLACED
+    TAKEN_FOR_OLD_RELEASE KEPT_IN_DIRECTORY EDITS_KEPT EDITS_RESTORED KEPT_OUT FOUND_KEPT FOUND_REPLACED
+    ONLY_IN_BACKUP NOT_AS_RELEASED PERMISSIONS_LOST PUT_BACK REWOUND PODS_REWOUND TWINS_REWOUND VOLUMES_EMPTIED
+    PODS_FAILED PODS_UNCHECKED REPLACED_FILES
+"""
+_REMARK_READERS = ("DATA_WARNINGS", "find_remarks", "find_unverified", "find_warnings")
+
 NAMES: dict[str, dict[str, str]] = {
     "beehive.admin": {"Asked": "AdminRequest"},
     "beehive.api.convert": {"MOST_ANNOTATIONS": "MAX_ANNOTATIONS_SIZE"},
@@ -64,6 +75,10 @@ NAMES: dict[str, dict[str, str]] = {
         "LONGEST_TOKEN": "MAX_TOKEN_LENGTH",
     },
     "beehive.api.nodeupgradejob": {"MOST_NODES": "beehive.api.limits:MAX_NODES"},
+    "beehive.api.remarks": {
+        **{name: f"beehive.api.remarks.codes:RemarkCode.{name}.prefix" for name in _REMARK_PREFIXES.split()},
+        **{name: f"beehive.api.remarks.text:{name}" for name in _REMARK_READERS},
+    },
     "beehive.api.size": {"beside": "base_size", "weight": "json_size", "LARGEST_OBJECT": "MAX_OBJECT_SIZE"},
     "beehive.api.validate": {"shown": "printable"},
     "beehive.api.tolerance": {"Tolerance.most": "max_failures"},
@@ -226,7 +241,7 @@ def _lookup(module: ModuleType, names: dict[str, str]) -> Callable[[str], Any]:
         if name not in names:
             raise AttributeError(f"module {module.__name__!r} has no attribute {name!r}")
         home, _, current = names[name].rpartition(":")
-        return getattr(importlib.import_module(home) if home else module, current)
+        return attrgetter(current)(importlib.import_module(home) if home else module)
 
     return lookup
 

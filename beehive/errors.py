@@ -48,11 +48,16 @@ class ConfigError(BeehiveError):
 
 
 class RejectedError(BeehiveError):
-    """A permanent error: a peer or a local rule rejected the operation, and a retry would not help."""
+    """A permanent error: a peer or a local rule rejected the operation, and a retry would not help.
 
-    def __init__(self, reason: str) -> None:
-        super().__init__(reason)
-        self.reason = reason
+    `problem` and `remedy` are the two parts of the message, for a caller that shows them apart. `reason` has both.
+    """
+
+    def __init__(self, reason: str, remedy: str | None = None) -> None:
+        self.problem = reason
+        self.remedy = remedy
+        self.reason = f"{reason}; {remedy}" if remedy else reason
+        super().__init__(self.reason)
 
 
 class UnavailableError(BeehiveError):

@@ -900,6 +900,38 @@ spec:
                       type: array
                       items:
                         type: string
+                    remarks:
+                      description: What the host has done or noticed besides its result,
+                        such as the files that it has replaced.
+                      type: array
+                      items:
+                        type: object
+                        properties:
+                          code:
+                            description: A CamelCase code, such as EditsReplaced or
+                              VolumesEmptied.
+                            type: string
+                          items:
+                            description: The files, Pods, processes or settings that
+                              it concerns.
+                            type: array
+                            items:
+                              type: string
+                          more:
+                            description: How many further items are left out. keadm's
+                              log on the host names them.
+                            type: integer
+                          version:
+                            description: The version that the remark is about, if
+                              it names one.
+                            type: string
+                        required:
+                        - code
+                    remarkBits:
+                      description: In a job that has no room for remarks, their codes
+                        as the bits of a hexadecimal number. `beehive job describe`
+                        explains them, and status.warnings counts them.
+                      type: string
                   required:
                   - nodeName
                   - phase
@@ -936,6 +968,12 @@ spec:
                   - lines
                 maxItems: 32
                 x-kubernetes-list-type: atomic
+              warnings:
+                description: For each code of a remark that warns, such as VolumesEmptied,
+                  the number of nodes that have it.
+                type: object
+                additionalProperties:
+                  type: integer
             required:
             - phase
         x-kubernetes-validations:
@@ -1639,6 +1677,38 @@ spec:
                             type: string
                         required:
                         - image
+                    remarks:
+                      description: What the host has done or noticed besides its result,
+                        such as the files that it has replaced.
+                      type: array
+                      items:
+                        type: object
+                        properties:
+                          code:
+                            description: A CamelCase code, such as EditsReplaced or
+                              VolumesEmptied.
+                            type: string
+                          items:
+                            description: The files, Pods, processes or settings that
+                              it concerns.
+                            type: array
+                            items:
+                              type: string
+                          more:
+                            description: How many further items are left out. keadm's
+                              log on the host names them.
+                            type: integer
+                          version:
+                            description: The version that the remark is about, if
+                              it names one.
+                            type: string
+                        required:
+                        - code
+                    remarkBits:
+                      description: In a job that has no room for remarks, their codes
+                        as the bits of a hexadecimal number. `beehive job describe`
+                        explains them, and status.warnings counts them.
+                      type: string
                   required:
                   - nodeName
                   - phase
@@ -1675,6 +1745,12 @@ spec:
                   - lines
                 maxItems: 32
                 x-kubernetes-list-type: atomic
+              warnings:
+                description: For each code of a remark that warns, such as VolumesEmptied,
+                  the number of nodes that have it.
+                type: object
+                additionalProperties:
+                  type: integer
               state:
                 description: Only for clients of v1alpha1.
                 type: string
@@ -2388,6 +2464,38 @@ spec:
                             type: string
                         required:
                         - image
+                    remarks:
+                      description: What the host has done or noticed besides its result,
+                        such as the files that it has replaced.
+                      type: array
+                      items:
+                        type: object
+                        properties:
+                          code:
+                            description: A CamelCase code, such as EditsReplaced or
+                              VolumesEmptied.
+                            type: string
+                          items:
+                            description: The files, Pods, processes or settings that
+                              it concerns.
+                            type: array
+                            items:
+                              type: string
+                          more:
+                            description: How many further items are left out. keadm's
+                              log on the host names them.
+                            type: integer
+                          version:
+                            description: The version that the remark is about, if
+                              it names one.
+                            type: string
+                        required:
+                        - code
+                    remarkBits:
+                      description: In a job that has no room for remarks, their codes
+                        as the bits of a hexadecimal number. `beehive job describe`
+                        explains them, and status.warnings counts them.
+                      type: string
                   required:
                   - nodeName
                   - phase
@@ -2424,6 +2532,12 @@ spec:
                   - lines
                 maxItems: 32
                 x-kubernetes-list-type: atomic
+              warnings:
+                description: For each code of a remark that warns, such as VolumesEmptied,
+                  the number of nodes that have it.
+                type: object
+                additionalProperties:
+                  type: integer
               state:
                 description: Only for clients of v1alpha1.
                 type: string
@@ -3322,6 +3436,38 @@ spec:
                       format: int32
                       minimum: 0
                       maximum: 2147483647
+                    remarks:
+                      description: What the host has done or noticed besides its result,
+                        such as the files that it has replaced.
+                      type: array
+                      items:
+                        type: object
+                        properties:
+                          code:
+                            description: A CamelCase code, such as EditsReplaced or
+                              VolumesEmptied.
+                            type: string
+                          items:
+                            description: The files, Pods, processes or settings that
+                              it concerns.
+                            type: array
+                            items:
+                              type: string
+                          more:
+                            description: How many further items are left out. keadm's
+                              log on the host names them.
+                            type: integer
+                          version:
+                            description: The version that the remark is about, if
+                              it names one.
+                            type: string
+                        required:
+                        - code
+                    remarkBits:
+                      description: In a job that has no room for remarks, their codes
+                        as the bits of a hexadecimal number. `beehive job describe`
+                        explains them, and status.warnings counts them.
+                      type: string
                   required:
                   - nodeName
                   - phase
@@ -3358,6 +3504,12 @@ spec:
                   - lines
                 maxItems: 32
                 x-kubernetes-list-type: atomic
+              warnings:
+                description: For each code of a remark that warns, such as VolumesEmptied,
+                  the number of nodes that have it.
+                type: object
+                additionalProperties:
+                  type: integer
             required:
             - phase
         x-kubernetes-validations:
@@ -5631,6 +5783,38 @@ spec:
                 required:
                 - start
                 - goal
+              warnings:
+                description: What the hosts have warned of during the revision, by
+                  code. It stays when the jobs are deleted.
+                type: array
+                items:
+                  type: object
+                  properties:
+                    code:
+                      description: The code of their remark, such as VolumesEmptied.
+                      type: string
+                    count:
+                      description: The number of nodes that have given it.
+                      type: integer
+                      default: 0
+                    nodes:
+                      description: The first 20 of them.
+                      type: array
+                      items:
+                        type: string
+                    jobs:
+                      description: The jobs that still have the details, each with
+                        its number of such nodes.
+                      type: object
+                      additionalProperties:
+                        type: integer
+                    inDeletedJobs:
+                      description: The number of such nodes in the jobs that have
+                        been deleted.
+                      type: integer
+                      default: 0
+                  required:
+                  - code
               progressTime:
                 description: When the rollout last advanced, got work or was edited,
                   in RFC 3339, UTC. A retry of a node is no advance.
@@ -6823,6 +7007,38 @@ spec:
                         again later, and does not wait for that when its turn comes.'
                       type: string
                       maxLength: 64
+                    remarks:
+                      description: What the host has done or noticed besides its result,
+                        such as the files that it has replaced.
+                      type: array
+                      items:
+                        type: object
+                        properties:
+                          code:
+                            description: A CamelCase code, such as EditsReplaced or
+                              VolumesEmptied.
+                            type: string
+                          items:
+                            description: The files, Pods, processes or settings that
+                              it concerns.
+                            type: array
+                            items:
+                              type: string
+                          more:
+                            description: How many further items are left out. keadm's
+                              log on the host names them.
+                            type: integer
+                          version:
+                            description: The version that the remark is about, if
+                              it names one.
+                            type: string
+                        required:
+                        - code
+                    remarkBits:
+                      description: In a job that has no room for remarks, their codes
+                        as the bits of a hexadecimal number. `beehive job describe`
+                        explains them, and status.warnings counts them.
+                      type: string
                   required:
                   - nodeName
                   - phase
@@ -6859,6 +7075,12 @@ spec:
                   - lines
                 maxItems: 32
                 x-kubernetes-list-type: atomic
+              warnings:
+                description: For each code of a remark that warns, such as VolumesEmptied,
+                  the number of nodes that have it.
+                type: object
+                additionalProperties:
+                  type: integer
               v1alpha1:
                 description: The parts of a status written through v1alpha1 that this
                   version cannot express. Only the conversion webhook uses it.

@@ -14,6 +14,7 @@ from msgspec import Struct
 
 from beehive.api.meta import Condition, ObjectMeta
 from beehive.api.nodeupgradejob import Build, ImageDigests, LabelSelector, NodeUpgradeJobSpec
+from beehive.api.remarks.codes import meaning_of
 from beehive.api.version import canonical, same
 from beehive.api.version_range import is_later
 
@@ -389,6 +390,27 @@ class Releases(Struct, frozen=True, kw_only=True, rename="camel", omit_defaults=
     """The entries of via on the way to a followed release. They age and are pinned as it is."""
 
 
+class RolloutWarning(Struct, frozen=True, kw_only=True, rename="camel", omit_defaults=True):
+    """One kind of warning that hosts have given during the revision."""
+
+    code: str
+    """The code of their remark, such as VolumesEmptied."""
+    count: int = 0
+    """The number of nodes that have given it."""
+    nodes: tuple[str, ...] = ()
+    """The first 20 of them."""
+    jobs: dict[str, int] | None = None
+    """The jobs that still have the details, each with its number of such nodes."""
+    in_deleted_jobs: int = 0
+    """The number of such nodes in the jobs that have been deleted."""
+
+    def describe(self) -> str:
+        """Return the warning as a sentence."""
+        named = self.nodes[:3]
+        others = f" and {self.count - len(named):,} more" if self.count > len(named) else ""
+        return f"Warning for {', '.join(named)}{others}: {meaning_of(self.code)}."
+
+
 class RolloutStatus(Struct, frozen=True, kw_only=True, rename="camel", omit_defaults=True):
     """The progress of a rollout. What it has done to each node is recorded with that node."""
 
@@ -472,6 +494,8 @@ class RolloutStatus(Struct, frozen=True, kw_only=True, rename="camel", omit_defa
     """The builds that the revision's first nodes resolved. Its other nodes install the same."""
     releases: Releases | None = None
     """What follow and via have chosen. It stays after follow is removed, until template.version is edited."""
+    warnings: tuple[RolloutWarning, ...] | None = None
+    """What the hosts have warned of during the revision, by code. It stays when the jobs are deleted."""
     progress_time: str | None = None
     """When the rollout last advanced, got work or was edited, in RFC 3339, UTC. A retry of a node is no advance."""
 

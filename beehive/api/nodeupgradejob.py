@@ -13,6 +13,7 @@ from msgspec.structs import force_setattr
 
 from beehive.api import window_spelling
 from beehive.api.meta import Condition, ObjectMeta
+from beehive.api.remarks.codes import Remark
 
 GROUP = "operations.kubeedge.io"
 VERSION = "v1alpha2"
@@ -400,6 +401,11 @@ class NodeEntry(Struct, frozen=True, kw_only=True, rename="camel", omit_defaults
     changes: tuple[str, ...] | None = None
     """The settings that change on this node, each with its old and its new value. Secrets are masked. Large jobs omit
     them."""
+    remarks: tuple[Remark, ...] | None = None
+    """What the host has done or noticed besides its result, such as the files that it has replaced."""
+    remark_bits: str = ""
+    """In a job that has no room for remarks, their codes as the bits of a hexadecimal number. `beehive job describe`
+    explains them, and status.warnings counts them."""
 
 
 class NodeLog(Struct, frozen=True, kw_only=True, rename="camel"):
@@ -475,6 +481,8 @@ class JobStatus(Struct, frozen=True, kw_only=True, rename="camel", omit_defaults
     """An entry for each node of the job, in a fixed order."""
     logs: tuple[NodeLog, ...] | None = None
     """The logs of the first 32 nodes that failed, as far as the object has room. `beehive job logs` prints them."""
+    warnings: dict[str, int] | None = None
+    """For each code of a remark that warns, such as VolumesEmptied, the number of nodes that have it."""
     v1alpha1: dict[str, Any] | None = None
     """The parts of a status written through v1alpha1 that this version cannot express. Only the conversion webhook uses
     it."""

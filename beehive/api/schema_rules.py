@@ -32,6 +32,7 @@ from beehive.api.nodeupgradejob import (
     WaitCondition,
     Window,
 )
+from beehive.api.remarks.codes import Remark
 
 Schema = dict[str, Any]
 
@@ -158,6 +159,7 @@ OF_OBJECTS: Mapping[type[Struct], Schema] = {
 }
 
 OF_FIELDS: Mapping[type[Struct], Mapping[str, Schema]] = {
+    Remark: {"more": {"default": None}},  # A stored zero would use the room of the items.
     NodeUpgradeJobSpec: {
         "version": _matches(limits.ANY_VERSION, _NOT_A_VERSION, limits.MAX_VERSION_LENGTH),
         "nodeNames": {

@@ -4,6 +4,7 @@ from msgspec import Struct
 
 from beehive.api.inventory import TargetInfo
 from beehive.api.nodeupgradejob import Build, ImageResult
+from beehive.api.remarks.codes import Remark
 from beehive.api.work import Work
 from beehive.message import Command, Event, Request
 from beehive.messages.tasks import PrefetchTask, TaskSpec
@@ -83,6 +84,8 @@ class StepDone(Event, frozen=True, kw_only=True, gc=False, tag="host.step-done")
     """After a successful `Check`, for how long the change may keep the host silent beyond the job's timeout, such as
     for a reboot. With the code `Busy`, the host has deferred the task, and the cloud starts it again after this time.
     """
+    remarks: tuple[Remark, ...] = ()
+    """What `Upgrade` or `RollBack` has done or noticed besides its result."""
 
 
 class StepProgress(Event, frozen=True, kw_only=True, gc=False, tag="host.step-progress"):
@@ -118,6 +121,7 @@ class AttemptResult(Struct, frozen=True, gc=False, omit_defaults=True):
     from_version: str = ""
     to_version: str = ""
     log: tuple[str, ...] = ()
+    remarks: tuple[Remark, ...] = ()
 
 
 class ObservedState(Struct, frozen=True, gc=False):

@@ -10,6 +10,7 @@ from msgspec import UNSET, Struct, UnsetType
 from beehive.api.installation import Installation
 from beehive.api.kinds import OPTIONAL_KINDS, kind_of_work
 from beehive.api.nodeupgradejob import ActionResult, Build, ImageResult
+from beehive.api.remarks.codes import Remark
 from beehive.api.version import is_any_version, is_version
 from beehive.api.work import Work
 from beehive.message import Command
@@ -218,6 +219,8 @@ class TaskReport(Command, frozen=True, kw_only=True, gc=False, tag="tasks.task-r
     """For an ImagePrePullJob, the result for each image that has been begun."""
     changes: tuple[str, ...] | UnsetType = UNSET
     """For a ConfigUpdateJob, the settings that change, with their secrets masked."""
+    remarks: tuple[Remark, ...] | UnsetType = UNSET
+    """In a final report, the attempt's remarks. Releases up to 0.7.0 know only their text in the messages."""
 
 
 class LeaseRequest(Command, frozen=True, kw_only=True, gc=False, tag="tasks.hello"):

@@ -692,6 +692,38 @@ spec:
                             type: string
                         required:
                         - image
+                    remarks:
+                      description: What the host has done or noticed besides its result,
+                        such as the files that it has replaced.
+                      type: array
+                      items:
+                        type: object
+                        properties:
+                          code:
+                            description: A CamelCase code, such as EditsReplaced or
+                              VolumesEmptied.
+                            type: string
+                          items:
+                            description: The files, Pods, processes or settings that
+                              it concerns.
+                            type: array
+                            items:
+                              type: string
+                          more:
+                            description: How many further items are left out. keadm's
+                              log on the host names them.
+                            type: integer
+                          version:
+                            description: The version that the remark is about, if
+                              it names one.
+                            type: string
+                        required:
+                        - code
+                    remarkBits:
+                      description: In a job that has no room for remarks, their codes
+                        as the bits of a hexadecimal number. `beehive job describe`
+                        explains them, and status.warnings counts them.
+                      type: string
                   required:
                   - nodeName
                   - phase
@@ -728,6 +760,12 @@ spec:
                   - lines
                 maxItems: 32
                 x-kubernetes-list-type: atomic
+              warnings:
+                description: For each code of a remark that warns, such as VolumesEmptied,
+                  the number of nodes that have it.
+                type: object
+                additionalProperties:
+                  type: integer
               state:
                 description: Only for clients of v1alpha1.
                 type: string
@@ -1441,6 +1479,38 @@ spec:
                             type: string
                         required:
                         - image
+                    remarks:
+                      description: What the host has done or noticed besides its result,
+                        such as the files that it has replaced.
+                      type: array
+                      items:
+                        type: object
+                        properties:
+                          code:
+                            description: A CamelCase code, such as EditsReplaced or
+                              VolumesEmptied.
+                            type: string
+                          items:
+                            description: The files, Pods, processes or settings that
+                              it concerns.
+                            type: array
+                            items:
+                              type: string
+                          more:
+                            description: How many further items are left out. keadm's
+                              log on the host names them.
+                            type: integer
+                          version:
+                            description: The version that the remark is about, if
+                              it names one.
+                            type: string
+                        required:
+                        - code
+                    remarkBits:
+                      description: In a job that has no room for remarks, their codes
+                        as the bits of a hexadecimal number. `beehive job describe`
+                        explains them, and status.warnings counts them.
+                      type: string
                   required:
                   - nodeName
                   - phase
@@ -1477,6 +1547,12 @@ spec:
                   - lines
                 maxItems: 32
                 x-kubernetes-list-type: atomic
+              warnings:
+                description: For each code of a remark that warns, such as VolumesEmptied,
+                  the number of nodes that have it.
+                type: object
+                additionalProperties:
+                  type: integer
               state:
                 description: Only for clients of v1alpha1.
                 type: string

@@ -1549,6 +1549,38 @@ spec:
                 required:
                 - start
                 - goal
+              warnings:
+                description: What the hosts have warned of during the revision, by
+                  code. It stays when the jobs are deleted.
+                type: array
+                items:
+                  type: object
+                  properties:
+                    code:
+                      description: The code of their remark, such as VolumesEmptied.
+                      type: string
+                    count:
+                      description: The number of nodes that have given it.
+                      type: integer
+                      default: 0
+                    nodes:
+                      description: The first 20 of them.
+                      type: array
+                      items:
+                        type: string
+                    jobs:
+                      description: The jobs that still have the details, each with
+                        its number of such nodes.
+                      type: object
+                      additionalProperties:
+                        type: integer
+                    inDeletedJobs:
+                      description: The number of such nodes in the jobs that have
+                        been deleted.
+                      type: integer
+                      default: 0
+                  required:
+                  - code
               progressTime:
                 description: When the rollout last advanced, got work or was edited,
                   in RFC 3339, UTC. A retry of a node is no advance.

@@ -56,30 +56,31 @@ def evaluate(request: AdmissionRequest) -> Response:
 
 def _evaluate_policy(request: AdmissionRequest, policy: NodeRebootPolicy) -> Response:
     spec = policy.spec
-    problems = [*policy_problems(spec), *_dropped_labels(policy)]
-    if problems := _without_accepted(request, problems):
+    problems = [*policy_problems(spec, check_expressions=_has_new_expressions(request)), *_dropped_labels(policy)]
+    if problems:
         return _denied(request, problems)
     return Response(request.uid, True, warnings=tuple(noderebootpolicy.policy_warnings(spec)))
 
 
 def _evaluate_rollout(request: AdmissionRequest, rollout: NodeRollout, *, has_new_stages: bool) -> Response:
-    problems = [*rollout_problems(rollout.metadata.name, rollout.spec, check_stages=False), *_dropped_labels(rollout)]
+    problems = rollout_problems(
+        rollout.metadata.name, rollout.spec, check_stages=False, check_expressions=_has_new_expressions(request)
+    )
+    problems += _dropped_labels(rollout)
     stage_problems = _dropped_stage_labels(rollout) or unlimited_stages(rollout.spec)
     # Problems of the stages deny the request only if it changes the stages. Otherwise they become warnings,
     # because an earlier release may have accepted them.
     if has_new_stages:
         problems += stage_problems
-    if problems := _without_accepted(request, problems):
+    if problems:
         return _denied(request, problems)
     return Response(request.uid, True, warnings=(*rollout_warnings(rollout.spec), *stage_problems))
 
 
-def _without_accepted(request: AdmissionRequest, problems: list[str]) -> list[str]:
-    """Leave out the problems of expressions that an earlier release has stored, so that they block no other edit."""
+def _has_new_expressions(request: AdmissionRequest) -> bool:
+    """Return whether the request sets `waitFor`. What an earlier release has stored there must block no other edit."""
     old, new = read_templates(request)
-    if not (old and new and old.wait_for == new.wait_for):
-        return problems
-    return [problem for problem in problems if not problem.partition(": ")[0].endswith("].expr")]
+    return not (old and new and old.wait_for == new.wait_for)
 
 
 def read_templates(request: AdmissionRequest) -> tuple[NodeUpgradeJobSpec | None, NodeUpgradeJobSpec | None]:

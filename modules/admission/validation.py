@@ -17,13 +17,20 @@ def job_problems(spec: NodeUpgradeJobSpec, meta: ObjectMeta) -> list[str]:
     return creation_problems(spec) or [*size_problems(spec, meta), *expression_problems(spec)]
 
 
-def rollout_problems(name: str, spec: NodeRolloutSpec, *, check_stages: bool = True) -> list[str]:
+def rollout_problems(
+    name: str, spec: NodeRolloutSpec, *, check_stages: bool = True, check_expressions: bool = True
+) -> list[str]:
     """Return what is wrong with a rollout. `check_stages` adds the rule for stages that earlier releases lacked."""
     rules = noderollout_validate.rollout_problems if check_stages else noderollout_validate.stored_problems
-    return rules(name, spec) or list(expression_problems(spec.template, "spec.template"))
+    problems = rules(name, spec)
+    if problems or not check_expressions:
+        return problems
+    return list(expression_problems(spec.template, "spec.template"))
 
 
-def policy_problems(spec: noderebootpolicy.RebootPolicySpec) -> list[str]:
+def policy_problems(spec: noderebootpolicy.RebootPolicySpec, *, check_expressions: bool = True) -> list[str]:
     """Return what is wrong with a reboot policy that fits its CRD's schema."""
     problems = noderebootpolicy.policy_problems(spec)
-    return problems or list(expression_problems(noderebootpolicy.job_spec(spec), "spec.template"))
+    if problems or not check_expressions:
+        return problems
+    return list(expression_problems(noderebootpolicy.job_spec(spec), "spec.template"))

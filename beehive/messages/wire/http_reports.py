@@ -9,10 +9,11 @@ import re
 from typing import TypeVar
 
 import msgspec
-from msgspec import Struct
+from msgspec import UNSET, Struct, UnsetType
 
 from beehive.api.nodeupgradejob import BACK_UP, CHECK, ROLL_BACK, UPGRADE, ActionResult
 from beehive.api.reasons import ReasonCode
+from beehive.api.remarks.codes import Remark
 from beehive.environment import rfc3339
 from beehive.errors import RejectedError
 from beehive.messages.tasks import TaskReport
@@ -40,6 +41,7 @@ class _UpgradeResult(Struct, frozen=True, rename="pascal"):
     to_version: str = ""
     status: str = ""
     reason: str = ""
+    remarks: tuple[Remark, ...] | UnsetType = UNSET
 
 
 class _Task(Struct, frozen=True, rename="pascal"):
@@ -75,6 +77,7 @@ def upgrade_result(body: bytes, now: float) -> Post:
             reason=posted.reason,
             from_version=posted.from_version,
             to_version=getattr(posted, running_version_field) if running_version_field else "",
+            remarks=posted.remarks,
         ),
     )
 

@@ -7,14 +7,8 @@ from beehive.api import nodeupgradejob as api
 from beehive.api.kinds import UPGRADES, JobKind, kind_of
 from beehive.api.nodeupgradejob import JobStatus, NodeEntry, NodeUpgradeJob
 from beehive.api.reasons import ReasonCode
-from beehive.api.remarks import (
-    DATA_WARNINGS,
-    IGNORED_PROBES,
-    REPLACED_FILES,
-    UNVERIFIED_TARGETS,
-    find_remarks,
-    find_unverified,
-)
+from beehive.api.remarks.codes import Remark, RemarkCode, meaning_of
+from beehive.api.remarks.status import remarks_of, warnings_of
 from beehive.text import some
 from beehive_cli.console.output import aligned, column_width, cut, parse_time, relative
 from modules.taskmanager.cloud.rules.summary import step_of
@@ -196,7 +190,7 @@ def _success_message(entry: NodeEntry, job: api.NodeUpgradeJob | None) -> str:
 
 
 def _find_replaced_files(entry: NodeEntry) -> list[str]:
-    return find_remarks(entry.action_flow[-1].reason, REPLACED_FILES) if entry.action_flow else []
+    return [str(remark) for remark in remarks_of(entry) if remark.code == RemarkCode.REPLACED_FILES]
 
 
 def _current_action(entry: NodeEntry, job: api.NodeUpgradeJob | None) -> str:
@@ -210,9 +204,24 @@ def _current_action(entry: NodeEntry, job: api.NodeUpgradeJob | None) -> str:
 
 def host_warnings(entries: Sequence[NodeEntry]) -> list[str]:
     """Return lines that say what the hosts did not verify, save or restore."""
-    on_data = _group_remarks(entries, lambda entry: find_remarks(entry.reason, *DATA_WARNINGS))
-    lines = [f"Warning for {some(nodes)}: {remark}." for remark, nodes in on_data.items()]
-    return [*_verification_warnings(entries), *_limited(lines, "The nodes' messages have further warnings.")]
+    by_code: dict[str, dict[Remark, list[str]]] = {}
+    for entry in entries:
+        for warning in warnings_of(entry):
+            by_code.setdefault(warning.code, {}).setdefault(warning, []).append(entry.node_name)
+    return [line for code, nodes in by_code.items() for line in _warning_lines(code, nodes)]
+
+
+def _warning_lines(code: str, nodes_by_warning: dict[Remark, list[str]]) -> list[str]:
+    """Return the lines for one code. The first few variants have their items, and the other nodes share a line."""
+    variants = list(nodes_by_warning.items())
+    if code in (RemarkCode.IGNORED_PROBES, RemarkCode.UNVERIFIED_TARGETS):
+        names = some(sorted({name for warning in nodes_by_warning for name in warning.items}))
+        where = some([node for _, nodes in variants for node in nodes])
+        return [f"Warning: {meaning_of(code)} on {where}{': ' if names else ''}{names}."]
+    lines = [f"Warning for {some(nodes)}: {warning.describe()}." for warning, nodes in variants[:_MAX_REMARKS]]
+    if others := [node for _, nodes in variants[_MAX_REMARKS:] for node in nodes]:
+        lines.append(f"Warning for {some(others)}: {meaning_of(code)}.")
+    return lines
 
 
 def replaced_files(entries: Sequence[NodeEntry]) -> list[str]:
@@ -231,22 +240,6 @@ def _group_remarks(entries: Sequence[NodeEntry], find: Callable[[NodeEntry], lis
 
 def _limited(lines: list[str], more: str) -> list[str]:
     return lines if len(lines) <= _MAX_REMARKS else [*lines[:_MAX_REMARKS], more]
-
-
-def _verification_warnings(entries: Sequence[NodeEntry]) -> list[str]:
-    """Return lines that name the probes or targets that were not verified, and their nodes."""
-    remarks = {entry.node_name: find_unverified(entry.reason) for entry in entries}
-    lines = []
-    explanations = {
-        IGNORED_PROBES: "probes that already failed were left out",
-        UNVERIFIED_TARGETS: "targets that were not healthy before were not verified",
-    }
-    for prefix, explanation in explanations.items():
-        names_by_node = {node: text.removeprefix(prefix) for node, text in remarks.items() if text.startswith(prefix)}
-        if names_by_node:
-            names = sorted({name for text in names_by_node.values() for name in text.split(", ")})
-            lines.append(f"Warning: {explanation} on {some(list(names_by_node))}: {some(names)}.")
-    return lines
 
 
 def details_of(entry: NodeEntry) -> list[str]:

@@ -15,6 +15,7 @@ from beehive.api.version import canonical, same
 from beehive.api.version_range import is_later
 from modules.rollout.plan.jobs import OwnedJob
 from modules.rollout.plan.observe import ObservedNode
+from modules.rollout.plan.warnings import update_warnings
 
 Nodes = Mapping[str, ObservedNode]
 _MAX_ABANDONED = 20
@@ -338,4 +339,5 @@ def _learn_from_jobs(status: RolloutStatus, owned: Sequence[OwnedJob]) -> Rollou
         last_job=max((status.last_job, *(owned_job.sequence for owned_job in jobs))),
         digests=status.digests or next(filter(None, (job_status.digests for job_status in results)), None),
         builds=tuple(builds.values()) or None,
+        warnings=update_warnings(status.warnings or (), [owned_job.job for owned_job in jobs]),
     )

@@ -87,6 +87,7 @@ def _recorded_result(attempt: Attempt, observed: ObservedState) -> StepDone | No
             from_version=verdict.from_version,
             to_version=verdict.to_version,
             log=verdict.log,
+            remarks=verdict.remarks,
         )
 
     # Without a recorded result, a healthy service at the job's version shows that the upgrade has succeeded. Work other

@@ -88,6 +88,7 @@ def final(attempt: Attempt, code: str, reason: str, log: tuple[str, ...] = ()) -
         target=attempt.spec.target or msgspec.UNSET,
         images=attempt.images or msgspec.UNSET,
         changes=attempt.changes or msgspec.UNSET,
+        remarks=attempt.remarks or msgspec.UNSET,
     )
 
 

@@ -8,6 +8,7 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from beehive.api.nodeupgradejob import CHECK, ROLL_BACK, UPGRADE, ActionResult, Build, ImageResult
+from beehive.api.remarks.codes import Remark
 from beehive.message import Command
 from beehive.messages.tasks import TaskReport, TaskSpec
 
@@ -79,7 +80,7 @@ class Attempt(Struct, frozen=True, kw_only=True, omit_defaults=True):
     progress: str = ""
     """The upgrader's latest message about the current action."""
     note: str = ""
-    """A note for the cloud that explains why the node lost its earlier state."""
+    """The text of the remark on a damaged journal, for the attempt's messages."""
     from_version: str = ""
     to_version: str = ""
     """The version that is running now, as far as it is known."""
@@ -87,6 +88,7 @@ class Attempt(Struct, frozen=True, kw_only=True, omit_defaults=True):
     """What `Check` has staged, if the task needs a build."""
     images: tuple[ImageResult, ...] = ()
     changes: tuple[str, ...] = ()
+    remarks: tuple[Remark, ...] = ()
     silence: float = 0.0
     """The seconds for which the change may keep the host silent beyond the job's timeout, according to `Check`."""
 

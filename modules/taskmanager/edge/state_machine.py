@@ -11,6 +11,7 @@ import msgspec
 from beehive.api.kinds import kind_of_work
 from beehive.api.nodeupgradejob import BACK_UP, CHECK, ROLL_BACK, UPGRADE, WAITING_CONFIRMATION, ActionResult
 from beehive.api.reasons import ReasonCode
+from beehive.api.remarks.codes import RemarkCode, combined
 from beehive.api.version import same
 from beehive.api.work import PULL
 from beehive.environment import rfc3339
@@ -78,12 +79,18 @@ def begin(record: Record, task: StartTask, revision: int, now: Moment, policy: P
         spec=task.spec,
         revision=max(revision, _REVISION_AFTER_FAULT) if record.fault else revision,
         lease=lease_of(task.attempt, task.lease_seconds, now),
-        note=f"the agent's journal was damaged: {shortened(record.fault, _MAX_FAULT_LENGTH)}" if record.fault else "",
     )
+    attempt = with_damage(attempt, record.fault) if record.fault else attempt
     refused = tuple(
         refusal for refusal in record.refused if not attempt.is_of(refusal.report.uid, refusal.report.attempt)
     )
     return enter(_replace(record, refused=refused, fault=""), attempt, CHECK, now, policy)
+
+
+def with_damage(attempt: Attempt, fault: str) -> Attempt:
+    """Return a new attempt with the remark that the journal was damaged."""
+    remark = RemarkCode.JOURNAL_DAMAGED.of([shortened(fault, _MAX_FAULT_LENGTH)])
+    return _replace(attempt, remarks=(remark,), note=str(remark))
 
 
 def revert(record: Record, task: RollBackTask, now: Moment, policy: Policy) -> Decision:
@@ -112,6 +119,8 @@ def revert(record: Record, task: RollBackTask, now: Moment, policy: Policy) -> D
         finished = tuple(entry for entry in record.finished if entry is not former)
         return roll_back(_replace(record, finished=finished), attempt, attempt.revert, now, policy)
     problem = f"the host is busy with job {record.attempt.job}"
+    if report and report.remarks:  # The upgrade stays, and so does all that it has done.
+        attempt = _replace(attempt, remarks=report.remarks)
     attempt = with_result(attempt, UPGRADE, False, attempt.revert, now)
     attempt = with_result(attempt, ROLL_BACK, False, problem, now)
     return end_other(record, attempt, ROLLBACK_FAILED, f"{attempt.revert}; not rolled back: {problem}")
@@ -170,6 +179,7 @@ def finished(record: Record, done: StepDone, now: Moment, policy: Policy) -> Dec
     if attempt.step in REPLACING_STEPS:
         if done.step not in REPLACING_STEPS:
             return Decision(record)
+        attempt = _replace(attempt, remarks=combined((*attempt.remarks, *done.remarks)))
         return _after_replacing_step(record, _with_versions(attempt, done), done, now, policy)
     if done.step != attempt.step:
         return Decision(record)

@@ -17,6 +17,7 @@ from modules.upgrader.attempt import confirmation
 from modules.upgrader.attempt.hosts import Hosts
 from modules.upgrader.attempt.inspection import busy_with, is_healthy, record_of, result_of, unit_runs
 from modules.upgrader.attempt.record import Record, host_records, open_records
+from modules.upgrader.attempt.remarks import for_cloud
 from modules.upgrader.host.host import Host
 from modules.upgrader.host.lock import current_holder
 from modules.upgrader.host.services.service import Service, Status
@@ -145,7 +146,7 @@ def observe(host: Host, uid: str, attempt: int, version: str, now: float) -> Obs
         healthy=is_healthy(host),
         complete=not is_upgrade or is_complete(host, record),
         unit_runs=unit_runs(host, uid, attempt),
-        verdict=result,
+        verdict=for_cloud(host.layout, record, result) if result else None,
         undecided=result is None and _has_unfinished_attempt(host, record, uid, attempt, version),
         busy_with=busy_with(current_holder(host.layout.lock), uid, attempt, now),
     )

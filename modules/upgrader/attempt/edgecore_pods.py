@@ -12,7 +12,7 @@ from pathlib import Path
 import msgspec
 from msgspec import Struct
 
-from beehive.api.remarks import PODS_FAILED, VOLUMES_EMPTIED
+from beehive.api.remarks.codes import RemarkCode
 from modules.upgrader.host.names import keadm_log
 from modules.upgrader.host.pathset.database import is_database
 
@@ -95,13 +95,13 @@ def _volumes(pod: Path) -> Iterator[tuple[str, int]]:
             yield kind, (pod / "volumes" / f"kubernetes.io~{kind}").stat().st_mtime_ns
 
 
-def harmed_pods(before: dict[str, Pod], after: dict[str, Pod]) -> Iterator[tuple[str, str]]:
-    """Yield the prefix of a remark and the name of each Pod that was running, and has failed or lost a volume."""
+def harmed_pods(before: dict[str, Pod], after: dict[str, Pod]) -> Iterator[tuple[RemarkCode, str]]:
+    """Yield the code of a remark and the name of each Pod that was running, and has failed or lost a volume."""
     for uid, old in before.items():
         new = after.get(uid)
         if old.phase != "Running" or new is None or new.phase == "Succeeded":
             continue
         if new.phase == "Failed":
-            yield PODS_FAILED, old.name
+            yield RemarkCode.PODS_FAILED, old.name
         elif old.volumes.items() - new.volumes.items():
-            yield VOLUMES_EMPTIED, old.name
+            yield RemarkCode.VOLUMES_EMPTIED, old.name

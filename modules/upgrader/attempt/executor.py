@@ -4,13 +4,15 @@ What the phases do, and which one follows which, is the `Workflow` that the atte
 """
 
 import contextlib
+import logging
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Collection, Sequence
 from pathlib import Path
 from typing import Protocol, runtime_checkable
 
 from msgspec.structs import replace
 
+from beehive.api.remarks.codes import Remark, RemarkCode
 from beehive.errors import BeehiveError
 from beehive.messages.host import AttemptResult
 from modules.upgrader.attempt.phases import MAX_INTERRUPTIONS, TERMINAL, UNDO, Phase
@@ -88,6 +90,17 @@ class Part:
     def plan(self) -> Plan:
         """The attempt's plan."""
         return self.attempt.record.plan
+
+    def remark(self, code: RemarkCode, items: Sequence[str], version: str = "") -> None:
+        """Log a remark with all its items and record it, unless there are no items."""
+        if items:
+            self.add_remarks(code.of(items, version))
+
+    def add_remarks(self, *remarks: Remark, replacing: Collection[str] = ()) -> None:
+        """Log the remarks with all their items, and record them as `Record.with_remarks` does."""
+        for remark in remarks:
+            keadm_log.log(logging.WARNING if remark.warns else logging.INFO, "%s", remark.text())
+        self.record = self.record.with_remarks(*remarks, replacing=replacing)
 
 
 class Workflow(Protocol):

@@ -13,6 +13,7 @@ from msgspec.structs import asdict, replace
 from beehive.api.installation import TEMPORARY
 from beehive.api.nodeupgradejob import CHECK, Build
 from beehive.api.reasons import ReasonCode
+from beehive.api.remarks.codes import Remark
 from beehive.environment import Environment
 from beehive.error_boundary import ErrorBoundary
 from beehive.errors import RejectedError, UnavailableError
@@ -53,6 +54,7 @@ class Outcome(Struct, frozen=True):
     changes: tuple[str, ...] = ()
     wait_seconds: float = 0.0
     """After a check, how long the attempt may be silent beyond the job's timeout. With Busy, when to ask again."""
+    remarks: tuple[Remark, ...] = ()
 
 
 ABORTED = Outcome(False, code=ReasonCode.ABORTED, reason="stopped because the job was cancelled")

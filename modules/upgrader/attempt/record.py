@@ -1,6 +1,7 @@
 """keadm's record of an attempt, read by a restarted keadm, by old and new agents, and by boot recovery."""
 
 import contextlib
+from collections.abc import Collection
 from pathlib import Path
 from typing import Any, TypeVar
 
@@ -9,6 +10,8 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from beehive.api.installation import Installation
+from beehive.api.remarks.codes import Remark, combined
+from beehive.api.remarks.text import read_remarks
 from beehive.files import MAX_LARGE_BYTES, read_bytes
 from beehive.messages.host import AttemptResult
 from modules.upgrader.attempt.operation import Operation
@@ -21,6 +24,8 @@ from modules.upgrader.host.layout import Layout
 from modules.upgrader.host.names import unit_key
 
 _Section = TypeVar("_Section", bound=Struct)
+_MAX_ITEMS = 100
+"""The most items of one remark in a record, which is written at every transition."""
 
 
 class Goal(Struct, frozen=True, kw_only=True):
@@ -162,6 +167,10 @@ class Record(Struct, frozen=True, kw_only=True):
     """The ID of the boot in which keadm asked for a reboot, or empty if it has not."""
     rollback_reboot_from: str = ""
     """The same for the one reboot of the rollback."""
+    ended_unchanged: bool = False
+    """Whether the attempt failed before it had touched the service, so that there was nothing to roll back."""
+    remarks: tuple[Remark, ...] = ()
+    """What the attempt has done or noticed besides its result, one for each code."""
     sections: dict[str, Any] = msgspec.field(default_factory=SECTION_DEFAULTS.copy)
     """The fields that only the attempt's kind knows. It declares them as a Struct, and uses the two methods below."""
 
@@ -174,6 +183,36 @@ class Record(Struct, frozen=True, kw_only=True):
         changed = msgspec.json.encode(replace(self.section(wanted), **changes))
         return replace(self, sections=self.sections | msgspec.json.decode(changed))
 
+    def with_remarks(self, *remarks: Remark, replacing: Collection[str] = ()) -> "Record":
+        """Return the record with these remarks added, and without the earlier ones whose codes are in `replacing`."""
+        earlier = (remark for remark in self.remarks if remark.code not in replacing)
+        added = (remark.limited(_MAX_ITEMS) for remark in remarks)
+        return replace(self, remarks=combined((*earlier, *added)))
+
+    def remarks_with(self, *codes: str) -> list[Remark]:
+        """Return the remarks that have these codes, in the order of the codes."""
+        return [remark for code in codes for remark in self.remarks if remark.code == code]
+
+
+class _RemarksAsText(Struct, frozen=True):
+    """The fields in which releases up to 0.7.0 record remarks. A self-upgrade has keadm and the agent differ."""
+
+    later_settings: str = ""
+    unsaved: str = ""
+    of_trees: tuple[str, ...] = ()
+    left: str = ""
+    process_remarks: dict[str, tuple[str, ...]] = {}
+
+
+def _from_text(record: Record) -> Record:
+    """Return a stored record with the remarks that it has only as text turned into data."""
+    text = record.section(_RemarksAsText)
+    on_processes = (heading + ", ".join(names) for heading, names in text.process_remarks.items())
+    remarks = read_remarks(text.later_settings, text.unsaved, *text.of_trees, text.left, *on_processes)
+    sections = {name: value for name, value in record.sections.items() if name not in text.__struct_fields__}
+    missing = (remark for remark in remarks if not record.remarks_with(remark.code))
+    return replace(record, sections=sections).with_remarks(*missing)
+
 
 def load_record(layout: Layout, key: str) -> Record | None:
     """Return an attempt's record, or None if it is missing or unreadable."""
@@ -183,6 +222,8 @@ def load_record(layout: Layout, key: str) -> Record | None:
 def save_record(files: Files, layout: Layout, key: str, record: Record) -> None:
     """Replace the record atomically and durably. Raises OSError."""
     files.directory(layout.records)
+    if record.remarks:
+        record = record.with_section(_RemarksAsText, unsaved="; ".join(map(str, record.remarks)))
     data = encode_stored(record, runs_kubeadm=layout.runs_kubeadm)
     files.replace(layout.record(key), msgspec.json.format(data, indent=1) + b"\n")
 
@@ -259,5 +300,5 @@ def _unit(record: Record) -> str:
 
 def _read(path: Path) -> Record | None:
     with contextlib.suppress(OSError, msgspec.MsgspecError):
-        return decode_stored(read_bytes(path, limit=MAX_LARGE_BYTES), Record)
+        return _from_text(decode_stored(read_bytes(path, limit=MAX_LARGE_BYTES), Record))
     return None

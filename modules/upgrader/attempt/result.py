@@ -1,7 +1,7 @@
 """Pure functions that build the result of an attempt and its message."""
 
 from beehive.api.reasons import ReasonCode
-from beehive.api.remarks import IGNORED_PROBES
+from beehive.api.remarks.codes import Remark, RemarkCode
 from beehive.messages.host import AttemptResult
 from beehive.text import shortened
 from modules.upgrader.attempt.phases import Phase
@@ -35,15 +35,13 @@ def result_of(record: Record, installed: str, running: str = "", repair: str = "
         return AttemptResult("Upgrade", True, "", sanitised(record.reason), before, plan.to_version)
     if record.phase is Phase.ROLLED_BACK:
         return AttemptResult(step, True, ReasonCode.ROLLED_BACK, sanitised(record.reason), before, plan.backup)
-    return AttemptResult(
-        step, False, ReasonCode.ROLLBACK_FAILED, _explain_failure(record, installed, running, repair), before, installed
-    )
+    reason = _explain_failure(record, installed, running, repair)
+    return AttemptResult(step, False, ReasonCode.ROLLBACK_FAILED, reason, before, installed, remarks=(runs(running),))
 
 
-def describe_ignored_probes(record: Record) -> str:
-    """Describe the probes that did not count, or return an empty string if there are none."""
-    names = ", ".join(record.ignored_probes)
-    return IGNORED_PROBES + names if names else ""
+def runs(version: str) -> Remark:
+    """Return the remark on what runs after a failed rollback."""
+    return RemarkCode.RUNS.of([version or "nothing"])
 
 
 def _explain_fallback(record: Record, fallback: Fallback) -> str:
@@ -78,7 +76,7 @@ def with_repair_advice(problem: str, installed: str, running: str, command: str)
 
 
 def _advice(installed: str, running: str, command: str) -> str:
-    return f"; runs: {running or 'nothing'}; on disk: {installed or 'unknown version'}; to fix: {command}"
+    return f"; {runs(running)}; on disk: {installed or 'unknown version'}; to fix: {command}"
 
 
 def restart_command(host: Host) -> str:

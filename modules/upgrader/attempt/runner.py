@@ -1,7 +1,7 @@
 """Starts Beehive's keadm for an attempt in a separate unit, and polls its record until it holds a result."""
 
 import contextlib
-from collections.abc import Callable, Sequence
+from collections.abc import Callable
 from typing import Any, TypeAlias
 
 import anyio
@@ -10,27 +10,26 @@ from msgspec.structs import replace
 
 from beehive.api.nodeupgradejob import ROLL_BACK
 from beehive.api.reasons import ReasonCode
-from beehive.api.remarks import PODS_REWOUND, TWINS_REWOUND, find_remarks
+from beehive.api.remarks.text import write_message
 from beehive.api.version import same
 from beehive.errors import EXIT_BUSY, UnavailableError
 from beehive.messages.host import AttemptResult
-from beehive.text import shortened
 from modules.upgrader.attempt import inspection
 from modules.upgrader.attempt.deferral import forget_deferral, raise_if_deferred
 from modules.upgrader.attempt.kind import Outcome, Step
 from modules.upgrader.attempt.record import Record, load_record
+from modules.upgrader.attempt.remarks import for_cloud
 from modules.upgrader.attempt.request import AttemptRequest, load_request, settings_of, write_request
 from modules.upgrader.attempt.result import (
-    describe_ignored_probes,
     restart_command,
     rollback_command,
+    runs,
     with_repair_advice,
 )
-from modules.upgrader.attempt.stopping import remarks_on_processes
 from modules.upgrader.host.lock import Busy, Holder, current_holder
 from modules.upgrader.host.names import KEADM_COMMAND
 from modules.upgrader.host.services.service import Status, describe_exit
-from modules.upgrader.redaction import MAX_REASON, log_excerpt, sanitised, with_last_log_line
+from modules.upgrader.redaction import log_excerpt, sanitised, with_last_log_line
 
 _POLL = 0.1
 _POLLS_PER_STATUS = 5
@@ -50,30 +49,6 @@ def needs_revert(request: AttemptRequest | None, record: Record | None) -> bool:
     result = record.result if record else None
     has_failed = result is not None and result.step != "Upgrade"
     return not is_requested and not has_failed
-
-
-def _shortened_cause(cause: str, room: int) -> str:
-    """Shorten `what failed: why`. If the second part is short, it stays whole, and the first one loses its end."""
-    what, _, why = cause.partition(": ")
-    ending = f"…: {why}"
-    if len(cause) > room and why and len(ending) <= room * 3 // 4:
-        return what[: room - len(ending)] + ending
-    return shortened(cause, room)
-
-
-def _fitting(remarks: Sequence[str], room: int) -> list[str]:
-    """Return the remarks that fit into `room` characters when they are joined.
-
-    Only the first one may be shortened. The others are kept whole or left out, because a remark is recognised by its
-    first words.
-    """
-    fitting: list[str] = []
-    for remark in remarks:
-        if not fitting:
-            fitting.append(shortened(remark, room))
-        elif len("; ".join((*fitting, remark))) <= room:
-            fitting.append(remark)
-    return fitting
 
 
 def _describe_downtime(record: Record, service_name: str) -> str:
@@ -157,6 +132,7 @@ class KeadmRunner:
         ok = result.ok and self.task.step in (result.step, ROLL_BACK)
         outcome = Outcome(ok, result.code, result.reason, result.from_version, result.to_version, result.log)
         record = self.record()
+        outcome = replace(outcome, remarks=for_cloud(self.host.layout, record, result).remarks)
 
         # keadm sets `down` when it begins to verify the restarted service. Without it, there is no downtime to report.
         if record is None or not record.down:
@@ -166,33 +142,11 @@ class KeadmRunner:
         return replace(outcome, reason=self._full_reason(outcome, record))
 
     def _full_reason(self, outcome: Outcome, record: Record) -> str:
-        """Return the reason for a job's status, which has at most `MAX_REASON` characters.
-
-        Its form is `cause; notes; ending`. The cause is keadm's own reason. The notes are the ignored probes and what
-        the kind adds. The ending consists of the remarks on Pods, device twins and processes, and the downtime.
-        """
+        """Return the message for a job's status: the cause, the remarks, the kind's notes and the downtime."""
+        notes = sanitised("; ".join(filter(None, self._notes(self.step, record, outcome))))
         downtime = _describe_downtime(record, self.host.service.name)
-        all_notes = (describe_ignored_probes(record), *self._notes(self.step, record, outcome))
-        notes = "; ".join(filter(None, all_notes))
-        rewound = find_remarks(notes, PODS_REWOUND, TWINS_REWOUND)
-        notes = "; ".join(note for note in notes.split("; ") if note not in rewound)
-
-        # The ending gets its room first, and is not cut later. Its remarks may take half of the total.
-        remarks = _fitting((*rewound, *remarks_on_processes(record)), MAX_REASON // 2)
-        ending = "; ".join((*remarks, downtime))
-
-        # The cause gives way to the notes, because the log repeats only the cause, but it keeps a quarter of the total.
-        # After a fallback to an older backup, it does not give way, because its last words name the restored backup.
-        cause = outcome.reason
-        if notes:
-            room_for_cause = max(MAX_REASON // 4, MAX_REASON - len(f"; {notes}; {ending}"))
-            cause = _shortened_cause(cause, MAX_REASON if record.fallback else room_for_cause)
-
-        # The cause and the notes may still be too long together, even after a fallback. They are then shortened as one
-        # text, which loses its middle and keeps mostly its end.
-        reason = "; ".join(filter(None, (cause, notes)))
-        reason = shortened(sanitised(reason), MAX_REASON - len(f"; {ending}"))
-        return f"{reason}; {ending}" if reason else ending
+        # After a fallback to an older backup, the last words of the cause name the restored backup.
+        return write_message(outcome.reason, outcome.remarks, notes, downtime, keeps_cause=bool(record.fallback))
 
     async def _wait_for_lock(self) -> None:
         """Wait for another holder of the host lock to finish, because the host's state is transient until then."""
@@ -309,10 +263,18 @@ class KeadmRunner:
             repair = restart_command(self.host)  # Nothing was changed, so no backup should be restored.
         else:
             repair = rollback_command("", self.host.layout.target)
-        explained = with_repair_advice(reason, installed, self.host.running_or_none(), repair)
+        running = self.host.running_or_none()
+        explained = with_repair_advice(reason, installed, running, repair)
         from_version = record.plan.from_version if record else ""
         return AttemptResult(
-            "RollBack", False, ReasonCode.ROLLBACK_FAILED, explained, from_version, installed, log_excerpt(log)
+            "RollBack",
+            False,
+            ReasonCode.ROLLBACK_FAILED,
+            explained,
+            from_version,
+            installed,
+            log_excerpt(log),
+            (runs(running),),
         )
 
     def _result(self) -> AttemptResult | None:

@@ -29,9 +29,10 @@ from modules.upgrader.attempt.observations import HostObservations
 from modules.upgrader.attempt.phases import TERMINAL, Phase
 from modules.upgrader.attempt.record import delete_record
 from modules.upgrader.attempt.related_units import RelatedUnits
+from modules.upgrader.attempt.remarks import ON_PROCESSES
 from modules.upgrader.attempt.result import restart_command, result_of
 from modules.upgrader.attempt.state_machine import NextState, next_state, work_in_phase
-from modules.upgrader.attempt.stopping import Stopping, remarks_on_processes
+from modules.upgrader.attempt.stopping import Stopping
 from modules.upgrader.attempt.transitions import Effect, Result, Work
 from modules.upgrader.attempt.verify import baseline
 from modules.upgrader.host.names import keadm_log
@@ -222,7 +223,7 @@ class ServiceWorkflow(Part):
         hooks = self.record.hook_log
         if self.record.log:  # Leave room for the service's log.
             hooks = hooks[-MAX_LOG_LINES // 2 :]
-        remarks = remarks_on_processes(self.record)  # The reason may have no room left for them.
+        remarks = map(str, self.record.remarks_with(*ON_PROCESSES))  # The reason may have no room left for them.
         return (*self._service_log(result), *hooks, *remarks)[-MAX_LOG_LINES:]
 
     def _service_log(self, result: AttemptResult) -> tuple[str, ...]:

@@ -120,6 +120,7 @@ def _with_effect(record: Record, effect: Effect, problem: str) -> Record:
     match effect:
         case Effect.REFUSE | Effect.END_UNCHANGED:
             reason = f"{problem}; nothing was changed"
+            record = replace(record, ended_unchanged=True)
             return begin_revert(record, reason) if record.plan.is_rollback else replace(record, reason=reason)
         case Effect.NOTE_UNDO:
             return replace(record, reason=record.reason or "a rollback was requested")

@@ -15,17 +15,8 @@ from functools import cached_property
 from msgspec import Struct
 from msgspec.structs import replace
 
-from beehive.api.remarks import (
-    FILES_IN_USE,
-    KILLED_AT_STOP,
-    LEFT_RUNNING,
-    PODS_FAILED,
-    PODS_UNCHECKED,
-    VOLUMES_EMPTIED,
-    WORKERS_KILLED,
-)
+from beehive.api.remarks.codes import RemarkCode
 from beehive.errors import RejectedError
-from beehive.text import shortened, some
 from modules.clients.linux import procfs
 from modules.clients.linux.kill import kill_processes
 from modules.clients.linux.procfs import FileSet, Process
@@ -42,19 +33,6 @@ from modules.upgrader.host.services.process import ProcessServices, boot_id
 from modules.upgrader.host.services.service import Service
 from modules.upgrader.presets import EDGECORE, preset_of
 
-_BY_IMPORTANCE = (
-    PODS_FAILED,
-    VOLUMES_EMPTIED,
-    KILLED_AT_STOP,
-    PODS_UNCHECKED,
-    FILES_IN_USE,
-    WORKERS_KILLED,
-    LEFT_RUNNING,
-)
-_NAMED_PROCESSES = 2
-"""How many processes a remark names. All remarks of a result share 256 characters."""
-_MAX_POD_NAME = 58
-
 
 class StopSection(Struct, frozen=True):
     """The part of the record that concerns the service's processes."""
@@ -65,20 +43,6 @@ class StopSection(Struct, frozen=True):
     """From when on new processes belong to the release that the attempt last put in place, in seconds since a boot."""
     release_boot: str = ""
     """The ID of that boot, or empty if no release has been put in place."""
-    process_remarks: dict[str, tuple[str, ...]] = {}
-    """The services and processes that each remark names, by the remark's prefix."""
-
-
-def remarks_on_processes(record: Record) -> list[str]:
-    """Return the remarks on what the attempt has killed or harmed, and on what it has left running."""
-    remarks = record.section(StopSection).process_remarks
-    return [prefix + _listed(prefix, remarks[prefix]) for prefix in _BY_IMPORTANCE if prefix in remarks]
-
-
-def _listed(prefix: str, names: Sequence[str]) -> str:
-    if prefix in (PODS_FAILED, VOLUMES_EMPTIED):
-        return some(names, lambda name: shortened(name, _MAX_POD_NAME), limit=1)
-    return some(names, limit=_NAMED_PROCESSES)
 
 
 def with_release_start(record: Record, earlier: Record) -> Record:
@@ -114,8 +78,8 @@ class Stopping(Part):
     def report_pods(self) -> None:
         """Name the Pods that have been harmed since `note_pods`."""
         if before := self.record.section(PodSection).pods:
-            for prefix, name in harmed_pods(before, self._pods()):
-                self._remark(prefix, [name])
+            for code, name in harmed_pods(before, self._pods()):
+                self.remark(code, [name])
 
     def _pods(self) -> dict[str, Pod]:
         """Return the Pods that can be read, and remark on a database that cannot."""
@@ -123,12 +87,12 @@ class Stopping(Part):
             return {}
         pods = read_pods(self.layout.database, edgecore_pod_directory(self.layout))
         if pods is None:
-            self._remark(PODS_UNCHECKED, ["EdgeCore's database is unreadable"])
+            self.remark(RemarkCode.PODS_UNCHECKED, ["EdgeCore's database is unreadable"])
         return pods or {}
 
     def note_kill(self, description: str) -> None:
         """Record that a service was killed because it did not stop in time."""
-        self._remark(KILLED_AT_STOP, [description])
+        self.remark(RemarkCode.KILLED_AT_STOP, [description])
 
     def begin_release(self) -> None:
         """Record that the processes which start from now on belong to the release that is put in place next."""
@@ -145,7 +109,7 @@ class Stopping(Part):
             program, data = self._target_files()
             if self.layout.is_own:  # The containers in a preset's unit must live on.
                 self._kill_workers((program, data))
-            self._remark_on(FILES_IN_USE, self._users_of(program, data))
+            self._remark_on(RemarkCode.FILES_IN_USE, self._users_of(program, data))
         except (RejectedError, OSError) as error:
             keadm_log.warning("the processes that use the target's files cannot be listed: %s", error)
 
@@ -159,8 +123,10 @@ class Stopping(Part):
             older = [process for process in members if _is_older(process, members, began)]
             # If the main process is among the older ones, the service never stopped and nothing is left over.
             if older and self.host.status().pid not in {process.pid for process in older}:
-                named = self.record.section(StopSection).process_remarks.get(FILES_IN_USE, ())
-                self._remark_on(LEFT_RUNNING, [process for process in older if process.describe() not in named])
+                named = [name for remark in self.record.remarks_with(RemarkCode.FILES_IN_USE) for name in remark.items]
+                self._remark_on(
+                    RemarkCode.LEFT_RUNNING, [process for process in older if process.describe() not in named]
+                )
 
     def _stops_healthy_version(self) -> bool:
         """Return whether the next stop ends the version that was healthy, which may take time to save its data."""
@@ -212,7 +178,7 @@ class Stopping(Part):
             return [process for process in of_release if any(part.is_used_by(process.pid) for part in files)]
 
         killed = kill_processes(find_workers)
-        self._remark_on(WORKERS_KILLED, killed)
+        self._remark_on(RemarkCode.WORKERS_KILLED, killed)
 
     def _users_of(self, program: FileSet, data: FileSet) -> list[Process]:
         """Return the processes that hold the data, and those of the service that could open it at any time."""
@@ -243,17 +209,8 @@ class Stopping(Part):
             return None
         return section.release_began if section.release_boot == boot_id() else 0.0
 
-    def _remark_on(self, prefix: str, processes: Sequence[Process]) -> None:
-        self._remark(prefix, [process.describe() for process in processes])
-
-    def _remark(self, prefix: str, names: Sequence[str]) -> None:
-        """Log the names, and add them to the record's remark that begins with `prefix`."""
-        if not names:
-            return
-        keadm_log.warning("%s%s", prefix, ", ".join(names))
-        remarks = self.record.section(StopSection).process_remarks
-        all_names = tuple(dict.fromkeys((*remarks.get(prefix, ()), *names)))
-        self.record = self.record.with_section(StopSection, process_remarks=remarks | {prefix: all_names})
+    def _remark_on(self, code: RemarkCode, processes: Sequence[Process]) -> None:
+        self.remark(code, [process.describe() for process in processes])
 
 
 def _is_older(process: Process, members: Sequence[Process], began: float) -> bool:

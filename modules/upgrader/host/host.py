@@ -141,7 +141,9 @@ class Host:
             return ask_version(self, program, Question(arguments) if arguments else Question(), staged)
         except NoVersionError as error:
             advice = f"set {self.layout.setting}.versionArgs, or make it [] if there are none"
-            raise RejectedError(f"In the image, {error}" if staged else f"{error}; {advice}") from error
+            if staged:
+                raise RejectedError(f"In the image, {error}") from error
+            raise RejectedError(str(error), advice) from error
 
     def tool_unit(self, uid: str, attempt: int) -> Service:
         """Return the service definition that runs keadm for one attempt."""
@@ -195,8 +197,8 @@ class Host:
             running = self.running(status)
             if not same(running, installed):
                 raise RejectedError(
-                    f"{self.service.name} runs {running}, but {self.layout.executable} is {installed}; restart the "
-                    "service or put the running version back"
+                    f"{self.service.name} runs {running}, but {self.layout.executable} is {installed}",
+                    "restart the service or put the running version back",
                 )
         # A service that was restarted automatically counts as running only once it has stayed up for the soak time.
         crash_loop = status.restarts > 0 and self.age(status) < self.config.soak

@@ -13,8 +13,9 @@ from pathlib import Path
 from urllib.parse import urlsplit
 
 import msgspec
-from msgspec import Struct
+from msgspec import UNSET, Struct, UnsetType
 
+from beehive.api.remarks.codes import Remark
 from beehive.errors import UnavailableError
 from beehive.files import read_bytes
 from beehive.messages.host import AttemptResult
@@ -60,6 +61,8 @@ class ResultBody(Struct, frozen=True, rename="pascal"):
     to_version: str
     status: str
     reason: str
+    remarks: tuple[Remark, ...] | UnsetType = UNSET
+    """Beehive's addition. The cloud may act on this result before the agent's report arrives."""
 
 
 class Response(Struct, frozen=True):
@@ -99,6 +102,7 @@ def body_of(node: str, plan: Plan, result: AttemptResult) -> ResultBody:
         to_version=target,
         status=status,
         reason=result.reason,
+        remarks=result.remarks or UNSET,
     )
 
 

@@ -12,7 +12,7 @@ from msgspec.structs import replace
 
 from beehive.api.nodeupgradejob import DEFAULT_IMAGE
 from beehive.api.reasons import ReasonCode
-from beehive.api.remarks import EDITS_REPLACED, FOUND_REPLACED, REWOUND
+from beehive.api.remarks.codes import RemarkCode
 from beehive.api.version import is_newer
 from beehive.errors import EXIT_FAILED, EXIT_OK, EXIT_USAGE, BeehiveError, RejectedError, RuntimeFailedError
 from beehive.messages.host import AttemptResult, GiveConfirmation
@@ -22,9 +22,9 @@ from modules.upgrader.attempt.inspection import is_healthy, lock_host
 from modules.upgrader.attempt.manual_rollback import replaced_backup
 from modules.upgrader.attempt.operation import Operation
 from modules.upgrader.attempt.record import Plan, Record, load_record, save_record
+from modules.upgrader.attempt.remarks import ON_PROCESSES, ON_SETTINGS, all_remarks, for_cloud
 from modules.upgrader.attempt.request import is_revert_pending, read_request
-from modules.upgrader.attempt.result import describe_ignored_probes, rollback_command
-from modules.upgrader.attempt.stopping import remarks_on_processes
+from modules.upgrader.attempt.result import rollback_command
 from modules.upgrader.config import Config
 from modules.upgrader.host.backups import restorable
 from modules.upgrader.host.backups.backup import load_backup
@@ -41,7 +41,6 @@ from modules.upgrader.staging import further_images, published, stager
 from modules.upgrader.versions import datastore, planning
 from modules.upgrader.versions.prune import prune_staged
 from modules.upgrader.versions.report_file import report, write_report
-from modules.upgrader.versions.restore import notes_on_paths
 from modules.upgrader.versions.restore_plan import Occasion, may_have_data, preview_rollback
 from modules.upgrader.versions.section import VersionSection
 from modules.upgrader.versions.unrestored import describe_copy
@@ -204,7 +203,7 @@ def upgrade_by_request(path: Path) -> int:
     if request.work:
         print(result.reason or kind_of(host.layout, request).success.format(service=host.service.name))
         return EXIT_OK if result.step == "Upgrade" else EXIT_FAILED
-    code = _print_result(result, host)
+    code = _print_result(result, host, load_record(host.layout, key))
     if request.job:  # A manual attempt has no job to report to.
         _report_to_cloud(host, key)  # This delays nothing: the lock is released and the result is persisted.
     return code
@@ -218,7 +217,7 @@ def _report_to_cloud(host: Host, key: str) -> None:
         return
     if record.result is None or record.acknowledged:
         return
-    has_response = post_result(host, record.plan, record.result)
+    has_response = post_result(host, record.plan, for_cloud(host.layout, record, record.result))
     if has_response:
         with contextlib.suppress(OSError):  # On failure, the result is posted again later.
             ended = record.ended or host.layout.record(key).stat().st_mtime
@@ -281,7 +280,7 @@ def _ask_for_confirmation(host: Host, version: str) -> bool:
 def _finish(host: Host, arguments: argparse.Namespace, result: AttemptResult, plan: Plan) -> int:
     """Print the result and the notes of a manual attempt, run `--post-run` on success, and return the exit code."""
     record = load_record(host.layout, attempt_key(plan.uid, plan.attempt))
-    code = _print_result(result, host, _rollback_details(host, plan, record))
+    code = _print_result(result, host, record, _rollback_details(host, plan, record))
     if not result.ok and datastore.why_unreadable(host, plan.backup):
         print(*datastore.procedure(host, plan.backup), sep="\n", file=sys.stderr)
     if record:
@@ -292,8 +291,8 @@ def _finish(host: Host, arguments: argparse.Namespace, result: AttemptResult, pl
 def _rollback_details(host: Host, plan: Plan, record: Record | None) -> str:
     """Return the sentences that follow the message of a successful rollback. Each begins with a space."""
     details = " Its data was kept." if plan.keeps_data else ""
-    notes = notes_on_paths(host.layout, record) if record and plan.keeps_data else []
-    if any(note.startswith((REWOUND, EDITS_REPLACED, FOUND_REPLACED)) for note in notes):
+    replacements = (RemarkCode.REWOUND, RemarkCode.EDITS_REPLACED, RemarkCode.FOUND_REPLACED)
+    if record and plan.keeps_data and record.remarks_with(*replacements):
         details = " Its databases were kept, but the notes name changed files that were not."
     if record and record.kept:
         details += f" The replaced version and its data are saved in {replaced_backup(host.layout, plan)}."
@@ -311,17 +310,16 @@ def _print_notes(host: Host, record: Record) -> None:
     section = record.section(VersionSection)
     if section.snapshot:
         print(f"Before the upgrade, {section.snapshot}.")
-    if section.later_settings:
-        print(f"Configuration: {section.later_settings}.")
-    for note in notes_on_paths(host.layout, record):
-        print(f"Note: {note}.")
-    for remark in remarks_on_processes(record):
-        print(f"Warning: {remark}.", file=sys.stderr)
-    if record.ignored_probes:
-        print(f"Warning: {describe_ignored_probes(record)}.", file=sys.stderr)
+    if on_settings := record.remarks_with(*ON_SETTINGS):
+        print(f"Configuration: {'; '.join(map(str, on_settings))}.")
+    for remark in all_remarks(host.layout, record):
+        if remark.code in (*ON_PROCESSES, RemarkCode.IGNORED_PROBES):
+            print(f"Warning: {remark}.", file=sys.stderr)
+        elif remark.code not in ON_SETTINGS:
+            print(f"Note: {remark}.")
 
 
-def _print_result(result: AttemptResult, host: Host, more: str = "") -> int:
+def _print_result(result: AttemptResult, host: Host, record: Record | None, more: str = "") -> int:
     """Print the result, and return the exit code. A rollback without a reason is a requested one that succeeded."""
     name = host.service.name
     if result.step == "Upgrade":
@@ -330,7 +328,7 @@ def _print_result(result: AttemptResult, host: Host, more: str = "") -> int:
     if result.ok and not result.reason:
         print(f"{name} is rolled back: {result.from_version} → {result.to_version}.{more}")
         return EXIT_OK
-    if result.ok and result.code != ReasonCode.HOOK_FAILED and not result.reason.endswith("nothing was changed"):
+    if result.ok and result.code != ReasonCode.HOOK_FAILED and not (record and record.ended_unchanged):
         print(f"Rolled back; {name} {result.to_version} is running again. {result.reason}", file=sys.stderr)
     else:
         print(result.reason, file=sys.stderr)

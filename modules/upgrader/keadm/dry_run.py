@@ -4,6 +4,7 @@ import asyncio
 import shlex
 import time
 
+from beehive.api.remarks.codes import Remark
 from beehive.api.version import same
 from modules.upgrader.attempt.hooks import AFTER_INSTALL, AFTER_ROLLBACK, AFTER_START, BEFORE_STOP, command_of, hooks_of
 from modules.upgrader.attempt.record import open_records
@@ -61,7 +62,7 @@ def upgrade(host: Host, version: str, image: str, pin: str) -> list[str]:
     return [
         *_warnings(preflight.kubeadm_advice(host), ownership_note(host)),
         *_warnings(*restorable.path_remarks(host), *restorable.check_release(host, version)),
-        *_warnings(stager.check_left_out(host, version) or ""),
+        *_warnings(stager.check_left_out(host, version)),
         *_describe_interrupted(host),
         *staged,
         *(f"fetch {image.name}, which {version} needs" for image in further_images.missing_images(host, version)),
@@ -140,7 +141,7 @@ def _is_of_database(path: str, databases: list[str]) -> bool:
     return any(is_within(path, (database, *logs_of(database))) for database in databases)
 
 
-def _warnings(*notes: str) -> list[str]:
+def _warnings(*notes: Remark | str | None) -> list[str]:
     return [f"warning: {note}" for note in notes if note]
 
 

@@ -12,7 +12,7 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from beehive.api.nodeupgradejob import DEFAULT_IMAGE, Build
-from beehive.api.remarks import LEFT_OUT
+from beehive.api.remarks.codes import Remark, RemarkCode
 from beehive.api.version import same, shape_of
 from beehive.errors import RejectedError, UnavailableError
 from beehive.text import some
@@ -62,6 +62,7 @@ from modules.upgrader.staging import hub_mirror, signing
 from modules.upgrader.staging.wanted import kubeadm_programs, wanted_files
 
 KEADM_IN_IMAGE = "/usr/local/bin/keadm"
+_MAX_LEFT_OUT = 1000
 _DOCUMENT = re.compile(r"(?i)(?:^|/)(?:readme|licen[cs]e|copying|notice|change|authors|docs?/|man/)|\.md$")
 _log = logging.getLogger(__name__)
 
@@ -89,6 +90,8 @@ class Extracted(Struct, frozen=True):
     """The digests of the programs that are installed together with the binary, by name."""
     left_out: str = ""
     """Some names of the release's files that the target does not install, or empty if there are none."""
+    left_out_remark: Remark | None = None
+    """The same as data. Releases up to 0.7.0 do not write it."""
 
 
 def uses_image(host: Host, image: str) -> bool:
@@ -206,6 +209,7 @@ async def stage(host: Host, request: ImageRequest, access: Access | None = None)
     main_part = placed[release if layout.directory else program]
     # The program of an application's directory is placed as a part of that, and has no digest of its own yet.
     program_digest = await anyio.to_thread.run_sync(digest_of, program) if layout.directory else main_part.sha256
+    left_out = _needed_files(layout, fetched.left_out)
     extracted = Extracted(
         version=request.version,
         image=fetched.image.reference,
@@ -218,7 +222,8 @@ async def stage(host: Host, request: ImageRequest, access: Access | None = None)
         evidence=fetched.image.evidence,
         fallback=delta.text if delta and delta.result != "applied" else "",
         companions={name: placed[temporary / name].sha256 for name in _companion_names(layout)},
-        left_out=_describe_left_out(layout, fetched.left_out),
+        left_out=some(left_out),
+        left_out_remark=RemarkCode.LEFT_OUT.of(left_out).limited(_MAX_LEFT_OUT) if left_out else None,
     )
     await anyio.to_thread.run_sync(_save, host.files, temporary, extracted)
     await anyio.to_thread.run_sync(host.files.replace_tree, temporary, directory)
@@ -256,10 +261,10 @@ def _companion_digests(layout: Layout, directory: Path) -> dict[str, str]:
     return {name: digest_of(directory / name) or digest_of_tree(directory / name) for name in _companion_names(layout)}
 
 
-def _describe_left_out(layout: Layout, paths: Sequence[str]) -> str:
+def _needed_files(layout: Layout, paths: Sequence[str]) -> list[str]:
     """Name the files that a user's own service may need. A preset knows what it takes, and nobody needs a README."""
-    needed = [path for path in paths if not _DOCUMENT.search(path)]
-    return some(needed, shown) if layout.is_own and not layout.packages else ""
+    needed = [shown(path) for path in paths if not _DOCUMENT.search(path)]
+    return needed if layout.is_own and not layout.packages else []
 
 
 def _digest(layout: Layout, artefact: Path) -> str:
@@ -499,7 +504,7 @@ def _content(staged: Extracted) -> str:
     return combined((staged.program, *more)) if more else staged.program
 
 
-def check_left_out(host: Host, version: str) -> str | None:
+def check_left_out(host: Host, version: str) -> Remark | None:
     """Return a warning if the staged release has files that the target does not install.
 
     Raises RejectedError if it would install only what is there already, so that the old code would go on running.
@@ -518,4 +523,4 @@ def check_left_out(host: Host, version: str) -> str | None:
             f"{staged.left_out}; set {layout.setting}.directory to the application's directory, or list them "
             "in `companions`"
         )
-    return LEFT_OUT + staged.left_out
+    return staged.left_out_remark or RemarkCode.LEFT_OUT.of([staged.left_out])

@@ -5,7 +5,7 @@ from collections.abc import Callable
 
 from msgspec.structs import replace
 
-from beehive.api.remarks import NO_BACKUP, NOT_AS_RELEASED
+from beehive.api.remarks.codes import RemarkCode
 from beehive.api.version import is_any_version, same
 from beehive.errors import BeehiveError, RejectedError
 from modules.upgrader.attempt.change import MANUAL_LIMIT, ExtraSteps, Point
@@ -24,7 +24,6 @@ from modules.upgrader.host.backups.rollback_points import note_health
 from modules.upgrader.host.files import is_full
 from modules.upgrader.host.health import preflight
 from modules.upgrader.host.health.probes import CONNECTED
-from modules.upgrader.host.names import keadm_log
 from modules.upgrader.host.pathset.aside import KEPT_ROLLBACKS, Aside, directories_in, next_directory
 from modules.upgrader.host.pathset.save import remove_unused
 from modules.upgrader.host.program.keadm import is_upstream_keadm, update_keadm
@@ -92,11 +91,9 @@ class Backups(Part):
         restorable.check_left_behind(self.host, plan.to_version)
         if is_builtin(plan):
             restorable.check_room(self.host, plan.to_version)
-        notes = (
-            *restorable.path_remarks(self.host),
-            check_left_out(self.host, plan.to_version) if is_builtin(plan) else None,
-        )
-        self.record = self.record.with_section(VersionSection, unsaved="; ".join(filter(None, notes)))
+            if left_out := check_left_out(self.host, plan.to_version):
+                self.add_remarks(left_out)
+        self.add_remarks(*restorable.path_remarks(self.host))
 
     def prepare_upgrade(self) -> None:
         """Provide the images that the new version needs, and back up the old one."""
@@ -249,9 +246,8 @@ class Backups(Part):
         self._drop_draft()
         if self.plan.keeps_data:
             raise cannot_keep_data(problem)
-        note = f"{NO_BACKUP}{self.plan.from_version}: {problem}"
-        keadm_log.warning("%s", note)
-        self.record = replace(self.record.with_section(VersionSection, unsaved=note), kept=False)
+        self.remark(RemarkCode.NO_BACKUP, [f"{self.plan.from_version}: {problem}"])
+        self.record = replace(self.record, kept=False)
 
     def _close_writer(self) -> None:
         """Free the memory of the backup's entries, except for what makes a restore quicker."""
@@ -301,10 +297,10 @@ class VersionVerifier(Part):
             return
         trees = [tree for tree in trees_of(self.layout, covered.disk_of(self.layout)) if tree.key in record.trees]
         named = remarks.describe(
-            (tree, {NOT_AS_RELEASED: [path for path, _ in record.trees[tree.key].differences(tree)]}) for tree in trees
+            (tree, {RemarkCode.NOT_AS_RELEASED: [path for path, _ in record.trees[tree.key].differences(tree)]})
+            for tree in trees
         )
-        earlier = self.record.section(VersionSection).of_trees
-        self.record = self.record.with_section(VersionSection, of_trees=tuple(dict.fromkeys((*earlier, *named))))
+        self.record = self.record.with_remarks(*named)
 
     def _record_version(self, version: str) -> None:
         if self.host.config.target.version_args == ():

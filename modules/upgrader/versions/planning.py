@@ -9,6 +9,7 @@ from typing import NamedTuple
 
 from msgspec.structs import replace
 
+from beehive.api.remarks.codes import RemarkCode
 from beehive.api.version import same
 from beehive.errors import RejectedError
 from modules.upgrader.attempt.inspection import record_of, unit_runs
@@ -39,6 +40,15 @@ class _IntactBackup(NamedTuple):
     sort_key: tuple[int, int]
     version: str
     program_digest: str
+
+
+_LASTING_HARM = (
+    RemarkCode.PODS_FAILED,
+    RemarkCode.VOLUMES_EMPTIED,
+    RemarkCode.PODS_UNCHECKED,
+    RemarkCode.KILLED_AT_STOP,
+)
+"""The remarks of an upgrade that its rollback does not make good."""
 
 
 def record_for(host: Host, request: AttemptRequest) -> Record:
@@ -142,6 +152,7 @@ def _begin_rollback(host: Host, record: Record) -> Record:
         ignored_probes=record.ignored_probes,
         dependents=record.dependents,
         reboot_from=record.reboot_from,
+        remarks=tuple(record.remarks_with(*_LASTING_HARM)),
     )
     return withdraw(with_release_start(reopened, record))
 

@@ -25,7 +25,6 @@ from modules.upgrader.host.host import Host
 from modules.upgrader.redaction import describe_error
 from modules.upgrader.staging import stager
 from modules.upgrader.versions.planning import is_complete, last_backup, lost_from
-from modules.upgrader.versions.restore import notes_on_paths
 from modules.upgrader.versions.restore_plan import may_have_data
 from modules.upgrader.versions.section import VersionSection
 
@@ -191,12 +190,10 @@ def _write(keadm: KeadmRunner, from_version: str, digest: str, *, undo: bool) ->
 
 
 def _notes(step: Step, record: Record, outcome: Outcome) -> tuple[str, ...]:
-    """Return the notes on later settings, saved paths, the snapshot, an unused delta, and kubeadm."""
+    """Return the notes on the snapshot, an unused delta, and kubeadm."""
     fetched = outcome.ok and step.task.step == UPGRADE and not step.task.spec.from_backup
     staged = stager.read_manifest(step.host.layout, step.version) if fetched else None
     return (
-        record.section(VersionSection).later_settings,
-        *notes_on_paths(step.host.layout, record),
         record.section(VersionSection).snapshot,
         staged.fallback if staged else "",
         preflight.kubeadm_advice(step.host),

@@ -12,7 +12,7 @@ from pathlib import Path
 
 from msgspec.structs import replace
 
-from beehive.api.remarks import NOT_ALL_KEPT, PODS_REWOUND, REPLACED_FILES, REWOUND, TWINS_REWOUND, find_remarks
+from beehive.api.remarks.codes import Remark, RemarkCode
 from beehive.api.version import numbers, same
 from beehive.errors import BeehiveError, RejectedError
 from modules.upgrader.attempt.executor import Attempt, Part
@@ -20,6 +20,7 @@ from modules.upgrader.attempt.manual_rollback import is_reverted, replaced_backu
 from modules.upgrader.attempt.record import Fallback, Plan, Record
 from modules.upgrader.host.application import records
 from modules.upgrader.host.application.carrying import Carrier
+from modules.upgrader.host.application.remarks import ON_TREES
 from modules.upgrader.host.application.rollback import Edits, TreeRollback
 from modules.upgrader.host.application.trees import places_of
 from modules.upgrader.host.backups import covered
@@ -40,6 +41,16 @@ from modules.upgrader.versions.restore_plan import Occasion, RestorePlanner, des
 from modules.upgrader.versions.section import RUNNING, VersionSection
 from modules.upgrader.versions.tree_plans import Outgoing
 from modules.upgrader.versions.unrestored import Data, copy_beside, unrestored_data
+
+_OF_ONE_RESTORE = (
+    RemarkCode.PODS_REWOUND,
+    RemarkCode.TWINS_REWOUND,
+    RemarkCode.REWOUND,
+    RemarkCode.NOT_RESTORED,
+    RemarkCode.NO_LONGER_NAMED,
+    RemarkCode.NEW_VOLUME,
+)
+"""The remarks that a later restore of the same attempt replaces."""
 
 
 class Restore(Part):
@@ -92,15 +103,14 @@ class Restore(Part):
             raise
         if has_trees:
             self._complete_trees()
-        left = "; ".join((*self._keep_pods(), *self._rewound(), *self._planner.remarks()))
-        self.record = self.record.with_section(VersionSection, left=left)
+        self.add_remarks(*self._keep_pods(), *self._rewound(), *self._planner.remarks(), replacing=_OF_ONE_RESTORE)
         if problem := misplaced_unit(backup, self.host.service):
             raise RejectedError(problem)
         self._complete_unit(unit)
         if self._planner.refusals:
             self.record = replace(self.record, rollback_error=describe_refusals(self._planner.refusals))
 
-    def _keep_pods(self) -> list[str]:
+    def _keep_pods(self) -> list[Remark]:
         """Keep the objects of the first EdgeCore database that the attempt replaced. Return remarks on any loss."""
         database = self.layout.database
         if database is None or preset_of(self.host.config.target) != EDGECORE:
@@ -112,15 +122,17 @@ class Restore(Part):
         if not is_rewound:
             return []
         if disk.untrusted_link(self.layout.origin(database)):  # Root must not write to where it leads.
-            return [PODS_REWOUND]
+            return [RemarkCode.PODS_REWOUND.of()]
         restored = Path(disk.at(path))
-        remarks = [] if carry_objects(replaced, restored) else [PODS_REWOUND]
-        return remarks if device_twins(replaced) == device_twins(restored) else [TWINS_REWOUND, *remarks]
+        remarks = [] if carry_objects(replaced, restored) else [RemarkCode.PODS_REWOUND.of()]
+        return (
+            remarks if device_twins(replaced) == device_twins(restored) else [RemarkCode.TWINS_REWOUND.of(), *remarks]
+        )
 
-    def _rewound(self) -> list[str]:
+    def _rewound(self) -> list[Remark]:
         """Return the recorded remark on rewound settings, which a repeated restore could no longer work out."""
         keeps_data = self._occasion is Occasion.REQUEST_KEEPING_DATA
-        return find_remarks(self.record.section(VersionSection).left, REWOUND) if keeps_data else []
+        return self.record.remarks_with(RemarkCode.REWOUND) if keeps_data else []
 
     def _complete_unit(self, unit: Unit) -> None:
         """Reload systemd if the unit's files were restored, and restore whether the service starts at boot.
@@ -185,12 +197,10 @@ class Restore(Part):
         """Decide on the trees before anything in them changes, and record what a repeated restore could not see."""
         section = self.record.section(VersionSection)
         trees = self._planner.trees
-        earlier = section.of_trees if section.restored_version == self.plan.backup else ()
-        self.record = self.record.with_section(
-            VersionSection,
-            of_trees=tuple(dict.fromkeys((*earlier, *trees.remarks(self.plan.backup)))),
-            left_tree=escaped(trees.linked.tree.top) if trees.linked else "",
-        )
+        outdated = () if section.restored_version == self.plan.backup else ON_TREES
+        self.record = self.record.with_remarks(*trees.remarks(self.plan.backup), replacing=outdated)
+        left_tree = escaped(trees.linked.tree.top) if trees.linked else ""
+        self.record = self.record.with_section(VersionSection, left_tree=left_tree)
         self.attempt.save_if_possible()
 
     def _carry_back(self, linked: TreeRollback) -> None:
@@ -319,7 +329,7 @@ class Restore(Part):
             self._changed_roles |= set(differences.paths().values())
             self._is_incomplete |= bool(differences.skipped or differences.refused)
             if self._planner.rewound and not self._rewound():
-                self.record = self.record.with_section(VersionSection, left=self._planner.rewound)
+                self.record = self.record.with_remarks(self._planner.rewound)
                 self.attempt.save_if_possible()
             aside = self._aside()
             try:
@@ -354,16 +364,6 @@ def is_program_redirected(layout: Layout, backup: Backup) -> bool:
     present_file = chain[-1]
     saved_file = saved[0]  # A resolved scope lists the real file before the symlinks that lead to it.
     return present_file != saved_file
-
-
-def notes_on_paths(layout: Layout, record: Record) -> list[str]:
-    """Say what an attempt's backup lacks, and where the files are that its rollback has replaced."""
-    section = record.section(VersionSection)
-    has_kept = section.aside and (layout.aside / section.aside).is_dir()
-    kept = f"{REPLACED_FILES}{layout.origin(layout.aside / section.aside)}" if has_kept else ""
-    found = f"{REPLACED_FILES}{layout.origin(layout.aside / section.found)}" if section.found else ""
-    lost = NOT_ALL_KEPT if section.aside_incomplete else ""
-    return [note for note in (section.unsaved, *section.of_trees, section.left, lost, kept or found) if note]
 
 
 def backup_to_restore(layout: Layout, record: Record) -> Path:

@@ -16,10 +16,9 @@ from pathlib import Path
 from msgspec import Struct
 from msgspec.structs import replace
 
-from beehive.api.remarks import NEW_VOLUME, NO_LONGER_NAMED, NOT_RESTORED, REWOUND, WILL_BE_REFUSED
+from beehive.api.remarks.codes import Remark, RemarkCode
 from beehive.api.version import same
 from beehive.errors import RejectedError
-from beehive.text import some
 from modules.clients.linux.resources import disk_free
 from modules.upgrader import presets
 from modules.upgrader.host import discovery
@@ -33,7 +32,6 @@ from modules.upgrader.host.backups.units import misplaced_unit
 from modules.upgrader.host.health import preflight
 from modules.upgrader.host.host import Host
 from modules.upgrader.host.layout import JOBS_DROP_IN
-from modules.upgrader.host.names import keadm_log
 from modules.upgrader.host.pathset.database import database_of, is_database
 from modules.upgrader.host.pathset.differences import Differences, Wanted
 from modules.upgrader.host.pathset.disk import Disk, is_within
@@ -85,10 +83,10 @@ class RestorePlanner:
         self._outgoing = outgoing._replace(keeps_data=occasion is Occasion.REQUEST_KEEPING_DATA)
         self.listing = self._listing()
         self._named = self._named_paths(directory, self.listing)
-        self.refusals: list[str] = []
+        self.refusals: dict[str, RejectedError] = {}
         """For each place that cannot be restored, the cause and the remedy. `differences` adds to them."""
         self._new_volumes: list[str] = []
-        self.rewound = ""
+        self.rewound: Remark | None = None
         """The remark on the changed settings that return although the data is kept. They may hold data too."""
 
     def disk(self) -> Disk:
@@ -178,7 +176,7 @@ class RestorePlanner:
         wanted = Wanted(roles, includes, self._may_stay, optional_roles={covered.PROGRAM})
         differences = Differences(disk, directory, listing, wanted, known)
         differences.expendable = self.trees.expendable()
-        self.refusals += [problem for problem in differences.refused.values() if problem not in self.refusals]
+        self.refusals |= differences.refused
         self._new_volumes += differences.new_volumes
         if self._outgoing.keeps_data and not self.rewound:
             self._note_rewound(differences)
@@ -187,8 +185,7 @@ class RestorePlanner:
     def _note_rewound(self, differences: Differences) -> None:
         changed = (path for path, role in differences.paths().items() if role != covered.PROGRAM)
         if paths := sorted(shown(path) for path in changed if self._named.setting_of(path) == covered.CONFIG):
-            keadm_log.info("%s%s", REWOUND, ", ".join(paths))
-            self.rewound = REWOUND + some(paths)
+            self.rewound = RemarkCode.REWOUND.of(paths)
 
     def _may_stay(self, path: str, role: str) -> bool:
         """Return whether to keep a path that is not in the backup, because it holds settings that were made later.
@@ -214,16 +211,16 @@ class RestorePlanner:
         saved = [scope.paths[0] for scope in self.listing.scopes if scope.role == covered.DATABASE]
         return [path for path in saved if self._named.setting_of(path)]
 
-    def remarks(self) -> list[str]:
+    def remarks(self) -> list[Remark]:
         """Return remarks on the paths that the restore leaves as they are. Call this after `differences`."""
         # A backup that this attempt has just made already covers all that the target names.
         is_backup_new = self._occasion is Occasion.FAILURE and self._backup.paths
         remarks = {
-            NOT_RESTORED: [] if is_backup_new else self._unsaved_paths(),
-            NO_LONGER_NAMED: self._unnamed_paths(),
-            NEW_VOLUME: sorted(set(self._new_volumes)),
+            RemarkCode.NOT_RESTORED: [] if is_backup_new else self._unsaved_paths(),
+            RemarkCode.NO_LONGER_NAMED: self._unnamed_paths(),
+            RemarkCode.NEW_VOLUME: sorted(set(self._new_volumes)),
         }
-        return [prefix + some(paths, shown) for prefix, paths in remarks.items() if paths]
+        return [code.of(map(shown, paths)) for code, paths in remarks.items() if paths]
 
     def _unsaved_paths(self) -> list[str]:
         """Return the paths that the target names and that the backup does not cover."""
@@ -305,19 +302,18 @@ def preview_rollback(host: Host, backup: Backup, occasion: Occasion) -> Preview:
     if planner.refusals and host.is_healthy():
         raise RejectedError(describe_refusals(planner.refusals))
     remarks = [*filter(None, [planner.rewound]), *planner.remarks(), *planner.trees.remarks(backup.version)]
-    # A refusal has the form "cause; remedy".
-    causes = [WILL_BE_REFUSED + refusal.partition("; ")[0] for refusal in planner.refusals]
+    causes = [str(RemarkCode.WILL_BE_REFUSED.of([refusal.problem])) for refusal in planner.refusals.values()]
     databases = [] if keeps_data else planner.databases()
     of_services = _check_other_services(host)
-    return Preview(changes, databases, newer, [*causes, *of_services, *remarks], of_services)
+    return Preview(changes, databases, newer, [*causes, *of_services, *map(str, remarks)], of_services)
 
 
 def _check_other_services(host: Host) -> list[str]:
     """Refuse to leave other services on the outgoing version. If the target is unhealthy, return a warning instead."""
-    problem = preflight.unlisted_services(host, "the replaced version")
-    if problem and host.is_healthy():
-        raise RejectedError(problem)
-    return [problem.partition("; ")[0]] if problem else []
+    refusal = preflight.unlisted_services(host, "the replaced version")
+    if refusal and host.is_healthy():
+        raise refusal
+    return [refusal.problem] if refusal else []
 
 
 def outgoing_on_request(installed: str, version: str, *, is_healthy: bool) -> Outgoing:
@@ -364,7 +360,7 @@ def may_have_data(host: Host) -> bool:
     return names_data or not is_agent
 
 
-def describe_refusals(refusals: list[str]) -> str:
+def describe_refusals(refusals: Mapping[str, RejectedError]) -> str:
     """Return the first refusal with its remedy, and the number of the others."""
     others = f" ({len(refusals) - 1} more cannot be restored)" if len(refusals) > 1 else ""
-    return refusals[0] + others
+    return next(iter(refusals.values())).reason + others

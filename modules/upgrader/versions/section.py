@@ -1,12 +1,12 @@
 """The part of the record that belongs to an upgrade or its rollback."""
 
-from msgspec import Struct
+from modules.upgrader.attempt.remarks import AsideSection
 
 RUNNING = "running"
 STOPPED = "stopped"
 
 
-class VersionSection(Struct, frozen=True):
+class VersionSection(AsideSection, frozen=True):
     """What the attempt has saved, restored and reported."""
 
     saved_database: str = ""
@@ -15,29 +15,15 @@ class VersionSection(Struct, frozen=True):
     """`RUNNING` or `STOPPED`: the state of the service when an upgrade last updated its backup."""
     companions: tuple[str, ...] = ()
     """The digests of the release's files other than the program, before and after the upgrade."""
-    of_trees: tuple[str, ...] = ()
-    """The remarks on those files, and on the user's files among them."""
-    found: str = ""
-    """The name of the directory for the files that the upgrade has overwritten although they may be the user's."""
     restored_version: str = ""
     """The version whose files the rollback has last put back completely."""
     left_tree: str = ""
     """The `escaped` path to which `link` led, until the rollback has carried the user's files out of it."""
-    unsaved: str = ""
-    """A note on the paths that the backup lacks."""
-    left: str = ""
-    """A note on the paths that the rollback has left as they are."""
-    aside: str = ""
-    """The name of the directory for the files that the rollback replaces."""
-    aside_incomplete: bool = False
-    """Whether some of those were given up for lack of space."""
     data_since: float = 0.0
     """When the unrestored data that this rollback has used was saved, in seconds since the epoch, or 0."""
     restored: tuple[str, ...] = ()
     """The directory names of the backups that the rollback has tried to restore."""
     snapshot: str = ""
     """A note on the snapshot of the datastore, if the target takes one."""
-    later_settings: str = ""
-    """A note on what a rollback has done with the fields that configuration updates have set since the backup."""
     announced: str = ""
     """The content written to the report file before the service's last start. Unused if the agent runs the job."""

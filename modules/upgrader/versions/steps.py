@@ -9,6 +9,8 @@ from msgspec import Struct
 
 from beehive.api.nodeupgradejob import BACK_UP, CHECK, ROLL_BACK, UPGRADE, Build
 from beehive.api.reasons import ReasonCode
+from beehive.api.remarks.codes import Remark
+from beehive.api.remarks.text import write_message
 from beehive.api.version import is_newer
 from beehive.errors import RejectedError, UnavailableError
 from modules.clients.images import ImageRequest
@@ -31,6 +33,7 @@ from modules.upgrader.host.host import Host
 from modules.upgrader.host.kubernetes import kubeadm
 from modules.upgrader.host.lock import Busy, take_lock
 from modules.upgrader.host.system.package_database import installed_builds
+from modules.upgrader.redaction import sanitised
 from modules.upgrader.staging import stager
 from modules.upgrader.staging.download import Download
 from modules.upgrader.versions import datastore, planning, requests
@@ -120,9 +123,9 @@ async def _finish_check(installer: Installer, step: Step, current: str) -> Outco
     spec = step.task.spec
     version = step.version
     host = step.host
-    warnings: list[str] = []
+    of_backup: list[str] = []
     if spec.from_backup:
-        warnings = await anyio.to_thread.run_sync(_check_backup, step)
+        of_backup = await anyio.to_thread.run_sync(_check_backup, step)
     installer_warning = await installer.fetch(step, current)
     has_image = not spec.from_backup and requests.needs_image(host, spec)
     if has_image:
@@ -132,9 +135,9 @@ async def _finish_check(installer: Installer, step: Step, current: str) -> Outco
     silent_seconds = await anyio.to_thread.run_sync(installer.check, step, current)
     # The job's timeout already covers the configured soak time, so only the excess is added.
     silent_seconds += await anyio.to_thread.run_sync(host.soak) - host.config.soak
-    if not spec.from_backup:
-        warnings = await anyio.to_thread.run_sync(_check_paths, step)
-    note = "; ".join(filter(None, (*warnings, preflight.kubeadm_advice(host), installer_warning)))
+    remarks = [] if spec.from_backup else await anyio.to_thread.run_sync(_check_paths, step)
+    details = "; ".join(filter(None, (*of_backup, preflight.kubeadm_advice(host), installer_warning)))
+    note = write_message("", remarks, sanitised(details))
     return Outcome(reason=note, from_version=current, to_version=version, build=build, wait_seconds=silent_seconds)
 
 
@@ -237,14 +240,14 @@ def _check_backup(step: Step) -> list[str]:
     return preview_rollback(step.host, backup, Occasion.of_request(keeps_data=keeps_data)).warnings
 
 
-def _check_paths(step: Step) -> list[str]:
+def _check_paths(step: Step) -> list[Remark]:
     """Return the warnings about what the backup or the installation will lack. The version must have been staged."""
     host = step.host
     if step.task.spec.upgrade_tool not in ("", KEADM):
         restorable.check_left_behind(host, step.version)
         return restorable.path_remarks(host)
     left_out = stager.check_left_out(host, step.version)
-    return [*restorable.path_remarks(host), *restorable.check_release(host, step.version), left_out or ""]
+    return [*restorable.path_remarks(host), *restorable.check_release(host, step.version), *filter(None, [left_out])]
 
 
 def _clean_up(step: Step, installed: str) -> None:

@@ -4,6 +4,7 @@ import stat
 from pathlib import Path
 from typing import NamedTuple
 
+from beehive.api.remarks.codes import Remark
 from modules.upgrader.host.application import records
 from modules.upgrader.host.application.remarks import describe
 from modules.upgrader.host.application.rollback import Edits, SavedTree, TreeRollback
@@ -85,6 +86,6 @@ class TreePlans:
         """Return the outgoing paths of which no copy is needed."""
         return {f"{plan.tree.top}/{path}" for plan in self.plans for path in plan.expendable}
 
-    def remarks(self, version: str) -> list[str]:
+    def remarks(self, version: str) -> list[Remark]:
         """Return the remarks on the user's files. `version` is that of the backup."""
-        return describe((plan.tree, plan.findings(version)) for plan in self.plans)
+        return describe(((plan.tree, plan.findings()) for plan in self.plans), version)

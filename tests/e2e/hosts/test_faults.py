@@ -11,8 +11,8 @@ import pytest
 from msgspec.structs import replace
 
 from modules.clients.file_digests import digest_of
+from modules.upgrader.attempt.remarks import ON_PROCESSES
 from modules.upgrader.attempt.request import load_request, write_request
-from modules.upgrader.attempt.stopping import remarks_on_processes
 from modules.upgrader.config import Config
 from modules.upgrader.host.files import Files
 from tests.support.hosts.cuts import classify_host, is_settled
@@ -85,7 +85,7 @@ def test_old_version_that_does_not_stop_is_killed(edge: Make) -> None:
     record = host.until_result()
     assert record.result
     assert record.result.ok
-    assert remarks_on_processes(record)[0].startswith("killed before it had stopped: edgecore after ")
+    assert str(record.remarks_with(*ON_PROCESSES)[0]).startswith("killed before it had stopped: edgecore after ")
     assert host.running() == NEW
     assert host.starts() == [OLD, NEW]
     assert record.down >= host.config.stop_timeout

@@ -203,7 +203,7 @@ def test_command_that_a_user_can_change_is_named(tmp_path, home, command, is_nam
         path.chmod(0o755)
     argv = tuple(argument.format(**files) for argument in command)
     host = Broker(tmp_path, probes=(Probe(name="ready", command=argv),), hooks=Hooks(before_stop=(Hook(run=argv),)))
-    remarks = restorable.path_remarks(host)
+    remarks = list(map(str, restorable.path_remarks(host)))
     assert len(remarks) == is_named
     for remark in remarks:
         assert remark.startswith(f"runs as root, but another user can change it: probe ready (user {USER} owns {home}")

@@ -86,7 +86,7 @@ def reboot(root, boot=None, fails_to_start=(), **given):
 def check_paths(root, target=WITH_DATA, files=None):
     host = a_host(root, target, {DATA: "1"} if files is None else files)
     restorable.check_paths(host)
-    return "; ".join(restorable.path_remarks(host))
+    return "; ".join(map(str, restorable.path_remarks(host)))
 
 
 @with_directory
@@ -123,7 +123,7 @@ def compare_release(root, files=None, free_blocks=1 << 20):
     shop.stage_release(SECOND, {"new.js": "2"})
     lay(root, files)
     with mock.patch("os.statvfs", return_value=mock.Mock(f_blocks=1 << 20, f_frsize=4096, f_bavail=free_blocks)):
-        return "; ".join(restorable.check_release(shop, SECOND))
+        return "; ".join(map(str, restorable.check_release(shop, SECOND)))
 
 
 def damaged_backup(root, name, content):

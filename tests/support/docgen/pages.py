@@ -9,6 +9,7 @@ from collections.abc import Iterator, Sequence
 from pathlib import Path
 
 from beehive.api.reasons import REASONS
+from beehive.api.remarks.codes import RemarkCode
 from beehive.metrics import CORE_METRICS
 from beehive.module import ModuleSpec
 from beehive.module_metrics import COUNTER, HISTOGRAM, Metric
@@ -95,7 +96,16 @@ def reasons() -> str:
     for code, one in sorted(REASONS.items()):
         remedy = one.remedy.format(job="NAME", node="NODE").replace("run `beehive job retry NAME`", "retry")
         lines.append(f"| `{code}` | {one.phase} | {one.meaning} | {remedy} |")
-    return _REASONS + "\n".join(lines) + "\n\n" + Path(__file__).with_name("rollout_reasons.md").read_text()
+    of_rollouts = Path(__file__).with_name("rollout_reasons.md").read_text()
+    return _REASONS + "\n".join(lines) + "\n\n" + _remarks() + "\n" + of_rollouts
+
+
+def _remarks() -> str:
+    rows = (
+        f"| `{code}` | {'yes' if code.warns else 'no'} | {code.meaning[0].upper()}{code.meaning[1:]}. |\n"
+        for code in sorted(RemarkCode)
+    )
+    return Path(__file__).with_name("remarks.md").read_text() + "".join(rows)
 
 
 def pages(registry: Sequence[ModuleSpec]) -> dict[str, str]:

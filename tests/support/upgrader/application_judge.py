@@ -12,6 +12,8 @@ import struct
 import tempfile
 from pathlib import Path
 
+from beehive.api.remarks.codes import known_code
+
 LOGS = ("-wal", "-shm")
 ACCESS_ACL, DEFAULT_ACL = "system.posix_acl_access", "system.posix_acl_default"
 CODE = (".py", ".js", ".jar")
@@ -58,7 +60,7 @@ def is_below(path, places):
 
 def names(remarks, path):
     """Return whether a remark names the path or a directory above it."""
-    listed = (name for remark in remarks for name in remark.rpartition(": ")[2].split(", "))
+    listed = (name for remark in remarks for name in remark.items)
     return is_below(path, [name.removeprefix("site-packages/") for name in listed])
 
 
@@ -83,7 +85,7 @@ def judge_users_bytes(view, before, damaged, remarks, root):
 
     `damaged` is the view that a failed release has left. What that has overwritten may stay so.
     """
-    changes = [remark for remark in remarks if not re.search("kept|left as", remark.partition(": ")[0])]
+    changes = [remark for remark in remarks if not re.search("kept|left as", known_code(remark.code).heading)]
     for path in sorted({*view, *before}):
         present, expected = view.get(path, ""), before.get(path, "")
         if present == expected or (present and present == damaged.get(path)):

@@ -6,14 +6,15 @@ from pathlib import Path
 
 from msgspec.structs import replace
 
+from beehive.api.remarks.codes import RemarkCode
 from beehive.config import Duration
 from modules.upgrader.attempt.record import all_records
+from modules.upgrader.attempt.remarks import ON_PROCESSES, ON_SETTINGS, all_remarks
 from modules.upgrader.config import Config, Limits, Target
 from modules.upgrader.host.host import Host
 from modules.upgrader.host.services.service import Status, Unit
 from modules.upgrader.keadm.attempts import run_attempt
 from modules.upgrader.versions import planning
-from modules.upgrader.versions.restore import notes_on_paths
 from tests.support.fakes.memory_host import PROBING, KillableFiles, MemoryHost, MemoryServices
 
 FIRST, SECOND, THIRD = "v1.0.0", "v1.1.0", "v1.2.0"
@@ -28,8 +29,9 @@ def put(path: Path, content: str | bytes = "") -> Path:
 
 def last_notes(host) -> list[str]:
     """Return the remarks on paths that the host's last attempt has added to its result."""
-    notes = notes_on_paths(host.layout, list(all_records(host.layout).values())[-1])
-    return [remark for note in notes for remark in note.split("; ")]
+    remarks = all_remarks(host.layout, list(all_records(host.layout).values())[-1])
+    others = (*ON_PROCESSES, *ON_SETTINGS, RemarkCode.IGNORED_PROBES)
+    return [str(remark) for remark in remarks if remark.code not in others]
 
 
 class BrokerServices(MemoryServices):

@@ -20,7 +20,7 @@ from pathlib import Path
 
 from msgspec.structs import asdict, replace
 
-from beehive import text
+from beehive.api.remarks.status import remarks_of
 from beehive.errors import RejectedError
 from modules.clients.images import host_architecture
 from modules.clients.oci import RELEASE_IN_IMAGE
@@ -35,8 +35,9 @@ from modules.upgrader.versions import planning
 from tests.support.upgrader import application_judge as judge
 from tests.support.upgrader import image_builder
 from tests.support.upgrader.application_judge import CODE, LOGS, is_below
-from tests.support.upgrader.broker import FIRST, Broker, last_notes, put
+from tests.support.upgrader.broker import FIRST, Broker, put
 from tests.support.upgrader.generated_hosts import differences, run
+from tests.support.upgrader.job_status import job_after
 
 IMAGE = "registry.example/broker"
 DIRECTORIES = ("src", "lib", "db", "web", "conf", "é x")
@@ -354,7 +355,8 @@ class Case:
             self.use()
 
     def judge(self, step, running):
-        view, remarks = self.view(), last_notes(self.host)
+        view = self.view()
+        remarks = remarks_of(job_after(self.host).status.node_status[0])
         saved = self.named("config", "database", "files")
         rewound = {"good": [], "keep": [path for path in self.configuration if path in saved]}.get(step, saved)
         excluded = self.named("exclude")
@@ -380,7 +382,6 @@ def main(directory, first, count):
     logging.disable()
     os.fsync = lambda _: None  # The power-cut sweeps cover durability.
     own_paths._NOT_DATA = ()  # It has the temporary directory.
-    text.some.__defaults__ = (str, 1000)  # The judge reads all names, as keadm's log has them.
     command._say = lambda *_: None
     counts = Counter()
     for seed in range(first, first + count):

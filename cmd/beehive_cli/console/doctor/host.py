@@ -199,11 +199,7 @@ class HostDoctor:
             try:
                 current = check_target(host)
             except RejectedError as error:
-                problem, _, remedy = error.reason.rpartition("; ")  # A remedy, if there is one, comes last.
-                if problem:
-                    yield check.error(f"{name}: {problem}", remedy)
-                else:
-                    yield check.error(f"{name}: {error.reason}", f"systemctl status {unit}")
+                yield check.error(f"{name}: {error.problem}", error.remedy or f"systemctl status {unit}")
                 continue
             if not current.running:
                 yield check.warning(
@@ -227,8 +223,8 @@ class HostDoctor:
             try:
                 restorable.check_paths(host)
             except RejectedError as error:
-                problem, _, remedy = error.reason.rpartition("; ")
-                yield check.error(f"{name} could not be rolled back: {problem}", remedy)
+                remedy = error.remedy or f"correct {host.layout.setting}"
+                yield check.error(f"{name} could not be rolled back: {error.problem}", remedy)
                 continue
             for warning in restorable.path_warnings(host):
                 yield check.warning(f"{name}: {warning.remark}", warning.remedy)

@@ -15,7 +15,8 @@ from beehive.api.nodeupgradejob import (
     NodeUpgradeJob,
 )
 from beehive.api.reasons import ReasonCode
-from beehive.api.remarks import find_remarks
+from beehive.api.remarks.codes import RemarkCode
+from beehive.api.remarks.status import items_of
 from beehive.api.work import summary_of, work_of
 from beehive.text import some
 from beehive_cli.console.job.explain import headline, reasons
@@ -36,8 +37,6 @@ EMPTY = "No jobs. Create one: beehive job create --version v1.23.0 --selector re
 SHOWN = 20
 """The number of nodes that are listed. The remaining nodes are only counted."""
 _MAX_DETAILS = 100
-_RUNS = "runs: "
-"""The start of the remark in which a host says what runs after a failed rollback."""
 _NARROW = 80
 """On a narrower terminal, the list of jobs omits UPGRADED and SKIPPED."""
 _ORDER = (FAILURE, UNKNOWN, IN_PROGRESS, PENDING, SKIPPED, SUCCESSFUL)
@@ -159,8 +158,7 @@ def entry_row(entry: NodeEntry, job: NodeUpgradeJob) -> Row:
 def _running_version(entry: NodeEntry, job: NodeUpgradeJob) -> str:
     """Return what runs on the node. After a failed rollback, `currentVersion` is only the version on its disk."""
     if entry.reason_code == ReasonCode.ROLLBACK_FAILED:
-        remarks = find_remarks(entry.reason, _RUNS)
-        return remarks[-1].removeprefix(_RUNS) if remarks else "unknown"
+        return ", ".join(items_of(entry, RemarkCode.RUNS)) or "unknown"
     if entry.phase == SUCCESSFUL:
         return entry.current_version or job.spec.version_for(entry.node_name)
     return entry.current_version

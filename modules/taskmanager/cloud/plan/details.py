@@ -1,12 +1,19 @@
-"""Copy the parts of a report that only some kinds have into a node's entry. A report is untrusted input."""
+"""Copy a report's remarks, and the parts that only some kinds have, into an entry. A report is untrusted input."""
 
 from msgspec.structs import replace
 
 from beehive.api.limits import MAX_UPDATE_FIELDS
 from beehive.api.nodeupgradejob import ImageResult, NodeEntry, NodeUpgradeJob
+from beehive.api.remarks.codes import Remark, RemarkCode, combined, known_code
+from beehive.api.remarks.fitting import MAX_ITEM_LENGTH, MAX_ITEMS
+from beehive.api.remarks.status import in_messages
 from beehive.api.work import ConfigUpdate, Pull, work_of
 from beehive.messages.tasks import TaskReport
+from beehive.text import some
 from modules.taskmanager import codes
+
+_MAX_REMARKS = 128
+_MAX_COUNT = 10**9
 
 
 def with_details(entry: NodeEntry, report: TaskReport, job: NodeUpgradeJob) -> NodeEntry:
@@ -20,6 +27,20 @@ def with_details(entry: NodeEntry, report: TaskReport, job: NodeUpgradeJob) -> N
             return replace(entry, changes=tuple(map(codes.one_line, report.changes[:MAX_UPDATE_FIELDS])))
         case _:
             return entry
+
+
+def reported_remarks(report: TaskReport) -> tuple[Remark, ...]:
+    """Return the remarks of a final report, with known codes and a bounded number of printable items."""
+    remarks = report.remarks or in_messages(report.reason, report.results)
+    return tuple(remark.limited(MAX_ITEMS) for remark in combined(map(_clean_remark, remarks[:_MAX_REMARKS])))
+
+
+def _clean_remark(remark: Remark) -> Remark:
+    if known_code(remark.code) != remark.code:
+        remark = RemarkCode.OTHER.of([f"{remark.code} {some(remark.items)}"])
+    remark = replace(remark, more=min(max(0, remark.more), _MAX_COUNT)).limited(MAX_ITEMS)
+    items = tuple(codes.one_line(item, MAX_ITEM_LENGTH) for item in remark.items)
+    return replace(remark, items=items, version=codes.clean_version(remark.version))
 
 
 def _clean(result: ImageResult) -> ImageResult:

@@ -19,7 +19,6 @@ from operator import attrgetter
 
 from msgspec.structs import replace
 
-from beehive.api.installation import TEMPORARY
 from beehive.api.kinds import UPGRADES, JobKind, kind_of, verifies
 from beehive.api.noderollout import owner_of
 from beehive.api.nodeupgradejob import (
@@ -38,13 +37,13 @@ from beehive.api.nodeupgradejob import (
     NodeUpgradeJob,
 )
 from beehive.api.reasons import ReasonCode
-from beehive.api.remarks import find_warnings
+from beehive.api.remarks.text import temporary_fault, write_message
 from beehive.api.version import agent_version, same_tag
 from beehive.api.work import work_of
 from beehive.environment import from_rfc3339, rfc3339
 from beehive.messages.tasks import TaskReport
 from modules.taskmanager import codes
-from modules.taskmanager.cloud.plan.details import with_details
+from modules.taskmanager.cloud.plan.details import reported_remarks, with_details
 from modules.taskmanager.cloud.rules.entries import entries_of
 
 LEGACY_ATTEMPT = -1
@@ -187,13 +186,13 @@ def _apply_final_report(
     """Return the entry with the result of a final report. `flow` is the sanitised list of its actions."""
     code, reason = _validated(report, "" if work_of(job.spec) else job.spec.version_for(entry.node_name))
     phase = codes.phase_of(code)
-    if code == ReasonCode.CHECK_FAILED and reason.startswith(TEMPORARY) and owner_of(job.metadata):
+    if code == ReasonCode.CHECK_FAILED and (fault := temporary_fault(reason)) and owner_of(job.metadata):
         phase = SKIPPED  # The rollout tries again, so it uses no failure budget.
         code = codes.TEMPORARY_FAILURE
-        reason = reason.removeprefix(TEMPORARY)
-    if phase == SUCCESSFUL and flow:
-        warnings = (warning for warning in find_warnings(flow[-1].reason) if warning not in reason)
-        reason = "; ".join(filter(None, (reason, *warnings)))
+        reason = fault
+    remarks = reported_remarks(report)
+    if phase == SUCCESSFUL and remarks:
+        reason = write_message(codes.one_line(reason), [remark for remark in remarks if remark.warns])
     # A new success counts only after the Node's verification. Until then the entry keeps its phase.
     if phase == SUCCESSFUL and entry.phase != SUCCESSFUL and verifies(job.spec):
         phase = entry.phase
@@ -203,6 +202,8 @@ def _apply_final_report(
         phase=phase,
         reason_code=code,
         reason=codes.one_line(reason),
+        remarks=remarks or None,
+        remark_bits="",
         action_flow=flow or None,
         historic_version=codes.clean_version(report.from_version) or entry.historic_version,
         current_version=codes.clean_version(report.to_version),

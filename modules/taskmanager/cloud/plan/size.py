@@ -18,7 +18,11 @@ from beehive.api.nodeupgradejob import (
     NodeEntry,
     NodeUpgradeJob,
 )
-from beehive.api.remarks import find_warnings
+from beehive.api.reasons import ReasonCode
+from beehive.api.remarks.codes import Remark
+from beehive.api.remarks.fitting import shorter_forms
+from beehive.api.remarks.status import as_bits, warnings_of
+from beehive.api.remarks.text import write_message
 from beehive.api.size import MAX_OBJECT_SIZE, RESERVE, base_size, json_size
 from beehive.api.version import same
 from beehive.text import shortened
@@ -44,13 +48,13 @@ def fitted(entry: NodeEntry, job: NodeUpgradeJob, total: int, share: int) -> Nod
     """Cut an entry to its share.
 
     Drop the changes and the pulled images first, then the action flow, the failed images, a version equal to the
-    job's, and the message.
+    job's, the items of the remarks, and the message. The codes of the remarks always stay.
 
     `total` is the job's number of nodes, and `share` is in bytes. The first two steps apply to a large job even if the
     entry would fit.
     """
     if total > _LARGE and entry.phase not in (FAILURE, UNKNOWN) and (entry.action_flow or entry.reason):
-        reason = "; ".join(find_warnings(entry.reason)) if entry.phase == SUCCESSFUL else entry.reason
+        reason = write_message("", warnings_of(entry)) if entry.phase == SUCCESSFUL else entry.reason
         entry = _replace(entry, action_flow=None, reason=reason)
     if (entry.image_status or entry.changes) and (total > _LARGE or size(entry) > share):
         entry = _replace(entry, image_status=_failed_images(entry) or None, changes=None)
@@ -61,8 +65,27 @@ def fitted(entry: NodeEntry, job: NodeUpgradeJob, total: int, share: int) -> Nod
         entry = _replace(entry, image_status=entry.image_status[:-1] or None)
     if size(entry) > share and same(entry.current_version, job.spec.version_for(entry.node_name)):
         entry = _replace(entry, current_version="")
+    if entry.remarks and size(entry) > share:
+        entry = _with_shorter_remarks(entry, entry.remarks, share)
     over = size(entry) - share
     return entry if over <= 0 else _cut(entry, over, share)
+
+
+def _with_shorter_remarks(entry: NodeEntry, remarks: Sequence[Remark], share: int) -> NodeEntry:
+    """Shorten the remarks until the entry fits, or else keep only their codes.
+
+    Those take about 30 bytes, by which the entries of the very largest jobs may exceed their share. etcd's limit of
+    1.5 MiB has room for that.
+    """
+    if entry.phase == SUCCESSFUL or entry.reason_code == ReasonCode.VERIFYING:
+        entry = _replace(entry, reason="")  # It only repeats the warnings.
+    codes_only = tuple(Remark(remark.code) for remark in remarks)
+    if size(_replace(entry, remarks=codes_only)) <= share:
+        for form in shorter_forms(remarks):
+            shorter = _replace(entry, remarks=form)
+            if size(shorter) <= share:
+                return shorter
+    return _replace(entry, remarks=None, remark_bits=as_bits(remarks))
 
 
 def size(entry: NodeEntry) -> int:

@@ -25,6 +25,7 @@ from beehive.api.nodeupgradejob import (
     NodeEntry,
     NodeUpgradeJob,
 )
+from beehive.api.remarks.status import count_warnings
 from beehive.api.tolerance import tolerance
 from beehive.environment import rfc3339
 from beehive.text import some
@@ -65,6 +66,7 @@ def counted(status: JobStatus, entries: Sequence[NodeEntry]) -> JobStatus:
         failed=count[FAILURE],
         skipped=count[SKIPPED],
         unknown=count[UNKNOWN],
+        warnings=count_warnings(entries),
         done=f"{len(entries) - open_}/{len(entries)}",
     )
 

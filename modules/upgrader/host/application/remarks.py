@@ -3,25 +3,41 @@
 from collections import defaultdict
 from collections.abc import Iterable, Mapping, Sequence
 
+from beehive.api.remarks.codes import Remark, RemarkCode
 from beehive.text import some
 from modules.upgrader.host.application.trees import Tree
 from modules.upgrader.host.names import keadm_log
 from modules.upgrader.host.pathset.model import shown
 
 _MAX_LOGGED = 1000
+ON_TREES = (
+    RemarkCode.FOUND_KEPT,
+    RemarkCode.KEPT_IN_DIRECTORY,
+    RemarkCode.EDITS_KEPT,
+    RemarkCode.EDITS_RESTORED,
+    RemarkCode.KEPT_OUT,
+    RemarkCode.PUT_BACK,
+    RemarkCode.PERMISSIONS_LOST,
+    RemarkCode.ONLY_IN_BACKUP,
+    RemarkCode.FOUND_REPLACED,
+    RemarkCode.EDITS_REPLACED,
+    RemarkCode.NOT_AS_RELEASED,
+)
+"""The remarks on a release's files, and on the user's files among them. A rollback replaces those of the upgrade."""
 
 
-def describe(findings: Iterable[tuple[Tree, Mapping[str, Sequence[str]]]]) -> list[str]:
-    """Return a remark for each prefix that has paths in any tree. It names a few, and the log has the others."""
-    names = defaultdict[str, set[str]](set)
+def describe(findings: Iterable[tuple[Tree, Mapping[RemarkCode, Sequence[str]]]], backup: str = "") -> list[Remark]:
+    """Log and return a remark for each code that has paths in any tree. `backup` is the version that is restored."""
+    names = defaultdict[RemarkCode, set[str]](set)
     for tree, groups in findings:
-        for prefix, paths in groups.items():
-            names[prefix].update(shown(tree.label(path)) for path in paths)
+        for code, paths in groups.items():
+            names[code].update(shown(tree.label(path)) for path in paths)
     remarks = []
-    for prefix, group in names.items():
+    for code, group in names.items():
         if group:
-            keadm_log.info("%s%s", prefix, some(sorted(group), limit=_MAX_LOGGED))
-            remarks.append(prefix + some(sorted(group)))
+            remark = code.of(sorted(group), backup if code is RemarkCode.ONLY_IN_BACKUP else "")
+            keadm_log.info("%s", remark.limited(_MAX_LOGGED).text())
+            remarks.append(remark)
     return remarks
 
 

@@ -11,16 +11,7 @@ from collections import defaultdict
 from collections.abc import Iterable, Mapping
 from pathlib import Path
 
-from beehive.api.remarks import (
-    EDITS_KEPT,
-    EDITS_REPLACED,
-    EDITS_RESTORED,
-    FOUND_KEPT,
-    FOUND_REPLACED,
-    ONLY_IN_BACKUP,
-    PERMISSIONS_LOST,
-    PUT_BACK,
-)
+from beehive.api.remarks.codes import RemarkCode
 from modules.clients.file_digests import digest_of
 from modules.upgrader.host.application import records, release_list
 from modules.upgrader.host.application.contents import CACHE, DIRECTORY, LINK, UNKNOWN
@@ -127,17 +118,17 @@ class TreeRollback:
         """Return whether the entry is made as it is in the backup."""
         return path in self._restored or is_within(path, self._whole)
 
-    def findings(self, version: str) -> dict[str, list[str]]:
-        """Return the paths that the result must name, by the prefix of their remark."""
+    def findings(self) -> dict[RemarkCode, list[str]]:
+        """Return the paths that the result must name, by the code of their remark."""
         return {
-            FOUND_KEPT: self._unknown,
-            EDITS_KEPT: self._edited,
-            EDITS_RESTORED: self._returned,
-            PUT_BACK: self._put_back,
-            PERMISSIONS_LOST: self._permissions_lost,
-            f"{ONLY_IN_BACKUP}{version}: ": self.missing,
-            FOUND_REPLACED: self.doubtful,
-            EDITS_REPLACED: self.overwritten,
+            RemarkCode.FOUND_KEPT: self._unknown,
+            RemarkCode.EDITS_KEPT: self._edited,
+            RemarkCode.EDITS_RESTORED: self._returned,
+            RemarkCode.PUT_BACK: self._put_back,
+            RemarkCode.PERMISSIONS_LOST: self._permissions_lost,
+            RemarkCode.ONLY_IN_BACKUP: self.missing,
+            RemarkCode.FOUND_REPLACED: self.doubtful,
+            RemarkCode.EDITS_REPLACED: self.overwritten,
         }
 
     def refusal(self) -> str | None:

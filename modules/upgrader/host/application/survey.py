@@ -7,16 +7,7 @@ from collections import defaultdict
 from collections.abc import Iterator, Mapping
 from pathlib import Path
 
-from beehive.api.remarks import (
-    EDITS_KEPT,
-    EDITS_REPLACED,
-    FOUND_KEPT,
-    FOUND_REPLACED,
-    KEPT_IN_DIRECTORY,
-    KEPT_OUT,
-    PERMISSIONS_LOST,
-    PUT_BACK,
-)
+from beehive.api.remarks.codes import RemarkCode
 from beehive.api.version import same
 from beehive.errors import RejectedError
 from modules.upgrader.host.application import records
@@ -103,16 +94,16 @@ class Survey:
         outgoing = sorted(self.found.stamps, key=lambda path: path.endswith(CODE_SUFFIXES))
         self._watched = outgoing[:MAX_WATCHED]
 
-    def findings(self) -> dict[str, list[str]]:
-        """Return the paths that the result must name, by the prefix of their remark."""
+    def findings(self) -> dict[RemarkCode, list[str]]:
+        """Return the paths that the result must name, by the code of their remark."""
         is_found = self._old.is_found
         return {
-            FOUND_KEPT if is_found else KEPT_IN_DIRECTORY: self._own,
-            EDITS_KEPT: self.edited,
-            KEPT_OUT: self._kept_out,
-            PUT_BACK: self._put_back,
-            PERMISSIONS_LOST: self._permissions_lost,
-            FOUND_REPLACED if is_found else EDITS_REPLACED: self.overwritten,
+            RemarkCode.FOUND_KEPT if is_found else RemarkCode.KEPT_IN_DIRECTORY: self._own,
+            RemarkCode.EDITS_KEPT: self.edited,
+            RemarkCode.KEPT_OUT: self._kept_out,
+            RemarkCode.PUT_BACK: self._put_back,
+            RemarkCode.PERMISSIONS_LOST: self._permissions_lost,
+            RemarkCode.FOUND_REPLACED if is_found else RemarkCode.EDITS_REPLACED: self.overwritten,
         }
 
     def next_record(self) -> TreeRecord:

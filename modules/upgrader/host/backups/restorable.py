@@ -19,10 +19,9 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import NamedTuple
 
-from beehive.api.remarks import COPIED_FROM_MEMORY, NOT_BACKED_UP, NOT_FOLLOWED
+from beehive.api.remarks.codes import Remark, RemarkCode
 from beehive.errors import RejectedError
 from beehive.files import read_text
-from beehive.text import some
 from modules.upgrader.host import view
 from modules.upgrader.host.application import remarks
 from modules.upgrader.host.application.survey import survey_all
@@ -62,10 +61,10 @@ def check_paths(host: Host) -> None:
             _check_directory(host, disk, host.layout.origin(host.layout.directory))
         program = disk.real(host.layout.origin(host.layout.executable))
         if is_within(program, set(covered.excluded_paths(host.layout, disk))):
-            raise RejectedError(f"{host.layout.setting}.exclude covers the program; name only logs, caches and data")
+            raise RejectedError(f"{host.layout.setting}.exclude covers the program", "name only logs, caches and data")
         for setting, named in covered.named_paths(host.config.target):
-            if problem := _problem_of_named(host, disk, named):
-                raise RejectedError(f"{named} in {host.layout.setting}.{setting} {problem}")
+            if refusal := _problem_of_named(host, disk, named):
+                raise RejectedError(f"{named} in {host.layout.setting}.{setting} {refusal.problem}", refusal.remedy)
         if host.layout.is_own:
             for replaced in (host.layout.executable, *host.layout.companions):
                 _check_owners(disk, host.layout.origin(replaced))
@@ -76,7 +75,7 @@ def check_paths(host: Host) -> None:
     except OSError as error:
         path = shown(str(error.filename).removeprefix(f"{viewer(host)}/root"))
         raise RejectedError(
-            f"{path} cannot be saved: {error.strerror}; repair it, or take it out of the target"
+            f"{path} cannot be saved: {error.strerror}", "repair it, or take it out of the target"
         ) from error
 
 
@@ -85,13 +84,13 @@ def _check_link(host: Host, disk: Disk, link: str) -> None:
     *links, tree = disk.chain(link, set())
     if disk.stat(tree) and (not links or disk.type_of(tree) != stat.S_IFDIR):
         raise RejectedError(
-            f"{link} in {host.layout.setting}.link is not a symlink to a directory; rename the installation, and make "
-            "a symlink to it there"
+            f"{link} in {host.layout.setting}.link is not a symlink to a directory",
+            "rename the installation, and make a symlink to it there",
         )
     for mount in sorted(disk.mounts):
         if mount.startswith(f"{tree}/"):
             raise RejectedError(
-                f"{shown(mount)} is mounted below {link}, which an upgrade replaces; mount it elsewhere"
+                f"{shown(mount)} is mounted below {link}, which an upgrade replaces", "mount it elsewhere"
             )
 
 
@@ -102,18 +101,23 @@ def _check_directory(host: Host, disk: Disk, named: str) -> None:
     executable = layout.origin(layout.executable)
     holders = [path for _, path in covered.named_paths(host.config.target) if is_within(real, [disk.real(path)])]
     if disk.type_of(real) != stat.S_IFDIR:
-        problem = "is not a directory; correct it"
+        problem = "is not a directory"
+        remedy = "correct it"
     elif real in SYSTEM_DIRECTORIES or Path(real).parent == Path("/home"):
-        problem = "also holds other programs' files; give the application a directory of its own"
+        problem = "also holds other programs' files"
+        remedy = "give the application a directory of its own"
     elif link := disk.untrusted_link(named):
-        problem = f"leads through {shown(link)}, which is another user's symlink; run chown -h root on that"
+        problem = f"leads through {shown(link)}, which is another user's symlink"
+        remedy = "run chown -h root on that"
     elif disk.real(executable) != real + executable.removeprefix(named.rstrip("/")):
-        problem = f"reaches its program through a symlink; set `executable` to {shown(disk.real(executable))}"
+        problem = "reaches its program through a symlink"
+        remedy = f"set `executable` to {shown(disk.real(executable))}"
     elif holders:
-        problem = f"is within {holders[0]}, which the target also names; name only the settings and the data in it"
+        problem = f"is within {holders[0]}, which the target also names"
+        remedy = "name only the settings and the data in it"
     else:
         return
-    raise RejectedError(f"{named} in {layout.setting}.directory {problem}")
+    raise RejectedError(f"{named} in {layout.setting}.directory {problem}", remedy)
 
 
 def _check_owners(disk: Disk, named: str) -> None:
@@ -131,8 +135,8 @@ def _check_owners(disk: Disk, named: str) -> None:
         symlink = disk.stat(link)
         if symlink and symlink.st_uid not in allowed_owners:
             raise RejectedError(
-                f"{shown(link)} is a symlink of user {symlink.st_uid}, who does not own {shown(real)}; if that is the "
-                f"file to replace, run: chown -h root {shown(link)}"
+                f"{shown(link)} is a symlink of user {symlink.st_uid}, who does not own {shown(real)}",
+                f"if that is the file to replace, run: chown -h root {shown(link)}",
             )
 
 
@@ -142,8 +146,8 @@ def _check_symlinks(host: Host, disk: Disk) -> None:
     for named in (host.layout.origin(host.layout.executable), *named_paths):
         if link := disk.untrusted_link(named):
             raise RejectedError(
-                f"{shown(link)} is a symlink of a user who does not own {shown(disk.real(link))}; if that belongs to "
-                f"the service, run: chown -h root {shown(link)}"
+                f"{shown(link)} is a symlink of a user who does not own {shown(disk.real(link))}",
+                f"if that belongs to the service, run: chown -h root {shown(link)}",
             )
 
 
@@ -153,16 +157,16 @@ def _check_companion(host: Host, disk: Disk, named: str) -> None:
     real = disk.real(named)
     where = f"{named} in {layout.setting}.companions"
     if real in disk.mounts:
-        raise RejectedError(f"{where} is a mount point; list what it holds")
+        raise RejectedError(f"{where} is a mount point", "list what it holds")
     for path in map(layout.origin, (layout.executable, *layout.companions)):
         if path != named and is_within(disk.real(path), (real,)):
-            raise RejectedError(f"{where} holds {path}; list only the other files of a release, or use `directory`")
+            raise RejectedError(f"{where} holds {path}", "list only the other files of a release, or use `directory`")
     for setting, path in covered.named_paths(host.config.target):
         if setting != covered.COMPANIONS and disk.real(path) == real:
-            raise RejectedError(f"{where} is also in `{setting}`; remove one of the two")
+            raise RejectedError(f"{where} is also in `{setting}`", "remove one of the two")
 
 
-def _problem_of_named(host: Host, disk: Disk, named: str) -> str | None:
+def _problem_of_named(host: Host, disk: Disk, named: str) -> RejectedError | None:
     """Return why a path or pattern that the target names cannot be saved and restored, or None if it can."""
     passed: set[str] = set()
     real = disk.chain(named, passed)[-1]
@@ -173,20 +177,26 @@ def _problem_of_named(host: Host, disk: Disk, named: str) -> str | None:
         link_chain = disk.chain(layout.origin(layout.link), set())
         link = link_chain[0]
         if link in passed or is_within(real, link_chain):
-            return f"is below {link}, which an upgrade replaces; move it out, or list it in `exclude` to keep it"
+            return RejectedError(
+                f"is below {link}, which an upgrade replaces", "move it out, or list it in `exclude` to keep it"
+            )
         if is_within(link, {named_place, *disk.matches(real)}):
-            return f"holds {link} and the installed versions; name only the data"
+            return RejectedError(f"holds {link} and the installed versions", "name only the data")
     if named_place in SYSTEM_DIRECTORIES:
-        return "also holds other programs' files; name only those of this service"
+        return RejectedError("also holds other programs' files", "name only those of this service")
     if real in set(covered.excluded_paths(layout, disk)):
-        return "is also in `exclude`; remove one of the two"
+        return RejectedError("is also in `exclude`", "remove one of the two")
     if real in disk.excluded or (kind == stat.S_IFDIR and is_within(real, disk.excluded)):
-        return "belongs to Beehive or to a cluster's data, which are never rewound; do not name it"
+        return RejectedError("belongs to Beehive or to a cluster's data, which are never rewound", "do not name it")
     is_missing_or_ordinary = kind in (0, stat.S_IFREG, stat.S_IFDIR) or real == "/dev/null"
     if is_within(real, ("/proc", "/sys")) or not is_missing_or_ordinary:
-        return "is neither an ordinary file nor a directory, so it cannot be saved; save it with a hook instead"
+        return RejectedError(
+            "is neither an ordinary file nor a directory, so it cannot be saved", "save it with a hook instead"
+        )
     if is_within(real, _PRIVATE) and host.config.service_manager == "systemd" and not layout.is_simulated:
-        return "is in a temporary directory, which cannot be restored after a power cut; move it, such as to /var/lib"
+        return RejectedError(
+            "is in a temporary directory, which cannot be restored after a power cut", "move it, such as to /var/lib"
+        )
     return None
 
 
@@ -203,7 +213,9 @@ def _check_contents(host: Host, disk: Disk) -> None:
     tried_owners: set[tuple[int, int, int]] = set()
     for path, role, status in disk.walk(scopes, covered.NAMED):
         if path in SYSTEM_DIRECTORIES or path.startswith(("/proc/", "/sys/")):
-            raise RejectedError(f"{host.layout.setting}.{role} leads to {shown(path)}; name only this service's files")
+            raise RejectedError(
+                f"{host.layout.setting}.{role} leads to {shown(path)}", "name only this service's files"
+            )
         if stat.S_ISLNK(status.st_mode) and role == covered.DATABASE:
             _check_link_in_database(host, disk, path, roots)
         elif stat.S_ISREG(status.st_mode) or stat.S_ISDIR(status.st_mode):
@@ -218,8 +230,8 @@ def _check_link_in_database(host: Host, disk: Disk, path: str, roots: set[str]) 
         real = disk.real(path)
         if not is_within(real, roots) and disk.type_of(real) in (stat.S_IFDIR, stat.S_IFREG):
             raise RejectedError(
-                f"{shown(path)} leads to {shown(real)}, which would not be restored with the database; add that to "
-                f"{host.layout.setting}.files"
+                f"{shown(path)} leads to {shown(real)}, which would not be restored with the database",
+                f"add that to {host.layout.setting}.files",
             )
 
 
@@ -248,8 +260,8 @@ def _check_share(disk: Disk, path: str, status: os.stat_result, tried_owners: se
             is_allowed = False
     if not is_allowed:
         raise RejectedError(
-            f"{shown(path)} is on a share on which root could not put it back; export that with no_root_squash, or "
-            "save it with a hook"
+            f"{shown(path)} is on a share on which root could not put it back",
+            "export that with no_root_squash, or save it with a hook",
         )
 
 
@@ -268,7 +280,7 @@ def _check_flags(path: str, flags_of: Callable[[str], int], *, is_file: bool) ->
         culprit = parent
     else:
         return
-    raise RejectedError(f"{shown(path)} can be changed but not put back; run chattr -a -i on {shown(culprit)}")
+    raise RejectedError(f"{shown(path)} can be changed but not put back", f"run chattr -a -i on {shown(culprit)}")
 
 
 def _flags(path: str) -> int:
@@ -290,7 +302,7 @@ def _flags(path: str) -> int:
 class PathWarning(NamedTuple):
     """Something about the target that does not prevent an upgrade, but that its administrator should know."""
 
-    remark: str
+    remark: Remark
     remedy: str
 
 
@@ -300,21 +312,21 @@ def path_warnings(host: Host) -> list[PathWarning]:
     setting = host.layout.setting
     warnings = []
     if paths := _missing_paths(host, disk):
-        warnings.append(PathWarning(NOT_BACKED_UP + some(paths), f"correct the path in {setting}"))
+        warnings.append(PathWarning(RemarkCode.NOT_BACKED_UP.of(paths), f"correct the path in {setting}"))
     if paths := _unfollowed_links(host, disk):
         remedy = "if what it leads to belongs to the service, run chown -h root on the symlink"
-        warnings.append(PathWarning(NOT_FOLLOWED + some(paths, shown), remedy))
+        warnings.append(PathWarning(RemarkCode.NOT_FOLLOWED.of(map(shown, paths)), remedy))
     if paths := _paths_in_memory(host, disk):
         remedy = f"if it is a secret that must stay off the disk, take it out of {setting}"
-        warnings.append(PathWarning(COPIED_FROM_MEMORY + some(paths, shown), remedy))
+        warnings.append(PathWarning(RemarkCode.COPIED_FROM_MEMORY.of(map(shown, paths)), remedy))
     if remark := ownership_warning(host):
         remedy = "give the file and its directories to root, or begin the command with runuser -u USER --"
         warnings.append(PathWarning(remark, remedy))
     return warnings
 
 
-def path_remarks(host: Host) -> list[str]:
-    """Return the texts of `path_warnings`."""
+def path_remarks(host: Host) -> list[Remark]:
+    """Return the remarks of `path_warnings`."""
     return [warning.remark for warning in path_warnings(host)]
 
 
@@ -350,7 +362,7 @@ def _paths_in_memory(host: Host, disk: Disk) -> list[str]:
     return list(dict.fromkeys(in_memory))
 
 
-def check_release(host: Host, version: str) -> list[str]:
+def check_release(host: Host, version: str) -> list[Remark]:
     """Make the checks of the staged version that keadm makes before the stop, and return their remarks."""
     check_left_behind(host, version)
     check_room(host, version)
@@ -414,8 +426,8 @@ def check_left_behind(host: Host, version: str) -> None:
         is_data = is_open_for_writing or (is_missing_from_release and has_changed_since_start)
         if is_data and stat.S_ISREG(file_status.st_mode):
             raise RejectedError(
-                f"{link}/{shown(name)} is written while {host.service.name} runs; move the data out of {link}, or "
-                "restart the service if you have written it yourself"
+                f"{link}/{shown(name)} is written while {host.service.name} runs",
+                f"move the data out of {link}, or restart the service if you have written it yourself",
             )
 
 

@@ -7,8 +7,7 @@ import stat
 from collections.abc import Iterator, Sequence
 from pathlib import Path, PurePosixPath
 
-from beehive.api.remarks import RUNS_AS_ROOT
-from beehive.text import some
+from beehive.api.remarks.codes import Remark, RemarkCode
 from modules.upgrader.host.execution.external import fill_placeholders
 from modules.upgrader.host.health.preflight import viewer
 from modules.upgrader.host.host import Host
@@ -21,7 +20,7 @@ _WRAPPERS = ("!", "busybox", "do", "else", "env", "exec", "if", "ionice", "nice"
 """The programs and shell keywords that run the rest of their command with the same rights, unlike `runuser`."""
 
 
-def ownership_warning(host: Host) -> str | None:
+def ownership_warning(host: Host) -> Remark | None:
     """Return a remark on the target's probes, hooks and commands that run as root but another user can change."""
     disk = Disk(Path("/"), (), viewer(host))
     findings = []
@@ -30,7 +29,7 @@ def ownership_warning(host: Host) -> str | None:
             if controller := _controller(disk, program):
                 findings.append(f"{name} ({controller})")
                 break
-    return RUNS_AS_ROOT + some(findings) if findings else None
+    return RemarkCode.RUNS_AS_ROOT.of(findings) if findings else None
 
 
 def _commands(host: Host) -> Iterator[tuple[str, list[str]]]:

@@ -45,12 +45,12 @@ def check_service(host: Host) -> None:
     other_program = _other_program(host)
     if unit.starts and not _starts_target(host, unit, runs_target=other_program == ""):
         raise RejectedError(
-            f"{name}.service starts {unit.starts}, not {executable}; set {setting}.executable to the program"
+            f"{name}.service starts {unit.starts}, not {executable}", f"set {setting}.executable to the program"
         )
     if other_program:
         raise RejectedError(
-            f"{name} runs {other_program}, not {executable}; restart the service, make a wrapper use exec, or set "
-            f"{setting}.executable or runsFrom"
+            f"{name} runs {other_program}, not {executable}",
+            f"restart the service, make a wrapper use exec, or set {setting}.executable or runsFrom",
         )
     _check_sharing(host)
     _check_only_edgecore(host)
@@ -61,7 +61,9 @@ def _check_only_edgecore(host: Host) -> None:
     is_edgecore = presets.preset_of(host.config.target) == presets.EDGECORE
     if is_edgecore and host.has_systemd and (pid := process_outside_unit(host)):
         name = host.service.name
-        raise RejectedError(f"EdgeCore runs outside {name}.service; end process {pid}, and run: systemctl start {name}")
+        raise RejectedError(
+            f"EdgeCore runs outside {name}.service", f"end process {pid}, and run: systemctl start {name}"
+        )
 
 
 def _check_program_file(host: Host) -> None:
@@ -78,9 +80,11 @@ def _check_program_file(host: Host) -> None:
     except OSError as error:
         if host.replaced_executable(host.status()):
             return
-        raise RejectedError(f"{executable} cannot be read: {error.strerror}; correct {setting}.executable") from error
+        raise RejectedError(
+            f"{executable} cannot be read: {error.strerror}", f"correct {setting}.executable"
+        ) from error
     if host.config.target.format == "elf" and head != b"\x7fELF" and not host.replaced_executable(host.status()):
-        raise RejectedError(f"{executable} is not a binary; for a script or an archive, set {setting}.format to any")
+        raise RejectedError(f"{executable} is not a binary", f"for a script or an archive, set {setting}.format to any")
 
 
 def _check_main_process(host: Host, unit: Unit) -> None:
@@ -90,18 +94,18 @@ def _check_main_process(host: Host, unit: Unit) -> None:
     has_untracked_daemon = unit.kind == "forking" and is_running_steadily and not status.pid
     if unit.kind == "oneshot" or has_untracked_daemon:
         raise RejectedError(
-            f"{host.service.name}.service has no main process that could be verified; give it Type=simple, or "
-            "Type=forking with PIDFile="
+            f"{host.service.name}.service has no main process that could be verified",
+            "give it Type=simple, or Type=forking with PIDFile=",
         )
 
 
-def unlisted_services(host: Host, version: str) -> str | None:
+def unlisted_services(host: Host, version: str) -> RejectedError | None:
     """Return the refusal if services that `alsoRestart` does not list would stay on `version`."""
     layout = host.layout
     if unlisted := [name for name in sharing_services(host) if name not in layout.also_restart]:
-        return (
-            f"{', '.join(unlisted)} would go on running {version}; add `alsoRestart: "
-            f"[{', '.join((*layout.also_restart, *unlisted))}]` to {layout.setting}"
+        return RejectedError(
+            f"{', '.join(unlisted)} would go on running {version}",
+            f"add `alsoRestart: [{', '.join((*layout.also_restart, *unlisted))}]` to {layout.setting}",
         )
     return None
 
@@ -109,8 +113,8 @@ def unlisted_services(host: Host, version: str) -> str | None:
 def _check_sharing(host: Host) -> None:
     """Require that `alsoRestart` lists all other services that run the program."""
     layout = host.layout
-    if problem := unlisted_services(host, "the old version"):
-        raise RejectedError(problem)
+    if refusal := unlisted_services(host, "the old version"):
+        raise refusal
     if not host.has_systemd:
         return
     for name in layout.also_restart:
@@ -142,7 +146,7 @@ def _check_unit(host: Host) -> Unit:
     """Require a unit that exists and may be stopped and started, and return it."""
     unit = host.services.unit(host.service)
     if unit.problem:
-        raise RejectedError(f"{host.service.name}.service {unit.problem}")
+        raise RejectedError(f"{host.service.name}.service {unit.problem}", unit.remedy)
     return unit
 
 
@@ -171,17 +175,22 @@ def check_file(host: Host, path: Path) -> None:
     seen = host_view(host, path)
     if not seen.parent.is_dir():
         problem = f"{path.parent} does not exist"
+        remedy = None
     elif os.statvfs(seen.parent).f_flag & os.ST_RDONLY:
-        problem = f"{path.parent} is on a read-only file system; remount it read-write"
+        problem = f"{path.parent} is on a read-only file system"
+        remedy = "remount it read-write"
     elif not os.access(seen.parent, os.W_OK):
-        problem = f"{path.parent} is not writable; check its permissions and lsattr -d"
+        problem = f"{path.parent} is not writable"
+        remedy = "check its permissions and lsattr -d"
     elif str(path) in Disk(Path("/"), (), viewer(host)).mounts:
-        problem = "it is a mount point; unmount it"
+        problem = "it is a mount point"
+        remedy = "unmount it"
     elif os.geteuid() == 0 and not seen.is_symlink() and seen.exists() and not os.access(seen, os.W_OK):
-        problem = "it is immutable; run chattr -i on it"
+        problem = "it is immutable"
+        remedy = "run chattr -i on it"
     else:
         return
-    raise RejectedError(f"{path} cannot be replaced: {problem}")
+    raise RejectedError(f"{path} cannot be replaced: {problem}", remedy)
 
 
 def host_view(host: Host, path: Path) -> Path:

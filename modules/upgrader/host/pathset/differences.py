@@ -11,6 +11,7 @@ from pathlib import Path
 
 from msgspec import Struct
 
+from beehive.errors import RejectedError
 from modules.clients.file_digests import digest_of
 from modules.upgrader.host.files import attributes_of, same_attributes
 from modules.upgrader.host.pathset.disk import Disk, ancestors, is_within, stamp_of
@@ -55,7 +56,7 @@ class Differences:
         """The files that must keep their inode: mount points, and those that also have a name outside the set."""
         self.intact: dict[object, str] = {}
         """For each file with several names, one that is right."""
-        self.refused: dict[str, str] = {}
+        self.refused: dict[str, RejectedError] = {}
         """By place, why the wanted paths there cannot be restored. They are in none of the lists above."""
         self.expendable: Collection[str] = ()
         """The places whose present content is not worth keeping. The caller may set them."""
@@ -145,7 +146,9 @@ class Differences:
             was_to_be_removed = self.added.pop(holder, None)
             if was_to_be_removed and holder in unseen:
                 del unseen[holder]
-                self.refused[holder] = f"{shown(holder)} was a file, and now holds paths that must stay; move them away"
+                self.refused[holder] = RejectedError(
+                    f"{shown(holder)} was a file, and now holds paths that must stay", "move them away"
+                )
 
     def _note_missing(self, unseen: Mapping[str, Entry], wanted: Wanted, skipped: set[str]) -> None:
         """Set `missing` to those of the entries that the walk has not seen which are wanted and can be restored."""
@@ -170,7 +173,7 @@ class Differences:
             if blocker is not None:
                 blocked.add(path)
                 remedy = "mount it read-write and without root_squash, and check lsattr"
-                self.refused.setdefault(blocker, f"{shown(blocker)} cannot be written; {remedy}")
+                self.refused.setdefault(blocker, RejectedError(f"{shown(blocker)} cannot be written", remedy))
 
         for entry in self.wrong:
             blocker = self._blocking_file(entry.path)
@@ -202,7 +205,7 @@ class Differences:
             if kind == stat.S_IFDIR:
                 existing = path
             elif kind and path not in self.added:
-                self.refused[path] = f"{shown(path)} is no longer a directory; make it one again"
+                self.refused[path] = RejectedError(f"{shown(path)} is no longer a directory", "make it one again")
                 return path
             else:
                 break

@@ -22,7 +22,7 @@ SYSTEM_DIRECTORIES = frozenset(
 class Obstacles(NamedTuple):
     """The places in which a restore must change nothing."""
 
-    refused: dict[str, str]
+    refused: dict[str, RejectedError]
     """By place, the cause and the remedy. What was saved there cannot be put back."""
     new_volumes: list[str]
     """The volumes that have been mounted where nothing was saved."""
@@ -32,7 +32,7 @@ def check_places(disk: Disk, listing: Listing) -> None:
     """Require that no saved volume is missing and that no directory above the set has moved. Raises RejectedError."""
     problems = [problem for _, problem in (*_missing_volumes(disk, listing), *_moved_parents(disk, listing))]
     if problems:
-        raise RejectedError(problems[0])
+        raise problems[0]
 
 
 def find_obstacles(
@@ -51,13 +51,13 @@ def find_obstacles(
         if not (hides_saved_paths or hides_saved_file):
             new_volumes.append(volume)
         elif _would_lose_files(disk, listing, entries, volume, is_wanted):
-            refused[volume] = (
-                f"{shown(volume)} is not the volume that was backed up; unmount it, or move its files away"
+            refused[volume] = RejectedError(
+                f"{shown(volume)} is not the volume that was backed up", "unmount it, or move its files away"
             )
     return Obstacles(refused, new_volumes)
 
 
-def _missing_volumes(disk: Disk, listing: Listing) -> Iterator[tuple[str, str]]:
+def _missing_volumes(disk: Disk, listing: Listing) -> Iterator[tuple[str, RejectedError]]:
     """Yield the path and the problem for each former mount point that is now missing or an empty directory.
 
     A former mount point that holds files is accepted, because the data is then there without the mount.
@@ -67,10 +67,10 @@ def _missing_volumes(disk: Disk, listing: Listing) -> Iterator[tuple[str, str]]:
             continue
         is_missing_or_directory = disk.type_of(path) in (0, stat.S_IFDIR)
         if is_missing_or_directory and not disk.names(path):
-            yield path, f"{shown(path)} was a mount point at the time of the backup; mount it again"
+            yield path, RejectedError(f"{shown(path)} was a mount point at the time of the backup", "mount it again")
 
 
-def _moved_parents(disk: Disk, listing: Listing) -> Iterator[tuple[str, str]]:
+def _moved_parents(disk: Disk, listing: Listing) -> Iterator[tuple[str, RejectedError]]:
     """Yield a place and a problem for each directory or symlink above the set that now leads elsewhere.
 
     The place is where the parent led at the time of the backup, since the saved paths are below that. For example,
@@ -84,11 +84,11 @@ def _moved_parents(disk: Disk, listing: Listing) -> Iterator[tuple[str, str]]:
             # A parent that is missing has not moved. The restore creates it again.
             now = disk.real(parent.path) if disk.stat(parent.path) else before
         except OSError as error:
-            yield parent.path, f"{shown(parent.path)} cannot be reached: {error.strerror}; repair it"
+            yield parent.path, RejectedError(f"{shown(parent.path)} cannot be reached: {error.strerror}", "repair it")
             continue
         if now != before:
             remedy = "undo that, or use a bind mount"
-            yield before, f"{shown(parent.path)} leads to {shown(now)}, unlike in the backup; {remedy}"
+            yield before, RejectedError(f"{shown(parent.path)} leads to {shown(now)}, unlike in the backup", remedy)
 
 
 def _other_volumes(disk: Disk, listing: Listing, entries: Mapping[str, Entry]) -> Iterator[str]:

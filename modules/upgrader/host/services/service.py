@@ -111,6 +111,8 @@ class Unit(Struct, frozen=True):
     """The words of the unit's command line. An argument with spaces, such as a shell's command, is split."""
     problem: str = ""
     """Why the unit cannot be restarted, to follow its name, or empty if it can."""
+    remedy: str | None = None
+    """What to do about that problem."""
     environment: str = ""
     """The assignments of the manager and of `Environment=`, as quoted words. They can hold secrets."""
     environment_files: tuple[str, ...] = ()

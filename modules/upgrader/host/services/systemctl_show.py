@@ -55,12 +55,14 @@ def read_unit(text: str) -> Unit:
     exec_start = shown.get("ExecStart", "")
     started = _between(exec_start, "path=", " ;")
     words = _between(exec_start, "argv[]=", " ; ignore_errors=").split()
+    problem, remedy = _problem_and_remedy(shown)
     return Unit(
         files=tuple(file for file in files if file and not file.startswith("/run/")),
         enablement=shown.get("UnitFileState", ""),
         starts=started,
         argv=tuple(argument.strip("\"';") for argument in words),
-        problem=_unit_problem(shown),
+        problem=problem,
+        remedy=remedy,
         environment=shown.get("Environment", ""),
         environment_files=tuple(re.findall(r"(?m)^EnvironmentFiles?=(.*) \(ignore_errors=\w+\)$", text)),
         unset_environment=shown.get("UnsetEnvironment", ""),
@@ -79,14 +81,14 @@ def _between(text: str, opening: str, closing: str) -> str:
     return inner
 
 
-def _unit_problem(shown: dict[str, str]) -> str:
+def _problem_and_remedy(shown: dict[str, str]) -> tuple[str, str | None]:
     state = shown.get("LoadState", "loaded")
     if state == "not-found":
-        return "does not exist; set `service` in the target's settings"
+        return "does not exist", "set `service` in the target's settings"
     if state != "loaded":
-        return f"cannot be started, because its unit is {state}; see systemctl status"
+        return f"cannot be started, because its unit is {state}", "see systemctl status"
     refusals = [name for name in ("RefuseManualStart", "RefuseManualStop") if shown.get(name) == "yes"]
-    return f"cannot be restarted, because its unit sets {refusals[0]}" if refusals else ""
+    return f"cannot be restarted, because its unit sets {refusals[0]}" if refusals else "", None
 
 
 def read_seconds(span: str) -> float:

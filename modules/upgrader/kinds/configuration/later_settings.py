@@ -11,27 +11,25 @@ from pathlib import Path
 from msgspec import Struct
 from msgspec.structs import replace
 
-from beehive.api.remarks import SETTINGS_NOT_SAVED, SETTINGS_UNDONE
+from beehive.api.remarks.codes import RemarkCode
 from beehive.api.version import is_newer, same
 from beehive.errors import RejectedError
 from beehive.files import MAX_LARGE_BYTES, read_bytes
-from beehive.text import some
 from modules.upgrader.attempt.change import Change, Restorer
 from modules.upgrader.attempt.executor import Part
 from modules.upgrader.attempt.manual_rollback import is_reverted
 from modules.upgrader.attempt.phases import Phase
 from modules.upgrader.attempt.record import Record, all_records
+from modules.upgrader.attempt.remarks import ON_SETTINGS
 from modules.upgrader.host.backups.backup import read_manifest
 from modules.upgrader.host.backups.older_backups import copy_of
 from modules.upgrader.host.layout import Layout
-from modules.upgrader.host.names import keadm_log
 from modules.upgrader.kinds.configuration import editing
 from modules.upgrader.kinds.configuration.editing import Edit
 from modules.upgrader.kinds.configuration.location import install, is_known_to, read
 from modules.upgrader.kinds.configuration.plan import WORK, Location, config_of
 from modules.upgrader.kinds.configuration.planning import load_edit, save_copy
 from modules.upgrader.kinds.configuration.schema import show
-from modules.upgrader.versions.section import VersionSection
 
 _FOUND = "found"
 _WITH = "with"
@@ -132,25 +130,21 @@ class LaterSettings(Part, Restorer):
                 for name, content in contents.items():
                     save_copy(self.host, self.attempt.key, f"{name}-{number}", content)
         except OSError:  # A full disk must not prevent the rollback.
-            fields = some([field for file, _ in later_files for field in file.fields])
-            note = f"{SETTINGS_NOT_SAVED}{fields}"
-            self.record = self.record.with_section(VersionSection, later_settings=note)
+            self.remark(RemarkCode.SETTINGS_NOT_SAVED, [field for file, _ in later_files for field in file.fields])
         else:
             self.record = self.record.with_section(_Section, later_files=tuple(file for file, _ in later_files))
         self.attempt.save_if_possible()
 
     def _note(self, name: str, fields: list[str]) -> None:
-        """Record a note on whether the later settings were kept or undone. `name` says which content was installed."""
+        """Record whether the later settings were kept or undone. `name` says which content was installed."""
         version = self.plan.backup
-        note = ""
+        self.record = self.record.with_remarks(replacing=ON_SETTINGS)
         if name == _WITHOUT:
-            note = SETTINGS_UNDONE + some(fields)
-            keadm_log.warning("later settings are undone: %s", ", ".join(fields))
+            self.remark(RemarkCode.SETTINGS_UNDONE, fields)
         elif name == _WITH:
             ignored = [field for field in fields if not is_known_to(self.host, version, field)]
-            note = f"{version} ignores {some(ignored)}; " if ignored else ""
-            note += f"kept later settings: {some(fields)}"
-        self.record = self.record.with_section(VersionSection, later_settings=note)
+            self.remark(RemarkCode.SETTINGS_IGNORED, ignored, version)
+            self.remark(RemarkCode.SETTINGS_KEPT, fields)
 
     def with_other_settings(self) -> Record | None:
         """Return the record changed to leave the fields out, or None if that would change nothing."""

@@ -7,6 +7,7 @@ from pathlib import Path
 
 from msgspec.structs import replace
 
+from beehive.api.remarks.codes import RemarkCode
 from beehive.errors import BeehiveError, RejectedError
 from modules.upgrader.attempt.change import MANUAL_LIMIT, ExtraSteps, Point
 from modules.upgrader.attempt.executor import Attempt, Part
@@ -168,17 +169,17 @@ class PackageChange(Part):
             self._note_differences(differences)
 
         self.attempt.write_making_space(roll_back)
-        if transaction.missing:
-            self._note(f"only the program was put back, not the package {join_names(transaction.missing)}")
+        self._note(RemarkCode.PACKAGE_MISSING, list(map(str, transaction.missing)))
 
     def _note_differences(self, differences: list[str]) -> None:
-        if differences:
-            keadm_log.warning("not as before: %s", ", ".join(differences))
-            self._note(f"not as before: {join_names(differences)}")
+        self._note(RemarkCode.PACKAGES_DIFFER, differences)
 
-    def _note(self, note: str) -> None:
-        if note not in self.record.reason:
+    def _note(self, code: RemarkCode, packages: list[str]) -> None:
+        """Record a remark. It also leads the reason, so that a manual rollback does not count as complete."""
+        if packages and not self.record.remarks_with(code):
+            note = code.heading + join_names(packages)
             self.record = replace(self.record, reason="; ".join(filter(None, (note, self.record.reason))))
+        self.remark(code, packages)
 
     # ---- End --------------------------------------------------------------------------------------------------------
 

@@ -5,7 +5,7 @@ from pathlib import Path
 
 from msgspec.structs import replace
 
-from beehive.api.remarks import EDITS_REPLACED
+from beehive.api.remarks.codes import RemarkCode
 from beehive.errors import RejectedError
 from modules.clients.file_digests import digest_of
 from modules.upgrader.attempt.executor import Attempt, Part
@@ -117,8 +117,9 @@ class ReleaseFiles(Part):
         self.record = self.record.with_section(
             VersionSection,
             companions=(self._state(), combined((self._digest, *single_files))),
-            of_trees=remarks.describe((survey.tree, survey.findings()) for survey in surveys),
         )
+        named = remarks.describe((survey.tree, survey.findings()) for survey in surveys)
+        self.record = self.record.with_remarks(*named, replacing=remarks.ON_TREES)
 
     def _stamped(self, survey: Survey) -> TreeRecord:
         """Return a tree's next record with the stamps of the prepared copies, which only root can have written."""
@@ -214,9 +215,8 @@ class ReleaseFiles(Part):
             replacement = self._prepared.get(survey.tree.key)
             if replacement and (late := dict(replacement.late_edits(survey))):
                 self._keep(survey.tree, late)
-                earlier = self.record.section(VersionSection).of_trees
-                named = remarks.describe([(survey.tree, {EDITS_REPLACED: list(late)})])
-                self.record = self.record.with_section(VersionSection, of_trees=(*earlier, *named))
+                named = remarks.describe([(survey.tree, {RemarkCode.EDITS_REPLACED: list(late)})])
+                self.record = self.record.with_remarks(*named)
         self._surveys = []
         self._remove_copies()
         if os.path.lexists(self._next):

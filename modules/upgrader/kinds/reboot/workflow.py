@@ -9,7 +9,8 @@ from msgspec.structs import replace
 
 from beehive.api.limits import MAX_LOG_LINES
 from beehive.api.reasons import ReasonCode
-from beehive.api.remarks import UNVERIFIED_TARGETS
+from beehive.api.remarks.codes import RemarkCode
+from beehive.api.remarks.text import write_message
 from beehive.errors import RejectedError
 from beehive.messages.host import AttemptResult
 from modules.upgrader.attempt.deferral import DeferredError
@@ -82,15 +83,11 @@ class RebootWorkflow(Part):
 
     def conclude(self) -> AttemptResult:
         if not self._code:
-            return AttemptResult("Upgrade", True, "", sanitised(self._describe_unverified()), log=())
+            healthy = self.record.section(RebootSection).healthy_targets
+            self.remark(RemarkCode.UNVERIFIED_TARGETS, [name for name in self._targets if name not in healthy])
+            return AttemptResult("Upgrade", True, "", sanitised(write_message("", self.record.remarks)))
         log = log_excerpt((*self.record.hook_log, *self.record.log))
         return AttemptResult("RollBack", False, self._code, sanitised(self._reason), log=log)
-
-    def _describe_unverified(self) -> str:
-        """Return a remark on the targets that were unhealthy before the reboot, and so were not verified."""
-        healthy = self.record.section(RebootSection).healthy_targets
-        names = ", ".join(name for name in self._targets if name not in healthy)
-        return UNVERIFIED_TARGETS + names if names else ""
 
     def _prepare(self) -> None:
         """Note which targets are healthy, run the `beforeStop` hooks of all, and record the boot that is to end."""

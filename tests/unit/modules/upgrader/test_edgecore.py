@@ -10,19 +10,21 @@ from types import SimpleNamespace
 import pytest
 import yaml
 
-from beehive.api.remarks import find_warnings
+from beehive.api.remarks.text import find_warnings, read_remarks
 from beehive.errors import RejectedError, UnavailableError
 from modules.upgrader.attempt import verify
 from modules.upgrader.attempt.kind import Outcome
 from modules.upgrader.attempt.record import all_records
+from modules.upgrader.attempt.remarks import all_remarks
 from modules.upgrader.attempt.runner import KeadmRunner
 from modules.upgrader.config import Config
 from modules.upgrader.host.backups import covered
 from modules.upgrader.host.health.probes import HTTP, LEASE, ProbeSpec
 from modules.upgrader.keadm.attempts import run_attempt
 from modules.upgrader.versions import planning
-from modules.upgrader.versions.restore import Restore, notes_on_paths
+from modules.upgrader.versions.restore import Restore
 from tests.support.fakes.memory_host import NEW, OLD, Killed, MemoryHost
+from tests.support.upgrader.broker import last_notes
 from tests.support.upgrader.updates import preview_of
 
 KUBELET = "modules.edged.tailoredKubeletConfig"
@@ -66,8 +68,7 @@ def edge(tmp_path, monkeypatch):
 
 
 def warnings(host):
-    *_, record = all_records(host.layout).values()
-    return find_warnings("; ".join(notes_on_paths(host.layout, record)))
+    return find_warnings("; ".join(last_notes(host)))
 
 
 def test_automatic_rollback_restores_the_schema_and_keeps_the_pods(edge):
@@ -185,10 +186,12 @@ def test_status_names_the_failed_probe_and_its_error_beside_long_remarks(edge):
     run_attempt(host, host.plan())
     *_, record = all_records(host.layout).values()
     note = "replaced files are in /var/lib/beehive/upgrader/replaced/rollback-2"
-    runner = SimpleNamespace(host=host, step=None, _notes=lambda *_: [note])
+    runner = SimpleNamespace(host=host, step=None, _notes=lambda *_: [])
     error = "EdgeCore has not renewed its Node Lease since it started"
     cause = f"v1.23.1 did not pass probe lease within upgrader.probing.timeout (90 s): {error}"
-    reason = KeadmRunner._full_reason(runner, Outcome(reason=cause), record)
+    reason = KeadmRunner._full_reason(
+        runner, Outcome(reason=cause, remarks=(*read_remarks(note), *record.remarks)), record
+    )
     assert reason.startswith("v1.23.1 did not pass probe lease")
     assert f": {error}; {note}; volumes emptied, so recreate Pod shop/agent-with-a-long-name-x" in reason
 
@@ -196,8 +199,12 @@ def test_status_names_the_failed_probe_and_its_error_beside_long_remarks(edge):
 def reported(host):
     """Return the warnings that are left in the job's status beside a long cause."""
     *_, record = all_records(host.layout).values()
-    runner = SimpleNamespace(host=host, step=None, _notes=lambda *_: notes_on_paths(host.layout, record))
-    return find_warnings(KeadmRunner._full_reason(runner, Outcome(reason="cause " * 40), record))
+    runner = SimpleNamespace(host=host, step=None, _notes=lambda *_: [])
+    return find_warnings(
+        KeadmRunner._full_reason(
+            runner, Outcome(reason="cause " * 40, remarks=all_remarks(host.layout, record)), record
+        )
+    )
 
 
 @pytest.mark.parametrize("manner", ["migrates", "crash"])

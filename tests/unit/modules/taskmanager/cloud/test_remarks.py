@@ -2,7 +2,7 @@
 
 import pytest
 
-from beehive.api.remarks import IGNORED_PROBES
+from beehive.api.remarks.codes import RemarkCode
 from beehive_cli.console.job import logs, render, watch
 from beehive_cli.console.view import message_of
 from tests.support.fakes.jobs import OLD, START, a_job, a_node, result, success
@@ -31,8 +31,8 @@ def succeeded_with(remark, count=1):
     ],
 )
 def test_warning_about_data_is_in_the_message_and_the_summary(remark, count):
-    job = succeeded_with(f"{IGNORED_PROBES}ready; {remark}", count)
-    assert job.status.node_status[0].reason == f"{IGNORED_PROBES}ready; {remark}"
+    job = succeeded_with(f"{RemarkCode.IGNORED_PROBES.heading}ready; {remark}", count)
+    assert job.status.node_status[0].reason == f"{RemarkCode.IGNORED_PROBES.heading}ready; {remark}"
     assert f"Warning for n0: {remark}." in render.described(job, START)
     assert watch.final_summary(job).endswith(f"Warning for n0: {remark}.")
 

@@ -7,7 +7,7 @@ from msgspec.structs import replace
 
 from beehive.api.inventory import INVENTORY, Health
 from beehive.api.nodeupgradejob import DisruptionBudget, Rollback, Verification
-from beehive.api.remarks import IGNORED_PROBES, UNVERIFIED_TARGETS
+from beehive.api.remarks.codes import RemarkCode
 from beehive.messages.fleet import InventoryReported
 from beehive.messages.tasks import FEATURES, RollBackTask, WatchHealth
 from beehive_cli.console.job import render, watch
@@ -146,8 +146,8 @@ def test_how_many_of_two_nodes_start_beside_a_third(own, other, spec, started):
 @pytest.mark.parametrize(
     ("prefix", "what"),
     [
-        (IGNORED_PROBES, "probes that already failed were left out"),
-        (UNVERIFIED_TARGETS, "targets that were not healthy before were not verified"),
+        (RemarkCode.IGNORED_PROBES.heading, "probes that already failed were left out"),
+        (RemarkCode.UNVERIFIED_TARGETS.heading, "targets that were not healthy before were not verified"),
     ],
 )
 def test_probe_or_target_that_was_left_out_is_shown(count, prefix, what):

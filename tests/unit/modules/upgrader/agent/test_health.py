@@ -8,7 +8,7 @@ import pytest
 from msgspec.structs import replace
 
 from beehive.api.health import without_answers
-from beehive.api.remarks import IGNORED_PROBES
+from beehive.api.remarks.codes import RemarkCode
 from beehive.config import Duration, InvalidDropIn, Source, with_ambiguous
 from beehive.environment import Environment
 from beehive.messages.host import HostDescribed
@@ -139,7 +139,7 @@ async def test_change_is_unknown_while_it_runs_and_clears_the_failure_but_not_a_
         assert (await reported()).failure
         for step in ("Check", "BackUp", "Upgrade"):
             ended = await done(peers, step)
-        assert IGNORED_PROBES in ended.reason
+        assert RemarkCode.IGNORED_PROBES.heading in ended.reason
         seen = [each.targets[0].health for each in peers.all_of(HostDescribed)]
         assert [(each.state, each.failure) for each in seen[-2:]] == [("Unknown", ""), ("Degraded", "")]
         one.broken.unlink()

@@ -8,10 +8,10 @@ import subprocess
 import pytest
 from msgspec.structs import replace
 
-from beehive.api.remarks import find_warnings
+from beehive.api.remarks.text import find_warnings
 from modules.clients.linux import procfs
 from modules.upgrader.attempt.record import all_records
-from modules.upgrader.attempt.stopping import remarks_on_processes
+from modules.upgrader.attempt.remarks import ON_PROCESSES
 from modules.upgrader.host.host import Host
 from modules.upgrader.keadm.attempts import run_attempt
 from modules.upgrader.versions import planning
@@ -66,7 +66,7 @@ def upgrade(host, manner=":", **plan):
 
 def run(host, plan):
     result = run_attempt(host.host, plan)
-    remarks = remarks_on_processes(list(all_records(host.layout).values())[-1])
+    remarks = list(map(str, list(all_records(host.layout).values())[-1].remarks_with(*ON_PROCESSES)))
     assert find_warnings("; ".join(remarks)) == remarks, "the cloud shows each of them, also after a success"
     return result, remarks
 

@@ -208,5 +208,7 @@ def test_confirm_after_a_rejection_fails(edge: Make, capsys: pytest.CaptureFixtu
 
 def test_refusal_is_not_called_a_rollback(capsys) -> None:
     reason = "a file is in the way; nothing was changed"
-    assert _print_result(AttemptResult("RollBack", True, reason=reason), mock.Mock()) == 1
+    assert (
+        _print_result(AttemptResult("RollBack", True, reason=reason), mock.Mock(), mock.Mock(ended_unchanged=True)) == 1
+    )
     assert capsys.readouterr().err == f"{reason}\n"

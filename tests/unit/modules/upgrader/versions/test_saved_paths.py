@@ -9,17 +9,15 @@ import pytest
 from msgspec.structs import replace
 
 from beehive.errors import RejectedError
-from modules.upgrader.attempt.record import all_records
 from modules.upgrader.attempt.request import request_of
 from modules.upgrader.host.backups import restorable
 from modules.upgrader.host.pathset import save
 from modules.upgrader.host.pathset.disk import Disk
 from modules.upgrader.keadm import dry_run
 from modules.upgrader.keadm.attempts import run_attempt, run_request
-from modules.upgrader.versions.restore import notes_on_paths
 from tests.support.fakes.cut_disk import read
 from tests.support.fakes.memory_host import KillableFiles
-from tests.support.upgrader.broker import FIRST, SECOND, Broker, put
+from tests.support.upgrader.broker import FIRST, SECOND, Broker, last_notes, put
 
 DATA = "/var/lib/broker"
 LINKED = {"link": "/opt/broker", "executable": "/opt/broker/broker"}
@@ -43,7 +41,7 @@ def tree(tmp_path):
 
 
 def notes(host):
-    return notes_on_paths(host.layout, list(all_records(host.layout).values())[-1])
+    return last_notes(host)
 
 
 def crash(host, damage):

@@ -158,7 +158,7 @@ def test_mount_point_is_refused_only_if_it_is_in_the_way(shop, monkeypatch, moun
         with pytest.raises(RejectedError, match="is a mount point among the files that the release replaces"):
             restorable.check_release(shop, SECOND)
     else:
-        assert "kept" in restorable.check_release(shop, SECOND)[0]
+        assert "kept" in str(restorable.check_release(shop, SECOND)[0])
 
 
 def test_recorded_version_follows_the_code_and_not_the_data(shop):

@@ -6,11 +6,11 @@ import pytest
 from msgspec.structs import replace
 
 from modules.upgrader.attempt.record import load_record
+from modules.upgrader.attempt.remarks import ON_SETTINGS
 from modules.upgrader.host.services.service import Status
 from modules.upgrader.keadm import dry_run
 from modules.upgrader.keadm.attempts import run_attempt
 from modules.upgrader.versions import planning
-from modules.upgrader.versions.section import VersionSection
 from tests.support.fakes.memory_host import FILE, K3S, NEW, OLD, Killed, MemoryHost
 from tests.support.upgrader.updates import run_update
 
@@ -55,7 +55,7 @@ def assert_rolled_back(host, kind, value):
     assert (record.result.ok, record.result.reason, host.memory.running) == (True, "", OLD)
     assert settings(host).split()[-1] == ("good" if value == "good" else "first")
     assert "migrated" not in settings(host)
-    assert record.section(VersionSection).later_settings == f"{NOTES[value]}: {TARGETS[kind][1]}"
+    assert "; ".join(map(str, record.remarks_with(*ON_SETTINGS))) == f"{NOTES[value]}: {TARGETS[kind][1]}"
 
 
 @pytest.mark.parametrize("value", NOTES)
@@ -73,7 +73,7 @@ def test_rollback_that_fails_either_way_leaves_the_fields(tmp_path, kind):
     before, host.memory.in_vain = settings(host), [OLD, OLD]
     run_attempt(host, plan)
     assert (host.memory.running, settings(host)) == (NEW, before)
-    assert not load_record(host.layout, "back-0").section(VersionSection).later_settings
+    assert not load_record(host.layout, "back-0").remarks_with(*ON_SETTINGS)
 
 
 @pytest.mark.exhaustive
