@@ -3,6 +3,9 @@
 A full collection pauses the process for about 0.3 µs per object, which is 0.1 to 0.3 s with 5,000 sessions. Python
 triggers one by allocation count, which means under load. This scheduler runs it when the event loop is idle instead,
 and freezes the survivors so that later collections scan little. The edge agent keeps Python's default.
+
+Python 3.14.0 to 3.14.4 have an incremental collector, which collects nothing for a long time after the heap has grown.
+With it, timers start the cloud's young collections too, and an occasional full one in the agent.
 """
 
 import asyncio
@@ -33,6 +36,10 @@ _QUIET_MESSAGES = 20
 """The maximum number of messages in a quiet tick."""
 _IDLE_TICKS = 30
 """The number of consecutive quiet ticks that count as idle. Shorter gaps also occur in the middle of a job."""
+_IS_INCREMENTAL = gc.get_threshold()[2] == 0
+"""The incremental collector has no third generation."""
+_YOUNG_TICK = 0.1
+_AGENT_EVERY = 300.0
 
 
 def is_due(age: float, younger: int, *, rests: bool) -> bool:
@@ -48,6 +55,21 @@ def is_due(age: float, younger: int, *, rests: bool) -> bool:
     if rests:
         return younger > 0 and (age >= _SELDOM or (age >= _EVERY and younger >= _ENOUGH))
     return younger >= _MAX_YOUNGER or (younger > 0 and age >= _LATEST)
+
+
+def limit_agents_garbage(loop: asyncio.AbstractEventLoop) -> None:
+    """With the incremental collector, run a full collection now and then, for as long as the loop runs."""
+
+    def collect() -> None:
+        gc.collect()
+        limit_agents_garbage(loop)
+
+    if _IS_INCREMENTAL:
+        loop.call_later(_AGENT_EVERY, collect)
+
+
+def _younger_collections() -> int:
+    return int(gc.get_stats()[1]["collections"])
 
 
 class GcScheduler:
@@ -66,23 +88,43 @@ class GcScheduler:
         """How many messages had left all inboxes by the last tick."""
         self._quiet_ticks = _IDLE_TICKS
         self._timer = loop.call_later(_TICK, self._tick)
+        self._counted = _younger_collections() - 1
+        """How many younger collections there had been at the last full one. The start counts as one since then."""
+        self._allocated = 0
+        """How many objects the timer's young collections have examined since then."""
+        self._young_timer: asyncio.TimerHandle | None = None
+        if _IS_INCREMENTAL:
+            gc.disable()
+            self._collect_young()
 
     def close(self) -> None:
         """Restore Python's own scheduling."""
         self._timer.cancel()
+        if self._young_timer:
+            self._young_timer.cancel()
+            gc.enable()
         gc.set_threshold(*self._before)
         gc.unfreeze()
 
     def _tick(self) -> None:
         now = self._clock()
         self._quiet_ticks = self._quiet_ticks + 1 if self._is_quiet() else 0
-        # The third count is the number of younger collections since the last full one.
-        if is_due(now - self._last, gc.get_count()[2], rests=self._quiet_ticks >= _IDLE_TICKS):
+        collections = _younger_collections()
+        younger = collections - self._counted + self._allocated // (2 * _YOUNG)
+        if is_due(now - self._last, younger, rests=self._quiet_ticks >= _IDLE_TICKS):
             gc.unfreeze()
             gc.collect()
             gc.freeze()
             self._last = now
+            self._counted = collections
+            self._allocated = 0
         self._timer = self._loop.call_later(_TICK, self._tick)
+
+    def _collect_young(self) -> None:
+        if (allocated := gc.get_count()[0]) >= _YOUNG:
+            self._allocated += allocated
+            gc.collect(0)
+        self._young_timer = self._loop.call_later(_YOUNG_TICK, self._collect_young)
 
     def _is_quiet(self) -> bool:
         """Return whether all inboxes are empty and few messages were handled since the last tick."""

@@ -20,7 +20,7 @@ from beehive.config import Duration, Port
 from beehive.environment import Environment
 from beehive.errors import ConfigError, Problem, RuntimeFailedError
 from beehive.files import Files
-from beehive.gc_scheduler import GcScheduler
+from beehive.gc_scheduler import GcScheduler, limit_agents_garbage
 from beehive.journal import Journal, write_durably
 from beehive.log import set_up
 from beehive.module import Module, ModuleSpec
@@ -126,7 +126,9 @@ class Process:
                 self.supervisor, loop, self.settings.blocked_after, every=self._watchdog_interval, manager=manager
             )
             closing.callback(watchdog.close)
-            if self.mode != "edge":
+            if self.mode == "edge":
+                limit_agents_garbage(loop)
+            else:
                 closing.callback(GcScheduler(self.bus, loop).close)
             if self.settings.admin.enable:
                 closing.callback(self._open_admin(loop, watchdog).close)

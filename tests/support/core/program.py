@@ -94,7 +94,7 @@ class MakesCycle(Plain):
     async def live(self, endpoint: Endpoint) -> None:
         found = asyncio.Event()
         weakref.finalize(_old_cycle(), found.set)
-        print(f"threshold {gc.get_threshold()[2] > 1000}", flush=True)
+        print(f"threshold {gc.get_threshold()[0] == 10_000}", flush=True)
         await found.wait()
         print(f"found, set aside: {gc.get_freeze_count() > 1000}", flush=True)
         await super().live(endpoint)

@@ -130,6 +130,27 @@ async def test_frozen_objects_are_collected_later(bus: Bus, closing: contextlib.
     await until(lambda: knot() is None)
 
 
+async def test_young_garbage_is_collected_under_load_after_the_heap_has_grown(bus, closing):
+    bus.inboxes["a"].accept(Envelope("b", Filler()))
+    closing.callback(GcScheduler(bus, asyncio.get_running_loop()).close)
+    heap = [[number] for number in range(500_000)]
+
+    knots = [weakref.ref(Knot()) for _ in range(30_000)]
+
+    await until(lambda: not all(knot() for knot in knots), f"a collection beside {len(heap)} live objects")
+
+
+async def test_agent_collects_again_and_again_with_the_incremental_collector(monkeypatch):
+    monkeypatch.setattr(gc_scheduler, "_IS_INCREMENTAL", True)
+    monkeypatch.setattr(gc_scheduler, "_AGENT_EVERY", 0.05)
+
+    gc_scheduler.limit_agents_garbage(asyncio.get_running_loop())
+
+    for _ in range(2):
+        knot = an_old_knot()
+        await until(lambda knot=knot: knot() is None, "the cycle is freed")
+
+
 @pytest.mark.parametrize(("mode", "ours"), [("cloud", True), ("edge", False)])
 async def test_only_cloud_mode_schedules_collections(mode: str, ours: bool, tmp_path: Path) -> None:
     async with running("making", mode, tmp_path) as one:
