@@ -1,4 +1,4 @@
-"""Beehive's tests. docs/contributing.md describes their layout."""
+"""Beehive's tests. README.md describes their layout."""
 
 import tomllib
 from pathlib import Path

@@ -13,7 +13,7 @@ from beehive.log import _CHATTY_LIBRARIES
 from tests.support.fakes.virtual_time import VirtualLoop, virtual_environment
 from tests.support.servers.secret_leaks import leaked_secrets
 
-pytest_plugins = ["tests.support.runner.durations", "tests.support.runner.parsing", "tests.support.runner.timeouts"]
+pytest_plugins = [f"tests.support.runner.{name}" for name in ("durations", "parsing", "selection", "timeouts")]
 
 os.environ.pop("NOTIFY_SOCKET", None)  # The tests' services must not report to the manager of the test run.
 for _name in ("MAKEFLAGS", "MAKELEVEL", "MAKEOVERRIDES", "MFLAGS"):
@@ -34,12 +34,6 @@ def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption("--rewrite", action="store_true", help="regenerate the transcripts in tests/scenarios")
 
 
-def pytest_itemcollected(item: pytest.Item) -> None:
-    """Leave every test with real servers to `make test-system`, unless it is marked as a main path."""
-    if item.nodeid.startswith(("tests/integration/", "tests/e2e/")) and not item.get_closest_marker("main_path"):
-        item.add_marker(pytest.mark.system)
-
-
 @pytest.hookimpl(wrapper=True)
 def pytest_collection() -> Iterator[None]:
     """Collect no garbage while the tests are imported, because nearly all of those objects stay."""
@@ -57,12 +51,6 @@ def pytest_collection_finish() -> None:
 
 
 def pytest_configure(config: pytest.Config) -> None:
-    config.addinivalue_line("markers", "long: set from tests/durations.json; left out of `make check`")
-    config.addinivalue_line("markers", "system: needs root or a system package, or is slow; `make test-system` runs it")
-    for name in ("root", "history", "slow"):
-        config.addinivalue_line("markers", name)
-    config.addinivalue_line("markers", "exhaustive: only `make test-all` runs it")
-    config.addinivalue_line("markers", "main_path: an integration test that `make test` runs")
     config.addinivalue_line("markers", "virtual_time: run on a loop that leaps from timer to timer")
 
 

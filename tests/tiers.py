@@ -1,16 +1,15 @@
 """Set up and run the requested test tiers, and report which ran and which did not.
 
-``make test`` calls ``python -m tests.tiers``, ``make test-system`` adds ``--system``, and ``make test-all`` adds
-``--all``; ``Target`` has the markers of each. ``-k EXPRESSION`` selects tests as in pytest, and skips a tier's other
-checks. All tiers are prepared before the first test, and a missing requirement ends the run with a message that says
-what to do. The tiers then run one after the other. To add a tier, add an entry to ``TIERS``.
+Each test target of make calls ``python -m tests.tiers --target NAME``; ``support/runner/selection.py`` says which tests
+it has. ``-k EXPRESSION`` selects among them as in pytest. All tiers are prepared before the first test, and a missing
+requirement ends the run with a message that says what to do. The tiers then run one after the other. To add a tier, add
+an entry to ``TIERS``.
 
 With ``--resume``, each tier leaves out the tests that have passed in an earlier run (``support/runner/progress.py``).
 With ``--shard``, only a part of the files runs (``support/runner/shards.py``).
 """
 
 import argparse
-import enum
 import operator
 import os
 import re
@@ -25,33 +24,23 @@ from pathlib import Path
 from xml.etree import ElementTree
 
 from tests.support.hosts import python
-from tests.support.runner import progress, shards, stopping, system
+from tests.support.runner import progress, selection, shards, stopping, system
+from tests.support.runner.selection import Target
 from tests.support.runner.system import CannotRunError
 from tests.support.servers import build, shipped
 from tests.support.servers.go import BuildError, install_go
 
-BIN = Path(sys.executable).parent
 EXHAUSTIVE = {"BEEHIVE_BACK_AND_FORTH": "50", "TESTS_RANDOM_EXAMPLES": "1", "PYTEST_TIMEOUT": "1800"}
 """The variables that make tests repeat more often and property tests try new examples, with the time for it."""
 _BY_TEST = ("--dist", "worksteal")
 _BY_FILE = ("--dist", "loadfile", "--no-loadscope-reorder", "--longest-first")
 NO_TESTS = 5
 """pytest's exit code when nothing was selected."""
+LEFT_TO_OTHERS = "CI also runs make static, make test-rootless and make test-root: see tests/README.md"
 FAILURES: list[str] = []
 """The failed tests of all tiers. They are repeated at the end, because a CI system may keep only the last lines."""
 TIMES: list[str] = []
 """How long each tier took, and how many of its tests passed."""
-
-
-class Target(enum.Enum):
-    """A target of make, with the markers of its tests."""
-
-    TEST = "(main_path or not system) and not exhaustive"
-    TEST_SYSTEM = "system and not exhaustive"
-    TEST_ALL = ""
-
-    def __str__(self) -> str:
-        return self.name.lower().replace("_", "-")
 
 
 @dataclass(frozen=True)
@@ -63,16 +52,14 @@ class Tier:
     """The number of pytest processes. It exceeds the two cores that are assumed, because many tests mostly wait."""
     by_file: bool = False
     """Whether one worker runs all tests of a file, so that the servers which they share start only once."""
-    checks: tuple[str, ...] = ()
-    """Commands in the virtual environment that must also succeed."""
     programs: Mapping[str, str] = field(default_factory=dict)
-    """The Debian package of each program that its `system` tests need, by program name."""
+    """The Debian package of each program that its `root` tests need, by program name."""
     exhaustive_programs: Mapping[str, str] = field(default_factory=dict)
     """The same for the programs that only its exhaustive tests need."""
     servers: bool = False
     """Whether the tier needs the real servers."""
     artifacts: bool = False
-    """Whether its `system` tests need the tarball, the single file and the Python for booted hosts."""
+    """Whether its `root` tests need the tarball, the single file and the Python for booted hosts."""
     root: bool = False
     """Whether all its tests need root, so that `make test` leaves it out."""
     ordered: bool = False
@@ -103,13 +90,6 @@ TIERS = {
     "unit": Tier(
         ("tests/unit", "tests/scenarios", "tests/architecture", "tests/compat"),
         programs={"pgrep": "procps", "setpriv": "util-linux", "rsync": "rsync"},
-        checks=(
-            "mypy",
-            "ruff format --check -q .",
-            "ruff check -q .",
-            "lint-imports",
-            "python -m tests.architecture.complexity",
-        ),
     ),
     "integration": Tier(
         ("tests/integration",),
@@ -207,7 +187,7 @@ def default_tiers() -> list[str]:
 
 def first_target(tier: Tier) -> Target:
     """Return the smallest target that has tests of this tier. The later ones have some too."""
-    return Target.TEST_ALL if tier.only_exhaustive else Target.TEST_SYSTEM if tier.root else Target.TEST
+    return Target.TEST_ALL if tier.only_exhaustive else Target.TEST_ROOT if tier.root else Target.TEST
 
 
 def prepare(tiers: Mapping[str, Tier], target: Target) -> None:
@@ -219,6 +199,10 @@ def prepare(tiers: Mapping[str, Tier], target: Target) -> None:
     try:
         if target is Target.TEST:
             build.provide(build.MAIN_PROGRAMS if servers else ())
+            return
+        if target is Target.TEST_ROOTLESS:
+            install_go()
+            build.provide(build.PROGRAMS if servers else ())
             return
         system.require_privileges()
         if packages := missing_packages(tiers.values(), target):
@@ -238,19 +222,14 @@ def run(name: str, tier: Tier, expression: str, target: Target = Target.TEST, lo
     sys.stdout.write(f"== {name}\n")
     sys.stdout.flush()
     began = time.monotonic()
-    checks = () if expression or target is Target.TEST_SYSTEM else tier.checks
-    with ThreadPoolExecutor(2) as pool:
-        broken = [program for program in pool.map(_failed_program, checks) if program]
-    by_file = tier.by_file and target is not Target.TEST  # The main paths are few, and share little.
-    workers = ("-n", str(tier.workers), *(_BY_FILE if by_file else _BY_TEST)) if tier.workers else ()
-    environment = os.environ | ({build.ONLY_MAIN_PROGRAMS: "1"} if target is Target.TEST else {})
+    workers = ("-n", str(tier.workers), *(_BY_FILE if tier.by_file else _BY_TEST)) if tier.workers else ()
     with tempfile.TemporaryDirectory() as directory:
         report, log = Path(directory, "junit.xml"), (logs or Path(directory)) / f"{name}.jsonl"
         earlier = progress.read(log)
         options = ("-q", f"--junitxml={report}", "-o", "junit_family=xunit1", *workers)  # It allows record_property.
         plugin = ("-p", progress.__name__, f"--progress={log}", *(["--whole-files"] if tier.ordered else []))
-        selection = (*tier.directories, "-k", expression, "-m", target.value)
-        code = stopping.run([sys.executable, "-m", "pytest", *options, *plugin, *selection], env=environment)
+        tests = (*tier.directories, "-k", expression, "-p", selection.__name__, f"--target={target}")
+        code = stopping.run([sys.executable, "-m", "pytest", *options, *plugin, *tests])
         FAILURES.extend(_failures(report))
         _note_counts(name, time.monotonic() - began, earlier, progress.read(log)[len(earlier) :])
     if stopping.STOPPED.is_set():
@@ -258,14 +237,8 @@ def run(name: str, tier: Tier, expression: str, target: Target = Target.TEST, lo
     if code == NO_TESTS and expression:
         return "nothing selected"
     if code and not (code == NO_TESTS and progress.passed(earlier)):
-        broken.append("pytest")
-    return f"failed: {', '.join(broken)}" if broken else "passed"
-
-
-def _failed_program(check: str) -> str:
-    """Run a check, and return the name of its program if it fails."""
-    program, *arguments = check.split()
-    return program if stopping.run([str(BIN / program), *arguments]) else ""
+        return "failed: pytest"
+    return "passed"
 
 
 def _note_counts(name: str, seconds: float, earlier: list[progress.Entry], now: list[progress.Entry]) -> None:
@@ -298,15 +271,6 @@ def summary(results: Mapping[str, str]) -> str:
     return f"tiers: {ran}; not run: {', '.join(left_out) or 'none'}"
 
 
-def left_to_system() -> str:
-    """Return the last line of `make test`."""
-    whole = " and ".join(name for name in default_tiers() if first_target(TIERS[name]) is Target.TEST_SYSTEM)
-    return (
-        "left to make test-system, which needs root: the unit tests that are slow or need root, "
-        f"the integration tests beyond the main paths{whole and f', and the tiers {whole}'}"
-    )
-
-
 def succeeded(results: Mapping[str, str]) -> bool:
     """Return whether something ran and nothing failed."""
     return "passed" in results.values() and set(results.values()) <= {"passed", "nothing selected"}
@@ -334,11 +298,10 @@ def _parse(arguments: Sequence[str]) -> argparse.Namespace:
     parser = argparse.ArgumentParser(prog="make test")
     parser.add_argument("tiers", nargs="*", metavar="TIERS", help=f"any of {', '.join(TIERS)}")
     parser.add_argument("-k", dest="expression", default="")
-    for flag, target in (("--system", Target.TEST_SYSTEM), ("--all", Target.TEST_ALL)):
-        parser.add_argument(flag, dest="target", action="store_const", const=target, help=f"run make {target}")
+    parser.add_argument("--target", type=Target, choices=list(Target), default=Target.TEST)
     parser.add_argument("--resume", choices=progress.RESUME, help="the source whose earlier passes are not repeated")
     parser.add_argument("--shard", type=shards.parse, help="run only this part of the files, such as 2/5")
-    asked = parser.parse_args(arguments, argparse.Namespace(target=Target.TEST))
+    asked = parser.parse_args(arguments)
     if asked.shard and (asked.tiers or asked.expression or asked.resume == "any" or asked.target != Target.TEST_ALL):
         parser.error("a shard of make test-all runs whole on one source: leave out TIERS, K and RESUME=any")
     asked.tiers = ["integration" if name == "real" else name for name in asked.tiers]  # its former name
@@ -379,7 +342,7 @@ def main(arguments: Sequence[str]) -> int:
             for name, tier in tiers.items()
             if not stopping.STOPPED.is_set()
         }
-    left = left_to_system() if asked.target is Target.TEST else ""
+    left = LEFT_TO_OTHERS if asked.target is Target.TEST else ""
     sys.stdout.writelines(f"{line}\n" for line in (*TIMES, warning, *FAILURES, summary(results), left) if line)
     passed = succeeded(results) and not stopping.STOPPED.is_set()
     if split:

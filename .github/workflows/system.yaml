@@ -19,4 +19,4 @@ jobs:
         with:
           persist-credentials: false
           fetch-depth: 0 # The tests run the released commits.
-      - run: sudo make test-system
+      - run: sudo make test-root

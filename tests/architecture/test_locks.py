@@ -16,7 +16,7 @@ def test_locked_installs_use_no_deps() -> None:
     """Without --no-deps, pip chose python-socks 3.2.2 for picows' extra and rejected the locked 3.2.1."""
     installs = [
         (relative(path), line.strip())
-        for path in tracked("Makefile", "*.py", "*.sh", "Dockerfile")
+        for path in tracked(ending=("Makefile", ".py", ".sh", "Dockerfile"))
         if path.parent != TOP / "tests" / "architecture"
         for line in path.read_text().splitlines()
         if re.search(r"--require-hashes\b", line) and "only-binary" not in line

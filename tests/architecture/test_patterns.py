@@ -70,6 +70,7 @@ def test_small_quadratic_term_is_found(monkeypatch):
     assert not grows_linearly(lambda text: costs.append(600 * len(text) + len(text) ** 2), "", "a")
 
 
+@pytest.mark.exhaustive
 def test_every_pattern_is_linear():
     # A version's pattern is part of the CRDs, and is applied only after the version's length has been checked.
     uses = [use for use in all_uses() if use[1].pattern not in (limits.VERSION, limits._SUFFIX)]

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from tests import TOP, tiers
-from tests.support.runner import durations, progress, shards, system
+from tests.support.runner import durations, progress, selection, shards, system
 from tests.tiers import CannotRunError, Target, Tier
 
 
@@ -77,23 +77,32 @@ def test_missing_program_names_its_package(monkeypatch, capsys, privileged):
     lacking = Tier((), programs={"sh": "dash", "no-such-program": "no-such-package"})
     monkeypatch.setattr(tiers, "TIERS", {"first": Tier(()), "second": lacking})
     monkeypatch.setattr(tiers, "run", lambda *_: pytest.fail("a tier ran"))
-    assert tiers.main(["--system"]) == 1
+    assert tiers.main(["--target=test-system"]) == 1
     assert "need no-such-package: run `apt-get install no-such-package` as root" in capsys.readouterr().err
 
 
 def test_hosts_tier_needs_root(monkeypatch, capsys):
     monkeypatch.setattr(os, "geteuid", lambda: 1000)
-    assert tiers.main(["--system", "hosts"]) == 1
+    assert tiers.main(["--target=test-system", "hosts"]) == 1
     assert "mount disks and boot hosts: run them as root" in capsys.readouterr().err
     with pytest.raises(SystemExit):
         tiers.main(["hosts"])
-    assert "run make test-system TIERS=hosts" in capsys.readouterr().err
+    assert "run make test-root TIERS=hosts" in capsys.readouterr().err
 
 
-@pytest.mark.system
+@pytest.mark.root
 def test_root_that_may_not_mount_is_told_so():
     as_in_a_container = ("setpriv", "--bounding-set=-sys_admin", "--inh-caps=-sys_admin")
-    command = [*as_in_a_container, sys.executable, "-m", "tests.tiers", "--system", "hosts", "-k", "nothing_like_it"]
+    command = [
+        *as_in_a_container,
+        sys.executable,
+        "-m",
+        "tests.tiers",
+        "--target=test-system",
+        "hosts",
+        "-k",
+        "nothing_like_it",
+    ]
     done = subprocess.run(command, cwd=TOP, capture_output=True, text=True, check=False)
     assert (done.returncode, done.stdout) == (1, "")
     assert "cannot mount a file system (unshare: " in done.stderr
@@ -114,6 +123,8 @@ def project(tmp_path, monkeypatch):
     monkeypatch.setenv("PYTEST_DISABLE_PLUGIN_AUTOLOAD", "1")
     monkeypatch.delenv("PYTEST_ADDOPTS", raising=False)
     (tmp_path / "pytest.ini").write_text("[pytest]\nmarkers = exhaustive\n")
+    (tmp_path / "tests").mkdir()
+    (tmp_path / "tests/suite.txt").write_text(".\n")
     return tmp_path
 
 
@@ -148,16 +159,21 @@ def test_tier_result_follows_pytest(project: Path, source: str, result: str) -> 
     assert tiers.run("unit", Tier((".",), workers=0), "") == result
 
 
-def test_failed_check_fails_tier_unless_tests_are_selected(project: Path) -> None:
+def test_expression_selects_tests(project: Path) -> None:
     (project / "test_it.py").write_text("def test_good() -> None:\n    assert True\n")
-    tier = Tier((".",), workers=0, checks=("python -c raise(SystemExit(1))",))
-    assert tiers.run("unit", tier, "") == "failed: python"
+    tier = Tier((".",), workers=0)
     assert tiers.run("unit", tier, "good") == "passed"
     assert tiers.run("unit", tier, "nothing_like_it") == "nothing selected"
 
 
 @pytest.mark.parametrize(
-    "arguments", [["units"], ["unit", "hots"], ["--all", "--shard", "6/5"], ["--all", "--shard", "1/5", "unit"]]
+    "arguments",
+    [
+        ["units"],
+        ["unit", "hots"],
+        ["--target=test-all", "--shard", "6/5"],
+        ["--target=test-all", "--shard", "1/5", "unit"],
+    ],
 )
 def test_unknown_tier_or_shard_is_usage_error(arguments: list[str]) -> None:
     done = subprocess.run(
@@ -168,17 +184,58 @@ def test_unknown_tier_or_shard_is_usage_error(arguments: list[str]) -> None:
     assert not done.stdout
 
 
-def test_each_test_belongs_to_a_target(project):
-    marks = {"plain": "", "root": "system", "main": "main_path", "both": "main_path system", "all": "system exhaustive"}
-    source = "import pytest\n"
-    for name, names in marks.items():
-        source += "".join(f"@pytest.mark.{mark}\n" for mark in names.split())
-        source += f"def test_{name}(): open('runs', 'a').write('{name} ')\n"
-    (project / "test_it.py").write_text(source)
-    for target, expected in zip(Target, ("plain main both", "root both", " ".join(marks)), strict=True):
+@pytest.fixture
+def tests_run_by(project):
+    """Return a function that runs pytest on one test of each kind, and returns the names of those that ran."""
+    test = "def test_{0}(): open('runs', 'a').write('{0} '); assert '{0}' != 'unlisted'\n".format
+    marked = "".join(f"@pytest.mark.{name}\n{test(name)}" for name in selection.MARKERS)
+    (project / "test_listed.py").write_text(f"import pytest\n{test('plain')}{marked}")
+    (project / "test_other.py").write_text(test("single") + test("unlisted"))
+    (project / "tests/suite.txt").write_text("# The suite.\ntest_listed.py\n\ntest_other.py::test_single\n")
+
+    def run(*arguments):
         (project / "runs").write_text("")
-        assert tiers.run("unit", Tier((".",), workers=0), "", target) == "passed"
-        assert (project / "runs").read_text().strip() == expected
+        subprocess.run([sys.executable, "-m", "pytest", "-p", selection.__name__, *arguments], check=False)
+        return (project / "runs").read_text().strip()
+
+    return run
+
+
+@pytest.mark.parametrize(
+    ("arguments", "expected"),
+    [
+        ("", "plain every_etcd single"),
+        ("--lf", "plain every_etcd single"),
+        ("--target=test .", "plain every_etcd single"),
+        ("--target=test-rootless", "history slow every_etcd unlisted"),
+        ("--target=test-root", "root"),
+        ("--target=test-system", "root history slow every_etcd unlisted"),
+        ("--target=test-all", "plain root history slow exhaustive every_etcd single unlisted"),
+        ("test_listed.py::test_exhaustive", "exhaustive"),
+        ("-k unlisted", "unlisted"),
+    ],
+)
+def test_each_test_belongs_to_a_target(tests_run_by, arguments, expected):
+    assert tests_run_by(*arguments.split()) == expected
+
+
+def test_last_failure_is_repeated_although_it_is_not_in_the_suite(tests_run_by):
+    tests_run_by("test_other.py")
+
+    assert tests_run_by("--lf") == "unlisted"
+
+
+def test_suite_has_unit_tests_of_every_package():
+    packages = {
+        path.parent for part in ("beehive", "modules", "cli") for path in TOP.glob(f"tests/unit/{part}/**/test_*.py")
+    }
+    listed = [TOP / entry for entry in selection.suite()]
+
+    covered = {
+        package for package in packages for entry in listed if entry.parent == package or package.is_relative_to(entry)
+    }
+
+    assert packages - covered == set()
 
 
 def test_last_lines_name_the_failed_tests_of_every_tier(project, monkeypatch, capfd):
@@ -192,7 +249,7 @@ def test_last_lines_name_the_failed_tests_of_every_tier(project, monkeypatch, ca
     assert capfd.readouterr().out.splitlines()[-3:] == [
         "FAILED test_bad at test_first.py:2: ValueError: the cause",
         "tiers: first failed: pytest, second passed; not run: none",
-        tiers.left_to_system(),
+        tiers.LEFT_TO_OTHERS,
     ]
 
 
@@ -248,7 +305,7 @@ def test_stopped_run_cleans_up_and_names_what_did_not_run(project):
 def test_shards_run_each_file_once_and_count_only_for_their_source(project, monkeypatch, capfd, privileged):
     def run(shard, source):
         monkeypatch.setattr(progress, "source_digest", lambda: source)
-        code = tiers.main(["--all", "--resume", "same", "--shard", shard])
+        code = tiers.main(["--target=test-all", "--resume", "same", "--shard", shard])
         return code, capfd.readouterr().out.splitlines()[-1].partition("on this source: ")[2]
 
     (project / "test_it.py").write_text(COUNTING)
@@ -287,3 +344,10 @@ def test_durations_follow_the_last_passes():
 def test_this_projects_files_can_be_timed_for_shards(monkeypatch):
     monkeypatch.chdir(TOP)
     assert shards.seconds_by_file(["tests/scenarios"])["tests/scenarios/test_scenarios.py"] > 0
+
+
+def test_model_tests_of_the_readme_exist():
+    models = re.findall(r"`(\S+)::(\w+)`", (TOP / "tests/README.md").read_text())
+
+    assert len(models) > 10
+    assert [name for file, name in models if f"def {name}(" not in (TOP / "tests" / file).read_text()] == []

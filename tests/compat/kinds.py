@@ -15,7 +15,7 @@ import pytest
 
 from tests.support.hosts.machine import Machine
 from tests.support.servers.apiserver import ApiServer
-from tests.support.servers.build import KUBECTL
+from tests.support.servers.build import KUBECTL, build
 
 TESTS = {
     "pull": ("tests/integration/taskmanager/test_pull_jobs.py", "test_secret_is_refused"),
@@ -65,7 +65,7 @@ def _record(monkeypatch, tmp_path):
             copy.write_text(path.read_text().replace(str(tmp_path), "/recorded"))
 
     def copy_jobs(kubeconfig):
-        get = [KUBECTL.path(), "--kubeconfig", kubeconfig, "--cache-dir", tmp_path / "kubectl", "get", "-o", "json"]
+        get = [build(KUBECTL), "--kubeconfig", kubeconfig, "--cache-dir", tmp_path / "kubectl", "get", "-o", "json"]
         listed = (subprocess.run([*get, plural], capture_output=True, check=False) for plural in _JOBS)
         jobs = [job for done in listed if not done.returncode for job in json.loads(done.stdout)["items"]]
         (golden / "jobs.json").write_text(json.dumps(jobs, indent=1) + "\n")

@@ -10,6 +10,8 @@ from tests.compat.released import RELEASES, Released
 from tests.support.fakes.cut_disk import read
 from tests.support.upgrader.broker import put
 
+pytestmark = pytest.mark.history
+
 PROGRAM = '#!/bin/sh\n[ "$1" = --version ] && echo KubeEdge v1.0.0 && exit\nwhile [ -e "$0" ]; do sleep 0.1; done\n'
 TODAY = (sys.executable,)
 
@@ -19,7 +21,7 @@ WITHOUT_DIRECTORIES, WITH_DIRECTORIES = RELEASES[:4], RELEASES[4:]
 
 
 def newest_by_default(releases):
-    """Return the releases as parameters, of which `make test` takes only the newest."""
+    """Return the releases as parameters, of which CI takes only the newest."""
     return [*(pytest.param(release, marks=pytest.mark.exhaustive) for release in releases[:-1]), releases[-1]]
 
 

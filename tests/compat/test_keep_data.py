@@ -16,6 +16,8 @@ from tests.compat.released import RELEASES, Released
 from tests.support.fakes.edge_host import NEW, OLD, EdgeHost, program
 from tests.support.upgrader.broker import put
 
+pytestmark = pytest.mark.history
+
 SPEC = NodeUpgradeJobSpec(
     version=OLD, node_names=("edge",), allow_downgrade=True, rollback_keeping_data=RollbackKeepingData(job="up")
 )

@@ -10,8 +10,10 @@ from tests.compat.released import RELEASES, Released
 from tests.support.rollouts.cases import SOAK, soaking
 from tests.support.rollouts.hosts import CURRENT, SIXTH
 
+pytestmark = pytest.mark.history
 
-@pytest.mark.long
+
+@pytest.mark.slow
 @pytest.mark.parametrize("agent", [CURRENT, SIXTH])
 def test_interrupted_soak_is_neither_cut_short_nor_lost(agent, tmp_path):
     sim = soaking(agent=agent)

@@ -141,6 +141,7 @@ def test_a_changed_or_missing_value_counts_as_lost_and_a_new_one_does_not():
     assert list(formats.lost(before, {"a": [{"b": 2}]})) == ["$.a[0].b was 1 and is 2", "$.c is missing"]
 
 
+@pytest.mark.history
 def test_a_clone_without_the_released_commit_is_told_what_to_do(tmp_path):
     subprocess.run(["git", "init", "-q", tmp_path], check=True)
     with pytest.raises(MissingCommitError, match="git fetch --unshallow"):

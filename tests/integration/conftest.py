@@ -18,7 +18,6 @@ from tests.support.etcd.cluster_with_cloud import EtcdEnvironment
 from tests.support.fleets.real_agents import Build, Fleet
 from tests.support.servers import leftovers, standins
 from tests.support.servers.apiserver import ApiServer, remove_directory
-from tests.support.servers.build import PROGRAMS
 from tests.support.servers.etcd import EtcdCluster
 from tests.support.servers.processes import PORTS
 from tests.support.servers.registry import Registry
@@ -55,20 +54,13 @@ def _nothing_left(tmp_path_factory: pytest.TempPathFactory) -> Iterator[None]:
 
 
 @pytest.fixture(scope="session")
-def _programs() -> None:
-    missing = [program.name for program in PROGRAMS if not program.path().exists()]
-    if missing:
-        pytest.fail(f"{', '.join(missing)} not built: run `make servers` once on this machine.")
-
-
-@pytest.fixture(scope="session")
-def apiserver(_programs: None, tmp_path_factory: pytest.TempPathFactory) -> Iterator[ApiServer]:
+def apiserver(tmp_path_factory: pytest.TempPathFactory) -> Iterator[ApiServer]:
     """A kube-apiserver with RBAC. It is shared, so use unique names and delete your cluster-scoped objects."""
     yield from _apiserver(tmp_path_factory.mktemp("apiserver"))
 
 
 @pytest.fixture
-def own_apiserver(_programs: None, tmp_path_factory: pytest.TempPathFactory) -> Iterator[ApiServer]:
+def own_apiserver(tmp_path_factory: pytest.TempPathFactory) -> Iterator[ApiServer]:
     """A kube-apiserver that is private to the test, which may pause, stop, restart or fill it."""
     yield from _apiserver(tmp_path_factory.mktemp("own-apiserver"))
 
@@ -81,7 +73,7 @@ def _apiserver(directory: Path) -> Iterator[ApiServer]:
 
 
 @pytest.fixture
-def etcd_cluster(_programs: None, tmp_path_factory: pytest.TempPathFactory) -> Iterator[EtcdCluster]:
+def etcd_cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[EtcdCluster]:
     """Three etcd members with mutual TLS that are private to the test."""
     cluster = EtcdCluster.started(tmp_path_factory.mktemp("etcd") / "cluster")
     yield cluster

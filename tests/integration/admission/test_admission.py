@@ -49,7 +49,6 @@ def token(apiserver: ApiServer, account: str) -> Iterator[str]:
     emptied(apiserver)
 
 
-@pytest.mark.main_path
 async def test_rejects_what_the_schema_cannot_check(apiserver: ApiServer, token: str) -> None:
     bad = job("bad", nodeNames=None, labelSelector={"matchLabels": {"a b": "c"}})
     assert (await call(apiserver, "POST", f"{JOBS}?dryRun=All", bad)).status == 201, "the schema alone takes it"
@@ -64,7 +63,6 @@ async def test_rejects_what_the_schema_cannot_check(apiserver: ApiServer, token:
         assert "would not fit into one object; split it into several jobs" in refusal.json()["message"]
 
 
-@pytest.mark.main_path
 async def test_valid_jobs_and_allowed_updates_are_admitted(apiserver: ApiServer, token: str) -> None:
     async with webhook(apiserver, token):
         assert (await call(apiserver, "POST", JOBS, job("good"))).status == 201
@@ -83,7 +81,6 @@ async def test_valid_jobs_and_allowed_updates_are_admitted(apiserver: ApiServer,
         assert (await call(apiserver, "PATCH", f"{JOBS}/good", off, kind=MERGE)).status == 200
 
 
-@pytest.mark.main_path
 async def test_kubectl_prints_warnings_including_for_v1alpha1(apiserver: ApiServer, token: str) -> None:
     async with webhook(apiserver, token):
         odd = job("odd", "v1alpha1", version="1.23.1", image="a/b:v1")

@@ -13,7 +13,7 @@ from modules.admission.server import IDLE_TIMEOUT
 from tests.support.admission.serving import Secrets
 from tests.support.admission.webhook import JOBS, JOBS1, MERGE, call, emptied, installed, job, kubectl, removed, webhook
 from tests.support.servers.apiserver import ApiServer
-from tests.support.servers.build import KUBECTL
+from tests.support.servers.build import KUBECTL, build
 from tests.support.tools.schemas import every
 from tests.support.tools.waiting import wait_until
 from tests.vectors import vector
@@ -48,7 +48,6 @@ async def test_api_server_closes_an_idle_connection_before_the_webhook_does(apis
         assert not connections, "the API server keeps a connection for longer than the webhook expects"
 
 
-@pytest.mark.main_path
 async def test_both_clients_see_and_change_the_same_job(apiserver: ApiServer, token: str) -> None:
     async with webhook(apiserver, token):
         assert (await call(apiserver, "POST", JOBS1, job("both", "v1alpha1", concurrency=2))).status == 201
@@ -86,7 +85,7 @@ async def test_both_clients_see_and_change_the_same_job(apiserver: ApiServer, to
 async def _watch(server: ApiServer) -> AsyncIterator[asyncio.StreamReader]:
     """Watch v1alpha1 with kubectl, and yield a stream with one event per line."""
     process = await asyncio.create_subprocess_exec(
-        KUBECTL.path(), "get", OLD_KIND, "--watch", "--output-watch-events", "-o", "json",
+        build(KUBECTL), "get", OLD_KIND, "--watch", "--output-watch-events", "-o", "json",
         stdout=asyncio.subprocess.PIPE, env={"KUBECONFIG": str(server.kubeconfig), "HOME": "/nonexistent"},
     )  # fmt: skip
     assert process.stdout is not None

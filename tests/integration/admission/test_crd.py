@@ -28,7 +28,7 @@ API_SERVERS = {program.version: program for program in (KUBE_APISERVER, OLD_KUBE
 
 
 @pytest.fixture(scope="module", params=API_SERVERS)
-def apiserver(request, _programs, tmp_path_factory):
+def apiserver(request, tmp_path_factory):
     """The newest and the oldest API server that are tested."""
     directory = tmp_path_factory.mktemp("apiserver")
     started = ApiServer.started(directory, API_SERVERS[request.param])

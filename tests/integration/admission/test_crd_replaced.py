@@ -15,7 +15,7 @@ from modules.admission.registration import patches
 from tests.support.admission.webhook import DEFINITION, JOBS, MERGE, job
 from tests.support.fleets.real_agents import TOP
 from tests.support.samples.kubeedge_jobs import OLD_JOBS, kubeedges_crd, leave
-from tests.support.servers.build import KUBECTL
+from tests.support.servers.build import KUBECTL, build
 from tests.support.tools.waiting import wait_until
 from tests.vectors import vector
 
@@ -33,7 +33,7 @@ def type_crd_command(server, document):
     command = re.search(
         r"^ *(beehive crd \| kubectl .*|kubectl .* -f \S*crds?/.*)$", (TOP / document).read_text(), re.MULTILINE
     )
-    path = f"{KUBECTL.path().parent}:{Path(sys.executable).parent}:/usr/bin:/bin"
+    path = f"{build(KUBECTL).parent}:{Path(sys.executable).parent}:/usr/bin:/bin"
     done = subprocess.run(
         ["bash", "-o", "pipefail", "-c", command[1]], cwd=TOP / DOCUMENTS[document], capture_output=True, text=True,
         env={**os.environ, "PATH": path, "KUBECONFIG": str(server.kubeconfig)}, timeout=60, check=False,

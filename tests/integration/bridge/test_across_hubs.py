@@ -37,7 +37,6 @@ from tests.support.servers.nats import nats_cluster
 from tests.support.tools.waiting import until
 
 __all__ = ["anyio_backend"]
-pytestmark = pytest.mark.usefixtures("_programs")
 LONG = 60.0
 
 

@@ -4,14 +4,11 @@ import asyncio
 import os
 import signal
 
-import pytest
-
 from modules.bridge.connection import Connection
 from tests.support.servers.nats import nats_cluster
 from tests.support.tools.waiting import until
 
 
-@pytest.mark.usefixtures("_programs")
 async def test_small_payload_limit_and_the_reason_for_closing_are_named(tmp_path, caplog):
     with nats_cluster(tmp_path) as nats:
         settings = (tmp_path / "0.conf").read_text()

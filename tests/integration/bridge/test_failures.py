@@ -16,7 +16,7 @@ LEASE = {"duration": "6s", "renewDeadline": "5s", "retryPeriod": "500ms"}
 
 
 @pytest.fixture
-def nats(_programs, tmp_path):
+def nats(tmp_path):
     with nats_cluster(tmp_path / "nats", 3) as cluster:
         yield cluster
 

@@ -16,7 +16,7 @@ from tests.support.contracts.installed import installed
 from tests.support.contracts.kubernetes_kubectl import Kubectl, KubectlContract
 from tests.support.contracts.rollout import CRD
 from tests.support.servers.apiserver import ApiServer, remove_directory
-from tests.support.servers.build import KUBECTL
+from tests.support.servers.build import KUBECTL, build
 from tests.support.servers.embedded_apiserver import TOKEN, subprocess_server
 
 
@@ -70,9 +70,7 @@ def _kubeconfig(directory: Path, address: str) -> Path:
 
 
 @pytest.fixture(scope="module", params=[_kube_apiserver, _embedded], ids=["kube-apiserver", "embedded"])
-def served(
-    request: pytest.FixtureRequest, _programs: None, tmp_path_factory: pytest.TempPathFactory
-) -> Iterator[Served]:
+def served(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Served]:
     """Yield each of the two servers in turn."""
     with request.param(tmp_path_factory.mktemp("kubectl")) as running:
         yield running
@@ -91,7 +89,7 @@ def api(served: Served) -> Iterator[Api]:
 @pytest.fixture
 def kubectl(served: Served, tmp_path: Path) -> Kubectl:
     """A kubectl of the same version as the servers."""
-    return Kubectl(KUBECTL.path(), served.kubeconfig, tmp_path)
+    return Kubectl(build(KUBECTL), served.kubeconfig, tmp_path)
 
 
 class TestKubectl(KubectlContract):

@@ -21,7 +21,7 @@ IMITATED = kubernetes("kube-apiserver")
 
 
 @pytest.fixture(scope="module")
-def real(_programs: None, tmp_path_factory: pytest.TempPathFactory) -> Iterator[ApiServer]:
+def real(tmp_path_factory: pytest.TempPathFactory) -> Iterator[ApiServer]:
     """A kube-apiserver with the contract's CRD. It is private to this module, because tests compact its history."""
     directory = tmp_path_factory.mktemp("contract-apiserver")
     build(IMITATED)

@@ -11,7 +11,7 @@ from click.testing import CliRunner
 
 from beehive_cli.root import beehive
 from tests.support.fakes.webhook import webhook
-from tests.support.servers.build import KUBECTL
+from tests.support.servers.build import KUBECTL, build
 
 PROGRAM = Path(sys.executable).with_name("beehive")
 
@@ -182,11 +182,11 @@ def test_demo_that_keeps_running_serves_kubectl(tmp_path: Path) -> None:
             output_lines.append(next(running.stdout))
         command = output_lines[-1].split()
         asked = subprocess.run(
-            (KUBECTL.path(), *command[1:]), capture_output=True, text=True, env=environment, timeout=60, check=False
+            (build(KUBECTL), *command[1:]), capture_output=True, text=True, env=environment, timeout=60, check=False
         )
         doctor = ("doctor", *command[1:3], "-o", "json")
         examined = CliRunner().invoke(beehive, doctor)
-        forget_settings = (KUBECTL.path(), *command[1:3], "-n", "kubeedge", "delete", "configmap", "beehive-config")
+        forget_settings = (build(KUBECTL), *command[1:3], "-n", "kubeedge", "delete", "configmap", "beehive-config")
         subprocess.run(forget_settings, capture_output=True, env=environment, timeout=60, check=False)
         without_settings = CliRunner().invoke(beehive, doctor)
         running.send_signal(signal.SIGINT)

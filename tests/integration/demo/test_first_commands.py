@@ -14,11 +14,14 @@ import pytest
 from beehive_cli.demo.hosts import program
 from beehive_cli.root import run
 from tests import TOP
-from tests.support.servers.build import KUBECTL
+from tests.support.servers.build import KUBECTL, build
 
-pytestmark = [pytest.mark.timeout(600), pytest.mark.usefixtures("_programs")]
+pytestmark = [pytest.mark.timeout(600)]
 WITHOUT_LINUX = (sys.executable, "-m", "tests.support.tools.without_linux")
-PATH = f"PATH={KUBECTL.path().parent}:/usr/bin:/bin"
+
+
+def path_setting():
+    return f"PATH={build(KUBECTL).parent}:/usr/bin:/bin"
 
 
 @contextlib.contextmanager
@@ -38,7 +41,9 @@ def running(command, until):
 
 
 def demo(*arguments):
-    return running(("env", PATH, Path(sys.executable).with_name("beehive"), "demo", *arguments), "Press Ctrl-C")
+    return running(
+        ("env", path_setting(), Path(sys.executable).with_name("beehive"), "demo", *arguments), "Press Ctrl-C"
+    )
 
 
 def succeeds(*command, cwd=TOP):
@@ -53,7 +58,7 @@ def paste_hints(printed, directory):
     hints = re.findall(r"^   +((?:\S*beehive|kubectl) .*)", printed.partition("Try ")[2], re.MULTILINE)
     for hint in hints:
         command = hint if "--kubeconfig" in hint else f"{hint} --help"
-        assert succeeds("env", PATH, f"HOME={directory}", "sh", "-c", command, cwd=directory)
+        assert succeeds("env", path_setting(), f"HOME={directory}", "sh", "-c", command, cwd=directory)
     return len(hints)
 
 

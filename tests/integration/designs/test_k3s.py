@@ -17,7 +17,7 @@ from tests.support.servers.apiserver import ApiServer, remove_directory
 from tests.support.servers.etcd import EtcdCluster
 from tests.support.tools.waiting import wait_until
 
-pytestmark = pytest.mark.timeout(600)
+pytestmark = [pytest.mark.every_etcd, pytest.mark.timeout(600)]
 SERVERS = ("server-1", "server-2", "server-3")
 
 
@@ -53,7 +53,7 @@ def restart(place, **settings):
 
 
 @pytest.fixture(scope="module")
-def place(_programs, tmp_path_factory):
+def place(tmp_path_factory):
     directory = tmp_path_factory.mktemp("k3s-design")
     with contextlib.ExitStack() as cleanup:
         cleanup.callback(remove_directory, directory)

@@ -33,7 +33,7 @@ LOG_FILES = b'find "$state/../../../etc/kubeedge" -type f > "$state/files-at-sta
 
 
 @pytest.fixture(scope="module")
-def fleet(_programs, tmp_path_factory):
+def fleet(tmp_path_factory):
     directory = tmp_path_factory.mktemp("kubeedge-design")
     with contextlib.ExitStack() as cleanup:
         cleanup.callback(remove_directory, directory)

@@ -23,7 +23,7 @@ from tests.support.servers.store import Etcd
 
 
 @pytest.fixture(scope="module")
-def cluster(_programs: None, tmp_path_factory: pytest.TempPathFactory) -> Iterator[EtcdCluster]:
+def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[EtcdCluster]:
     """Three members that these tests do not modify."""
     made = EtcdCluster.started(tmp_path_factory.mktemp("etcd") / "port")
     yield made
@@ -189,7 +189,6 @@ async def test_replaced_certificates_are_used_in_next_cycle(cluster: EtcdCluster
         await etcd.close()
 
 
-@pytest.mark.usefixtures("_programs")
 async def test_refusal_to_list_the_members_is_quoted(tmp_path):
     plain = Etcd.started(tmp_path)
     try:

@@ -16,7 +16,7 @@ from tests.support.etcd.gate import open_gate
 from tests.support.servers import versions
 from tests.support.servers.build import ETCDUTL, NEW_ETCD, build
 
-pytestmark = [pytest.mark.exhaustive, pytest.mark.timeout(1200), pytest.mark.usefixtures("_programs")]
+pytestmark = [pytest.mark.exhaustive, pytest.mark.timeout(1200)]
 
 
 def revision_of_snapshot(cluster, name, root):
@@ -28,7 +28,7 @@ def revision_of_snapshot(cluster, name, root):
     shutil.copy(cluster.client.certificate, root / "healthcheck-client.crt")
     shutil.copy(cluster.client.key, root / "healthcheck-client.key")
     save_snapshot(Layout(Config(root=str(root), service_manager="process")), root / "db")
-    return json.loads(subprocess.check_output([ETCDUTL.path(), "snapshot", "status", "-wjson", root / "db"]))[
+    return json.loads(subprocess.check_output([build(ETCDUTL), "snapshot", "status", "-wjson", root / "db"]))[
         "revision"
     ]
 

@@ -12,11 +12,9 @@ from tests.support.etcd.faults import FORCE, FaultyCluster
 from tests.support.etcd.gate import open_gate
 from tests.support.tools.waiting import wait_until
 
-pytestmark = pytest.mark.usefixtures("_programs")
-
 
 @pytest.fixture(scope="module")
-def shared(_programs, tmp_path_factory):
+def shared(tmp_path_factory):
     with FaultyCluster(tmp_path_factory.mktemp("etcd"), 3) as made:
         yield made
 

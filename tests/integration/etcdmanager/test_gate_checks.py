@@ -17,7 +17,7 @@ from tests.support.etcd.gate import observing, open_gate
 from tests.support.etcd.k3s_layout import K3sCluster
 from tests.support.servers.build import ETCD, NEW_ETCD, OLD_ETCD, PACKAGED_ETCD, build
 
-pytestmark = [pytest.mark.usefixtures("_programs"), pytest.mark.timeout(900)]
+pytestmark = [pytest.mark.timeout(900)]
 
 
 def slow(*values):

@@ -36,7 +36,6 @@ def generate(seed):
 
 
 @pytest.mark.timeout(900)
-@pytest.mark.usefixtures("_programs")
 @pytest.mark.parametrize(
     "seed", [pytest.param(seed, marks=() if seed in QUICK else pytest.mark.exhaustive) for seed in SEEDS]
 )

@@ -6,14 +6,10 @@ The test checks the Node conditions, the report in the ConfigMap and `beehive et
 import json
 from typing import Any
 
-import pytest
-
 from tests.support.etcd.cluster_with_cloud import EtcdEnvironment, memory
 from tests.support.tools.waiting import wait_until
 
 
-@pytest.mark.main_path
-@pytest.mark.system(reason="it runs with the current etcd too")
 def test_learner_join_and_member_failure_are_published(etcd_place: EtcdEnvironment) -> None:
     cloud = etcd_place.cloud()
     nobody = etcd_place.status()

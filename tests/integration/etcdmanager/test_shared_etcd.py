@@ -24,7 +24,7 @@ VARIANTS = ("chart-rke2", "chart-kubeadm")
 
 
 @pytest.fixture(scope="module")
-def servers(_programs, registry, standin, tmp_path_factory):
+def servers(registry, standin, tmp_path_factory):
     patient = ("--heartbeat-interval=200", "--election-timeout=2500")  # a busy machine must not cause elections
     etcd = EtcdCluster.started(tmp_path_factory.mktemp("etcd") / "cluster", flags=patient)
     directory = tmp_path_factory.mktemp("apiserver")

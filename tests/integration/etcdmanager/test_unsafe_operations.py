@@ -26,7 +26,7 @@ VOTES = "MemberNotLearner"
 
 
 @pytest.fixture
-def one_voter(_programs: None, tmp_path_factory: pytest.TempPathFactory) -> Iterator[EtcdCluster]:
+def one_voter(tmp_path_factory: pytest.TempPathFactory) -> Iterator[EtcdCluster]:
     """A single-member cluster that sends snapshots early."""
     cluster = EtcdCluster.started(tmp_path_factory.mktemp("etcd") / "one", 1, flags=SNAPSHOTS)
     yield cluster
@@ -84,7 +84,6 @@ async def test_healthy_voter_is_not_removed_while_another_hangs(etcd_cluster: Et
         assert result.evaluation.facts.has_quorum
 
 
-@pytest.mark.usefixtures("_programs")
 async def test_no_removal_with_one_of_two_voters_dead(tmp_path_factory: pytest.TempPathFactory) -> None:
     """The request would hang, and would remove the dead member as soon as it came back."""
     cluster = EtcdCluster.started(tmp_path_factory.mktemp("etcd") / "two", 2)
@@ -217,7 +216,6 @@ async def _evicted(watch: Watch) -> Evict:
 
 
 @pytest.mark.exhaustive
-@pytest.mark.usefixtures("_programs")
 async def test_etcd_3_4_is_supported(tmp_path_factory: pytest.TempPathFactory) -> None:
     """etcd 3.4.23 serves a linearizable member list locally, and does not say which member a CORRUPT alarm is for."""
     program = shutil.which("etcd")
@@ -277,7 +275,6 @@ async def test_unstarted_learner_has_no_name_and_is_evicted(one_voter: EtcdClust
 
 @pytest.mark.exhaustive
 @pytest.mark.timeout(600)
-@pytest.mark.usefixtures("_programs")
 @pytest.mark.parametrize(("program", "is_updated"), [(PACKAGED_ETCD, True), (PACKAGED_ETCD, False), (ETCD, False)])
 async def test_former_learner_counts_only_if_it_really_votes(tmp_path, program, is_updated: bool) -> None:
     """In older releases of etcd, `member update` lists a learner as a voter without giving it a vote."""

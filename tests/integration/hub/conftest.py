@@ -9,6 +9,5 @@ from tests.support.hub import loopback
 def topology(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) -> str:
     """Make `loopback.hub` start each of the two topologies. `tests/support/hub/channel.py` has marks for others."""
     if request.param == "separate hub":
-        request.getfixturevalue("_programs")
         monkeypatch.setattr(loopback, "SEPARATE", True)
     return request.param

@@ -136,7 +136,7 @@ class EdgeCore(threading.Thread):
 
 
 @pytest.fixture
-def field(_programs: None, tmp_path: Path) -> Iterator[RolloutEnvironment]:
+def field(tmp_path: Path) -> Iterator[RolloutEnvironment]:
     (tmp_path / "server").mkdir()
     server = ApiServer.started(tmp_path / "server")
     made = RolloutEnvironment(server, tmp_path, (NODE,))

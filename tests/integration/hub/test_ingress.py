@@ -13,6 +13,8 @@ from modules.edgehub.join import join
 from tests.support.hub.loopback import hub
 from tests.support.servers.processes import Daemon, free_ports
 
+pytestmark = pytest.mark.root
+
 
 @pytest.mark.parametrize("to_hub", ["", "ssl verify none"], ids=["plain", "encrypted again"])
 async def test_errors_name_its_certificate_and_ask_for_passthrough(tmp_path, request, to_hub):

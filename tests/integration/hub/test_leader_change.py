@@ -94,7 +94,7 @@ def connected(cloud: Cloud) -> int:
 
 
 @pytest.fixture
-def replicas(_programs: None, tmp_path: Path) -> Iterator[Replicas]:
+def replicas(tmp_path: Path) -> Iterator[Replicas]:
     (tmp_path / "server").mkdir()
     server = ApiServer.started(tmp_path / "server")
     field = RolloutEnvironment(server, tmp_path, NODES)

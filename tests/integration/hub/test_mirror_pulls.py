@@ -28,7 +28,7 @@ def pull_job(*images):
     return replace(job("", {"edge-a": "InProgress"}), spec=TaskJobSpec(work=Pull(images=images)))
 
 
-@pytest.mark.system(reason="containerd's CRI needs root")
+@pytest.mark.root(reason="containerd's CRI needs root")
 async def test_images_keep_their_names_and_digests_and_the_hubs_login_needs_consent(secure_registry, tmp_path_factory):
     root, address = tmp_path_factory.mktemp("h"), secure_registry.address
     layout = OciLayout(root / "layout")

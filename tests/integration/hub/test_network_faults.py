@@ -29,7 +29,7 @@ __all__ = ["anyio_backend"]
 
 Fault = Callable[[Proxy], Awaitable[None]]
 UPGRADES = tuple(f"upgrade-{number}" for number in range(10))
-pytestmark = [pytest.mark.exhaustive, pytest.mark.usefixtures("_programs")]
+pytestmark = [pytest.mark.exhaustive]
 
 
 async def nothing(_: Proxy) -> None:
@@ -102,7 +102,7 @@ FAULTS: tuple[Fault, ...] = (
 
 
 @pytest.fixture(scope="module")
-def proxies(_programs: None, tmp_path_factory: pytest.TempPathFactory) -> Iterator[httpx.Client]:
+def proxies(tmp_path_factory: pytest.TempPathFactory) -> Iterator[httpx.Client]:
     with toxiproxy(tmp_path_factory.mktemp("toxiproxy")) as api:
         yield api
 

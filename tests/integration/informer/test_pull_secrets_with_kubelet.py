@@ -15,7 +15,7 @@ from tests.support.servers.pulling_kubelet import NODE, pulling_kubelet
 from tests.support.tools.seeds import seeds
 from tests.support.tools.waiting import wait_until
 
-pytestmark = [pytest.mark.system(reason="a kubelet needs root"), pytest.mark.timeout(1200)]
+pytestmark = [pytest.mark.root(reason="a kubelet needs root"), pytest.mark.timeout(1200)]
 OBJECTS = "/api/v1/namespaces/default"
 IMAGES = (
     "a.example/team/app",

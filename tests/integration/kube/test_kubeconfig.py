@@ -13,9 +13,8 @@ from beehive.errors import BeehiveError
 from modules.clients.kube.client import Client
 from modules.clients.kube.config import Config
 from modules.clients.kube.connection import Connection
-from tests.support.servers.build import KUBECTL
+from tests.support.servers.build import KUBECTL, build
 
-PROGRAM = KUBECTL.path()
 REVIEWS = "/apis/authentication.k8s.io/v1/selfsubjectreviews"
 REVIEW = b'{"apiVersion": "authentication.k8s.io/v1", "kind": "SelfSubjectReview"}'
 
@@ -80,7 +79,7 @@ async def test_same_user_as_kubectl(home, monkeypatch, variables, flags, user):
     monkeypatch.setenv("HOME", str(home))
     # Without any configuration kubectl tries this server.
     fallback = {"KUBERNETES_MASTER": "http://127.0.0.1:9"} if user is None else {}
-    command = [PROGRAM, *(f"--{name}={value}" for name, value in flags.items()), "auth", "whoami", "-ojson"]
+    command = [build(KUBECTL), *(f"--{name}={value}" for name, value in flags.items()), "auth", "whoami", "-ojson"]
     theirs = subprocess.run(command, env=environment | fallback, capture_output=True, check=False)
 
     async def ours():

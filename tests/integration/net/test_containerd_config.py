@@ -165,7 +165,7 @@ def write(root: Path, files, values):
         path.write_text(content.format(real=root, **values))
 
 
-@pytest.mark.system(reason="containerd's CRI needs root")
+@pytest.mark.root(reason="containerd's CRI needs root")
 @pytest.mark.parametrize(
     "case", [pytest.param(name, marks=() if name in _QUICK else pytest.mark.exhaustive) for name in CASES]
 )

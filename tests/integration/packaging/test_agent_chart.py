@@ -12,13 +12,13 @@ from modules.registry import MODULES
 from shipping.manifests import render
 from tests import TOP
 from tests.support.manual.guides import fenced
-from tests.support.servers.build import HELM
+from tests.support.servers.build import HELM, build
 
 ENABLED = ("--set=agent.enabled=true", "--set=hub.advertise={hub.example}")
 
 
 def templates(*options):
-    objects = yaml.safe_load_all(render(HELM.path(), *options))
+    objects = yaml.safe_load_all(render(build(HELM), *options))
     return {one["metadata"]["name"]: one["spec"]["template"] for one in objects if "template" in one.get("spec", {})}
 
 
@@ -40,7 +40,7 @@ def test_hosts_get_the_hubs_addresses():
 @pytest.mark.parametrize("unknown", ["hub.advertise=null", "hub.service.type=NodePort"])
 def test_chart_is_refused_if_the_address_is_unknown(unknown):
     with pytest.raises(SystemExit, match="needs the hub's address"):
-        render(HELM.path(), *ENABLED, f"--set={unknown}")
+        render(build(HELM), *ENABLED, f"--set={unknown}")
 
 
 @pytest.mark.parametrize(

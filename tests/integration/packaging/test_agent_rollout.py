@@ -13,7 +13,7 @@ from tests import TOP
 from tests.support.fakes.edges import names
 from tests.support.fleets.scripted_agents import RolloutEnvironment
 from tests.support.servers import versions
-from tests.support.servers.build import HELM, KUBE_CONTROLLER_MANAGER
+from tests.support.servers.build import HELM, KUBE_CONTROLLER_MANAGER, build
 from tests.support.servers.processes import Daemon
 
 PODS = "/api/v1/namespaces/kubeedge/pods"
@@ -28,7 +28,7 @@ class Hosts:
 
     def deliver(self, value):
         options = ("--set=agent.enabled=true", "--set=hub.advertise={hub.example}", f"--set=agent.files.a={value}")
-        objects = yaml.safe_load_all(render(HELM.path(), *options))
+        objects = yaml.safe_load_all(render(build(HELM), *options))
         self.server.apply(*(one for one in objects if one["kind"] == "DaemonSet"))
 
     def set_ready(self, path, status):
@@ -78,7 +78,7 @@ def hosts(own_apiserver, tmp_path):
     settings["cloudhub"]["agentAccount"] = "kubeedge/beehive-agent"
     cloud.config.write_text(json.dumps(settings))
     flags = ("--controllers=daemonset", "--leader-elect=false", "--secure-port=0")
-    command = (KUBE_CONTROLLER_MANAGER.path(), *flags, f"--kubeconfig={own_apiserver.kubeconfig}")
+    command = (build(KUBE_CONTROLLER_MANAGER), *flags, f"--kubeconfig={own_apiserver.kubeconfig}")
     manager = Daemon("kube-controller-manager", command, tmp_path)
     try:
         manager.start()

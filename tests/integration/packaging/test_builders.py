@@ -24,7 +24,7 @@ from tests.support.servers.registry import PASSWORD, USER, Registry
 from tests.support.servers.shipped import NATIVE, bare_root, copy_source, toolchain_directory
 from tests.support.servers.token_server import requiring_tokens
 
-pytestmark = pytest.mark.timeout(1800)
+pytestmark = [pytest.mark.root, pytest.mark.timeout(1800)]
 PROGRAMS = {arch: b"\x7fELF" + bytes(14) + bytes((machine, 0)) for arch, machine in (("amd64", 62), ("arm64", 183))}
 IMAGES = (f"beehive:{VERSION}", f"beehive-agent:v{VERSION}", f"beehive-installation-package:v{VERSION}")
 OTHER_BUILDAHS = ("1.33.7", "1.42.2")

@@ -16,7 +16,7 @@ from beehive_cli.demo.children import http_get
 from beehive_cli.demo.hosts import Host
 from shipping.manifests import CHART
 from tests.support.servers.apiserver import ApiServer
-from tests.support.servers.build import HELM
+from tests.support.servers.build import HELM, build
 from tests.support.servers.images import installation_package
 from tests.support.servers.operator import definition
 from tests.support.servers.processes import Daemon, free_ports
@@ -45,7 +45,7 @@ class Release:
         file = self._directory / "values.yaml"
         file.write_text(yaml.safe_dump(dict(values or {})))
         given = ["--values", str(file)] if values is not None else []
-        command = [str(HELM.path()), *verb.split(), "beehive", "--namespace", "kubeedge", *words, *given]
+        command = [str(build(HELM)), *verb.split(), "beehive", "--namespace", "kubeedge", *words, *given]
         done = subprocess.run(command, env=environment, capture_output=True, text=True, check=False, timeout=120)
         assert done.returncode == 0, done.stderr
         return done.stdout

@@ -19,7 +19,7 @@ from tests.support.servers import versions
 from tests.support.servers.build import HELM, HELM_4
 from tests.support.tools.waiting import wait_until
 
-pytestmark = pytest.mark.timeout(600)
+pytestmark = [pytest.mark.history, pytest.mark.timeout(600)]
 EXHAUSTIVE = pytest.mark.exhaustive
 UPGRADE = ("upgrade", "beehive", str(CHART), "--reset-then-reuse-values")
 HOOKS = ("validatingwebhookconfiguration", "mutatingwebhookconfiguration")

@@ -14,17 +14,17 @@ from modules.registry import MODULES
 from shipping.manifests import render
 from tests import TOP
 from tests.support.fakes.peers import alone
-from tests.support.servers.build import HELM
+from tests.support.servers.build import HELM, build
 from tests.support.servers.images import installation_package
 from tests.support.servers.registry import PASSWORD, USER
 
 
 @pytest.fixture
-def documented(_programs, tmp_path):
+def documented(tmp_path):
     """The settings that the documented values render, whose file must be in the mounted Secret."""
     section = (TOP / "docs/security.md").read_text().split("### A registry login")[1]
     (tmp_path / "values.yaml").write_text(section.split("```")[1].removeprefix("yaml"))
-    rendered = yaml.safe_load_all(render(HELM.path(), "--values", str(tmp_path / "values.yaml")))
+    rendered = yaml.safe_load_all(render(build(HELM), "--values", str(tmp_path / "values.yaml")))
     objects = {(one["kind"], one["metadata"]["name"]): one for one in rendered}
     config = load(sections(MODULES), Source(text=objects["ConfigMap", "beehive-config"]["data"]["cloud.yaml"]))[
         "digests"

@@ -16,7 +16,7 @@ from beehive_cli.demo.children import COMMAND
 from shipping.manifests import INSTALL
 from tests.support.fleets.installed_chart import OWN, add_pod, cloud_with_the_charts_permissions, helm_install
 from tests.support.servers.apiserver import ApiServer
-from tests.support.servers.build import KUBECTL, OLD_KUBE_APISERVER, POLICY_APISERVER
+from tests.support.servers.build import KUBECTL, OLD_KUBE_APISERVER, POLICY_APISERVER, build
 from tests.support.tools.waiting import wait_until
 
 JOB = {"apiVersion": "operations.kubeedge.io/v1alpha2", "kind": "NodeUpgradeJob"}
@@ -90,7 +90,7 @@ def test_cluster_before_an_installation(own_apiserver, doctor):
         starting(found, one) for one in ("error crds", "error kubeedge: KubeEdge's controller", "warning installer")
     ]
     fixable.append(starting(found, "warning crds: NodeRebootPolicies"))
-    programs = {"beehive": COMMAND, "kubectl": (str(KUBECTL.path()), f"--kubeconfig={server.kubeconfig}")}
+    programs = {"beehive": COMMAND, "kubectl": (str(build(KUBECTL)), f"--kubeconfig={server.kubeconfig}")}
     shell = "; ".join(f'{name}() {{ {shlex.join(words)} "$@"; }}' for name, words in programs.items())
     for finding in fixable:
         subprocess.run(["bash", "-ec", f"{shell}; {finding.partition(' -> ')[2]}"], check=True, capture_output=True)

@@ -16,7 +16,7 @@ from tests import VERSION
 from tests.support.manual.typed_docs import blocks
 from tests.support.servers import versions
 from tests.support.servers.apiserver import ApiServer
-from tests.support.servers.build import HELM, KUBECTL
+from tests.support.servers.build import HELM, KUBECTL, build
 from tests.support.servers.shipped import TOP
 
 
@@ -27,7 +27,7 @@ class Shell:
         self._server, self._directory = server, directory
         (directory / "bin").mkdir()
         for program in (HELM, KUBECTL):
-            (directory / "bin" / program.path().name.partition("-v")[0]).symlink_to(program.path())
+            (directory / "bin" / build(program).name.partition("-v")[0]).symlink_to(build(program))
         (directory / "bin" / "beehive").symlink_to(Path(sys.executable).with_name("beehive"))
 
     def types(self, block: str) -> str:

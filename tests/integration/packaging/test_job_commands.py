@@ -13,7 +13,7 @@ from beehive.api.crd import crd
 from beehive_cli.demo.cloud import Cloud
 from tests import TOP
 from tests.support.servers.apiserver import ApiServer
-from tests.support.servers.build import KUBECTL
+from tests.support.servers.build import KUBECTL, build
 from tests.support.tools.waiting import wait_until
 
 RBAC = TOP / "configs" / "rbac.yaml"
@@ -105,17 +105,17 @@ def test_job_commands_from_plan_to_completion(person: Person) -> None:
 
 
 def test_kubectl_finds_the_plugins(person: Person) -> None:
-    listed = person.types(KUBECTL.path(), "nuj", "list")
+    listed = person.types(build(KUBECTL), "nuj", "list")
     assert (listed.returncode, "No jobs. Create one" in listed.stderr) == (0, True), listed.stderr
-    assert person.types(KUBECTL.path(), "beehive", "job", "list").returncode == 0
-    known = person.types(KUBECTL.path(), "plugin", "list").stdout
+    assert person.types(build(KUBECTL), "beehive", "job", "list").returncode == 0
+    known = person.types(build(KUBECTL), "plugin", "list").stdout
     assert {"kubectl-nuj", "kubectl-beehive"} <= {Path(line).name for line in known.splitlines()}
 
 
 @pytest.mark.exhaustive
 def test_kubectl_completes_plugin_commands_and_job_names(person: Person) -> None:
     def completed(*words: str) -> list[str]:
-        done = person.types(KUBECTL.path(), "__complete", *words)
+        done = person.types(build(KUBECTL), "__complete", *words)
         assert done.returncode == 0, done.stderr
         return [line.split("\t")[0] for line in done.stdout.splitlines()]
 

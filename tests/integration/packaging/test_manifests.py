@@ -23,7 +23,7 @@ from modules.registry import MODULES
 from shipping.manifests import CHART, INSTALL, KUSTOMIZED, POLICIES, install, kustomized, policies, render
 from tests.support.servers import versions
 from tests.support.servers.apiserver import ApiServer
-from tests.support.servers.build import HELM, KUBECTL
+from tests.support.servers.build import HELM, KUBECTL, build
 from tests.support.tools.waiting import wait_until
 
 TOP = CHART.parents[2]
@@ -80,8 +80,8 @@ VALUES: dict[str, Object] = {
 
 
 @pytest.fixture(scope="module")
-def helm(_programs: None) -> Path:
-    return HELM.path()
+def helm() -> Path:
+    return build(HELM)
 
 
 @pytest.fixture
@@ -138,7 +138,7 @@ def test_plain_manifest_matches_chart(helm: Path) -> None:
 def test_kustomize_base_has_every_crd_and_can_be_moved(helm, tmp_path):
     (tmp_path / "configs").symlink_to(TOP / "configs")
     (tmp_path / "kustomization.yaml").write_text("{namespace: platform, resources: [configs]}")
-    built = subprocess.check_output([KUBECTL.path(), "kustomize", tmp_path], text=True)
+    built = subprocess.check_output([build(KUBECTL), "kustomize", tmp_path], text=True)
     assert built.count("\nkind: CustomResourceDefinition") == len(list((TOP / "configs/crd").iterdir()))
     objects = json.dumps(list(yaml.load_all(built, yaml.CSafeLoader)))
     assert ('"namespace": "kubeedge"' in objects, ":kubeedge:" in objects) == (False, False)

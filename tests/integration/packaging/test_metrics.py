@@ -43,7 +43,7 @@ def admin(data: Path) -> str:
 
 
 @pytest.fixture(scope="module")
-def runner(tmp_path_factory: pytest.TempPathFactory, _programs: None) -> Iterator[ScenarioRunner]:
+def runner(tmp_path_factory: pytest.TempPathFactory) -> Iterator[ScenarioRunner]:
     """The embedded API server, a cloud with a real etcd, and two connected hosts."""
     directory = tmp_path_factory.mktemp("metrics")
     etcd = EtcdCluster.started(tmp_path_factory.mktemp("etcd") / "cluster", size=1)

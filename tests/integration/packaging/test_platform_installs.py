@@ -16,10 +16,10 @@ from tests import TOP
 from tests.support.fleets.platform_installation import PlatformInstallation, blocks
 from tests.support.fleets.real_agents import NEW, OLD
 from tests.support.samples.noderollouts import ROLLOUTS, manifest
-from tests.support.servers.build import HELM, KUBECTL
+from tests.support.servers.build import HELM, KUBECTL, build
 from tests.support.tools.waiting import wait_until
 
-pytestmark = [pytest.mark.timeout(900), pytest.mark.usefixtures("_programs", "own_network")]
+pytestmark = [pytest.mark.timeout(900), pytest.mark.usefixtures("own_network")]
 EXHAUSTIVE = pytest.mark.exhaustive
 LOCAL = {"hub": {"advertise": ["127.0.0.1"], "service": {"type": "ClusterIP"}}}
 
@@ -122,7 +122,7 @@ def test_doctor_tries_what_no_object_shows(tmp_path):
 @pytest.mark.exhaustive
 def test_guide_recovers_from_a_lost_cluster(tmp_path):
     def type_in(site, block):
-        path = f"{HELM.path().parent}:{KUBECTL.path().parent}:/usr/bin:/bin"
+        path = f"{build(HELM).parent}:{build(KUBECTL).parent}:/usr/bin:/bin"
         environment = {"PATH": path, "HOME": str(site.directory), "KUBECONFIG": str(site.server.kubeconfig)}
         subprocess.run(["bash", "-ec", block], cwd=tmp_path, env=environment, check=True)
 

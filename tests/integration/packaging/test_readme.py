@@ -11,7 +11,7 @@ import pytest
 
 from tests.support.fleets.real_agents import TOP
 from tests.support.servers.apiserver import ApiServer, remove_directory
-from tests.support.servers.build import KUBECTL
+from tests.support.servers.build import KUBECTL, build
 
 _LOOK = """
 python3 -c 'import urllib.request as u; print(u.urlopen("http://127.0.0.1:10350/readyz?verbose").read().decode())'
@@ -20,7 +20,7 @@ kubectl get nodeupgradejobs.v1alpha1.operations.kubeedge.io first || echo v1alph
 
 
 @pytest.fixture
-def server(own_network, _programs, tmp_path_factory):
+def server(own_network, tmp_path_factory):
     directory = tmp_path_factory.mktemp("apiserver")
     started = ApiServer.started(directory)
     yield started
@@ -43,7 +43,7 @@ def test_by_hand_works_as_written(server, tmp_path):
     section = (TOP / "docs/guides/by-hand.md").read_text()
     *steps, clean_up = re.findall(r"^```\w*\n(.*?)^```", section, re.MULTILINE | re.DOTALL)
     environment = {
-        "PATH": f"{KUBECTL.path().parent}:/usr/bin:/bin", "HOME": str(tmp_path), "TMPDIR": str(tmp_path),
+        "PATH": f"{build(KUBECTL).parent}:/usr/bin:/bin", "HOME": str(tmp_path), "TMPDIR": str(tmp_path),
         "KUBECONFIG": str(server.kubeconfig),
     }  # fmt: skip
     script = "".join((*steps, _LOOK.replace("python3", ".venv/bin/python"), clean_up, "wait $agent\nwait $cloud\n"))

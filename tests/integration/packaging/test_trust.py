@@ -311,7 +311,7 @@ class InstalledAccounts:
 
 
 @pytest.fixture(scope="module")
-def server(_programs, tmp_path_factory):
+def server(tmp_path_factory):
     started = ApiServer.started(tmp_path_factory.mktemp("trust"), POLICY_APISERVER)
     yield started
     started.remove()

@@ -23,4 +23,4 @@ def test_workflow_is_valid_pinned_and_only_calls_make(name):
             assert re.fullmatch(r"[\w/-]+@[0-9a-f]{40}", step["uses"])
         else:
             target = re.fullmatch(r"(?:sudo )?make ([a-z-]+)[^;&|\n]*", step["run"])[1]
-            assert f"\n{target}:" in (TOP / "Makefile").read_text()
+            assert re.search(rf"(?m)^([a-z-]+ )*{target}( [a-z-]+)*:", (TOP / "Makefile").read_text())

@@ -4,6 +4,7 @@ import json
 import subprocess
 
 import msgspec
+import pytest
 import yaml
 
 from beehive.api.noderollout import GROUP, KIND
@@ -11,6 +12,8 @@ from beehive_cli.console.rollout import actions
 from tests import TOP
 from tests.support.rollouts.simulation import RolloutSimulation
 from tests.support.samples.noderollouts import REST
+
+pytestmark = pytest.mark.root
 
 SCRIPT = yaml.safe_load((TOP / "configs/argocd/health.yaml").read_text())["data"][
     f"resource.customizations.health.{GROUP}_{KIND}"

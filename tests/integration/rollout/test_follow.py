@@ -56,7 +56,7 @@ def secure_registry(tmp_path):
     server.remove()
 
 
-@pytest.mark.system
+@pytest.mark.root
 def test_releases_arrive_without_a_command(own_apiserver, registry, secure_registry, standin, tmp_path):
     """The host pulls from one registry. The cloud asks only over HTTPS, so it looks in a second one."""
     fleet, operator, offers = Fleet(own_apiserver, registry, standin, tmp_path), Operator(own_apiserver), {}
@@ -108,7 +108,7 @@ def test_releases_arrive_without_a_command(own_apiserver, registry, secure_regis
             fleet.end()
 
 
-@pytest.mark.system
+@pytest.mark.root
 def test_late_host_gets_the_image_of_each_entry_of_via(own_apiserver, registry, standin, tmp_path):
     fleet, operator = Fleet(own_apiserver, registry, standin, tmp_path), Operator(own_apiserver)
     for version in (NEW, NEWEST):
@@ -131,7 +131,7 @@ def test_late_host_gets_the_image_of_each_entry_of_via(own_apiserver, registry, 
         fleet.end()
 
 
-@pytest.mark.system
+@pytest.mark.root
 def test_guide_for_users_of_system_upgrade_controller(own_apiserver, registry, standin, tmp_path, pytestconfig):
     """The channel is on loopback. The release stays too young, and the cloud may ask no registry for its image."""
     fleet = Fleet(own_apiserver, registry, standin, tmp_path)

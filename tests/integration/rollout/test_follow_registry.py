@@ -14,7 +14,7 @@ from tests.support.samples.noderollouts import REST
 from tests.support.servers.registry import PASSWORD, USER, Registry
 from tests.support.tools.waiting import wait_until
 
-pytestmark = [pytest.mark.system, pytest.mark.exhaustive, pytest.mark.timeout(600)]
+pytestmark = [pytest.mark.root, pytest.mark.exhaustive, pytest.mark.timeout(600)]
 FIRST = "v1.0.0"
 K3S = "v1.33.4+k3s1"
 CONTROL_PLANE = "node-role.kubernetes.io/control-plane"

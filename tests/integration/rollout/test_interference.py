@@ -99,7 +99,7 @@ def show_versions(fleet, stopped):
 
 
 @pytest.fixture(scope="module")
-def shared_fleet(_programs, registry, standin, tmp_path_factory):
+def shared_fleet(registry, standin, tmp_path_factory):
     server = ApiServer.started(tmp_path_factory.mktemp("interference-apiserver"))
     fleet, stopped = Fleet(server, registry, standin, tmp_path_factory.mktemp("interference")), threading.Event()
     kubelets = threading.Thread(target=show_versions, args=(fleet, stopped))

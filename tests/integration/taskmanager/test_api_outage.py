@@ -35,7 +35,7 @@ _QUICK = {"cloud": {"initialBackoff": "500ms", "maxBackoff": "3s", "requestTimeo
 
 
 @pytest.fixture(scope="module")
-def place(_programs: None, tmp_path_factory: pytest.TempPathFactory) -> Iterator[RolloutEnvironment]:
+def place(tmp_path_factory: pytest.TempPathFactory) -> Iterator[RolloutEnvironment]:
     server = ApiServer.started(tmp_path_factory.mktemp("away-apiserver"))
     try:
         yield RolloutEnvironment(server, tmp_path_factory.mktemp("away"), NODES)

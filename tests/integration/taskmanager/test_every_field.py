@@ -29,7 +29,7 @@ from modules.upgrader.config import Config as UpgraderConfig
 from shipping.manifests import render
 from tests.support.fleets.real_agents import NEW, OLD, REPOSITORY, TOP
 from tests.support.servers.apiserver import ApiServer, remove_directory
-from tests.support.servers.build import HELM
+from tests.support.servers.build import HELM, build
 from tests.support.servers.images import installation_package
 from tests.support.servers.prometheus import scraping
 from tests.support.servers.registry import Registry
@@ -252,7 +252,7 @@ class Host(DemoHost):
 
 
 @pytest.fixture(scope="module")
-def shared(_programs, tmp_path_factory):
+def shared(tmp_path_factory):
     directory = tmp_path_factory.mktemp("every-field")
     servers, images = tmp_path_factory.mktemp("apiserver"), tmp_path_factory.mktemp("registry")
     server, registry = ApiServer.started(servers), Registry.started(images, secure=True)
@@ -482,7 +482,7 @@ def test_pods_are_verified_once_the_chart_allows_it(fleet):
     fleet.server.kubectl("wait", "--for=condition=Failed", "nuj/forbidden")
     assert "set the chart value allowPodVerification=true" in fleet.status()["conditions"][0]["message"]
     options = ("--set", "allowPodVerification=true", "--show-only", "templates/pod-verification.yaml")
-    fleet.server.kubectl("apply", "-f", "-", stdin=render(HELM.path(), *options))
+    fleet.server.kubectl("apply", "-f", "-", stdin=render(build(HELM), *options))
     may_list = ("auth", "can-i", "list", "pods", "-A", "--as", "system:serviceaccount:kubeedge:beehive")
     wait_until(lambda: fleet.server.kubectl_result(*may_list).returncode == 0, "The permission", 30)
     fleet.server.apply({"apiVersion": "v1", "kind": "ServiceAccount", "metadata": {"name": "default"}})
@@ -588,7 +588,7 @@ def test_node_waits_for_an_alert_and_for_a_custom_resource(fleet):
     fleet.backup_running = 0
     wait_until_held_by("add it to the chart value waitForResources")
     options = ("--set", "waitForResources={stores.example.org}", "--show-only", "templates/wait-for.yaml")
-    server.kubectl("apply", "-f", "-", stdin=render(HELM.path(), *options))
+    server.kubectl("apply", "-f", "-", stdin=render(build(HELM), *options))
     wait_until_held_by("waitFor store: Store default/main does not pass")
     assert "secret" not in json.dumps(fleet.status())
     assert not server.get("/api/v1/nodes/edge-1")["spec"].get("unschedulable")
@@ -605,7 +605,7 @@ def test_node_waits_for_an_alert_and_for_a_custom_resource(fleet):
 def test_drain_stops_waiting_for_a_pod_that_never_terminates(fleet):
     server = fleet.server
     options = ("--set", "allowDrain=true", "--show-only", "templates/drain.yaml")
-    permission = render(HELM.path(), *options)
+    permission = render(build(HELM), *options)
     server.kubectl("apply", "-f", "-", stdin=permission)
     server.kubectl("delete", "pods", "--all", "--force")
     server.apply({"apiVersion": "v1", "kind": "ServiceAccount", "metadata": {"name": "default"}})
@@ -630,7 +630,7 @@ def test_pods_are_evicted_once_the_chart_and_their_budget_allow_it(fleet):
     server.kubectl("wait", "--for=condition=Failed", "nuj/forbidden")
     assert "set the chart value allowDrain=true" in fleet.status()["conditions"][0]["message"]
     options = ("--set", "allowDrain=true", "--show-only", "templates/drain.yaml")
-    server.kubectl("apply", "-f", "-", stdin=render(HELM.path(), *options))
+    server.kubectl("apply", "-f", "-", stdin=render(build(HELM), *options))
     account = ("--as", "system:serviceaccount:kubeedge:beehive")
     may_evict = ("auth", "can-i", "create", "pods", "--subresource=eviction", "-A", *account)
     wait_until(lambda: server.kubectl_result(*may_evict).returncode == 0, "The permission", 30)

@@ -114,7 +114,7 @@ def ours(expression):
 
 
 @pytest.fixture
-def server(_programs, tmp_path):
+def server(tmp_path):
     started = ApiServer.started(tmp_path, POLICY_APISERVER)
     yield started
     started.remove()

@@ -30,7 +30,7 @@ _PACE = Timing(work=0.3, repeat=0.5, look=0.2, flush=0.2)
 
 
 @pytest.fixture(scope="module")
-def place(_programs: None, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Path]:
+def place(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Path]:
     """Start a server with the CRD and the shipped RBAC rules, and yield the directory with its connection settings."""
     directory = tmp_path_factory.mktemp("kill-sample")
     server = ApiServer.started(tmp_path_factory.mktemp("kill-apiserver"))

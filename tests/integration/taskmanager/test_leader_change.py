@@ -30,7 +30,7 @@ pytestmark = pytest.mark.timeout(120 + 5 * _STOPPED)
 
 
 @pytest.fixture(scope="module")
-def place(_programs: None, tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[ApiServer, RolloutEnvironment]]:
+def place(tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[ApiServer, RolloutEnvironment]]:
     """An API server with twenty nodes."""
     server = ApiServer.started(tmp_path_factory.mktemp("wave-apiserver"))
     try:

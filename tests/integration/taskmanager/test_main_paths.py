@@ -13,7 +13,7 @@ from tests.support.fleets.real_agents import NEW, OLD, assert_runs
 from tests.support.servers.images import installation_package
 from tests.support.tools.waiting import wait_until
 
-pytestmark = [pytest.mark.main_path, pytest.mark.timeout(600)]
+pytestmark = pytest.mark.timeout(600)
 BROKEN = "v1.24.0"
 SUCCESSFUL = ("Successful", "")
 
@@ -85,7 +85,7 @@ def test_rollout_waits_for_its_approval_and_continues_under_another_leader(fleet
         assert_runs(host, NEW, [OLD, NEW])
 
 
-@pytest.mark.system(reason="it runs with the current etcd too")
+@pytest.mark.every_etcd
 def test_server_waits_while_etcd_needs_it_for_its_quorum(fleet, etcd_cluster):
     client, members = etcd_cluster.client, etcd_cluster.members
     files = {"caFile": str(client.ca), "certFile": str(client.certificate), "keyFile": str(client.key)}

@@ -29,7 +29,7 @@ TRIPPING = (sys.executable, "-m", "tests.support.fakes.faulty_cloud")
 
 
 @pytest.fixture(scope="module")
-def place(_programs: None, tmp_path_factory: pytest.TempPathFactory) -> Iterator[RolloutEnvironment]:
+def place(tmp_path_factory: pytest.TempPathFactory) -> Iterator[RolloutEnvironment]:
     """A server with jobs that KubeEdge wrote under its CRD, which Beehive's CRD then replaced."""
     server = ApiServer.started(tmp_path_factory.mktemp("alone-apiserver"))
     try:

@@ -10,7 +10,7 @@ from tests.support.servers.registry import PASSWORD, USER
 from tests.support.tools.waiting import wait_until
 from tests.support.upgrader.pulls import hosts_file, runtime
 
-pytestmark = pytest.mark.system(reason="containerd's CRI needs root")
+pytestmark = pytest.mark.root(reason="containerd's CRI needs root")
 
 
 @pytest.mark.exhaustive

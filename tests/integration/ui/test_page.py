@@ -18,15 +18,15 @@ from tests.support.fleets.real_agents import NEW, OLD, REPOSITORY, Fleet, beehiv
 from tests.support.servers import rollout_crd
 from tests.support.servers.apiserver import ApiServer, remove_directory
 from tests.support.servers.browser import PHONE, Ui, chromium, opened
-from tests.support.servers.build import HELM
+from tests.support.servers.build import HELM, build
 from tests.support.tools.waiting import wait_until
 
-pytestmark = pytest.mark.timeout(600)
+pytestmark = [pytest.mark.root, pytest.mark.timeout(600)]
 MARKUP = '<img src=x onerror="document.title=1"><b>bold</b>'
 
 
 @pytest.fixture(scope="module")
-def fleet(_programs, registry, standin, tmp_path_factory):
+def fleet(registry, standin, tmp_path_factory):
     directory = tmp_path_factory.mktemp("apiserver")
     server, made = ApiServer.started(directory), None
     try:
@@ -268,7 +268,7 @@ def test_other_kinds_appear_once_their_crd_is_installed(browser, ui, fleet):
 
 def test_viewer_cannot_act(browser, fleet, paused, tmp_path):
     server = fleet.server
-    server.kubectl("apply", "-f", "-", stdin=render(HELM.path(), "--show-only", "templates/operators.yaml"))
+    server.kubectl("apply", "-f", "-", stdin=render(build(HELM), "--show-only", "templates/operators.yaml"))
     server.kubectl("create", "serviceaccount", "viewer")
     server.kubectl(
         "create", "clusterrolebinding", "viewer", "--clusterrole=beehive-viewer", "--serviceaccount=default:viewer"

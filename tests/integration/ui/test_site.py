@@ -8,6 +8,8 @@ import pytest
 from tests import TOP
 from tests.support.servers.browser import LAPTOP, TIMEOUT_MILLISECONDS, chromium
 
+pytestmark = pytest.mark.root
+
 CUT_OFF = """() => [...document.querySelectorAll(".wy-table-responsive, table")]
     .filter(box => box.scrollWidth > box.clientWidth + 1)
     .map(box => `${box.querySelector("tr").innerText}: ${box.scrollWidth} px`)"""

@@ -25,7 +25,7 @@ from tests.support.upgrader.generated_hosts import ACL, CAPABILITY, differences,
 
 DATA, MB = "/var/lib/broker", 1 << 20
 NOBODY = 65534
-pytestmark = pytest.mark.timeout(3600)
+pytestmark = [pytest.mark.root, pytest.mark.timeout(3600)]
 
 
 @pytest.mark.parametrize("generator", ["generated_hosts", "changing_hosts", "generated_applications"])

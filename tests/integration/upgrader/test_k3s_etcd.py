@@ -18,7 +18,7 @@ from tests.support.servers.processes import free_ports
 from tests.support.servers.store import etcdctl
 from tests.support.tools.waiting import wait_until
 
-pytestmark = [pytest.mark.usefixtures("_programs"), pytest.mark.timeout(900)]
+pytestmark = [pytest.mark.timeout(900)]
 OLD, NEW = "v1.33.6+k3s1", "v1.34.1+k3s1"
 _K3S = """#!/bin/sh
 case $1 in
@@ -41,7 +41,7 @@ class Server:
         self.url, self._peer = (f"http://127.0.0.1:{port}" for port in free_ports(2))
         self.peers = (f"--initial-advertise-peer-urls={self._peer}", f"--initial-cluster=default={self._peer}")
         self.images = OciLayout(root / "images")
-        script = f"{ETCDCTL.path()} --endpoints={self.url} get x && test ! -e {root}/unwell"
+        script = f"{build(ETCDCTL)} --endpoints={self.url} get x && test ! -e {root}/unwell"
         target = {"format": "any", "runsFrom": [], "soak": "1s", "startTimeout": "20s"}
         target["probes"] = [{"name": "serves", "command": ["/bin/sh", "-c", script]}]
         section = {"root": str(root), "serviceManager": "process", "targets": {"k3s": target}}
@@ -54,7 +54,7 @@ class Server:
 
     def program(self, version, etcd, before="", after=""):
         flags = f"--listen-client-urls={self.url} --advertise-client-urls={self.url} --listen-peer-urls={self._peer}"
-        values = {"db": self.db, "ctl": f"{ETCDCTL.path()} --endpoints={self.url}", "etcd": build(etcd)}
+        values = {"db": self.db, "ctl": f"{build(ETCDCTL)} --endpoints={self.url}", "etcd": build(etcd)}
         flags = " ".join((flags, *self.peers))
         return _K3S.format(version=version, before=before, after=after, flags=flags, **values).encode()
 
@@ -105,7 +105,7 @@ def test_requested_rollback_is_refused_and_the_procedure_works(server, capsys):
     tried = subprocess.run([server.host.layout.executable, "server"], capture_output=True, text=True, check=False)
     assert "invalid downgrade" in tried.stderr, "the refusal was needed"
     shutil.rmtree(server.db / "etcd")
-    restore = [ETCDUTL.path(), "snapshot", "restore", snapshot, f"--data-dir={server.db}/etcd", *server.peers]
+    restore = [build(ETCDUTL), "snapshot", "restore", snapshot, f"--data-dir={server.db}/etcd", *server.peers]
     subprocess.run(restore, check=True, capture_output=True)
     server.start()
     assert server.keys() == [OLD]

@@ -16,6 +16,8 @@ from modules.upgrader.kinds.configuration.plan import Location
 from modules.upgrader.kinds.packages.baseline import Baseline
 from tests.support.upgrader.broker import FIRST, SECOND, Broker, last_notes, put
 
+pytestmark = pytest.mark.root
+
 USER = 1234
 PROGRAM, CONFIG, SPOOL = "/opt/app/bin/broker", "/opt/app/etc/broker", "/opt/app/spool"
 SETTINGS = {"executable": PROGRAM, "config": CONFIG, "files": (f"{SPOOL}/*",)}

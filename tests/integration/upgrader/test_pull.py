@@ -17,7 +17,7 @@ from tests.support.servers.registry import PASSWORD, USER
 from tests.support.upgrader.fake_registry import FakeRegistry, FakeResponse
 from tests.support.upgrader.pulls import UID, done, hosts_file, runtime, settings, step
 
-pytestmark = pytest.mark.system(reason="containerd's CRI needs root")
+pytestmark = pytest.mark.root(reason="containerd's CRI needs root")
 
 
 @pytest.fixture(scope="module")

@@ -12,7 +12,7 @@ import trustme
 from aetcd import rpc
 
 from tests.support.etcd.links import Links
-from tests.support.servers.build import ETCDUTL, OLD_ETCD, PACKAGED_ETCD
+from tests.support.servers.build import ETCDUTL, OLD_ETCD, PACKAGED_ETCD, build
 from tests.support.servers.etcd import EtcdCluster
 from tests.support.servers.processes import Daemon, StartError, free_ports
 from tests.support.tools.waiting import wait_until
@@ -247,7 +247,7 @@ class FaultyCluster(EtcdCluster):
     def restore(self, snapshots, *, apart=False):
         self.remove()
         for name, snapshot in snapshots.items():
-            words = [ETCDUTL.path(), "snapshot", "restore", snapshot, f"--name={name}", f"--data-dir={self[name].data}"]
+            words = [build(ETCDUTL), "snapshot", "restore", snapshot, f"--name={name}", f"--data-dir={self[name].data}"]
             words += [self._initial_cluster([name] if apart else self.voters)]
             words += [f"--initial-advertise-peer-urls={self._urls[name]}"]
             subprocess.run(words, check=True, capture_output=True)

@@ -25,7 +25,7 @@ from shipping.manifests import render
 from tests import TOP
 from tests.support.fleets.real_agents import OLD, REPOSITORY, Build, Fleet, beehive
 from tests.support.servers.apiserver import ApiServer
-from tests.support.servers.build import HELM
+from tests.support.servers.build import HELM, build
 from tests.support.servers.etcd import EtcdCluster, Member
 from tests.support.servers.processes import Daemon, with_free_ports
 from tests.support.servers.registry import Registry
@@ -294,7 +294,7 @@ class Servers(Fleet):
 
 
 def _rendered(*options: str) -> list[Any]:
-    return [one for one in yaml.safe_load_all(render(HELM.path(), *options)) if one]
+    return [one for one in yaml.safe_load_all(render(build(HELM), *options)) if one]
 
 
 def _settings(config_map: Any) -> dict[str, Any]:

@@ -8,7 +8,7 @@ from typing import Any
 from beehive_cli.demo.cloud import Cloud
 from shipping.manifests import CHART
 from tests.support.servers.apiserver import ApiServer
-from tests.support.servers.build import HELM, Packaged
+from tests.support.servers.build import HELM, Packaged, build
 
 OWN = ("-n", "kubeedge")
 
@@ -18,7 +18,7 @@ def helm(
 ) -> None:
     """Run Helm in Beehive's namespace. It must succeed."""
     environment = {"PATH": "/usr/bin:/bin", "HOME": str(directory), "KUBECONFIG": str(server.kubeconfig)}
-    command = [str(program.path()), *arguments, "-n", namespace]
+    command = [str(build(program)), *arguments, "-n", namespace]
     done = subprocess.run(command, env=environment, capture_output=True, text=True, check=False, timeout=200)
     assert done.returncode == 0, done.stderr
 

@@ -21,7 +21,7 @@ from tests import TOP
 from tests.support.fleets.installed_chart import add_pod, helm
 from tests.support.fleets.real_agents import NEW, OLD, beehive
 from tests.support.servers.apiserver import ApiServer
-from tests.support.servers.build import HELM, POLICY_APISERVER
+from tests.support.servers.build import HELM, POLICY_APISERVER, build
 from tests.support.servers.images import OciLayout, installation_package
 from tests.support.servers.nats import nats_cluster
 from tests.support.tools.waiting import wait_until
@@ -73,7 +73,7 @@ class PlatformInstallation(contextlib.ExitStack):
         else:
             crds = ("--include-crds",) if tool == "argo" and "crds" not in values else ()
             options = ("--namespace", self.namespace, "-f", str(file), *crds)
-            text = render(HELM.path(), *options, release=release)
+            text = render(build(HELM), *options, release=release)
         documents = filter(None, yaml.load_all(text, yaml.CSafeLoader))
         items = {(one["kind"], one["metadata"]["name"]): one for one in documents}
         (objects := self.directory / "objects.json").write_text("\n".join(map(json.dumps, items.values())))

@@ -7,7 +7,7 @@ import sys
 from pathlib import Path
 
 from tests import TOP
-from tests.support.servers.build import KUBECTL
+from tests.support.servers.build import KUBECTL, build
 
 _BLOCK = re.compile(r"^```console\n(.*?)^```", re.MULTILINE | re.DOTALL)
 _VARYING = re.compile(
@@ -39,7 +39,7 @@ def type_guide(name, directory, kubeconfig, *, rewrite=False, push_to=None):
     `push_to` is the address of a registry without TLS, to which `image build` publishes instead of registry.example.
     """
     page = TOP / "docs/guides" / name
-    path = f"{KUBECTL.path().parent}:{Path(sys.executable).parent}:/usr/bin:/bin"
+    path = f"{build(KUBECTL).parent}:{Path(sys.executable).parent}:/usr/bin:/bin"
     environment = {**os.environ, "PATH": path, "KUBECONFIG": str(kubeconfig), "HOME": str(directory)}
 
     def type_block(block):

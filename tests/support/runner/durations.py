@@ -1,14 +1,12 @@
-"""The measured time of each test function, by which `make check` chooses its tests and `make test-all` its shards.
+"""The measured time of each test function, which balances shards and workers. It never chooses tests.
 
-`make durations` runs this module, which updates `tests/durations.json` from the logs of the last runs. As a pytest
-plugin, it marks the slow tests `long`, except for the quickest test of each directory, and the slowest unit tests
-`system`. A test that has not been measured counts as quick.
+`make durations` runs this module, which updates `tests/durations.json` from the logs of the last runs.
 """
 
 import json
 import statistics
 import sys
-from collections import Counter, defaultdict
+from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping
 
 import pytest
@@ -18,9 +16,7 @@ from tests.support.runner import progress
 
 FILE = TOP / "tests/durations.json"
 LONG = 0.05
-"""The seconds for all cases from which a test is recorded, and left out of `make check`."""
-SWEEP = 1.0
-"""The seconds for all cases from which a unit test is left to `make test-system`."""
+"""The seconds for all cases from which a test is recorded."""
 
 
 def function_of(node_id: str) -> str:
@@ -55,21 +51,9 @@ def pytest_addoption(parser: pytest.Parser) -> None:
 
 @pytest.hookimpl(wrapper=True)
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> Iterator[None]:
-    slow = load()
-    cases = Counter(function_of(item.nodeid) for item in items if not item.get_closest_marker("exhaustive"))
-    for item in items:
-        function = function_of(item.nodeid)
-        may_move = function.startswith("tests/unit/") and not item.get_closest_marker("main_path")
-        if may_move and slow.get(function, 0) * cases[function] >= SWEEP:
-            item.add_marker(pytest.mark.system)
-    packages = set()
-    for item in sorted(items, key=lambda item: slow.get(function_of(item.nodeid), 0)):
-        if function_of(item.nodeid) in slow and item.path.parent in packages:
-            item.add_marker(pytest.mark.long)
-        elif not item.get_closest_marker("exhaustive"):
-            packages.add(item.path.parent)
     yield  # pytest deselects by the markers here.
     if config.getoption("--longest-first"):
+        slow = load()
         files = defaultdict(float)
         for item in items:
             files[item.path] += slow.get(function_of(item.nodeid), 0)

@@ -38,7 +38,7 @@ class CannotRunError(Exception):
 def require_privileges() -> None:
     """Try what the tests do as root, and raise ``CannotRunError`` with everything that this machine refuses."""
     if os.geteuid() != 0:
-        raise CannotRunError("these tests mount disks and boot hosts: run them as root, or run `make test`")
+        raise CannotRunError("these tests mount disks and boot hosts: run them as root, or run `make test-rootless`")
     refused = []
     with tempfile.TemporaryDirectory() as directory:
         for name in ("lower", "upper", "work"):

@@ -146,10 +146,18 @@ PROGRAMS = (
     NATS,
 )
 MAIN_PROGRAMS = (PACKAGED_ETCD, PACKAGED_ETCDCTL, KUBECTL, KUBE_APISERVER)
-"""The programs of `make test`, which sets the following variable for its tests."""
-ONLY_MAIN_PROGRAMS = "TESTS_ONLY_MAIN_PROGRAMS"
-if os.environ.get(ONLY_MAIN_PROGRAMS):
-    ETCD, ETCDCTL, PROGRAMS = PACKAGED_ETCD, PACKAGED_ETCDCTL, MAIN_PROGRAMS
+"""The programs of `make test`."""
+USES_PACKAGED_ETCD = "TESTS_PACKAGED_ETCD"
+"""The environment variable that is set if only tests of `make test` run."""
+
+
+def default_etcd() -> Path:
+    """Provide the etcd of the tests that ask for no particular version."""
+    return build(PACKAGED_ETCD if os.environ.get(USES_PACKAGED_ETCD) else ETCD)
+
+
+def default_etcdctl() -> Path:
+    return build(PACKAGED_ETCDCTL if os.environ.get(USES_PACKAGED_ETCD) else ETCDCTL)
 
 
 def cache_directory() -> Path:

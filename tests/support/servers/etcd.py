@@ -10,7 +10,7 @@ from pathlib import Path
 
 import trustme
 
-from tests.support.servers.build import ETCD, build
+from tests.support.servers.build import default_etcd
 from tests.support.servers.processes import Daemon, free_ports, with_free_ports
 from tests.support.servers.store import EtcdctlError, etcdctl, healthy
 from tests.support.tools.waiting import wait_until
@@ -51,7 +51,7 @@ class EtcdCluster:
 
     def __init__(self, directory: Path, program: str | Path | None = None, flags: tuple[str, ...] = ()) -> None:
         self._directory = directory
-        self._program = program or build(ETCD)
+        self._program = program or default_etcd()
         self._flags = flags
         self.authority = trustme.CA()
         self.client = self.issue("client")

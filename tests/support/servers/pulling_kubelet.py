@@ -15,7 +15,7 @@ from pure_protobuf.annotations import Field
 from pure_protobuf.message import BaseMessage
 
 from tests.support.hosts.network import Network
-from tests.support.servers.build import kubernetes
+from tests.support.servers.build import build, kubernetes
 from tests.support.servers.processes import Daemon
 
 NODE = "pulling"
@@ -109,7 +109,7 @@ def pulling_kubelet(apiserver, directory):
     (directory / "kubelet.json").write_text(json.dumps(settings))
     command = ["nsenter", f"--net={network.path}", "unshare", "--mount-proc", "--pid", "--kill-child"]
     command += ["env", "-i", "PATH=/usr/sbin:/usr/bin", f"HOME={directory}", "sh", "-ec", _ISOLATE, "sh"]
-    command += [kubernetes("kubelet").path(), f"--config={directory}/kubelet.json", f"--hostname-override={NODE}"]
+    command += [build(kubernetes("kubelet")), f"--config={directory}/kubelet.json", f"--hostname-override={NODE}"]
     daemon = Daemon("kubelet", [*command, "--node-ip=192.0.2.1", f"--kubeconfig={apiserver.kubeconfig}"], directory)
     try:
         daemon.start()

@@ -24,6 +24,7 @@ from shipping.toolchain import this_machine
 from tests import TOP
 from tests.compat.released import FIRST, Release
 from tests.support.tools.archives import extract
+from tests.support.tools.source_tree import relative, tracked
 
 PARTS = (
     *("beehive", "modules", "cmd", "shipping", "configs"),
@@ -61,9 +62,7 @@ def copy_source(directory: Path) -> None:
 
 
 def _sources() -> list[str]:
-    command = ["git", "ls-files", "--cached", "--others", "--exclude-standard", "--", *PARTS]
-    listed = subprocess.run(command, cwd=TOP, capture_output=True, text=True, check=True).stdout.split("\n")
-    return sorted(name for name in filter(None, listed) if (TOP / name).is_file())
+    return sorted(map(relative, tracked(*PARTS)))
 
 
 def toolchain_directory() -> Path:

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import msgspec
 
-from tests.support.servers.build import ETCD, ETCDCTL, build
+from tests.support.servers.build import default_etcd, default_etcdctl
 from tests.support.servers.processes import Daemon, with_free_ports
 
 
@@ -19,7 +19,7 @@ class EtcdctlError(AssertionError):
 
 def etcdctl(arguments: tuple[str, ...]) -> str:
     """Run etcdctl and return its output."""
-    done = subprocess.run([build(ETCDCTL), *arguments], capture_output=True, text=True, check=False, timeout=60)
+    done = subprocess.run([default_etcdctl(), *arguments], capture_output=True, text=True, check=False, timeout=60)
     if done.returncode:
         raise EtcdctlError(f"etcdctl {' '.join(arguments)}: {done.stderr.strip()}")
     return done.stdout
@@ -39,7 +39,7 @@ class Etcd:
         self.url = client
         self.data = directory / "etcd"
         argv: list[str | Path] = [
-            build(ETCD),
+            default_etcd(),
             "--name=store",
             f"--data-dir={self.data}",
             "--unsafe-no-fsync",

@@ -238,6 +238,7 @@ def test_conflict_with_default_points_to_given_line() -> None:
 
 
 @given(st.text(max_size=200))
+@pytest.mark.slow
 def test_arbitrary_text_raises_only_config_error(text: str) -> None:
     try:
         read(text)

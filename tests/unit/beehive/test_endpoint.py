@@ -228,6 +228,7 @@ async def test_receiver_wakes_after_tracing_is_toggled(operation: str) -> None:
     ],
     ids=["send", "ask"],
 )
+@pytest.mark.exhaustive
 async def test_cost_per_waiting_sender_is_constant(
     operation: Callable[[Endpoint, int], Awaitable[object]],
 ) -> None:

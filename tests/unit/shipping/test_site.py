@@ -9,7 +9,7 @@ from tests.support.tools.source_tree import relative, tracked
 
 
 def test_site_is_built_and_a_broken_link_fails_it(tmp_path):
-    for file in (one for one in map(relative, tracked()) if not str(one).startswith("tests/")):
+    for file in (one for one in map(relative, tracked()) if one.endswith(".md") or not one.startswith("tests/")):
         (tmp_path / file).parent.mkdir(parents=True, exist_ok=True)
         shutil.copy(TOP / file, tmp_path / file)
 

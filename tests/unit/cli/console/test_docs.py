@@ -134,6 +134,7 @@ def test_documented_metrics_exist(name: str) -> None:
 
 
 @pytest.mark.parametrize("commit", [*(release.commit for release in RELEASES), "HEAD"])
+@pytest.mark.history
 def test_addresses_that_a_release_prints_still_exist(commit: str) -> None:
     command = (
         "git",

@@ -52,6 +52,7 @@ def test_new_host_has_no_setting_that_outranks_the_cluster(layout, package):
 @pytest.mark.parametrize(
     ("hub", "used"), [("own.example:30100", "own.example:30100"), ("cloud.example:10000", "hub:1")]
 )
+@pytest.mark.history
 def test_defaults_in_a_shipped_file_do_not_outrank_the_cluster(layout, package, commit, hub, used):
     shipped = subprocess.check_output(["git", "show", f"{commit}:configs/edge.yaml"], cwd=TOP, text=True)
     layout.settings.write_text(shipped.replace("cloud.example:10000", hub))

@@ -238,7 +238,7 @@ async def assert_is_answered(reader, writer):
     assert (await reader.readuntil(b"\r\n\r\nNot Found")).startswith(b"HTTP/1.1 404")
 
 
-@pytest.mark.system
+@pytest.mark.slow
 async def test_idle_connection_outlasts_the_default_timeout_of_uvicorn():
     module = Admission(config(), ENVIRONMENT)
     async with serving(module, Secrets()):
@@ -250,7 +250,7 @@ async def test_idle_connection_outlasts_the_default_timeout_of_uvicorn():
         await asyncio.sleep(0)
 
 
-@pytest.mark.system
+@pytest.mark.slow
 async def test_only_connections_without_a_complete_request_are_closed(monkeypatch):
     monkeypatch.setattr("modules.admission.server.IDLE_TIMEOUT", 3.0)
     module = Admission(config(), ENVIRONMENT)

@@ -228,7 +228,7 @@ async def test_socket_mode_depends_on_the_group_setting(place: Path) -> None:
         assert stat.S_IMODE(place.stat().st_mode) == 0o660
 
 
-@pytest.mark.system(reason="only root can become somebody else")
+@pytest.mark.root(reason="only root can become somebody else")
 async def test_unauthorised_user_gets_an_error() -> None:
     with tempfile.TemporaryDirectory(
         prefix="beehive-control-"
@@ -243,7 +243,7 @@ async def test_unauthorised_user_gets_an_error() -> None:
             assert peers.sent == []
 
 
-@pytest.mark.system(reason="only root can become somebody else")
+@pytest.mark.root(reason="only root can become somebody else")
 async def test_only_group_members_can_connect() -> None:
     group = next(one for one in grp.getgrall() if one.gr_gid not in (0, os.getegid()))
     with tempfile.TemporaryDirectory(prefix="beehive-control-") as directory:

@@ -129,6 +129,7 @@ async def test_absence_counts_after_offline_after_and_is_dated_back(environment)
 
 
 @pytest.mark.parametrize("count", [20, 5000])
+@pytest.mark.slow
 async def test_leader_change_writes_only_the_node_that_stays_away(environment, count):
     names = [f"edge-{number}" for number in range(count)]
     fleet = InventoryHarness(environment, *names)

@@ -4,11 +4,10 @@ import pytest
 
 from tests.support.year.generated import EFFECTS, measure, run_case
 
-pytestmark = pytest.mark.long
+pytestmark = pytest.mark.slow
 
 
 @pytest.mark.parametrize("seed", range(len(EFFECTS)), ids=EFFECTS)
-@pytest.mark.main_path
 def test_bad_release_passes_no_stage_that_it_has_harmed(seed):
     outcome = run_case(seed, is_bad=True)
     assert (outcome.passed_with_harm, outcome.installed > 0) == ([], True)

@@ -34,6 +34,7 @@ def test_invariants_hold_when_targets_crash_and_agents_are_lost(others):
 
 @pytest.mark.exhaustive
 @pytest.mark.timeout(3600)
+@pytest.mark.history
 def test_machine_finds_each_fault_of_the_release_that_relied_on_its_jobs(tmp_path):
     (release,) = (one for one in RELEASES if one.version == "0.2.0")
     found = json.loads(Released(release, tmp_path).run("tests.support.rollouts.machine"))

@@ -83,7 +83,7 @@ class History:
         self.sim.run(random.uniform(0, 3 * HOUR))
 
 
-@pytest.mark.long
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", [0, 1, *(pytest.param(seed, marks=pytest.mark.exhaustive) for seed in range(2, 30))])
 def test_only_real_releases_are_installed_and_the_last_one_arrives(seed):
     history = History(seed)

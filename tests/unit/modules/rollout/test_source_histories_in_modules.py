@@ -164,7 +164,7 @@ class History:
         await self.cloud.kill_leader()
 
 
-@pytest.mark.long
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", [1, *(pytest.param(seed, marks=pytest.mark.exhaustive) for seed in range(2, 15))])
 def test_hosts_get_only_real_releases_and_the_last_one_arrives(seed, tmp_path, monkeypatch):
     history = History(seed, tmp_path)

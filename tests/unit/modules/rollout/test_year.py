@@ -51,8 +51,7 @@ def assert_expected_messages(year, score):
     assert not any(message.startswith("Job ") for message in score.messages), "no job of an owner is announced"
 
 
-@pytest.mark.long
-@pytest.mark.main_path
+@pytest.mark.slow
 @pytest.mark.timeout(900)
 def test_small_fleet_needs_no_operator(tmp_path):
     score = run_good_year(Year(3, tmp_path, **SMALL))
@@ -85,6 +84,7 @@ def test_200_hosts_need_no_operator(seed, tmp_path):
 
 
 @pytest.mark.exhaustive
+@pytest.mark.history
 def test_the_year_finds_the_faults_of_release_0_5_0(tmp_path):
     release = next(release for release in RELEASES if release.version == "0.5.0")
     output = Released(release, tmp_path).run("tests.support.year", "--hosts", 10, "--days", 12, 3)

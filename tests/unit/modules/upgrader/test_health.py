@@ -243,7 +243,7 @@ async def test_file_that_is_not_running_is_not_already_at_version(edge):
 
 
 @pytest.mark.parametrize(("variant", "end"), [(Variant.GOOD, NEW), (Variant.CRASHING, OLD)])
-@pytest.mark.system(reason="it compiles its programs")
+@pytest.mark.slow(reason="it compiles its programs")
 async def test_program_replaced_without_a_restart_is_backed_up_from_its_process(edge, variant, end):
     new = standin(NEW, variant).read_bytes()
     host = edge(new)

@@ -31,6 +31,7 @@ def parsed(text):
 @example(head="", part="a://a:")
 @example(head="", part='\\"')
 @example(head="", part="1")
+@pytest.mark.exhaustive
 def test_cost_is_linear(function, head, part):
     assert grows_linearly(function, head, part)
 

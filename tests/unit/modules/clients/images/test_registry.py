@@ -684,6 +684,7 @@ async def test_combined_error_of_unavailable_sources_is_transient(layout: Layout
             )
 
 
+@pytest.mark.exhaustive
 async def test_fetch_does_not_block_the_event_loop(tmp_path: Path) -> None:
     """Other threads do most of the work of verifying and extracting 24 MB."""
     layout = Layout(tmp_path / "layout")

@@ -209,6 +209,7 @@ def test_three_upgrades_and_a_rollback_keep_at_most_three_copies(tmp_path, is_li
 @pytest.mark.parametrize("stride", [9, pytest.param(1, marks=pytest.mark.exhaustive)])
 @pytest.mark.parametrize("action", ["good", "crash", "rollback"])
 @pytest.mark.timeout(900)
+@pytest.mark.slow
 def test_no_interruption_leaves_the_users_files_behind_the_link(tmp_path, action, stride):
     own = {"login.conf": "on", "lib/plugin.js": "own"}
     for step in range(0, 1000, stride):

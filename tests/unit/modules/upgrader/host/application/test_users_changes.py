@@ -68,7 +68,7 @@ def details(host):
     return _rollback_details(host, record.plan, record)
 
 
-@pytest.mark.system(reason="it changes owners")
+@pytest.mark.root(reason="it changes owners")
 def test_owners_and_modes_are_taken_over(shop):
     given = {"": (1000, 0o750), "conf": (1001, 0o700), "state.json": (1001, 0o660), "lib/app.js": (0, 0o600)}
     for path, (user, mode) in given.items():
@@ -87,7 +87,7 @@ def named(shop, *paths):
     return ", ".join(f"shop/{path}" if shop.layout.companions else path for path in paths)
 
 
-@pytest.mark.system(reason="it sets a capability")
+@pytest.mark.root(reason="it sets a capability")
 def test_privileges_are_named_and_never_given_to_new_code(shop):
     os.setxattr(shop.top / "lib/helper", "security.capability", struct.pack("<5I", 0x2000001, 1024, 0, 0, 0))
     (shop.top / "lib/app.js").chmod(0o4750)

@@ -123,7 +123,7 @@ def test_recorded_version_follows_the_content_of_all_files(tmp_path):
     assert recorded_version(layout, layout.executable) == "v2.90"
 
 
-@pytest.mark.system(reason="it changes a file's owner")
+@pytest.mark.root(reason="it changes a file's owner")
 def test_symlink_of_another_user_does_not_choose_what_is_replaced(tmp_path):
     host, plan = staged(tmp_path)
     link, other = tmp_path / "opt/a/tool", put(tmp_path / "etc/other", "kept")

@@ -83,7 +83,7 @@ def test_program_without_a_version_is_rejected_in_time(program: Callable[[str], 
         version_of(program(text), 0.3)
 
 
-@pytest.mark.system(reason="it needs pgrep")
+@pytest.mark.root(reason="it needs pgrep")
 def test_endless_output_is_limited_and_children_are_killed(program: Callable[[str], Path]) -> None:
     marker = "31.4159"
     with pytest.raises(RejectedError):

@@ -221,7 +221,7 @@ def test_any_cut_with_a_target_that_is_replaced_while_it_runs(place: Path, new: 
     assert set(made.ends) == {end}
 
 
-@pytest.mark.system
+@pytest.mark.slow
 @pytest.mark.timeout(1200)
 @pytest.mark.parametrize("most", [1, pytest.param(4, marks=pytest.mark.exhaustive)])
 @pytest.mark.parametrize("requested", [False, True], ids=["automatic", "requested"])
