@@ -4,9 +4,9 @@
 #   buildah build --format docker --target installation-package -t beehive-installation-package:v0.8.0 .   an upgrade source
 #   buildah build --format docker --target agent -t beehive-agent:v0.8.0 .                                 the agent alone
 # No program of another architecture runs, so the build needs no emulator.
-# BUILDER is a Debian with Python 3.11, or a bare one if dist/ is complete. BASE needs only glibc 2.17 and zlib; neither
+# BUILDER is a Debian with Python, or a bare one if dist/ is complete. BASE needs only glibc 2.17 and zlib; neither
 # Python nor a shell is used at run time.
-ARG BUILDER=docker.io/library/python:3.11-bookworm
+ARG BUILDER=docker.io/library/python:3.14-bookworm
 ARG BASE=docker.io/library/debian:bookworm-slim
 # PLATFORM, such as linux/arm64, outranks the builder's own TARGETPLATFORM. buildah 1.33 passes it to --platform only if
 # it is declared without a default.

@@ -188,7 +188,7 @@ async def measured(directory: Path, ways: Mapping[str, Command]) -> list[Result]
         for way, command in ways.items():
             memory, wakes = await at_rest(command, place, cloud.server)
             has_goals = way != RELEASED
-            results.append(Result(f"idle RSS, {way}", memory, "MB", 50 if has_goals else None, "connected"))
+            results.append(Result(f"idle RSS, {way}", memory, "MB", 58 if has_goals else None, "connected"))
             results.append(Result(f"wake-ups in 5 s, {way}", wakes, "", 1 if has_goals else None, f"over {IDLE:g} s"))
     return results
 

@@ -13,6 +13,8 @@ _UNUSED = (
     "kubernetes_asyncio.client.api", "kubernetes_asyncio.client.models",
     # The variant of zstandard for PyPy.
     "zstandard._cffi", "zstandard.backend_cffi",
+    # Python's interactive shell, and its own zstd, which the source cannot use while it runs on 3.11.
+    "_pyrepl", "_zstd", "compression.zstd",
 )  # fmt: skip
 
 _CLOUD_LIBRARIES = (

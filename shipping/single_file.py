@@ -8,7 +8,7 @@ from shipping.commands import run
 from shipping.native import component
 from shipping.toolchain import GLIBC, GO, SHIPPING, Architecture, Toolchain
 
-SIZE_LIMIT = 26_000_000
+SIZE_LIMIT = 27_500_000
 
 
 def launcher_component(tools: Toolchain) -> dict[str, Any]:
@@ -42,7 +42,7 @@ def joined(program: bytes, archive: bytes) -> bytes:
     content = program + archive + b"%016d" % len(archive)
     if len(content) > SIZE_LIMIT:
         sys.exit(
-            f"The file for edge hosts has {len(content) / 1e6:.1f} MB, and may have {SIZE_LIMIT / 1e6:.0f} MB. "
+            f"The file for edge hosts has {len(content) / 1e6:.1f} MB, and may have {SIZE_LIMIT / 1e6:g} MB. "
             "Exclude what hosts do not need in shipping/contents.py."
         )
     return content

@@ -20,12 +20,15 @@ from shipping.commands import locked, run
 
 SHIPPING = Path(__file__).resolve().parent
 LOCKS = (SHIPPING.parent / "requirements.lock", SHIPPING / "requirements.lock")
-PYTHON = "3.11"
+PYTHON = "3.14"
 RUNTIME = (
-    "python==3.11.15", "openssl==3.6.5", "libsqlite==3.52.0", "libffi==3.5.2", "libexpat==2.8.5", "liblzma==5.8.3",
+    "python==3.14.4", "openssl==3.6.5", "libsqlite==3.52.0", "libffi==3.5.2", "libexpat==2.8.5", "liblzma==5.8.3",
     "bzip2==1.0.8", "libzlib==1.3.2", "libuuid==2.42.4", "libgcc==16.2.0", "libstdcxx==16.2.0",
+    "libmpdec==4.0.0", "python_abi[build=*_cp314]",
 )  # fmt: skip
-"""Every conda-forge package from which files are shipped. The versions are the same for all architectures."""
+"""Every conda-forge package from which files are shipped. The versions are the same for all architectures,
+because every program gets the bytecode of the build machine's standard library.
+"""
 BINUTILS = "2.45.1"
 GO = "1.26.3"
 PUBLISHING = ("kubernetes-helm==3.19.0", "oras==1.2.3", "cosign==3.0.4")

@@ -2,7 +2,6 @@
 
 import shutil
 import subprocess
-import sys
 from pathlib import Path
 
 import pytest
@@ -83,7 +82,9 @@ def test_module_of_ones_own_runs_in_the_pod(cluster, workstation):
     for name in ("ourbeehive.py", "Containerfile"):
         (clone / "ours" / name).write_text(titled("../bus-api.md", name))
     libraries, *others = blocks("bus-api.md", "Run your module in the cluster")
-    subprocess.run(["sh", "-ec", libraries.replace("python3.11", sys.executable)], cwd=clone, check=True)
+    subprocess.run(
+        ["sh", "-ec", libraries.replace("python3.14", f"{python.installation()}/bin/python3")], cwd=clone, check=True
+    )
     printed = workstation.type("".join(others))
     assert "the settings of reporter" in printed
 

@@ -25,7 +25,7 @@ from tests.support.servers.shipped import NATIVE, Root, bare_root, edge_file, pa
 from tests.support.servers.standins import edgecore
 from tests.support.tools.waiting import wait_until
 
-pytestmark = pytest.mark.timeout(900)  # the first test after a source change runs the build
+pytestmark = [pytest.mark.root, pytest.mark.timeout(900)]  # the first test after a source change runs the build
 OLD, NEW = "v1.22.0", "v1.23.0"
 BOTH = [NATIVE, pytest.param("arm64", marks=pytest.mark.exhaustive)]
 
@@ -49,7 +49,7 @@ def cluster(tmp_path: Path) -> Iterator[Cluster]:
 @pytest.mark.parametrize("arch", BOTH)
 def test_file_is_small_and_has_only_what_a_host_needs(arch: str) -> None:
     file = edge_file(arch)
-    assert file.stat().st_size <= 27e6
+    assert file.stat().st_size <= 28.5e6
     with package_in(file) as tar:
         files = {one.name.partition("/")[2]: stream.read() for one in tar if (stream := tar.extractfile(one))}
     machines = {content[18] for content in (file.read_bytes(), *files.values()) if content.startswith(b"\x7fELF")}

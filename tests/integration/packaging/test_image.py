@@ -24,11 +24,11 @@ from tests.support.servers.shipped import TOP, Root, bare_root, copy_source, edg
 from tests.support.servers.standins import standin
 from tests.support.tools.waiting import wait_until
 
-SIZE_LIMIT = 90e6
-PACKAGE_LIMIT = 105e6
+SIZE_LIMIT = 93e6
+PACKAGE_LIMIT = 108e6
 """The base image, the tarball and the file for edge hosts, each at its own limit."""
 USER = "65532:65532"
-pytestmark = pytest.mark.timeout(900)  # the first test after a source change builds the tarball
+pytestmark = [pytest.mark.root, pytest.mark.timeout(900)]  # the first test after a source change builds the tarball
 NOT_WANTED = ("python3", "pip", "pip3", "gcc", "cc", "make", "objdump", "curl", "wget")
 
 
@@ -193,7 +193,7 @@ def test_images_are_published_for_both_architectures_as_documented(tmp_path: Pat
             for artefact in (tarball(arch), edge_file(arch)):
                 shutil.copy(artefact, clone / "dist")
         buildah.push_list([f"old-{arch}" for arch in ARCHITECTURES], f"{registry.address}/debian:bookworm-slim")
-        buildah("tag", "localhost/base", "docker.io/library/python:3.11-bookworm")
+        buildah("tag", "localhost/base", "docker.io/library/python:3.14-bookworm")
         (publish,) = blocks("releases.md", "Publish to your registry")
         here = publish.replace("registry.example", registry.address).replace("--all", "--all --tls-verify=false")
         buildah.type(here, clone, library=registry.address)

@@ -21,11 +21,11 @@ from tests.support.fakes.webhook import webhook
 from tests.support.servers.shipped import TOP, Root, bare_root, copy_source, edge_file, tarball, toolchain_directory
 from tests.support.tools.archives import extract
 
-SIZE_LIMIT = 45e6
+SIZE_LIMIT = 48e6
 """It has about 45 MB. The limit catches a dependency that is added by accident; the file for hosts has its own."""
 ONLY_FOR_UNUSED = {"annotated-doc", "annotated-types", "pycparser", "shellingham", "typing-inspection"}
 """Locked packages that only excluded ones import."""
-pytestmark = pytest.mark.timeout(600)  # the first test after a source change builds the tarball
+pytestmark = [pytest.mark.root, pytest.mark.timeout(600)]  # the first test after a source change builds the tarball
 
 
 @pytest.fixture(scope="module")
@@ -113,7 +113,7 @@ def test_sbom_is_cyclonedx_and_complete(unpacked: Path) -> None:
     unused = {name.replace("_", "-") for name in EXCLUDED[FULL]} | ONLY_FOR_UNUSED
     assert named >= locked - build_only - unused
     system = {path.name.partition(".so")[0] for path in (tree / "beehive" / "lib").glob("lib*.so*")}
-    assert {"libcrypto", "libssl", "libpython3.11"} <= system
+    assert {"libcrypto", "libssl", "libpython3.14"} <= system
     assert {"openssl", "python", "pyinstaller-bootloader", "zlib", "sqlite"} <= named
     licences = (tree / "beehive/THIRD-PARTY-LICENSES.txt").read_text()
     assert set(re.findall(r"(?m)^Component: (\S+)", licences)) == {part["name"] for part in parts}

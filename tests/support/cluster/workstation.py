@@ -12,7 +12,7 @@ from tests.support.servers.build import HELM, KUBECTL, build
 from tests.support.servers.buildah import Buildah
 from tests.support.servers.shipped import TOP, copy_source, edge_file, tarball, toolchain_directory
 
-BASE_IMAGES = ("docker.io/library/debian:bookworm-slim", "docker.io/library/python:3.11-bookworm")
+BASE_IMAGES = ("docker.io/library/debian:bookworm-slim", "docker.io/library/python:3.14-bookworm")
 """What the Dockerfile starts from. A Debian made by debootstrap takes their place, since Docker Hub is out of reach."""
 COMMIT = "git -c user.name=test -c user.email=test@example.invalid commit -q --allow-empty -m test"
 _SESSION = f"""

@@ -2,7 +2,6 @@
 
 import hashlib
 import subprocess
-import sys
 from pathlib import Path
 
 from shipping.toolchain import PYTHON, RUNTIME, this_machine
@@ -27,6 +26,7 @@ def _install(prefix: Path) -> None:
     python, library = prefix / "bin/python3", prefix / f"lib/python{PYTHON}"
     tags = [f"--platform={tag}_{this_machine().machine}" for tag in _WHEELS]
     options = ("--quiet", "--no-compile", "--no-deps", "--require-hashes", "--only-binary=:all:", *tags)
-    pip = (sys.executable, "-m", "pip", "--python", python, "install", *options)
+    subprocess.run([python, "-I", "-m", "ensurepip"], check=True)  # Debian's pip is too old to run on this Python.
+    pip = (python, "-I", "-m", "pip", "install", *options)
     subprocess.run([*pip, "--upgrade", "--target", library / "site-packages", "--requirement", _LOCK], check=True)
     subprocess.run([python, "-I", "-m", "compileall", "-qq", "-j0", library], check=False)  # Some files are only data.

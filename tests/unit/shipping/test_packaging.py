@@ -213,5 +213,5 @@ def test_file_that_needs_a_newer_glibc_fails_the_build(tmp_path: Path) -> None:
 
 def test_single_file_over_the_size_limit_fails_the_build() -> None:
     assert joined(b"program", b"archive") == b"programarchive0000000000000007"
-    with pytest.raises(SystemExit, match="may have 26 MB"):
+    with pytest.raises(SystemExit, match=r"may have 27\.5 MB"):
         joined(b"program", bytes(SIZE_LIMIT))
