@@ -156,6 +156,24 @@ class Inspect(Request[ObservedState], frozen=True, kw_only=True, gc=False, tag="
     """What the attempt does, if it is not an upgrade."""
 
 
+class FindLastResult(Command, frozen=True, kw_only=True, gc=False, tag="host.find-last-result"):
+    """Sent by the edge task manager when its journal was damaged. If it is lost, the next start sends it again."""
+
+
+class LastResultFound(Event, frozen=True, kw_only=True, gc=False, tag="host.last-result-found"):
+    """Published by upgrader after `FindLastResult`, once keadm has ended its latest upgrade for a job.
+
+    If it is lost, the cloud has only keadm's own report of that result.
+    """
+
+    job: str
+    uid: str
+    attempt: int
+    spec: TaskSpec
+    """The task's version, image and target."""
+    result: AttemptResult
+
+
 class HostDescribed(Event, frozen=True, kw_only=True, gc=False, tag="host.host-described"):
     """Published by upgrader when a session with the cloud starts, and when a target changes.
 

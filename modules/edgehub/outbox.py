@@ -47,7 +47,7 @@ class Outbox:
     def put(self, report: TaskReport) -> Kept | None:
         """Add a report and return the record to persist, or None if an equal or newer revision is already held."""
         former = self._kept.get(key(report))
-        if former is not None and former.report.revision >= report.revision:
+        if former is not None and not _replaces(report, former.report):
             return None
         entry = Kept(report, _already_sent(former, report))
         self._kept[key(report)] = entry
@@ -91,6 +91,12 @@ class Outbox:
         if is_running:
             return None
         return ReportAck(job=report.job, uid=report.uid, attempt=report.attempt, revision=report.revision)
+
+
+def _replaces(report: TaskReport, former: TaskReport) -> bool:
+    """Return whether a report is the newer one. After a damaged journal, a result has revision 1 again."""
+    follows_damage = report.final and report.revision == 1 and not former.final
+    return follows_damage or report.revision > former.revision
 
 
 def _already_sent(former: Kept | None, report: TaskReport) -> int:

@@ -21,10 +21,12 @@ from beehive.message import Envelope
 from beehive.messages.host import (
     ConfirmationGiven,
     ConfirmationResult,
+    FindLastResult,
     GetHostState,
     GiveConfirmation,
     HostDescribed,
     Inspect,
+    LastResultFound,
     ObservedState,
     ReadLogs,
     RunPrefetch,
@@ -43,6 +45,7 @@ from modules.upgrader import metrics
 from modules.upgrader.agent import status
 from modules.upgrader.agent.health import IDLE_INTERVAL, HealthMonitor
 from modules.upgrader.agent.inventory import Describer
+from modules.upgrader.agent.last_result import await_last_result
 from modules.upgrader.agent.prefetch import Prefetcher
 from modules.upgrader.agent.steps import STOPPABLE, StepRunner
 from modules.upgrader.attempt import confirmation
@@ -82,13 +85,14 @@ class Upgrader:
         GiveLogins,
         WatchHealth,
         Inspect,
+        FindLastResult,
         GetHostState,
         ReadLogs,
         GiveConfirmation,
         CloudReached,
         CloudLost,
     )
-    sends = (StepDone, StepProgress, ConfirmationGiven, HostDescribed, SendToCloud)
+    sends = (StepDone, StepProgress, ConfirmationGiven, HostDescribed, LastResultFound, SendToCloud)
     asks = ()
 
     def __init__(
@@ -133,6 +137,7 @@ class Upgrader:
     async def run(self, endpoint: Endpoint) -> None:
         self._describing = anyio.Lock()
         watching = anyio.CancelScope()
+        finding = anyio.CancelScope()
         self._sleep = anyio.CancelScope()
         """The pause before the next observation of the targets. It ends at this scope's deadline, or when cancelled."""
         self._logins = LoginStore()
@@ -156,6 +161,10 @@ class Upgrader:
                         self._sleep.cancel()
                     case Inspect() as request:
                         group.start_soon(_reply, endpoint, envelope, self._observe, request)
+                    case FindLastResult():
+                        finding.cancel()
+                        finding = anyio.CancelScope()
+                        group.start_soon(self._find_last_result, endpoint, finding)
                     case GetHostState():
                         arguments = (self._hosts, self._environment.now(), self._describer.version)
                         group.start_soon(_reply, endpoint, envelope, status.state_of_all, *arguments)
@@ -172,6 +181,7 @@ class Upgrader:
                         self._described = None
                         group.start_soon(self._describe, endpoint)
             watching.cancel()
+            finding.cancel()
             self._prefetcher.stop()
             if self._scope:
                 self._scope.cancel()  # A keadm process that was already started keeps running.
@@ -199,6 +209,11 @@ class Upgrader:
             await anyio.to_thread.run_sync(hub_mirror.remember, self._config, mirror)
         except OSError as error:
             logging.getLogger(__name__).warning("the address of the hub's mirror cannot be stored: %s", error)
+
+    async def _find_last_result(self, endpoint: Endpoint, scope: anyio.CancelScope) -> None:
+        with scope:
+            if event := await await_last_result(self._hosts):
+                endpoint.publish(event)
 
     def _observe(self, request: Inspect) -> ObservedState:
         scope = row_for(self._hosts.layout, request.work).scope

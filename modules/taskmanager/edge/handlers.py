@@ -13,11 +13,11 @@ import msgspec
 from beehive.api.nodeupgradejob import CHECK, WAITING_CONFIRMATION
 from beehive.api.reasons import ReasonCode
 from beehive.message import Message
-from beehive.messages.host import ConfirmationGiven, StepDone, StepProgress
+from beehive.messages.host import ConfirmationGiven, LastResultFound, StepDone, StepProgress
 from beehive.messages.tasks import CancelTask, RejectTask, ReportAck, RollBackTask, StartTask, TaskReport, TaskSpec
 from beehive.messages.uplink import CloudReached, SendToCloud
 from modules.taskmanager import codes
-from modules.taskmanager.edge.recovery import request_lease, stop, stop_again
+from modules.taskmanager.edge.recovery import report_forgotten, request_lease, stop, stop_again
 from modules.taskmanager.edge.reports import (
     busy,
     find_kept,
@@ -279,6 +279,7 @@ _HANDLERS: Mapping[type[Message], Callable[[Record, Any, Moment, Policy], Decisi
     ReportAck: _ack,
     CloudReached: _reconnected,
     StepDone: finished,
+    LastResultFound: report_forgotten,
     StepProgress: _progressed,
     ConfirmationGiven: _confirmation,
 }

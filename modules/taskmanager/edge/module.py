@@ -18,7 +18,9 @@ from beehive.message import Lagged, ModuleFailed
 from beehive.messages.attempts import ListAttempts
 from beehive.messages.host import (
     ConfirmationGiven,
+    FindLastResult,
     Inspect,
+    LastResultFound,
     ObservedState,
     RunPrefetch,
     RunStep,
@@ -63,9 +65,10 @@ class EdgeTaskManager:
         ListAttempts,
         ModuleFailed,
         StepProgress,
+        LastResultFound,
         PrefetchTask,
     )
-    sends = (RunStep, WatchStep, StopStep, RunPrefetch, GiveLogins, SendToCloud)
+    sends = (RunStep, WatchStep, StopStep, RunPrefetch, GiveLogins, FindLastResult, SendToCloud)
     asks = (Inspect,)
 
     def __init__(
@@ -142,6 +145,8 @@ class EdgeTaskManager:
             )
             observed = await endpoint.ask(request, timeout=self._config.inspect_timeout)
         await self._apply(endpoint, resume(self._record, observed, self._now(), self._policy, restarted))
+        if self._record.fault:
+            await endpoint.send(FindLastResult())
 
     async def _apply(self, endpoint: Endpoint, decision: Decision) -> None:
         """Save the decision's record, then send its commands, and set the timer."""

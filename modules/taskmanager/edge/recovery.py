@@ -16,7 +16,7 @@ from beehive.api.nodeupgradejob import ROLL_BACK, UPGRADE, WAITING_CONFIRMATION
 from beehive.api.reasons import ReasonCode
 from beehive.api.version import same
 from beehive.message import Command
-from beehive.messages.host import ObservedState, StepDone, StopStep, WatchStep
+from beehive.messages.host import AttemptResult, LastResultFound, ObservedState, StepDone, StopStep, WatchStep
 from modules.taskmanager.edge.reports import lease_request, run, snapshot, times, unacknowledged_reports
 from modules.taskmanager.edge.state import Attempt, Deadline, Decision, Moment, Policy, Record
 from modules.taskmanager.edge.state_machine import (
@@ -27,6 +27,7 @@ from modules.taskmanager.edge.state_machine import (
     finished,
     may_begin,
     roll_back,
+    with_damage,
     with_result,
 )
 
@@ -77,18 +78,7 @@ def _recorded_result(attempt: Attempt, observed: ObservedState) -> StepDone | No
     if verdict is not None and attempt.revert and verdict.step == UPGRADE and verdict.ok:
         return None  # This is the success that is being reverted.
     if verdict is not None and _is_result_for(attempt.step, verdict.step):
-        return StepDone(
-            uid=attempt.uid,
-            attempt=attempt.attempt,
-            step=verdict.step,
-            ok=verdict.ok,
-            code=verdict.code,
-            reason=verdict.reason,
-            from_version=verdict.from_version,
-            to_version=verdict.to_version,
-            log=verdict.log,
-            remarks=verdict.remarks,
-        )
+        return _step_done(attempt, verdict)
 
     # Without a recorded result, a healthy service at the job's version shows that the upgrade has succeeded. Work other
     # than an upgrade has no version by which to tell.
@@ -98,6 +88,31 @@ def _recorded_result(attempt: Attempt, observed: ObservedState) -> StepDone | No
     if upgrading and runs_target and keadm_is_done:
         return StepDone(uid=attempt.uid, attempt=attempt.attempt, step=UPGRADE, ok=True, to_version=observed.installed)
     return None
+
+
+def _step_done(attempt: Attempt, result: AttemptResult) -> StepDone:
+    return StepDone(uid=attempt.uid, attempt=attempt.attempt, **msgspec.structs.asdict(result))
+
+
+def report_forgotten(record: Record, last: LastResultFound, now: Moment, policy: Policy) -> Decision:
+    """Report the result of an attempt that the damaged journal has lost, and name the damage.
+
+    Usually the cloud sends the task again, and the new attempt does that. But if keadm's own report has arrived first,
+    the cloud asks for nothing more. This report has revision 1, so that it replaces keadm's, but none that the agent
+    had delivered before the damage. It starts nothing on the host.
+    """
+    if not record.fault or record.attempt:
+        return Decision(record)
+    attempt = Attempt(
+        job=last.job,
+        uid=last.uid,
+        attempt=last.attempt,
+        spec=last.spec,
+        step=UPGRADE,
+        from_version=last.result.from_version,
+    )
+    ended = finished(Record(attempt=with_damage(attempt, record.fault)), _step_done(attempt, last.result), now, policy)
+    return Decision(record, unacknowledged_reports(ended.record))
 
 
 def _is_result_for(current_step: str, result_step: str) -> bool:

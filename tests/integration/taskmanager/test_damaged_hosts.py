@@ -15,7 +15,8 @@ from tests.support.tools.waiting import wait_until
 
 
 @pytest.mark.exhaustive
-def test_journal_lost_during_the_soak_does_not_hide_the_rollback(fleet, standin):
+@pytest.mark.parametrize("keadm_reports_first", [False, True])
+def test_journal_lost_during_the_soak_does_not_hide_the_rollback(fleet, standin, keadm_reports_first):
     fleet.registry.push(REPOSITORY, NEW, installation_package(standin(NEW, Variant.DYING, lives="8s")))
     host = fleet.add_host("edge-1", schema=8, online=False)
     settings = host.settings()
@@ -26,11 +27,15 @@ def test_journal_lost_during_the_soak_does_not_hide_the_rollback(fleet, standin)
     wait_until(lambda: NEW in host.starts(), "the new version runs", 60)
     host.agent.kill()
     (host.directory / "var/lib/beehive/journal/taskmanager/attempt.json").write_bytes(b"")
+    if keadm_reports_first:
+        fleet.wait_for_end("north", "Failed")
     host.start_agent()
     fleet.wait_for_end("north", "Failed")
+    wait_until(lambda: fleet.entries("north")["edge-1"]["revision"], "the agent's report follows keadm's", 60)
     entry = fleet.entries("north")["edge-1"]
     assert (entry["phase"], entry["reasonCode"]) == ("Failure", "RolledBack"), entry
     assert "journal was damaged" in entry["reason"]
+    assert "JournalDamaged" in [remark["code"] for remark in entry["remarks"]]
     assert_runs(host, OLD, [OLD, NEW, OLD])
 
 

@@ -134,7 +134,7 @@ def test_files_that_the_target_leaves_out_are_named_and_fail_a_release_that_chan
     assert build(tmp_path, tmp_path / "a") == 0
     host = staging_host(tmp_path)
     put(host.layout.executable, "the old program")
-    assert stager.check_left_out(host, "v2.90") == RemarkCode.LEFT_OUT.heading + "lib/code.js"
+    assert stager.check_left_out(host, "v2.90") == RemarkCode.LEFT_OUT.of(["lib/code.js"])
     put(host.layout.executable, PROGRAM)
     host.installed_or_none = lambda: "v2.80"
     with pytest.raises(RejectedError, match=r"changes nothing that this target installs.*lib/code.js; set .*directory"):
