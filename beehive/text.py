@@ -34,6 +34,14 @@ def one_line(text: str, limit: int = 1024) -> str:
     return shortened(text, limit)
 
 
+def as_sentence(text: str) -> str:
+    """Return a clause with a capital letter and a full stop. A first word that may be a name keeps its spelling."""
+    first_word = text.partition(" ")[0].removesuffix(",")
+    if first_word.isalpha() and first_word.islower() and first_word != "etcd":
+        text = text[0].upper() + text[1:]
+    return text if text.endswith(".") or not text else f"{text}."
+
+
 def utf8_size(text: str) -> int:
     """Return the length in bytes. A lone surrogate counts as the `?` that replaces it."""
     return len(text.encode(errors="replace"))

@@ -1,4 +1,4 @@
-"""`make bench NAME=nodes`: compare `beehive node list` with `kubectl get nodes` for 10,000 Nodes.
+"""`make bench NAME=nodes`: compare `beehive node list` and `status` with `kubectl get nodes` for 10,000 Nodes.
 
 A real kube-apiserver holds Nodes with an inventory, five conditions and the other status fields of a kubelet, but
 without its list of images. Two finished jobs cover all of them. Each command runs as a process, in alternating order,
@@ -28,6 +28,7 @@ from tests.support.servers.build import KUBECTL, build
 
 COUNT, ROUNDS = 10_000, 5
 GOAL = Goal("beehive / kubectl", "beehive node list", "kubectl get nodes", 1.5, at_least=False)
+STATUS_GOAL = Goal("beehive / kubectl", "beehive status", "kubectl get nodes", 1.0, at_least=False)
 FEW, SMALL_ROUNDS = 3, 21
 SMALL_GOAL = Goal("beehive / kubectl", "beehive job list", "kubectl get nuj", 3.5, at_least=False)
 _AT = "2027-01-01T00:00:00Z"
@@ -76,11 +77,11 @@ def fill(server: ApiServer) -> None:
         assert server.request("PUT", f"{JOBS}/from-{first}/status", created | {"status": status}).status == 200
 
 
-def measure(server: ApiServer, goal: Goal, rounds: int, rows: int) -> dict[str, list[float]]:
-    """Return the seconds of the goal's two commands in each round. A first round fills their caches."""
+def measure(server: ApiServer, goals: list[Goal], rounds: int, rows: int) -> dict[str, list[float]]:
+    """Return the seconds of the goals' commands in each round. A first round fills their caches."""
     programs = {"beehive": COMMAND, "kubectl": [str(build(KUBECTL))]}
     environment = {**os.environ, "KUBECONFIG": str(server.kubeconfig), "PYTHONDONTWRITEBYTECODE": ""}
-    commands = [goal.over, goal.under]
+    commands = list(dict.fromkeys(command for goal in goals for command in (goal.over, goal.under)))
     seconds: dict[str, list[float]] = {command: [] for command in commands}
     for _ in range(1 + rounds):
         for command in commands:
@@ -88,7 +89,10 @@ def measure(server: ApiServer, goal: Goal, rounds: int, rows: int) -> dict[str, 
             began = time.monotonic()
             printed = subprocess.check_output([*programs[program], *arguments], env=environment)
             seconds[command].append(time.monotonic() - began)
-            assert printed.count(b"\n") == rows + 1
+            if command == STATUS_GOAL.over:
+                assert f"{rows:,} at v1.23.1".encode() in printed
+            else:
+                assert printed.count(b"\n") == rows + 1
         commands.reverse()
     return {command: values[1:] for command, values in seconds.items()}
 
@@ -101,7 +105,7 @@ def measure_small(server: ApiServer) -> dict[str, list[float]]:
         spec = {"version": "v1.23.1", "nodeNames": ["edge-1"]}
         job = {"apiVersion": API_VERSION, "kind": KIND, "metadata": {"name": f"small-{number}"}, "spec": spec}
         assert server.request("POST", JOBS, job).status == 201
-    seconds = measure(server, SMALL_GOAL, SMALL_ROUNDS, FEW)
+    seconds = measure(server, [SMALL_GOAL], SMALL_ROUNDS, FEW)
     server.kubectl("delete", "nuj", "--all")
     return seconds
 
@@ -109,7 +113,7 @@ def measure_small(server: ApiServer) -> dict[str, list[float]]:
 def show(title: str, goal: Goal, seconds: dict[str, list[float]]) -> None:
     """Print one comparison."""
     result = ratio(goal, seconds)
-    rows = [[f"{case}, seconds", str(spread(values)), ""] for case, values in seconds.items()]
+    rows = [[f"{case}, seconds", str(spread(seconds[case])), ""] for case in (goal.over, goal.under)]
     rows.append([goal.text, str(result), f"at most {goal.bound}: {'met' if goal.reached(result.median) else 'missed'}"])
     print(table([title, "median [range]", "goal"], rows), end="\n\n", flush=True)
 
@@ -121,7 +125,9 @@ def main() -> None:
         try:
             show(f"{FEW} jobs", SMALL_GOAL, small := measure_small(server))
             fill(server)
-            show(f"{COUNT:,} Nodes", GOAL, large := measure(server, GOAL, ROUNDS, COUNT))
+            large = measure(server, [GOAL, STATUS_GOAL], ROUNDS, COUNT)
+            for goal in (GOAL, STATUS_GOAL):
+                show(f"{COUNT:,} Nodes", goal, large)
         finally:
             server.remove()
     write("nodes", small | large)

@@ -41,6 +41,7 @@ _OPERATORS = (
     "reboot_policy",
     "revocation",
     "rollout",
+    "status",
     "token",
     "ui",
 )

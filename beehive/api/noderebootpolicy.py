@@ -14,6 +14,7 @@ from beehive.api.meta import Condition, ObjectMeta
 from beehive.api.noderollout import API_VERSION, GROUP, NOT_IN_TEMPLATE
 from beehive.api.noderollout_validate import MAX_HISTORY
 from beehive.api.nodeupgradejob import LabelSelector, NodeUpgradeJobSpec
+from beehive.api.waits import WaitStatus
 from beehive.api.warnings import spec_warnings
 
 KIND = "NodeRebootPolicy"
@@ -138,6 +139,8 @@ class RebootPolicyStatus(Struct, frozen=True, kw_only=True, rename="camel", omit
     """Idle, Rebooting, Suspended, Stopped or Invalid."""
     waiting: str = ""
     """A message that says what the policy is waiting for, and which hosts it leaves alone."""
+    waits: tuple[WaitStatus, ...] | None = None
+    """What waiting says, as a list with a code, the nodes and a remedy for each reason."""
     pending: int = 0
     """The number of selected hosts on which a reboot is pending."""
     failed: int = 0

@@ -17,6 +17,7 @@ from beehive.api.nodeupgradejob import Build, ImageDigests, LabelSelector, NodeU
 from beehive.api.remarks.codes import meaning_of
 from beehive.api.version import canonical, same
 from beehive.api.version_range import is_later
+from beehive.api.waits import WaitStatus
 
 GROUP = "beehive.kubeedge.io"
 VERSION = "v1alpha1"
@@ -430,6 +431,8 @@ class RolloutStatus(Struct, frozen=True, kw_only=True, rename="camel", omit_defa
     """A CamelCase reason for the phase, such as Soaking or CheckUnavailable."""
     waiting: str = ""
     """A message that says what the rollout is waiting for."""
+    waits: tuple[WaitStatus, ...] | None = None
+    """What waiting says, as a list with a code, the nodes and a remedy for each reason."""
     total: int = 0
     """The number of selected nodes, without those that an older rollout has."""
     updated: int = 0

@@ -14,6 +14,7 @@ from msgspec.structs import force_setattr
 from beehive.api import window_spelling
 from beehive.api.meta import Condition, ObjectMeta
 from beehive.api.remarks.codes import Remark
+from beehive.api.waits import WaitStatus
 
 GROUP = "operations.kubeedge.io"
 VERSION = "v1alpha2"
@@ -475,6 +476,8 @@ class JobStatus(Struct, frozen=True, kw_only=True, rename="camel", omit_defaults
     """The finished nodes and the total, such as 7/10."""
     waiting: str = ""
     """A message that says what the job is waiting for."""
+    waits: tuple[WaitStatus, ...] | None = None
+    """What waiting says, as a list with a code, the nodes and a remedy for each reason."""
     conditions: tuple[Condition, ...] | None = None
     """Accepted, Progressing, Complete, Failed and Suspended, for kubectl wait."""
     node_status: tuple[NodeEntry, ...] | None = None

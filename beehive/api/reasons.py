@@ -258,8 +258,8 @@ class ReasonCode(StrEnum):
         "RolledBack",
         FAILURE,
         "The service exited or was found unhealthy, and the previous version or configuration runs again.",
-        "For the program's last log lines, run `beehive job logs {job} --node {node}`. If the release is at fault, "
-        f"create a job for a corrected one. If the host is, fix it and {_RETRY}",
+        "For the program's last log lines, run `beehive job logs {job} --node {node}`. If the release or setting is "
+        f"at fault, create a job for a corrected one. If the host is, fix it and {_RETRY}",
     )
     ROLLBACK_FAILED = (
         "RollbackFailed",

@@ -33,6 +33,7 @@ from beehive.api.nodeupgradejob import (
     Window,
 )
 from beehive.api.remarks.codes import Remark
+from beehive.api.waits import WaitStatus
 
 Schema = dict[str, Any]
 
@@ -301,10 +302,15 @@ OF_FIELDS: Mapping[type[Struct], Mapping[str, Schema]] = {
         "prefetched": _INT32,
         "done": _SHORT_STRING,
         "waiting": {"maxLength": _MAX_MESSAGE_LENGTH},
+        "waits": {"maxItems": 64, "x-kubernetes-list-type": "atomic"},
         "conditions": {"maxItems": 16, "x-kubernetes-list-type": "map", "x-kubernetes-list-map-keys": ["type"]},
         "nodeStatus": {"maxItems": limits.MAX_NODES, "x-kubernetes-list-type": "atomic"},
         "builds": {"maxItems": limits.MAX_ARCHITECTURES, "x-kubernetes-list-type": "atomic"},
         "logs": {"maxItems": limits.MAX_LOGS, "x-kubernetes-list-type": "atomic"},
+    },
+    WaitStatus: {
+        "nodes": {"maxItems": 64, "x-kubernetes-list-type": "atomic"},
+        "moreNodes": {**_INT32, "default": None},
     },
     NodeLog: {
         "nodeName": {"maxLength": limits.MAX_NAME_LENGTH},

@@ -1,5 +1,6 @@
 """`beehive node …`: which nodes are connected, what they run, and which are held."""
 
+import asyncio
 from collections.abc import Awaitable, Callable, Sequence
 from typing import Any, TypeVar
 
@@ -10,7 +11,7 @@ from beehive.api.kinds import REBOOTS
 from beehive.api.node import Node
 from beehive.api.nodeupgradejob import NodeUpgradeJob
 from beehive_cli.console.job import build
-from beehive_cli.console.job.client import JOB_KIND, NODE_KIND
+from beehive_cli.console.job.client import NODE_KIND, Jobs
 from beehive_cli.console.list_watch import Update
 from beehive_cli.console.node import hold as holds
 from beehive_cli.console.node import render
@@ -43,7 +44,8 @@ def _with_jobs(where: Cluster, read: Callable[[Client], Awaitable[T]]) -> tuple[
     """Return the result of `read` together with all jobs, using one connection."""
 
     async def both(client: Client) -> tuple[T, tuple[NodeUpgradeJob, ...]]:
-        return await read(client), await list_jobs(client)
+        result, jobs = await asyncio.gather(read(client), list_jobs(client))
+        return result, jobs
 
     return where.connect(both)
 
@@ -75,12 +77,13 @@ def list_(output: str | None, options: ListOptions, where: Cluster) -> None:
 
 
 async def _watch_list(client: Client, options: ListOptions, output: str | None) -> None:
-    changes = SummaryChanges()
+    job_kinds = await Jobs(client).watchable(None)
+    changes = SummaryChanges(job_kinds)
 
     def print_updates(updates: list[Update]) -> None:
         _print_list(changes.apply(updates), options, output)
 
-    await watch_objects(client, {NODE_KIND: options.selector, JOB_KIND: ""}, print_updates)
+    await watch_objects(client, {NODE_KIND: options.selector, **dict.fromkeys(job_kinds, "")}, print_updates)
 
 
 def _print_list(summaries: list[NodeSummary], options: ListOptions, output: str | None) -> None:

@@ -4,12 +4,12 @@ import click
 
 from beehive.api import noderebootpolicy as api
 from beehive.api.noderebootpolicy import NodeRebootPolicy
-from beehive_cli.console.output import columns, relative, since, table, wrapped
+from beehive.api.waits import waits_of
+from beehive_cli.console.output import columns, since, table, wrapped
 from beehive_cli.console.reboot_policy import policies, resume_patch, suspend_patch
+from beehive_cli.console.waits import describe_waits
 from beehive_cli.job_options import Cluster, JobCommand, lines, now, output, print_attention, show, where
 from modules.taskmanager.codes import one_line
-
-_MAX_LINE_LENGTH = 1200
 
 
 @click.group("reboot-policy")
@@ -66,8 +66,8 @@ def _listing(listed: list[NodeRebootPolicy]) -> list[str]:
         status = policy.status
         counts = [f"{count:,}" for count in (status.pending, status.failed, status.stuck)]
         rows.append([name, status.phase or "new", *counts, since(policy.metadata.creation_timestamp, now())])
-        if status.waiting:
-            notes.append(f"{name}: {relative(one_line(status.waiting, _MAX_LINE_LENGTH), now())}")
+        if waits := describe_waits(waits_of(status), now()):
+            notes += [f"Policy {name}:", *(f"  {line}" for line in waits)]
     listing = list(table(rows, screen=columns()))
     if notes:
         listing += ["", *wrapped(notes, columns())]

@@ -13,6 +13,7 @@ from beehive_cli.errors import run_command
 
 COMMANDS = {
     "demo": ("demo.command", "Upgrade five simulated hosts on this machine, without a cluster or root."),
+    "status": ("status", "Show what needs a person, the work in progress, the versions and etcd."),
     "doctor": ("doctor", "Check an installation or a cluster, and say how to fix what is wrong."),
     "job": ("job", "Create, watch and stop node upgrade jobs."),
     "node": ("node", "Show which nodes are connected, and what they run."),
@@ -136,6 +137,7 @@ def beehive(
 
     \b
     beehive demo                            try it on this machine
+    beehive status                          see how your fleet is doing
     beehive --mode cloud --config FILE      run the cloud controller
     beehive --mode edge --config FILE       run the agent on an edge host
     """

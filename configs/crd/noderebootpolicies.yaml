@@ -514,6 +514,46 @@ spec:
                 description: A message that says what the policy is waiting for, and
                   which hosts it leaves alone.
                 type: string
+              waits:
+                description: What waiting says, as a list with a code, the nodes and
+                  a remedy for each reason.
+                type: array
+                items:
+                  type: object
+                  properties:
+                    code:
+                      description: A CamelCase reason, such as Offline, GateClosed
+                        or WindowClosed.
+                      type: string
+                    message:
+                      description: The reason in words.
+                      type: string
+                    nodes:
+                      description: The first three nodes that it is about.
+                      type: array
+                      items:
+                        type: string
+                      maxItems: 64
+                      x-kubernetes-list-type: atomic
+                    moreNodes:
+                      description: The number of its further nodes.
+                      type: integer
+                      format: int32
+                      minimum: 0
+                      maximum: 2147483647
+                    job:
+                      description: The name of another job that must go first.
+                      type: string
+                    remedy:
+                      description: What a person can do, unless that follows from
+                        the code.
+                      type: string
+                    command:
+                      description: The command for that remedy.
+                      type: string
+                  required:
+                  - code
+                  - message
               pending:
                 description: The number of selected hosts on which a reboot is pending.
                 type: integer

@@ -29,7 +29,7 @@ def begin_event(problem: Problem) -> RecordEvent:
         uid=problem.uid,
         warning=True,
         reason=NEEDS_ATTENTION,
-        note=f"{problem.title}: {problem.cause}; next: {problem.command}",
+        note="; ".join(filter(None, (f"{problem.title}: {problem.cause}", problem.remedy, f"next: {problem.command}"))),
         id=hashlib.sha256(identity.encode()).hexdigest()[:16],
     )
 

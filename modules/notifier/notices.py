@@ -6,11 +6,12 @@ from itertools import chain
 from typing import NamedTuple
 
 from beehive.api.attention import Objects, Problem, Severity, Topic
+from beehive.api.attention.absence import is_away
 from beehive.api.attention.ends import End, end_of_hosts, end_of_work
 from beehive.api.attention.hosts import is_served
 from beehive.api.attention.jobs import describe_end, has_ended, owner_uid
 from beehive.api.attention.model import MAX_HOSTS, NODE
-from beehive.api.attention.rollouts import has_version, passed_at
+from beehive.api.attention.rollouts import describe_warnings, has_version, passed_at
 from beehive.api.kinds import reference
 from beehive.api.noderollout import NodeRollout, RolloutStatus
 from beehive.api.nodeupgradejob import COMPLETED, NodeUpgradeJob
@@ -18,7 +19,7 @@ from beehive.api.selection import selected
 from beehive.api.warnings import listed
 from beehive.environment import parse_time
 from beehive.messages.etcd import QuorumEvaluated
-from beehive.text import one_line, some
+from beehive.text import as_sentence, one_line, some
 
 ETCD_SUBJECT = "etcd/spare"
 HOSTS_SUBJECT = "hosts"
@@ -63,10 +64,12 @@ class Notice(NamedTuple):
     revision: str = ""
     hosts: tuple[str, ...] = ()
     """A host that is new among these calls for another message too."""
+    remedy: str = ""
 
     def body(self) -> str:
-        """Return the cause and the next command as text."""
-        return "\n".join(filter(None, (as_text(self.cause), f"Next: {self.command}")))
+        """Return why it has happened, what to do, and the command for that."""
+        lines = (as_text(self.cause), as_text(as_sentence(self.remedy)), f"Next: {self.command}")
+        return "\n".join(filter(None, lines))
 
 
 def as_text(text: str) -> str:
@@ -101,7 +104,7 @@ def _about_problem(problem: Problem) -> Notice:
     type_ = _TYPES[problem.severity]
     subject = subject_of(problem)
     notice = Notice(subject, problem.occurrence, problem.title, problem.cause, problem.command, type_, is_problem=True)
-    return notice._replace(revision=problem.revision, hosts=problem.hosts)
+    return notice._replace(revision=problem.revision, hosts=problem.hosts, remedy=problem.remedy)
 
 
 def _about_hosts(problems: Sequence[Problem]) -> Notice:
@@ -113,7 +116,7 @@ def _about_hosts(problems: Sequence[Problem]) -> Notice:
     if len(problems) == 1:
         return notice
     cause = f"{some(names, limit=_MAX_NAMED)}. {notice.title}: {notice.cause}"
-    return notice._replace(title=f"{len(names):,} hosts are broken", cause=cause, command="beehive doctor")
+    return notice._replace(title=f"{len(names):,} hosts are broken", cause=cause, command="beehive status")
 
 
 def about_ends(objects: Objects, problems: Sequence[Problem], told: Sequence[Notice]) -> Iterator[Notice]:
@@ -128,7 +131,7 @@ def about_ends(objects: Objects, problems: Sequence[Problem], told: Sequence[Not
         has_another = any(problem.uid == uid for problem in problems)
         cause = "It still needs a person for another reason." if has_another else _ENDS[end]
         type_ = SUCCESS if end == End.RESOLVED else INFO
-        yield Notice(notice.subject, notice.occurrence, f"{end}: {notice.title}", cause, "beehive doctor", type_)
+        yield Notice(notice.subject, notice.occurrence, f"{end}: {notice.title}", cause, "beehive status", type_)
 
 
 # ---- what has happened ----------------------------------------------------------------------------------------------
@@ -162,7 +165,8 @@ def _about_rollout(rollout: NodeRollout, objects: Objects, broken: Sequence[str]
     begun_at = parse_time(status.stages[0].start_time or status.progress_time)
     if begun_at > oldest and not status.is_auto_suspended:
         cause = _describe_beginning(status)
-        yield Notice(f"{uid}/begun", revision, f"{title} has begun", cause, describe, INFO, begun_at)
+        watch = f"beehive rollout watch {rollout.metadata.name}"
+        yield Notice(f"{uid}/begun", revision, f"{title} has begun", cause, watch, INFO, begun_at)
     ended_at = passed_at(rollout)
     if status.stage or status.failure or ended_at <= oldest:  # The status names no stage once all have passed.
         return
@@ -172,7 +176,10 @@ def _about_rollout(rollout: NodeRollout, objects: Objects, broken: Sequence[str]
     if status.updated < status.total:
         lacking = [name for name in names if not has_version(objects.nodes[name], rollout)]
         cause += f" These lack it: {listed(lacking)}." if lacking else ""
-    type_ = WARNING if damage else SUCCESS
+        if any(is_away(objects.nodes[name]) for name in lacking):
+            cause += " An offline host is upgraded when it returns."
+    cause += describe_warnings(status)
+    type_ = WARNING if damage or status.warnings else SUCCESS
     yield Notice(f"{uid}/completed", revision, f"{title} has completed", cause, describe, type_, ended_at)
 
 
@@ -200,6 +207,7 @@ def _about_job(job: NodeUpgradeJob, broken: Sequence[str]) -> Notice:
     damage = _describe_broken(broken, {entry.node_name for entry in status.node_status or ()}) if broken else ""
     has_completed = status.phase == COMPLETED
     has_served = any(map(is_served, status.node_status or ()))
+    is_clean = not (damage or status.failed or status.unknown or status.warnings)
     # A failure has the subject of the problem that it may have been, so that its repair does not announce it again.
     return Notice(
         subject=f"{job.metadata.uid}/{'ended' if has_completed else Topic.FAILED}",
@@ -207,7 +215,7 @@ def _about_job(job: NodeUpgradeJob, broken: Sequence[str]) -> Notice:
         title=f"Job {reference(job)} has {'completed' if has_completed else 'failed'}",
         cause=f"{damage} {describe_end(job)}".lstrip(),
         command=f"beehive job describe {reference(job)}",
-        type=SUCCESS if has_completed and has_served and not (damage or status.failed or status.unknown) else WARNING,
+        type=SUCCESS if has_completed and has_served and is_clean else WARNING,
         happened_at=parse_time(status.completion_time),
     )
 

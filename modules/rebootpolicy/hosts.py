@@ -16,6 +16,7 @@ from beehive.api.noderollout import NodeRollout
 from beehive.api.nodeupgradejob import NodeEntry
 from beehive.api.reasons import ReasonCode
 from beehive.api.rollout_records import installation_key, installation_on, reason_of
+from beehive.api.waits import WaitCode
 from beehive.environment import parse_time, rfc3339
 
 RETRY_DELAY = 3600.0
@@ -35,14 +36,24 @@ _ORDINARY_SKIPS = (
 )
 
 # Why a host with a pending reboot gets no job now.
-NOT_ALLOWED = "lack upgrader.allowReboot"
-STILL_PENDING = "ask for a reboot again since their last one"
-RESTING = "were rebooted less than six hours ago"
-HELD = "are held"
-OFFLINE = "are offline"
-SOAKING = "are observed by a rollout's stage"
-POSTPONED = "are tried again within an hour"
-FAILED = "have failed"
+NOT_ALLOWED = "upgrader.allowReboot is not set"
+STILL_PENDING = "asking for a reboot again since the last one"
+RESTING = "rebooted less than six hours ago"
+HELD = "held"
+OFFLINE = "offline"
+SOAKING = "observed by a rollout's stage"
+POSTPONED = "to be tried again within an hour"
+FAILED = "the last reboot has failed"
+WAIT_CODES = {
+    NOT_ALLOWED: WaitCode.LEFT_ALONE,
+    STILL_PENDING: WaitCode.LEFT_ALONE,
+    RESTING: WaitCode.PAUSE,
+    HELD: WaitCode.NODE_HELD,
+    OFFLINE: WaitCode.OFFLINE,
+    SOAKING: WaitCode.OBSERVING,
+    POSTPONED: WaitCode.RETRYING,
+    FAILED: WaitCode.NODE_FAILED,
+}
 
 
 def is_pending(node: Node) -> bool:

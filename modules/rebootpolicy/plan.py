@@ -21,10 +21,10 @@ from beehive.api.noderollout import READY, STALLED
 from beehive.api.nodeupgradejob import NodeUpgradeJob, NodeUpgradeJobSpec
 from beehive.api.rollout_records import selector_annotation
 from beehive.api.tolerance import tolerance
-from beehive.api.warnings import listed
+from beehive.api.waits import WaitCode, WaitStatus, line_of, wait_of, waits_of
 from beehive.environment import rfc3339
 from beehive.messages.tasks import WatchHealth
-from beehive.text import one_line
+from modules.rebootpolicy import hosts
 from modules.rebootpolicy.records import (
     Observed,
     find_awaited,
@@ -62,7 +62,9 @@ def decide(policy: NodeRebootPolicy, observed: Observed) -> Decision:
     status = replace(status, held=_is_held(policy, status, observed), uid=policy.metadata.uid)
     open_job = next((job for job in jobs.values() if not _has_ended(job)), None)
     if problems := api.policy_problems(policy.spec):
-        status = _with_phase(policy, status, api.INVALID, "; ".join(problems), observed.now)
+        status = _with_phase(
+            policy, status, api.INVALID, [wait_of(WaitCode.INVALID, "; ".join(problems))], observed.now
+        )
         return _close(Decision(status=status), open_job)
 
     # Count the hosts. Those without an obstacle are `due`. The `stuck` ones stay pending until a person acts.
@@ -77,13 +79,12 @@ def decide(policy: NodeRebootPolicy, observed: Observed) -> Decision:
 
     pause_end = find_pause_end(status, template, observed.now)
     newest_job = jobs.get(status.last_job)
-    phase, message = _find_phase(policy, status, newest_job, due, pause_end, is_tolerated=spare_failures >= 0)
+    phase, waits = _find_phase(policy, status, newest_job, due, pause_end, is_tolerated=spare_failures >= 0)
     awaited = find_awaited(status, spare_failures)
     refusal = _find_refusal(policy, newest_job, observed.now)
-    if phase == api.REBOOTING:
-        message = awaited or _describe_rejection(refusal or observed.rejection, open_job) or message
-    notes = [f"these {obstacle}: {listed(names)}" for obstacle, names in sorted(by_obstacle.items(), key=str)]
-    status = _with_phase(policy, status, phase, "; ".join(filter(None, (message, *notes))), observed.now)
+    if phase == api.REBOOTING and (obstacle := awaited or _describe_rejection(refusal or observed.rejection, open_job)):
+        waits = [obstacle]
+    status = _with_phase(policy, status, phase, [*waits, *_list_left_alone(by_obstacle, waits)], observed.now)
 
     # A stopped policy keeps its jobs, because they show why it has stopped. So does one whose job is invalid.
     # During a pause they tell other jobs when the last host has returned, even after a change of leader.
@@ -118,38 +119,54 @@ def _find_phase(
     pause_end: str | None,
     *,
     is_tolerated: bool,
-) -> tuple[str, str | None]:
-    """Return the phase, and the message that explains it."""
-    resume = f"run: beehive reboot-policy resume {policy.metadata.name}"
+) -> tuple[str, Sequence[WaitStatus]]:
+    """Return the phase, and the waits that explain it."""
     records = status.hosts or ()
     if status.held:
-        return api.STOPPED, f"it is a restored copy; check the hosts that were rebooted last, and {resume}"
+        remedy = "check the hosts that were rebooted last, and then resume the policy"
+        return api.STOPPED, [wait_of(WaitCode.RESTORED, "it is a restored copy", remedy=remedy)]
     if not is_tolerated:
-        return api.STOPPED, f"{_describe_failures(_list_failed(status))} {resume}"
+        return api.STOPPED, [_describe_failures(_list_failed(status))]
     # A host stays `Rebooted` after its job only while it still asks for a reboot.
     not_helped = sum(record.state == api.REBOOTED and record.job != status.last_job for record in records)
     if not_helped > _MAX_REMEMBERED:
-        message = f"a reboot has not helped on more than {_MAX_REMEMBERED:,} hosts; find out why, and {resume}"
-        return api.STOPPED, message
+        message = f"a reboot has not helped on more than {_MAX_REMEMBERED:,} hosts"
+        return api.STOPPED, [wait_of(WaitCode.LEFT_ALONE, message, remedy="find out why, and then resume the policy")]
     if newest_job and newest_job.spec.abort and status.resumed_job != status.last_job:
-        return api.STOPPED, f"job nrj/{newest_job.metadata.name} was aborted; to continue, {resume}"
+        message = f"job nrj/{newest_job.metadata.name} was aborted"
+        return api.STOPPED, [wait_of(WaitCode.JOB_ABORTED, message, remedy="resume the policy to continue")]
     if policy.spec.suspend:
-        return api.SUSPENDED, f"suspended; to continue, {resume}"
+        return api.SUSPENDED, [wait_of(WaitCode.SUSPENDED, "suspended", remedy="resume it to continue")]
+    starting = wait_of(WaitCode.STARTING, "waiting for its next job to start")
     if newest_job and not _has_ended(newest_job):
-        return api.REBOOTING, f"job nrj/{newest_job.metadata.name}: {newest_job.status.waiting or 'starting'}"
+        return api.REBOOTING, waits_of(newest_job.status) or [starting]
     if not due:
-        return api.IDLE, None
-    return api.REBOOTING, f"pausing between nodes until {pause_end}" if pause_end else "its next job has not started"
+        return api.IDLE, []
+    return api.REBOOTING, [
+        wait_of(WaitCode.PAUSE, f"pausing between nodes until {pause_end}") if pause_end else starting
+    ]
+
+
+def _list_left_alone(by_obstacle: Mapping[str | None, Sequence[str]], told: Sequence[WaitStatus]) -> list[WaitStatus]:
+    """Return why the other hosts get no job. The failed ones are left out if `told` names them already."""
+    waits = [wait_of(hosts.WAIT_CODES[why], why, by_obstacle[why]) for why in sorted(filter(None, by_obstacle))]
+    names_failed = any(wait.code == WaitCode.NODE_FAILED for wait in told)
+    return [wait for wait in waits if not (names_failed and wait.code == WaitCode.NODE_FAILED)]
 
 
 def _list_failed(status: RebootPolicyStatus) -> list[HostRecord]:
     return [record for record in status.hosts or () if record.failure is not None]
 
 
-def _describe_failures(failed: Sequence[HostRecord]) -> str:
+def _describe_failures(failed: Sequence[HostRecord]) -> WaitStatus:
     soak = failed[0].soak
-    advice = "find the cause, and" if soak and soak.failure and not soak.is_proved else "repair the host, or"
-    return f"the reboot of {listed([record.name for record in failed])} has failed ({failed[0].failure}); {advice}"
+    first_step = "find the cause" if soak and soak.failure and not soak.is_proved else "repair the host"
+    return wait_of(
+        WaitCode.NODE_FAILED,
+        f"the reboot has failed ({failed[0].failure})",
+        [record.name for record in failed],
+        remedy=f"{first_step}, and then resume the policy",
+    )
 
 
 def _find_refusal(policy: NodeRebootPolicy, job: NodeUpgradeJob | None, now: float) -> str | None:
@@ -161,15 +178,18 @@ def _find_refusal(policy: NodeRebootPolicy, job: NodeUpgradeJob | None, now: flo
     return accepted.message if accepted and accepted.status == "False" and is_recent else None
 
 
-def _describe_rejection(reason: str | None, open_job: NodeUpgradeJob | None) -> str | None:
-    return f"its next job was rejected: {reason}" if reason and not open_job else None
+def _describe_rejection(reason: str | None, open_job: NodeUpgradeJob | None) -> WaitStatus | None:
+    return wait_of(WaitCode.JOB_REJECTED, f"its next job was rejected: {reason}") if reason and not open_job else None
 
 
 def _with_phase(
-    policy: NodeRebootPolicy, status: RebootPolicyStatus, phase: str, message: str, now: float
+    policy: NodeRebootPolicy, status: RebootPolicyStatus, phase: str, waits: Sequence[WaitStatus], now: float
 ) -> RebootPolicyStatus:
     """Return the status with its conditions. A policy is Ready while it waits, which may take days for a window."""
-    waiting = one_line(message)
+    if phase in (api.STOPPED, api.SUSPENDED):
+        waits = [replace(waits[0], command=f"beehive reboot-policy resume {policy.metadata.name}"), *waits[1:]]
+    waiting = line_of(waits)
+    status = replace(status, waiting=waiting, waits=tuple(waits) or None)
     is_stalled = phase in (api.STOPPED, api.INVALID)
     generation = policy.metadata.generation
     conditions = status.conditions or ()
@@ -183,7 +203,7 @@ def _with_phase(
             observed_generation=generation,
         )
         conditions = set_condition(conditions, updated)
-    status = replace(status, phase=phase, waiting=waiting, observed_generation=generation, conditions=conditions)
+    status = replace(status, phase=phase, observed_generation=generation, conditions=conditions)
     return replace(status, progress_time=_find_progress_time(policy.status, status, now))
 
 

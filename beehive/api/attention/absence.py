@@ -2,6 +2,8 @@
 
 from collections.abc import Iterable
 
+from msgspec.structs import replace
+
 from beehive.api.attention.model import PATIENCE, Problem, Topic, Work, problem_of
 from beehive.api.inventory import connection_of, inventory_of
 from beehive.api.node import Node, is_ready, ready_changed_at
@@ -56,7 +58,8 @@ def is_overdue(node: Node, now: float) -> bool:
     return is_away(node) and not is_excused(node, now)
 
 
-def problem_of_overdue(work: Work, since: float, nodes: Iterable[Node], suffix: str = "") -> Problem:
+def problem_of_overdue(work: Work, since: float, nodes: Iterable[Node]) -> Problem:
     names = sorted(node.metadata.name for node in nodes)
-    cause = f"these are away for longer than usual: {listed(names)}{suffix}"
-    return problem_of(work, Topic.HOSTS_AWAY, since, cause).with_hosts(names)
+    cause = f"these are away for longer than usual: {listed(names)}"
+    problem = problem_of(work, Topic.HOSTS_AWAY, since, cause, f"beehive node describe {names[0]}")
+    return replace(problem, remedy="check their power, network and agents").with_hosts(names)

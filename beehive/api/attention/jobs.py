@@ -19,18 +19,20 @@ from beehive.api.attention.model import (
     condition_of,
     find_reported,
     problem_of,
+    problem_of_waits,
 )
 from beehive.api.kinds import kind_of, reference
 from beehive.api.node import Node
 from beehive.api.nodeupgradejob import NodeEntry, NodeUpgradeJob, NodeUpgradeJobSpec
 from beehive.api.reasons import ReasonCode
+from beehive.api.remarks.codes import meaning_of
+from beehive.api.remarks.status import warned_nodes
 from beehive.api.retries import refuse_resume
-from beehive.api.rollout_records import reason_of
+from beehive.api.waits import WaitCode, waits_of
 from beehive.api.warnings import listed
 from beehive.api.windows import window_state
 from beehive.environment import parse_time
 
-NO_STATUS = "no controller has written its status"
 _OPEN = (api.PENDING, api.IN_PROGRESS)
 _CONFIRMATION_SECONDS = 3600
 _CONFIRMATION_PATIENCE = 300
@@ -62,14 +64,18 @@ def open_jobs_of(owner: Work, objects: Objects) -> list[NodeUpgradeJob]:
 
 
 def describe_end(job: NodeUpgradeJob) -> str:
-    """Return the counts of a finished job, and why its first node failed."""
+    """Return the counts of a finished job, its hosts' warnings, and why its first node failed."""
     status = job.status
     if status.phase == api.COMPLETED and not status.node_status:
         return "It has selected no node."
     text = f"{status.successful:,} {kind_of(job).done}, {status.failed + status.unknown:,} failed"
     text += f", {status.skipped:,} skipped."
+    for code, names in warned_nodes(status.node_status or ()).items() if status.warnings else ():
+        text += f" Warning for {listed(names)}: {meaning_of(code)}."
     failed = next((entry for entry in status.node_status or () if entry.phase in (api.FAILURE, api.UNKNOWN)), None)
-    return f"{text} {failed.node_name}: {reason_of(failed)}" if failed else text
+    if failed is None:
+        return text
+    return f"{text} {failed.node_name}: {': '.join(filter(None, (failed.reason_code or failed.phase, failed.reason)))}"
 
 
 def judge(job: NodeUpgradeJob, objects: Objects, now: float, *, has_failed_nodes: bool) -> Iterator[Problem]:
@@ -154,7 +160,7 @@ def find_standstill(
         return absence.problem_of_overdue(work, since, overdue)
     if nodes and not _could_start_any(nodes, jobs, since, objects, now):
         return reported
-    return problem_of(work, Topic.STANDSTILL, since, work.status.waiting or NO_STATUS)
+    return problem_of_waits(work, Topic.STANDSTILL, since)
 
 
 def _is_suspended(work: Work, jobs: Sequence[NodeUpgradeJob]) -> bool:
@@ -230,7 +236,8 @@ def _pause_end(job: NodeUpgradeJob, other: NodeUpgradeJob) -> float:
 def _waits_for(job: NodeUpgradeJob, other: NodeUpgradeJob, now: float) -> bool:
     if not job.spec.wait_for and not job.spec.pause_seconds:
         return False
-    return f"of job {other.metadata.name} " in job.status.waiting or now < _pause_end(job, other)
+    awaited = (wait.job for wait in waits_of(job.status) if wait.code == WaitCode.SHARED_GATE)
+    return other.metadata.name in awaited or now < _pause_end(job, other)
 
 
 def _find_resting_groups(

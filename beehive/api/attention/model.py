@@ -12,6 +12,7 @@ from beehive.api.node import Node
 from beehive.api.noderebootpolicy import NodeRebootPolicy
 from beehive.api.noderollout import NodeRollout
 from beehive.api.nodeupgradejob import NodeUpgradeJob
+from beehive.api.waits import WaitCode, waits_of, with_remedy
 from beehive.environment import parse_time
 from beehive.text import one_line
 
@@ -22,6 +23,7 @@ PATIENCE = 600.0
 """Seconds for which work may stand still without an explanation."""
 MAX_HOSTS = 100
 """The most hosts that a problem lists, because the notifier stores their names."""
+_NO_STATUS = "no controller has written its status"
 
 Work = NodeUpgradeJob | NodeRollout | NodeRebootPolicy
 
@@ -108,6 +110,8 @@ class Problem(Struct, frozen=True, kw_only=True):
     """When it began or the work last advanced, in seconds since the epoch, or 0 if no record says so."""
     cause: str
     command: str
+    remedy: str = ""
+    """What to do, if the command alone does not say so."""
     occurrence: str = ""
     """Changes when one problem follows another of its topic without a gap, as the approvals of two stages may."""
     revision: str = ""
@@ -164,6 +168,18 @@ def problem_of(subject: Work | Node, topic: Topic, since: float, cause: str, com
     )
 
 
+def problem_of_waits(work: Work, topic: Topic, since: float) -> Problem:
+    """Return a problem whose cause is what the work waits for, with the most specific remedy of those waits."""
+    waits = waits_of(work.status)
+    problem = problem_of(work, topic, since, "; ".join(wait.cause for wait in waits) or _NO_STATUS)
+    # The usual remedy of a later wait, such as that of an offline host, would distract from the first one.
+    obstacles = [wait for wait in waits if wait.code != WaitCode.IN_PROGRESS]
+    for wait in (*obstacles, *map(with_remedy, obstacles[:1])):
+        if wait.remedy:
+            return replace(problem, remedy=one_line(wait.remedy), command=one_line(wait.command) or problem.command)
+    return problem
+
+
 def revision_of(subject: Work | Node) -> str:
     return f"{subject.status.revision}/{subject.status.attempt}" if isinstance(subject, NodeRollout) else ""
 
@@ -180,7 +196,8 @@ def find_reported(work: Work, topic: Topic, advanced_at: float = 0.0) -> Problem
     since = parse_time(stored.last_transition_time)
     if stored.status != "True" or stored.reason != topic or advanced_at > since:
         return None
-    return problem_of(work, topic, since, stored.message)
+    current = problem_of_waits(work, topic, since)
+    return current if current.cause == stored.message else problem_of(work, topic, since, stored.message)
 
 
 def condition_of(work: Work, type_: str) -> Condition:

@@ -7,7 +7,7 @@ from msgspec.structs import replace
 
 from beehive.api import noderebootpolicy as api
 from beehive.api.attention import absence, jobs
-from beehive.api.attention.model import PATIENCE, Objects, Problem, Topic, changed_at, problem_of
+from beehive.api.attention.model import PATIENCE, Objects, Problem, Topic, changed_at, problem_of, problem_of_waits
 from beehive.api.inventory import inventory_of
 from beehive.api.node import Node, hold_of
 from beehive.api.noderebootpolicy import NodeRebootPolicy, StuckHost
@@ -38,11 +38,11 @@ def judge(policy: NodeRebootPolicy, names: Sequence[str], objects: Objects, now:
     status = policy.status
     if status.phase in (api.INVALID, api.STOPPED):
         topic = Topic.INVALID if status.phase == api.INVALID else Topic.FAILED
-        problem = problem_of(policy, topic, changed_at(policy, STALLED), status.waiting)
+        problem = problem_of_waits(policy, topic, changed_at(policy, STALLED))
         yield replace(problem, summary="has stopped", occurrence=str(status.last_job))
     elif status.phase == api.IDLE and not names and now >= changed_at(policy) + PATIENCE:
-        cause = "no node matches spec.selector, or older policies have them all; label one, or edit the policy"
-        yield problem_of(policy, Topic.STANDSTILL, 0.0, cause)
+        cause = "no node matches spec.selector, or older policies have them all"
+        yield replace(problem_of(policy, Topic.STANDSTILL, 0.0, cause), remedy="label a node, or edit the policy")
     elif not policy.spec.suspend:
         nodes = [objects.nodes[name] for name in names]
         problems = (
@@ -70,7 +70,9 @@ def _find_unproved(policy: NodeRebootPolicy, size: int, now: float) -> Problem |
     if not overdue or len(overdue) + status.failed <= tolerance(spec.failure_tolerate).max_failures(size):
         return None
     cause = f"the rebooted {listed(overdue)} cannot prove the kernel, because of too many interruptions"
-    return problem_of(policy, Topic.STANDSTILL, min(ends.values()), f"{cause}; resume the policy to go on")
+    resume = f"beehive reboot-policy resume {policy.metadata.name}"
+    problem = problem_of(policy, Topic.STANDSTILL, min(ends.values()), cause, resume)
+    return replace(problem, remedy="if the kernel is not the cause, resume the policy")
 
 
 def _find_standstill(policy: NodeRebootPolicy, objects: Objects, now: float) -> Problem | None:
@@ -86,18 +88,19 @@ def _find_standstill(policy: NodeRebootPolicy, objects: Objects, now: float) -> 
         problem = jobs.find_standstill(policy, open_jobs, advanced_at, objects, now)
         return None if problem and problem.topic == Topic.HOSTS_AWAY else problem  # `_find_away` names all of those.
     since = advanced_at + pause
-    problem = problem_of(policy, Topic.STANDSTILL, since, status.waiting or jobs.NO_STATUS)
+    problem = problem_of_waits(policy, Topic.STANDSTILL, since)
     return problem if now >= since + PATIENCE else None
 
 
 def _find_stuck(policy: NodeRebootPolicy, now: float) -> Problem | None:
     status = policy.status
     if status.stuck and not status.stuck_hosts:  # Release 0.6.0 only counts them.
-        return problem_of(policy, Topic.HOSTS_STUCK, 0.0, status.waiting)
+        return problem_of_waits(policy, Topic.HOSTS_STUCK, 0.0)
     stuck = [host for host in status.stuck_hosts or () if now >= parse_time(host.since) + PATIENCE]
     if not stuck:
         return None
-    problem = problem_of(policy, Topic.HOSTS_STUCK, min(parse_time(host.since) for host in stuck), _describe(stuck))
+    since = min(parse_time(host.since) for host in stuck)
+    problem = problem_of(policy, Topic.HOSTS_STUCK, since, _describe(stuck), f"beehive node describe {stuck[0].name}")
     return problem.with_hosts(host.name for host in stuck)
 
 

@@ -17,6 +17,7 @@ from beehive.api.attention.model import (
     condition_of,
     find_reported,
     problem_of,
+    problem_of_waits,
 )
 from beehive.api.inventory import running_version
 from beehive.api.meta import condition
@@ -28,6 +29,7 @@ from beehive.api.rollout_records import installation_key, installation_on
 from beehive.api.selection import matches, selected
 from beehive.api.version import is_newer, same
 from beehive.environment import parse_time, rfc3339
+from beehive.text import one_line
 
 _SOURCE_PATIENCE = 3600.0
 _WAITS_FOR_UPGRADED = (RolloutReason.NODES_AWAY, RolloutReason.HEALTH_UNKNOWN)
@@ -83,11 +85,16 @@ def has_version(node: Node, rollout: NodeRollout) -> bool:
     return record is not None and not record.shown and same(record.runs, rollout.status.version)
 
 
+def describe_warnings(status: RolloutStatus) -> str:
+    """Return the sentences that a message about the rollout's end gains from its hosts' warnings."""
+    return one_line("".join(f" {warning.describe()}" for warning in status.warnings or ()))
+
+
 def judge(rollout: NodeRollout, objects: Objects, now: float) -> Iterator[Problem]:
     """Yield the rollout's problems."""
     status = rollout.status
     if status.phase == api.INVALID:
-        problem = problem_of(rollout, Topic.INVALID, changed_at(rollout, api.STALLED), status.waiting)
+        problem = problem_of_waits(rollout, Topic.INVALID, changed_at(rollout, api.STALLED))
         yield replace(problem, occurrence=str(rollout.metadata.generation))
         return
     problems = [_find_stop(rollout)]
@@ -106,16 +113,16 @@ def _find_stop(rollout: NodeRollout) -> Problem | None:
     attempt = f"{status.revision}/{status.attempt}"
     if status.is_auto_suspended:
         resume = f"beehive rollout resume {name}"
-        return problem_of(rollout, Topic.RESTORED, changed_at(rollout), status.waiting, resume)
+        return replace(problem_of_waits(rollout, Topic.RESTORED, changed_at(rollout)), command=resume)
     if status.failure:
-        cause = status.waiting or status.failure.message
-        if (
-            status.phase == api.ROLLING_BACK
-            and status.failure.reason != RolloutReason.UNDONE
-            and not rollout.spec.suspend
-        ):
-            cause = f"{status.failure.stage} failed: {status.failure.message}; it is rolling back"
-        problem = problem_of(rollout, Topic.FAILED, changed_at(rollout, api.STALLED), cause)
+        since = changed_at(rollout, api.STALLED)
+        problem = problem_of_waits(rollout, Topic.FAILED, since)
+        is_rolling_back = status.phase == api.ROLLING_BACK and not rollout.spec.suspend
+        if is_rolling_back and status.failure.reason != RolloutReason.UNDONE:
+            cause = f"stage {status.failure.stage} failed: {status.failure.message}; it is rolling back"
+            problem = problem_of(rollout, Topic.FAILED, since, cause)
+        if status.warnings:
+            problem = replace(problem, cause=one_line(f"{problem.cause}.{describe_warnings(status)}"))
         if status.reason == RolloutReason.ROLLBACK_INCOMPLETE:
             return replace(problem, summary="could not roll back all hosts", occurrence=f"{attempt}/incomplete")
         if status.failure.reason == RolloutReason.UNDONE:
@@ -123,9 +130,10 @@ def _find_stop(rollout: NodeRollout) -> Problem | None:
         return replace(problem, occurrence=attempt)
     if status.phase == api.AWAITING_APPROVAL:
         approve = f"beehive rollout approve {name} {status.stage} --revision {status.revision}"
-        cause = f"stage {status.stage} has soaked"
+        cause = f"stage {status.stage} is done"
         problem = problem_of(rollout, Topic.AWAITING_APPROVAL, _advanced_at(rollout), cause, approve)
-        return replace(problem, occurrence=f"{attempt}/{status.stage}")
+        remedy = "if its hosts work as they should, approve it"
+        return replace(problem, remedy=remedy, occurrence=f"{attempt}/{status.stage}")
     return None
 
 
@@ -161,7 +169,7 @@ def _judge_revision(rollout: NodeRollout, objects: Objects, now: float) -> Probl
         return None
     names = selected(rollout.spec.job_spec(), objects.nodes)
     behind = (name for name in names if _is_behind(objects.nodes[name], rollout, now))
-    return problem_of(rollout, Topic.HOSTS_BEHIND, since, status.waiting).with_hosts(behind)
+    return problem_of_waits(rollout, Topic.HOSTS_BEHIND, since).with_hosts(behind)
 
 
 def _is_behind(node: Node, rollout: NodeRollout, now: float) -> bool:
@@ -187,12 +195,12 @@ def _find_standstill(rollout: NodeRollout, objects: Objects, now: float) -> Prob
     # The hosts that return as usual may be enough, so an overdue one counts only after they have had the time.
     is_due = all(now >= since + absence.allowance(node) for node in excused)
     if overdue and (is_due or find_reported(rollout, Topic.HOSTS_AWAY, advanced_at)):
-        return absence.problem_of_overdue(rollout, since, overdue, f"; {status.waiting}")
+        return absence.problem_of_overdue(rollout, since, overdue)
     # Hosts that take turns to be away explain one more day, and not every wait for ever.
     is_doubt = status.reason == RolloutReason.HEALTH_UNKNOWN and not overdue
     if not is_doubt and any(now < since + DAY + absence.allowance(node) for node in excused):
         return find_reported(rollout, Topic.STANDSTILL, advanced_at)
-    return problem_of(rollout, Topic.STANDSTILL, since, status.waiting or jobs.NO_STATUS)
+    return problem_of_waits(rollout, Topic.STANDSTILL, since)
 
 
 def _soak_end(rollout: NodeRollout) -> float:

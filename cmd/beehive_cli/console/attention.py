@@ -36,9 +36,9 @@ async def _if_readable(listing: Awaitable[list[T]]) -> list[T]:
 
 
 def sentence(problem: Problem, now: float) -> str:
-    """Say what is wrong, for how long, and why."""
+    """Say what is wrong, for how long, why, and what to do."""
     age = f" ({format_duration(max(0.0, now - problem.since))})" if problem.since else ""
-    return f"{problem.title}{age}: {relative(problem.cause, now)}"
+    return "; ".join(filter(None, (f"{problem.title}{age}: {relative(problem.cause, now)}", problem.remedy)))
 
 
 def described(problems: Iterable[Problem], uids: Iterable[str], now: float, screen: int | None) -> list[str]:

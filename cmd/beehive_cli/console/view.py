@@ -9,9 +9,10 @@ from beehive.api.nodeupgradejob import JobStatus, NodeEntry, NodeUpgradeJob
 from beehive.api.reasons import ReasonCode
 from beehive.api.remarks.codes import Remark, RemarkCode, meaning_of
 from beehive.api.remarks.status import remarks_of, warnings_of
+from beehive.api.work import ConfigUpdate, Pull, Reboot, work_of
 from beehive.text import some
 from beehive_cli.console.output import aligned, column_width, cut, parse_time, relative
-from modules.taskmanager.cloud.rules.summary import step_of
+from modules.taskmanager.cloud.rules.summary import activity_of, step_of
 
 COLOURS = {
     api.SUCCESSFUL: "green",
@@ -21,6 +22,10 @@ COLOURS = {
     api.IN_PROGRESS: "yellow",
 }
 """The color of each phase: green for success, yellow for running or skipped, and red for failed or unknown."""
+_ENDS: dict[str, str] = {
+    ReasonCode.BUDGET_EXCEEDED: "has stopped, because more hosts failed than it tolerates",
+    ReasonCode.ABORTED: "was aborted on request",
+}
 
 _BAR = 36
 MIN_BAR_WIDTH = 10
@@ -121,8 +126,8 @@ def summary(job: NodeUpgradeJob, seconds: float) -> str:
         (status.skipped, "skipped"),
     )
     parts = ", ".join(f"{count} {outcome}" for count, outcome in counts if count)
-    phase = f"{status.phase} ({status.reason})" if status.reason else status.phase
-    return f" Done in {seconds:.1f} s: {parts or 'nothing to do'}. Job {job.metadata.name} is {phase}."
+    end = _ENDS.get(status.reason, f"is {status.phase}")
+    return f" Done in {seconds:.1f} s: {parts or 'nothing to do'}. Job {job.metadata.name} {end}."
 
 
 _MESSAGES: dict[str, str] = {
@@ -164,6 +169,34 @@ def message_of(entry: NodeEntry, job: api.NodeUpgradeJob | None = None) -> str:
     return relative(_message(entry, job), parse_time(entry.since) or 0.0)
 
 
+def change_of(job: NodeUpgradeJob, node: str | None = None) -> str:
+    """Say in a few words what the job does, on this node or on all. For an upgrade, that is the version."""
+    spec = job.spec
+    match work := work_of(spec):
+        case Reboot():
+            return "reboot if required" if work.if_required else "reboot"
+        case Pull():
+            return f"pull {work.summary()}"
+        case ConfigUpdate():
+            return f"{'restore' if spec.is_rollback else 'set'} {work.summary()}"
+    if not spec.is_rollback:
+        return spec.version
+    if node is None and spec.rollback and spec.rollback.node_versions:
+        return "back to previous versions"
+    return f"back to {spec.version_for(node or '')}"
+
+
+def phase_of(job: NodeUpgradeJob) -> str:
+    phase = job.status.phase or "new"
+    if phase in (api.COMPLETED, api.FAILURE):
+        return phase
+    if job.metadata.deletion_timestamp:
+        return f"{phase}, deleting"
+    if job.spec.abort:
+        return f"{phase}, aborting"
+    return f"{phase}, suspended" if job.spec.suspend else phase
+
+
 def outcome_of(job: api.NodeUpgradeJob) -> str:
     """Return the word for a Successful node of this job."""
     return kind_of(job).done if not job.spec.is_rollback else "rolled back"
@@ -177,7 +210,7 @@ def _message(entry: NodeEntry, job: api.NodeUpgradeJob | None) -> str:
     if entry.reason_code in _PREFIXED and entry.reason and not entry.reason.startswith(default):
         return f"{default}: {entry.reason}"
     if entry.phase == api.IN_PROGRESS and not entry.reason:
-        return default or _current_action(entry, job)
+        return default or activity_of(entry, job)
     if entry.phase == api.PENDING and entry.prefetch == api.PREFETCH_DONE:
         return entry.reason or default or "has prefetched the image"
     return entry.reason or default
@@ -191,15 +224,6 @@ def _success_message(entry: NodeEntry, job: api.NodeUpgradeJob | None) -> str:
 
 def _find_replaced_files(entry: NodeEntry) -> list[str]:
     return [str(remark) for remark in remarks_of(entry) if remark.code == RemarkCode.REPLACED_FILES]
-
-
-def _current_action(entry: NodeEntry, job: api.NodeUpgradeJob | None) -> str:
-    """Describe the running action, which is the one after the last completed action."""
-    if not entry.action_flow:
-        return "checking"
-    kind = kind_of(job) if job else UPGRADES
-    change = "rolling back" if job and job.spec.is_rollback else f"{kind.verb.removesuffix('e')}ing"
-    return {api.BACK_UP: "backing up", kind.change: change}.get(step_of(entry, kind), "")
 
 
 def host_warnings(entries: Sequence[NodeEntry]) -> list[str]:

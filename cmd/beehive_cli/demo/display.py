@@ -10,6 +10,7 @@ from rich.console import Console, Group
 from rich.live import Live
 from rich.text import Text
 
+from beehive.api.kinds import kind_of
 from beehive.api.nodeupgradejob import NodeEntry, NodeUpgradeJob
 from beehive_cli.console.drawing import EscapingConsole
 from beehive_cli.console.view import COLOURS, Row, fitted, lines, message_of, row, whole
@@ -36,13 +37,13 @@ class Display(Protocol):
 def rows(job: NodeUpgradeJob, running: Running, notes: Notes) -> list[Row]:
     """Return one row per entry, appending the demo's note about the host to its message."""
     return [
-        row(entry, running(entry.node_name), _message(entry, notes.get(entry.node_name, "")))
+        row(entry, running(entry.node_name), _message(entry, job, notes.get(entry.node_name, "")), kind_of(job))
         for entry in job.status.node_status or ()
     ]
 
 
-def _message(entry: NodeEntry, note: str) -> str:
-    return "; ".join(part for part in (message_of(entry), note) if part)
+def _message(entry: NodeEntry, job: NodeUpgradeJob, note: str) -> str:
+    return "; ".join(part for part in (message_of(entry, job), note) if part)
 
 
 class LiveTable:
@@ -83,10 +84,8 @@ class Lines:
 
     def update(self, job: NodeUpgradeJob, seconds: float) -> None:
         for entry in job.status.node_status or ():
-            flow = entry.action_flow or ()
-            step = f" after {flow[-1].action}" if flow else ""
-            message = _message(entry, self._notes.get(entry.node_name, ""))
-            line = f"{entry.node_name}  {entry.phase}{step}  {message}".rstrip()
+            message = _message(entry, job, self._notes.get(entry.node_name, "")) or "waiting for its turn"
+            line = f"{entry.node_name}  {entry.phase:<10}  {message}"
             if self._printed.get(entry.node_name) != line:
                 self._printed[entry.node_name] = line
                 print(f"{seconds:5.1f}s  {line}", file=sys.stderr, flush=True)

@@ -23,6 +23,12 @@ from modules.etcdmanager.config import Config
 _TIMEOUT = 90.0
 _OUTAGE = 3.0
 """Seconds for which the job is seen waiting."""
+_MEANINGS = {
+    "NotAMember": "etcd does not know it",
+    "MemberIsLearner": "it copies etcd's data, and does not vote yet",
+    "MemberNotLearner": "it is a full member, and votes",
+    "Unhealthy": "its member does not answer",
+}
 
 
 class EtcdRunner(ScenarioRunner):
@@ -90,7 +96,7 @@ class EtcdRunner(ScenarioRunner):
 
         reached = wait_until(condition, _TIMEOUT, f"The state {reason} of {self._joiner.name}")
         self.states.append(reached["reason"])
-        self._print_line(f"    {self._joiner.name}  {CONDITION}={reached['status']}  {reached['reason']}")
+        self._print_line(f"    {self._joiner.name}  {CONDITION}={reached['status']}  {reason}: {_MEANINGS[reason]}")
         time.sleep(self._pause)
 
     def _allow_promotion(self) -> None:

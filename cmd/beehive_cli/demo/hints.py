@@ -20,5 +20,5 @@ def beehive() -> str:
 def inspection(directory: Path, objects: str, *commands: str) -> str:
     """Return the lines that suggest these commands of Beehive, and kubectl for `objects`, against the running demo."""
     cluster = f"--kubeconfig {shlex.quote(str(directory / 'kubeconfig'))}"
-    lines = [f"   {beehive()} {command} {cluster}" for command in (*commands, "node list", "doctor")]
+    lines = [f"   {beehive()} {command} {cluster}" for command in ("status", *commands, "node list", "doctor")]
     return "\n".join([" Try these in another terminal:", *lines, f"   kubectl {cluster} get {objects} -o wide"])

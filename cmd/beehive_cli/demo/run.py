@@ -136,10 +136,11 @@ def _run_etcd(name: str, runner: EtcdRunner, *, as_json: bool, keep: bool, ui: b
 
 def _heading(scenario: Scenario) -> str:
     change = ", ".join(f"{path}={value}" for path, value in scenario.settings.items()) or f"{OLD} → {NEW}"
+    limit = "at the first failure" if scenario.tolerate == "0" else f"if more than {scenario.tolerate} of them fail"
     text_lines = (
-        f" Beehive demo: 1 cluster (embedded), {len(scenario.hosts)} edge hosts, {change}, "
-        f"{scenario.concurrency} at a time, tolerance {scenario.tolerate}",
-        f" ({scenario.title})",
+        f" Beehive demo: {scenario.title}.",
+        f" It changes {len(scenario.hosts)} simulated hosts ({change}), "
+        f"{scenario.concurrency} at a time, and stops {limit}.",
         "",
     )
     return "\n".join(wrapped(text_lines, columns()))

@@ -72,13 +72,13 @@ SCENARIOS = {
         (_host(1), _bad(2), _host(3, cut=True), _host(4, offline=True, ends=("Skipped/NotConnected",)), _host(5)),
     ),
     "stages": Scenario(
-        "a NodeRollout: a canary, its soak and approval, the rest, and a host that returns late",
+        "a rollout in stages, with one trial host, an approval, the rest, and a host that returns late",
         (_host(1), _host(2), _host(3), _host(4, offline=True, returns=True)),
         tolerate="0",
         staged=True,
     ),
     "etcd": Scenario(
-        "real etcd members: a server joins and fails, and an upgrade waits for the quorum",
+        "with real etcd members, a server joins and fails, and an upgrade waits for the quorum",
         tuple(HostPlan(f"server-{number}") for number in range(1, 4)),
         concurrency=1,
         tolerate="0",
@@ -86,7 +86,7 @@ SCENARIOS = {
         etcd=True,
     ),
     "unattended": Scenario(
-        "nobody types anything: a release waits for a backup, a host is rebooted, and another needs a person",
+        "with nobody typing, a release waits for a backup, a host is rebooted, and another needs a person",
         (_host(1), _host(2), _host(3)),
         tolerate="0",
         unattended=True,
@@ -123,7 +123,7 @@ SCENARIOS = {
         phase=api.FAILURE,
     ),
     "abort": Scenario(
-        "the job is aborted: running upgrades finish, and no others start",
+        "the job is aborted, so running upgrades finish, and no others start",
         (
             _host(1),
             _host(2, ends=("Successful", _ABORTED)),

@@ -14,6 +14,8 @@ from msgspec import Struct
 from beehive.api import noderebootpolicy, noderollout
 from beehive.api.noderebootpolicy import NodeRebootPolicy
 from beehive.api.noderollout import NodeRollout
+from beehive.api.waits import WaitCode, waits_of
+from beehive_cli.console.waits import describe_waits
 from beehive_cli.demo.children import wait_until
 from beehive_cli.demo.cluster import NAMESPACE, Cluster
 from beehive_cli.demo.hosts import Host
@@ -114,8 +116,11 @@ class UnattendedRunner(ScenarioRunner):
         self._server.offered_version = NEW
         self._await_message(f"{NEW} has begun")
         self._await(self._is_held_up_by_backup, "The wait for the backup")
-        waited = self._rollout().status.waiting
-        print_line(f"    The rollout waits: {waited}")
+        status = self._rollout().status
+        waited = status.waiting
+        print_line("    The rollout is waiting.")
+        for line in describe_waits(waits_of(status), time.time()):
+            print_line(f"      {line}")
 
         time.sleep(pause)
         print_line(" 3. The backup ends.")
@@ -159,7 +164,7 @@ class UnattendedRunner(ScenarioRunner):
         return self.cluster.rollout(JOB)
 
     def _is_held_up_by_backup(self) -> bool:
-        return f"ConfigMap {NAMESPACE}/{_BACKUP} does not pass" in self._rollout().status.waiting
+        return any(wait.code == WaitCode.GATE_CLOSED for wait in waits_of(self._rollout().status))
 
     def _is_reboot_over(self) -> bool:
         status = self.cluster.policy(JOB).status

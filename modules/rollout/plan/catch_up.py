@@ -11,6 +11,7 @@ from msgspec.structs import replace
 from beehive.api.noderollout import CATCH_UP_STAGE, Failure
 from beehive.api.rollout_reasons import RolloutReason
 from beehive.api.version import is_newer
+from beehive.api.waits import WaitCode, WaitStatus, wait_of
 from beehive.api.warnings import listed
 from modules.rollout.plan.classify import (
     AFTER_SERVERS,
@@ -33,7 +34,12 @@ from modules.rollout.plan.classify import (
 )
 from modules.rollout.plan.evidence import Evidence, max_failures
 from modules.rollout.plan.model import Step
-from modules.rollout.plan.next_job import build_upgrade_spec, continue_jobs, describe_nodes, find_failure
+from modules.rollout.plan.next_job import (
+    build_upgrade_spec,
+    continue_jobs,
+    find_failure,
+    wait_with_cause,
+)
 from modules.rollout.plan.stage import explain_newer, find_unreturned, wait_for_servers, wait_for_source
 from modules.rollout.plan.verdicts import Finding
 
@@ -51,7 +57,8 @@ def revert(snapshot: Snapshot) -> Step | None:
         return step
     if all(snapshot.state_of(name) == DUE and not snapshot.is_available(name) for name in names):
         return None  # The stages do not wait for offline nodes.
-    return replace(step, is_reverting=True, waiting=f"returning nodes to {snapshot.status.version}: {step.waiting}")
+    returning = wait_of(RolloutReason.NODES_NOT_RETURNED, f"returning nodes to {snapshot.status.version}")
+    return replace(step, is_reverting=True, waits=[returning, *step.waits])
 
 
 def advance(snapshot: Snapshot, evidence: Evidence) -> Step:
@@ -71,13 +78,11 @@ def advance(snapshot: Snapshot, evidence: Evidence) -> Step:
     if pause:
         names = _find_broken(snapshot, names)  # The version may still repair these.
     step = (
-        _continue(snapshot, names)
-        or pause
-        or Step(reason=RolloutReason.UP_TO_DATE, waiting=_explain(snapshot, evidence))
+        _continue(snapshot, names) or pause or Step(reason=RolloutReason.UP_TO_DATE, waits=_explain(snapshot, evidence))
     )
     step = evidence.with_requests(step, 0.0 if has_work else None)
     if step.failure is None and (unreturned := _explain_unreturned(snapshot)):
-        return replace(step, reason=RolloutReason.NODES_NOT_RETURNED, waiting=unreturned)
+        return replace(step, reason=RolloutReason.NODES_NOT_RETURNED, waits=[unreturned])
     return replace(step, reason=RolloutReason.CATCHING_UP) if step.reason == RolloutReason.UPGRADING else step
 
 
@@ -107,53 +112,53 @@ def _continue(snapshot: Snapshot, names: list[str]) -> Step | None:
     return continue_jobs(snapshot, CATCH_UP_STAGE, snapshot.filter(names, QUEUED), spare, spec)
 
 
-def _explain(snapshot: Snapshot, evidence: Evidence) -> str:
+def _explain(snapshot: Snapshot, evidence: Evidence) -> list[WaitStatus]:
     """Name the nodes that do not run the version although the rollout has completed."""
-    retry = f"beehive rollout retry {snapshot.rollout.metadata.name}"
+    broken = _find_broken(snapshot, sorted(snapshot.facts.troubled & snapshot.index.by_state[UPDATED]))
+    unusual = snapshot.filter(evidence.find(Finding.ABSENT), UPDATED)
+    absent = [name for name in unusual if name not in snapshot.observed.online]
     with_cause = (
-        (f"failed, and left alone until `{retry}` or a new release", snapshot.find(FAILED)),
-        ("out of reach", snapshot.find(OUT_OF_REACH)),
-        ("tried again later", snapshot.find(RETRYING)),
-        ("skipped", snapshot.find(DECLINED)),
+        (WaitCode.NODE_FAILED, "failed", snapshot.find(FAILED)),
+        (WaitCode.LEFT_ALONE, "out of reach", snapshot.find(OUT_OF_REACH)),
+        (WaitCode.RETRYING, "to be tried again later", snapshot.find(RETRYING)),
+        (WaitCode.LEFT_ALONE, "skipped", snapshot.find(DECLINED)),
     )
     without_cause = (
-        ("waiting for offline nodes to return", snapshot.find(DUE, OFFLINE)),
-        ("silent since their upgrade began", snapshot.find(SILENT)),
-        (f"changed by hand, and left alone until `{retry}` or a new release", snapshot.find(CHANGED)),
-        (
-            "at the version, but down or unhealthy",
-            _find_broken(snapshot, sorted(snapshot.facts.troubled & snapshot.index.by_state[UPDATED])),
-        ),
-        (
-            "at the version, but unusually absent",
-            [
-                name
-                for name in snapshot.filter(evidence.find(Finding.ABSENT), UPDATED)
-                if name not in snapshot.observed.online
-            ],
-        ),
-        ("at the version, but interrupted again and again", evidence.find(Finding.REPEATING)),
-        ("held", snapshot.find(HELD)),
-        ("newer, and left alone", snapshot.find(NEWER, SUPERSEDED)),
-        (f"without the target {snapshot.template.target}", snapshot.find(NO_TARGET)),
+        (WaitCode.OFFLINE, "offline, and to be upgraded on return", snapshot.find(DUE, OFFLINE)),
+        (WaitCode.OFFLINE, "silent since the upgrade began", snapshot.find(SILENT)),
+        (RolloutReason.NODES_CHANGED, "changed by hand, and left alone", snapshot.find(CHANGED)),
+        (WaitCode.NODE_UNHEALTHY, "at the version, but down or unhealthy", broken),
+        (WaitCode.OFFLINE, "at the version, but unusually absent", absent),
+        (WaitCode.NODE_UNHEALTHY, "at the version, but interrupted again and again", evidence.find(Finding.REPEATING)),
+        (WaitCode.NODE_HELD, "held", snapshot.find(HELD)),
+        (WaitCode.LEFT_ALONE, "newer, and left alone", snapshot.find(NEWER, SUPERSEDED)),
+        (WaitCode.LEFT_ALONE, f"without the target {snapshot.template.target}", snapshot.find(NO_TARGET)),
     )
-    notes = [f"{heading}: {describe_nodes(snapshot, names)}" for heading, names in with_cause if names]
+    waits = [wait_with_cause(snapshot, code, message, names) for code, message, names in with_cause if names]
     if servers := wait_for_servers(snapshot):
-        notes.append(servers.waiting)
-    notes += [f"{heading}: {listed(names)}" for heading, names in without_cause if names]
-    return "; ".join(notes)
+        waits += servers.waits
+    waits += [wait_of(code, message, names) for code, message, names in without_cause if names]
+    return [_with_retry(snapshot, wait) for wait in waits]
 
 
-def _explain_unreturned(snapshot: Snapshot) -> str | None:
+def _with_retry(snapshot: Snapshot, wait: WaitStatus) -> WaitStatus:
+    if wait.code not in (WaitCode.NODE_FAILED, RolloutReason.NODES_CHANGED):
+        return wait
+    retry = f"beehive rollout retry {snapshot.rollout.metadata.name}"
+    return replace(wait, remedy="wait for a new release, or try this one again", command=retry)
+
+
+def _explain_unreturned(snapshot: Snapshot) -> WaitStatus | None:
     """Name the nodes that still run a version which this rollout has installed and then withdrawn."""
     if newer := find_unreturned(snapshot):
         return explain_newer(snapshot, newer)
-    start = f"these have not returned to {snapshot.status.version}"
+    start = f"not returned to {snapshot.status.version}"
     if stuck := _find_withdrawn(snapshot, FAILED, DECLINED, RETRYING, OUT_OF_REACH, AFTER_SERVERS):
-        return f"{start}: {describe_nodes(snapshot, stuck)}"
+        return wait_with_cause(snapshot, RolloutReason.NODES_NOT_RETURNED, start, stuck)
     waiting = _find_withdrawn(snapshot, IN_PROGRESS, QUEUED, DUE, OFFLINE, SILENT)
-    why = "yet" if any(map(snapshot.is_available, waiting)) else "because they are offline"
-    return f"{start} {why}: {listed(waiting)}" if waiting else None
+    if any(map(snapshot.is_available, waiting)):
+        return wait_of(RolloutReason.NODES_NOT_RETURNED, f"{start} yet", waiting)
+    return wait_of(WaitCode.OFFLINE, f"offline, and so {start}", waiting) if waiting else None
 
 
 def _find_withdrawn(snapshot: Snapshot, *states: str) -> list[str]:

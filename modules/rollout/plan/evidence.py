@@ -14,6 +14,7 @@ from beehive.api.noderollout import Failure, StageStatus
 from beehive.api.presence import Presence
 from beehive.api.rollout_reasons import RolloutReason
 from beehive.api.tolerance import tolerance
+from beehive.api.waits import WaitCode, wait_of
 from beehive.api.warnings import listed
 from beehive.messages.health_requests import ANSWER_INTERVAL, RENEWAL_INTERVAL, WATCH_MARGIN
 from beehive.messages.tasks import WatchHealth
@@ -81,10 +82,9 @@ class Evidence:
             step = wait_for_absent(self.snapshot, absent, "no further node starts until these hosts return")
         else:
             is_recovering = all(self.verdicts[name].due < math.inf for name in names)
-            waiting = f"no further node starts until these have recovered: {listed(names)}{self._explain_target(names)}"
-            step = Step(
-                reason=RolloutReason.NODES_RECOVERING if is_recovering else RolloutReason.TARGETS_DOWN, waiting=waiting
-            )
+            reason = RolloutReason.NODES_RECOVERING if is_recovering else RolloutReason.TARGETS_DOWN
+            message = f"not recovered yet, so no further node starts{self._explain_target(names)}"
+            step = Step(reason=reason, waits=[wait_of(WaitCode.NODE_UNHEALTHY, message, names)])
         return replace(step, doubted=names)
 
     def _explain_target(self, names: Iterable[str]) -> str:
@@ -184,10 +184,10 @@ def wait_for_absent(snapshot: Snapshot, names: Iterable[str], heading: str = "wa
     for name in names:
         seen = snapshot.nodes[name]
         if seen.health and seen.health.repeating:
-            by_cause[f"with one {seen.health.repeating} after another"].append(name)
+            by_cause[f"one {seen.health.repeating} after another"].append(name)
             reasons.add(RolloutReason.HEALTH_UNKNOWN)
         elif seen.presence is Presence.PRESENT and seen.health and seen.health.is_broken:
-            by_cause["with a stopped service"].append(name)
+            by_cause["the service is stopped"].append(name)
             reasons.add(RolloutReason.TARGETS_DOWN)
         else:
             is_back = seen.presence is Presence.PRESENT or (seen.presence is Presence.SILENT and seen.can_answer)
@@ -196,8 +196,8 @@ def wait_for_absent(snapshot: Snapshot, names: Iterable[str], heading: str = "wa
     reason = min(
         reasons, key=(RolloutReason.HEALTH_UNKNOWN, RolloutReason.TARGETS_DOWN, RolloutReason.NODES_AWAY).index
     )
-    details = "; ".join(f"{cause}: {listed(nodes)}" for cause, nodes in sorted(by_cause.items()))
-    return Step(reason=reason, waiting=f"{heading}; {details}")
+    details = (wait_of(reason, cause, nodes) for cause, nodes in sorted(by_cause.items()))
+    return Step(reason=reason, waits=[wait_of(reason, heading), *details])
 
 
 def find_patience(snapshot: Snapshot, doubted: Iterable[str]) -> float:

@@ -1,6 +1,6 @@
 """The planner's input and output."""
 
-from collections.abc import Collection, Mapping
+from collections.abc import Collection, Mapping, Sequence
 from collections.abc import Set as AbstractSet
 
 from msgspec import Struct
@@ -8,6 +8,7 @@ from msgspec import Struct
 from beehive.api.node import Node
 from beehive.api.noderollout import Failure, NodeRollout, RolloutStatus, StageStatus
 from beehive.api.nodeupgradejob import NodeUpgradeJob
+from beehive.api.waits import WaitStatus, wait_of
 from beehive.messages.tasks import WatchHealth
 
 
@@ -97,7 +98,7 @@ class Step(Struct, frozen=True, kw_only=True):
     """What one stage, the catch-up or the rollback needs now."""
 
     reason: str
-    waiting: str = ""
+    waits: Sequence[WaitStatus] = ()
     row: StageStatus | None = None
     failure: Failure | None = None
     stage: str = ""
@@ -115,6 +116,11 @@ class Step(Struct, frozen=True, kw_only=True):
     health_requests: tuple[tuple[str, WatchHealth], ...] = ()
     soak_end: float = 0.0
     wake_at: float | None = None
+
+
+def waiting_step(reason: str, message: str, nodes: Sequence[str] = (), *, remedy: str = "", command: str = "") -> Step:
+    """Return a step with one wait, whose code is the step's reason."""
+    return Step(reason=reason, waits=[wait_of(reason, message, nodes, remedy=remedy, command=command)])
 
 
 class JobChange(Struct, frozen=True):

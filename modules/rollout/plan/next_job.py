@@ -14,6 +14,7 @@ from beehive.api.nodeupgradejob import ImageDigests, NodeUpgradeJobSpec
 from beehive.api.rollout_reasons import RolloutReason
 from beehive.api.rollout_records import JobRelease
 from beehive.api.version import is_newer
+from beehive.api.waits import WaitCode, WaitStatus, wait_of, waits_of
 from beehive.api.warnings import listed
 from modules.rollout.plan import retries
 from modules.rollout.plan.classify import Snapshot
@@ -40,7 +41,7 @@ def continue_jobs(
     now = snapshot.observed.now
     step = Step(
         reason=RolloutReason.UPGRADING,
-        waiting=describe_jobs(open_jobs),
+        waits=_waits_of_jobs(open_jobs),
         stage=stage,
         queued=queued,
         tolerated=tolerated,
@@ -56,9 +57,8 @@ def continue_jobs(
     )
     job = build_job(snapshot.rollout, snapshot.status, snapshot.jobs, stage, spec, tolerated, annotations, reached)
     if rejection := snapshot.observed.rejection:
-        return replace(
-            step, reason=RolloutReason.JOB_REJECTED, waiting=f"its next job was rejected: {rejection}", create=job
-        )
+        wait = wait_of(WaitCode.JOB_REJECTED, f"its next job was rejected: {rejection}")
+        return replace(step, reason=RolloutReason.JOB_REJECTED, waits=[wait], create=job)
     return replace(step, create=job)
 
 
@@ -148,17 +148,16 @@ def annotate_job(snapshot: Snapshot, names: Sequence[str], minimum: str = "") ->
     return {api.RELEASE_ANNOTATION: msgspec.json.encode(release).decode()}
 
 
-def describe_jobs(open_jobs: Sequence[OwnedJob]) -> str:
-    """Say what the oldest open job is waiting for."""
-    if not open_jobs:
-        return "its next job has not started"
-    more = f" (and {len(open_jobs) - 1} more)" if len(open_jobs) > 1 else ""
-    return f"job {open_jobs[0].name}{more}: {open_jobs[0].job.status.waiting or 'starting'}"
+def _waits_of_jobs(open_jobs: Sequence[OwnedJob]) -> Sequence[WaitStatus]:
+    """Return what the oldest open job is waiting for."""
+    waits = waits_of(open_jobs[0].job.status) if open_jobs else ()
+    return waits or [wait_of(WaitCode.STARTING, "waiting for its next job to start")]
 
 
 def wait_for_jobs(open_jobs: Sequence[OwnedJob]) -> Step:
     """Return the step that lets these jobs start no further node, and waits for their nodes in progress."""
-    return Step(reason=RolloutReason.FINISHING, waiting=f"nodes in progress finish first; {describe_jobs(open_jobs)}")
+    wait = wait_of(RolloutReason.FINISHING, "nodes in progress finish first", job=open_jobs[0].name)
+    return Step(reason=RolloutReason.FINISHING, waits=[wait, *waits_of(open_jobs[0].job.status)])
 
 
 def find_failure(snapshot: Snapshot, stage: str, failed: Sequence[str], tolerated: int, total: int) -> Failure | None:
@@ -181,3 +180,8 @@ def find_failure(snapshot: Snapshot, stage: str, failed: Sequence[str], tolerate
 def describe_nodes(snapshot: Snapshot, names: Sequence[str]) -> str:
     """Name some of the nodes, and say why the first one failed or was skipped."""
     return f"{listed(names)} ({snapshot.explain(names[0]) or 'no reason was given'})"
+
+
+def wait_with_cause(snapshot: Snapshot, code: str, message: str, names: Sequence[str]) -> WaitStatus:
+    """Return a wait for these nodes that also says why the first one failed or was skipped."""
+    return wait_of(code, f"{message} ({snapshot.explain(names[0]) or 'no reason was given'})", names)

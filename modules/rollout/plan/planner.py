@@ -18,7 +18,7 @@ from modules.rollout.plan import catch_up, evidence, releases, repairs, retries,
 from modules.rollout.plan.allocation import Share, allocate
 from modules.rollout.plan.classify import FAILED, IN_PROGRESS, RETURNED, UPDATED, Indexes, Snapshot
 from modules.rollout.plan.jobs import change_of, is_outdated, owned_jobs
-from modules.rollout.plan.model import Claim, Decision, JobChange, Observed, Step, earliest
+from modules.rollout.plan.model import Claim, Decision, JobChange, Observed, Step, earliest, waiting_step
 from modules.rollout.plan.next_job import wait_for_jobs
 from modules.rollout.plan.prefetch import plan_prefetch
 from modules.rollout.plan.pruning import find_prunable
@@ -123,7 +123,7 @@ def _advance(snapshot: Snapshot, shares: Sequence[Share]) -> tuple[RolloutStatus
 def _advance_stages(snapshot: Snapshot, rows: list[StageStatus], shares: Sequence[Share]) -> Step | None:
     """Update the rows until a stage has to wait or fails, and return its step. Return None once all have passed."""
     if problems := unlimited_stages(snapshot.rollout.spec):
-        return Step(reason=api.INVALID, waiting="; ".join(problems))
+        return waiting_step(api.INVALID, "; ".join(problems))
     passed = evidence.of_passed_stages(snapshot, rows, shares)
     if failure := _check_passed_stages(snapshot, rows, shares, passed):
         return Step(reason=failure.reason, failure=failure)
@@ -255,7 +255,7 @@ def _wait_for_other_jobs(snapshot: Snapshot, step: Step) -> Step:
     if not others or step.reason == RolloutReason.FINISHING:
         return step
     waiting = wait_for_jobs(others)
-    return replace(step, reason=waiting.reason, waiting=waiting.waiting, create=None)
+    return replace(step, reason=waiting.reason, waits=waiting.waits, create=None)
 
 
 # ---- acting ---------------------------------------------------------------------------------------------------------

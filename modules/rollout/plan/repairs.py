@@ -4,11 +4,12 @@ In a revision that no person began, the hosts that an abandoned release has left
 stays broken says nothing about the new release, as its data may be damaged. It leaves its stage instead of failing it.
 """
 
+from msgspec.structs import replace
+
 from beehive.api.rollout_reasons import RolloutReason
-from beehive.api.warnings import listed
 from modules.rollout.plan.classify import FAILED, UPDATED, Snapshot
 from modules.rollout.plan.evidence import max_failures
-from modules.rollout.plan.model import Step
+from modules.rollout.plan.model import Step, waiting_step
 
 _MAX_LISTED = 1000
 """The most repairs that a status has room for. A further host that stays broken counts against the new release."""
@@ -29,8 +30,11 @@ def find_pause(snapshot: Snapshot) -> Step | None:
     reached = len(index.of_predecessors) + len(index.by_state[UPDATED]) + len(index.by_state[FAILED])
     if len(broken) <= max_failures(snapshot, reached, broken):
         return None
-    waiting = (
-        f"no healthy node starts while these are broken or absent after an earlier release: {listed(broken)}; "
-        f"repair them, or to go on without one, run: beehive node hold {broken[0]}"
+    step = waiting_step(
+        RolloutReason.TARGETS_DOWN,
+        "broken or absent after an earlier release, so no healthy node starts",
+        broken,
+        remedy="repair each host, or hold it to go on without it",
+        command=f"beehive node hold {broken[0]}",
     )
-    return Step(reason=RolloutReason.TARGETS_DOWN, waiting=waiting, doubted=broken)
+    return replace(step, doubted=broken)

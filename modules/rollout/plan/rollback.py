@@ -21,13 +21,14 @@ from beehive.api.reasons import ReasonCode
 from beehive.api.rollout_reasons import RolloutReason
 from beehive.api.rollout_records import reason_of
 from beehive.api.version import is_version_for, same
-from beehive.api.warnings import listed
+from beehive.api.waits import WaitCode, WaitStatus, wait_of
 from modules.rollout.plan.classify import UPDATED, Snapshot
 from modules.rollout.plan.jobs import JOB_SIZE, job_name
 from modules.rollout.plan.model import Step
 from modules.rollout.plan.next_job import continue_jobs
 from modules.rollout.plan.observe import JobEntry
 
+_MAX_OBSTACLES = 10
 _OFFLINE = "offline, and will be rolled back when they return"
 
 
@@ -61,13 +62,13 @@ def advance(snapshot: Snapshot, failure: Failure) -> Step:
     # No job is left. A Node that still shows its agent as connected is probably only reconnecting, as after a change of
     # leader, so the rollback does not count as incomplete yet.
     if reconnecting := [name for name in obstacles.get(_OFFLINE, ()) if is_connected(snapshot.nodes[name].node)]:
-        return Step(reason=RolloutReason.UPGRADING, waiting=f"waiting for these to connect: {listed(reconnecting)}")
+        return Step(reason=RolloutReason.UPGRADING, waits=[wait_of(WaitCode.OFFLINE, "reconnecting", reconnecting)])
     if silent := [name for name in snapshot.nodes if name not in versions and _is_silent(snapshot, name)]:
         obstacles["offline, and it is not known which version their upgrade left"] = sorted(silent)
     if obstacles:
-        waiting = "; ".join(f"{listed(names)}: {why}" for why, names in obstacles.items())
-        return Step(reason=RolloutReason.ROLLBACK_INCOMPLETE, waiting=waiting)
-    return Step(reason=RolloutReason.ROLLED_BACK, waiting=_explain_others(snapshot, failure))
+        waits = [wait_of(RolloutReason.NODES_NOT_RETURNED, why, names) for why, names in obstacles.items()]
+        return Step(reason=RolloutReason.ROLLBACK_INCOMPLETE, waits=waits[:_MAX_OBSTACLES])
+    return Step(reason=RolloutReason.ROLLED_BACK, waits=_explain_others(snapshot, failure))
 
 
 def find_returning(snapshot: Snapshot, *, is_undo: bool) -> dict[str, str]:
@@ -156,15 +157,16 @@ def undo_command(rollout: NodeRollout, failure: Failure | None) -> str:
     return f"beehive rollout undo {rollout.metadata.name}{flag}"
 
 
-def _explain_others(snapshot: Snapshot, failure: Failure) -> str:
+def _explain_others(snapshot: Snapshot, failure: Failure) -> list[WaitStatus]:
     """Name the nodes that a finished rollback has left on a version which did not complete."""
     version = snapshot.status.version
     undo = undo_command(snapshot.rollout, failure)
-    notes = (
-        (f"these run {version}, but did not get it from this revision", snapshot.find(UPDATED)),
-        (f"these run an abandoned release, which `{undo}` takes off", list(find_returning(snapshot, is_undo=True))),
+    abandoned = list(find_returning(snapshot, is_undo=True))
+    waits = (
+        wait_of(WaitCode.LEFT_ALONE, f"at {version}, but not from this revision", snapshot.find(UPDATED)),
+        wait_of(WaitCode.LEFT_ALONE, "still on an abandoned release", abandoned, remedy="take it off", command=undo),
     )
-    return "; ".join(f"{heading}: {listed(names)}" for heading, names in notes if names)
+    return [wait for wait in waits if wait.nodes]
 
 
 def _build_spec(snapshot: Snapshot, due: Mapping[str, str], failure: Failure) -> NodeUpgradeJobSpec:

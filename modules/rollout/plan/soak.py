@@ -14,13 +14,14 @@ from beehive.api.inventory import DEGRADED, history_key
 from beehive.api.noderollout import Failure, Stage, StageStatus
 from beehive.api.rollout_reasons import RolloutReason
 from beehive.api.version import same
+from beehive.api.waits import WaitCode, WaitStatus, wait_of
 from beehive.api.warnings import listed
 from beehive.environment import parse_time, rfc3339
 from modules.rollout.plan.allocation import Share
 from modules.rollout.plan.classify import Snapshot
 from modules.rollout.plan.evidence import Evidence, of_stage, wait_for_absent
 from modules.rollout.plan.jobs import list_entries
-from modules.rollout.plan.model import Step
+from modules.rollout.plan.model import Step, waiting_step
 from modules.rollout.plan.verdicts import UNANSWERED, Finding, SoakJudge, Verdict
 
 _MAX_NAMED = 200
@@ -182,9 +183,7 @@ def _checks_work(soak: _Soak) -> Step | None:
     for check in soak.stage.checks or ():
         result = soak.snapshot.observed.checks.get(check.query)
         if result is not None and result.error:
-            return Step(
-                reason=RolloutReason.CHECK_UNAVAILABLE, waiting=f"check {check.name} has no result: {result.error}"
-            )
+            return waiting_step(RolloutReason.CHECK_UNAVAILABLE, f"check {check.name} has no result: {result.error}")
     return None
 
 
@@ -196,24 +195,29 @@ def _hosts_are_as_steady_as_before(soak: _Soak) -> Step | None:
     is_late = snapshot.observed.now >= (parse_time(snapshot.status.doubt_end_time) or math.inf)
     if not (doubted and interrupted and is_late):
         return None
-    waiting = f"these have not proved the release: {listed(doubted)}{_explain_excess(soak)}"
     healths = (snapshot.nodes[name].health for name in interrupted)
     cause = (
         "that is their habit"
         if any(health and proof.is_new_host(health) for health in healths)
         else "the release is not the cause"
     )
-    advice = f"if {cause}, run: beehive rollout promote {snapshot.rollout.metadata.name}"
-    return Step(
-        reason=RolloutReason.HEALTH_UNKNOWN, waiting=f"{waiting}; {advice}", row=replace(soak.row, soak_end_time=None)
+    (excess,) = _explain_excess(soak)
+    step = waiting_step(
+        RolloutReason.HEALTH_UNKNOWN,
+        f"the release is not proved, because {excess.subjects} {excess.message}",
+        doubted,
+        remedy=f"if {cause}, end the soak",
+        command=f"beehive rollout promote {snapshot.rollout.metadata.name}",
     )
+    return replace(step, row=replace(soak.row, soak_end_time=None))
 
 
-def _explain_excess(soak: _Soak) -> str:
+def _explain_excess(soak: _Soak) -> list[WaitStatus]:
+    verdicts = soak.evidence.verdicts
     if repeating := soak.evidence.find(Finding.REPEATING):
-        return f"; {repeating[0]} {soak.evidence.verdicts[repeating[0]].reason}"
-    interrupted = soak.evidence.find(Finding.INTERRUPTED)
-    return f"; {interrupted[0]} has had {soak.evidence.verdicts[interrupted[0]].reason}" if interrupted else ""
+        return [wait_of(WaitCode.OBSERVING, verdicts[repeating[0]].reason, repeating[:1])]
+    interrupted = soak.evidence.find(Finding.INTERRUPTED)[:1]
+    return [wait_of(WaitCode.OBSERVING, f"has had {verdicts[name].reason}", [name]) for name in interrupted]
 
 
 def _hosts_are_there(soak: _Soak) -> Step | None:
@@ -227,27 +231,20 @@ def _hosts_are_there(soak: _Soak) -> Step | None:
     if unknown := [name for name in stuck if verdicts[name].finding is Finding.UNKNOWN]:
         return _wait_for_unknown(soak, unknown, RolloutReason.HEALTH_UNKNOWN)
     step = wait_for_absent(soak.snapshot, stuck)
-    return replace(step, waiting=step.waiting + _explain_excess(soak))
+    return replace(step, waits=[*step.waits, *_explain_excess(soak)])
 
 
 def _time_is_up(soak: _Soak) -> Step | None:
     if soak.snapshot.observed.now >= soak.end or not _needs_proof(soak):
         return None
-    return Step(
-        reason=RolloutReason.SOAKING,
-        waiting=f"soaking until {soak.row.soak_end_time}{_explain_excess(soak)}",
-        wake_at=soak.end,
-    )
+    wait = wait_of(RolloutReason.SOAKING, f"soaking until {soak.row.soak_end_time}, to see that its hosts stay healthy")
+    return Step(reason=RolloutReason.SOAKING, waits=[wait, *_explain_excess(soak)], wake_at=soak.end)
 
 
 def _checks_have_run(soak: _Soak) -> Step | None:
     results = ((check.name, soak.snapshot.observed.checks.get(check.query)) for check in soak.stage.checks or ())
     unanswered = [name for name, result in results if result is None or result.asked_at < soak.earliest_end]
-    return (
-        Step(reason=RolloutReason.CHECKING, waiting=f"waiting for the checks {listed(unanswered)}")
-        if unanswered
-        else None
-    )
+    return waiting_step(RolloutReason.CHECKING, f"waiting for the checks {listed(unanswered)}") if unanswered else None
 
 
 def _hosts_have_answered(soak: _Soak) -> Step | None:
@@ -258,9 +255,10 @@ def _hosts_have_answered(soak: _Soak) -> Step | None:
         return None
     answers_due = parse_time(soak.row.asked_time) + _ANSWER_DELAY
     if soak.snapshot.observed.now < answers_due:
-        return replace(
-            _wait_for_unknown(soak, evidence.find(Finding.ASKED), RolloutReason.CHECKING), wake_at=answers_due
+        step = waiting_step(
+            RolloutReason.CHECKING, "waiting for a last report on its health", evidence.find(Finding.ASKED)
         )
+        return replace(step, wake_at=answers_due)
     if evidence.find(Finding.PROVED) and evidence.spare(unproved) >= 0:
         return None
     if unanswered := evidence.find(Finding.ASKED):
@@ -270,16 +268,19 @@ def _hosts_have_answered(soak: _Soak) -> Step | None:
 
 def _wait_for_unknown(soak: _Soak, names: Sequence[str], reason: str) -> Step:
     why = soak.evidence.verdicts[names[0]].reason or UNANSWERED
-    return Step(reason=reason, waiting=f"the target's health is unknown on {listed(names)} ({names[0]}: {why})")
+    return waiting_step(reason, f"{why}, so the target's health is unknown", names)
 
 
 def _is_approved(soak: _Soak) -> Step | None:
     if not _needs_approval(soak.snapshot, soak.stage):
         return None
-    waiting = f"to continue, run: beehive rollout approve {soak.snapshot.rollout.metadata.name} {soak.stage.name}"
-    return Step(
-        reason=RolloutReason.AWAITING_APPROVAL, waiting=waiting, row=replace(soak.row, phase=api.AWAITING_APPROVAL)
+    step = waiting_step(
+        RolloutReason.AWAITING_APPROVAL,
+        f"stage {soak.stage.name} is done, and the rollout goes on only with an approval",
+        remedy="if its hosts work as they should, approve it",
+        command=f"beehive rollout approve {soak.snapshot.rollout.metadata.name} {soak.stage.name}",
     )
+    return replace(step, row=replace(soak.row, phase=api.AWAITING_APPROVAL))
 
 
 def _is_approved_if_requested(soak: _Soak) -> Step | None:
@@ -294,7 +295,7 @@ def _is_approved_if_requested(soak: _Soak) -> Step | None:
 def _version_stays(soak: _Soak) -> Step | None:
     changing = _find_change(soak.snapshot, soak.evidence.verdicts)
     wake_at = soak.snapshot.observed.now + _CHANGE_DELAY
-    return Step(reason=RolloutReason.SOAKING, waiting=changing, wake_at=wake_at) if changing else None
+    return Step(reason=RolloutReason.SOAKING, waits=[changing], wake_at=wake_at) if changing else None
 
 
 _WAITS: tuple[Callable[[_Soak], Step | None], ...] = (
@@ -325,7 +326,7 @@ def _find_upgrade_time(snapshot: Snapshot, name: str) -> str:
     return min(record.ended, rfc3339(snapshot.observed.now)) if record else ""
 
 
-def _find_change(snapshot: Snapshot, names: Container[str]) -> str | None:
+def _find_change(snapshot: Snapshot, names: Container[str]) -> WaitStatus | None:
     """Name a job that is taking the version off one of these nodes, which its Node may not show yet.
 
     That is a job outside this rollout which gives the same target another version. It counts if it has the node in
@@ -347,7 +348,8 @@ def _find_change(snapshot: Snapshot, names: Container[str]) -> str | None:
             is_recent = phase == job_api.SUCCESSFUL and entry.since > max(recent, _find_upgrade_time(snapshot, name))
             is_active = is_recent or phase == job_api.IN_PROGRESS or (phase == job_api.PENDING and is_imminent)
             if is_active and history_key(node, job.spec.target) == history_key(node, snapshot.template.target):
-                return f"job {job.metadata.name} is taking {snapshot.status.version} off {name}"
+                message = f"job {job.metadata.name} is taking {snapshot.status.version} off it"
+                return wait_of(WaitCode.OTHER_JOB, message, [name], job=job.metadata.name)
     return None
 
 

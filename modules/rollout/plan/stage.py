@@ -11,6 +11,7 @@ from beehive.api.node import is_ready, ready_changed_at
 from beehive.api.noderollout import Failure, Stage, StageStatus
 from beehive.api.rollout_reasons import RolloutReason
 from beehive.api.version import canonical
+from beehive.api.waits import WaitCode, WaitStatus, wait_of
 from beehive.api.warnings import listed
 from beehive.environment import rfc3339
 from modules.rollout.plan import repairs, soak
@@ -39,13 +40,14 @@ from modules.rollout.plan.classify import (
 )
 from modules.rollout.plan.evidence import Evidence, max_failures, of_stage, wait_for_absent
 from modules.rollout.plan.jobs import JOB_SIZE
-from modules.rollout.plan.model import Step, earliest
+from modules.rollout.plan.model import Step, earliest, waiting_step
 from modules.rollout.plan.next_job import (
     build_upgrade_spec,
     continue_jobs,
     describe_nodes,
     find_failure,
     wait_for_jobs,
+    wait_with_cause,
 )
 from modules.rollout.plan.verdicts import Finding
 
@@ -94,7 +96,7 @@ def advance(snapshot: Snapshot, row: StageStatus, share: Share, pause: Step | No
     if step.reason in (RolloutReason.STAGE_PASSED, RolloutReason.NO_NODE_UPGRADED):
         pause = pause or (wait_for_jobs(open_jobs) if open_jobs else _wait_for_repairs(snapshot))
     if pause:
-        return replace(step, reason=pause.reason, waiting=pause.waiting, doubted=pause.doubted, row=row)
+        return replace(step, reason=pause.reason, waits=pause.waits, doubted=pause.doubted, row=row)
     if step.reason == RolloutReason.STAGE_PASSED:
         row = replace(row, phase=api.PASSED, completion_time=rfc3339(snapshot.observed.now))
         row = replace(row, soaks=None, soak_end_time=None, asked_time=None, observed_time=None)
@@ -154,9 +156,8 @@ def _wait_for_repairs(snapshot: Snapshot) -> Step | None:
 def _wait_for_members(snapshot: Snapshot, share: Share) -> Step | None:
     """Return why the soak cannot begin although no node can be started now."""
     if retrying := share.find(RETRYING):
-        return Step(
-            reason=RolloutReason.RETRYING, waiting=f"these are tried again soon: {describe_nodes(snapshot, retrying)}"
-        )
+        wait = wait_with_cause(snapshot, WaitCode.RETRYING, "to be tried again soon", retrying)
+        return Step(reason=RolloutReason.RETRYING, waits=[wait])
     return wait_for_servers(snapshot)
 
 
@@ -166,8 +167,8 @@ def wait_for_source(snapshot: Snapshot) -> Step | None:
     if releases is None or not releases.withdrawn:
         return None
     undo = f"beehive rollout undo {snapshot.rollout.metadata.name}"
-    waiting = f"its source has withdrawn {releases.goal}, so no further node starts; to take it off, run: {undo}"
-    return Step(reason=RolloutReason.RELEASE_WITHDRAWN, waiting=waiting)
+    message = f"its source has withdrawn {releases.goal}, so no further node starts"
+    return waiting_step(RolloutReason.RELEASE_WITHDRAWN, message, remedy="take that release off", command=undo)
 
 
 def wait_for_servers(snapshot: Snapshot) -> Step | None:
@@ -176,11 +177,10 @@ def wait_for_servers(snapshot: Snapshot) -> Step | None:
     if not names:
         return None
     if awaited := snapshot.control_plane.awaited:
-        waiting = f"these wait until rollout {awaited} has completed {snapshot.status.version} on the servers"
-        return Step(reason=RolloutReason.WAITING_FOR_SERVERS, waiting=f"{waiting}: {listed(names)}")
-    return Step(
-        reason=RolloutReason.VERSION_SKEW, waiting=f"these wait for the servers: {describe_nodes(snapshot, names)}"
-    )
+        message = f"waiting until rollout {awaited} has completed {snapshot.status.version} on the servers"
+        return waiting_step(RolloutReason.WAITING_FOR_SERVERS, message, names)
+    wait = wait_with_cause(snapshot, RolloutReason.VERSION_SKEW, "waiting for the servers", names)
+    return Step(reason=RolloutReason.VERSION_SKEW, waits=[wait])
 
 
 def _begin_unless_soaking(snapshot: Snapshot, row: StageStatus, share: Share, watched: list[str]) -> StageStatus:
@@ -256,7 +256,7 @@ def _end_without_soak(snapshot: Snapshot, row: StageStatus, share: Share, watche
         failure = Failure(stage=row.name, reason=RolloutReason.TOO_MANY_FAILURES, message=message)
     if failure:
         return Step(reason=failure.reason, failure=failure)
-    return Step(reason=RolloutReason.NO_NODE_UPGRADED, waiting=_explain_no_upgrade(snapshot, share))
+    return Step(reason=RolloutReason.NO_NODE_UPGRADED, waits=_explain_no_upgrade(snapshot, share))
 
 
 def _end_empty_stage(snapshot: Snapshot) -> Step | None:
@@ -274,7 +274,7 @@ def _end_empty_stage(snapshot: Snapshot) -> Step | None:
     if not newer and not has_begun:
         newer = snapshot.find(NEWER)
     if newer:
-        return Step(reason=RolloutReason.NO_NODE_UPGRADED, waiting=explain_newer(snapshot, newer))
+        return Step(reason=RolloutReason.NO_NODE_UPGRADED, waits=[explain_newer(snapshot, newer)])
     return Step(reason=RolloutReason.STAGE_PASSED) if snapshot.find(UPDATED) else None
 
 
@@ -285,59 +285,60 @@ def find_unreturned(snapshot: Snapshot) -> list[str]:
     return [name for name in snapshot.find(NEWER) if snapshot.runs_own_release(name)]
 
 
-def explain_newer(snapshot: Snapshot, names: list[str]) -> str:
+def explain_newer(snapshot: Snapshot, names: list[str]) -> WaitStatus:
     """Say why these nodes are not downgraded, and what to set."""
-    if snapshot.only_moves_forward:
-        message = f"these run a version after {snapshot.status.version}, and are left alone: {listed(names)}"
-        abandoned = {revision.version for revision in snapshot.status.abandoned or ()}
-        if any(canonical(snapshot.nodes[name].version) in abandoned for name in names):
-            rollout = snapshot.rollout.metadata.name
-            message += (
-                f"; to take it off, run: beehive rollout undo {rollout}, and then: beehive rollout retry {rollout}"
-            )
-        return message
-    return (
-        f"allowDowngrade is false, and these run a newer version: {listed(names)}; "
-        f"to downgrade them to {snapshot.status.version}, set spec.template.allowDowngrade: true"
-    )
+    version = snapshot.status.version
+    if not snapshot.only_moves_forward:
+        remedy = f"to downgrade to {version}, set spec.template.allowDowngrade: true"
+        return wait_of(WaitCode.LEFT_ALONE, "at a newer version, and allowDowngrade is false", names, remedy=remedy)
+    wait = wait_of(WaitCode.LEFT_ALONE, f"at a version after {version}, and left alone", names)
+    abandoned = {revision.version for revision in snapshot.status.abandoned or ()}
+    if any(canonical(snapshot.nodes[name].version) in abandoned for name in names):
+        undo = f"beehive rollout undo {snapshot.rollout.metadata.name}"
+        return replace(wait, remedy="take that version off, and retry the rollout afterwards", command=undo)
+    return wait
 
 
-def _explain_lost_nodes(snapshot: Snapshot, share: Share) -> str | None:
+def _explain_lost_nodes(snapshot: Snapshot, share: Share) -> WaitStatus | None:
     """Say what has become of the nodes that the stage had upgraded, if they still use up its size."""
     erased = ((name, snapshot.nodes[name].erased) for name in snapshot.find(DUE))
     if reinstalled := [name for name, record in erased if record and record.stage == share.stage.name]:
-        return f"these were reinstalled, and are upgraded again once they are Ready: {listed(reinstalled)}"
+        return wait_of(WaitCode.RETRYING, "reinstalled, and to be upgraded again once Ready", reinstalled)
     if share.reached > count_vacated(snapshot, share) and share.stage.size is not None:
         retry = f"beehive rollout retry {snapshot.rollout.metadata.name}"
-        return f"the Nodes that it upgraded are gone; to upgrade others in their place, run: {retry}"
+        message = "the Nodes that it upgraded are gone"
+        return wait_of(RolloutReason.NO_NODE_UPGRADED, message, remedy="upgrade others in their place", command=retry)
     return None
 
 
-def _explain_no_upgrade(snapshot: Snapshot, share: Share) -> str:
+def _explain_no_upgrade(snapshot: Snapshot, share: Share) -> list[WaitStatus]:
     """Say why the stage has upgraded no node. The first cause that applies is named."""
     stage = share.stage
-    start = "no node was upgraded"
+    start = wait_of(RolloutReason.NO_NODE_UPGRADED, "no node was upgraded")
     if offline := share.find(OFFLINE):
-        return f"{start}; waiting for an offline node to return: {listed(offline)}"
-    if declined := share.find(DECLINED):
-        return f"{start}; skipped: {describe_nodes(snapshot, declined)}"
-    for state, why in ((RETRYING, "are tried again later"), (OUT_OF_REACH, "are out of reach")):
-        if names := _find_in_scope(snapshot, stage, state):
-            return f"{start}; these {why}: {describe_nodes(snapshot, names)}"
+        return [start, wait_of(WaitCode.OFFLINE, "offline", offline)]
+    for code, why, names in (
+        (WaitCode.LEFT_ALONE, "skipped", share.find(DECLINED)),
+        (WaitCode.RETRYING, "to be tried again later", _find_in_scope(snapshot, stage, RETRYING)),
+        (WaitCode.LEFT_ALONE, "out of reach", _find_in_scope(snapshot, stage, OUT_OF_REACH)),
+    ):
+        if names:
+            return [start, wait_with_cause(snapshot, code, why, names)]
     if lost := _explain_lost_nodes(snapshot, share):
-        return lost
+        return [lost]
     if newer := _find_in_scope(snapshot, stage, NEWER):
-        return f"{start}; {explain_newer(snapshot, newer)}"
-    for state, why in (
-        (NO_TARGET, f"report no target {snapshot.template.target}"),
-        (HELD, "are held"),
-        (SUPERSEDED, "were taken to a newer version"),
-        (CHANGED, "were changed by hand, and are left alone until a retry"),
+        return [start, explain_newer(snapshot, newer)]
+    for state, code, why in (
+        (NO_TARGET, WaitCode.LEFT_ALONE, f"without the target {snapshot.template.target}"),
+        (HELD, WaitCode.NODE_HELD, "held"),
+        (SUPERSEDED, WaitCode.LEFT_ALONE, "taken to a newer version"),
+        (CHANGED, WaitCode.LEFT_ALONE, "changed by hand, and left alone until a retry"),
     ):
         if names := _find_in_scope(snapshot, stage, state):
-            return f"{start}; these {why}: {listed(names)}"
+            return [start, wait_of(code, why, names)]
     if scope := [name for name, node in snapshot.selected.items() if is_in_scope(node, stage)]:
-        return f"{start}; these are not Ready or belong to other stages: {listed(sorted(scope))}"
+        return [start, wait_of(WaitCode.LEFT_ALONE, "not Ready, or part of another stage", sorted(scope))]
     if not snapshot.selected and snapshot.claim.lost:
-        return explain_conflict(snapshot.claim)
-    return f"no node matches {'its selector' if snapshot.selected else 'spec.selector'}; label one, or edit the rollout"
+        return [wait_of(WaitCode.CONFLICT, explain_conflict(snapshot.claim))]
+    selector = "the stage's selector" if snapshot.selected else "spec.selector"
+    return [replace(start, message=f"no node matches {selector}", remedy="label one, or edit the rollout")]

@@ -8,6 +8,7 @@ from beehive.api import noderollout as api
 from beehive.api.meta import Condition, set_condition
 from beehive.api.noderollout import Failure, NodeRollout, RolloutStatus
 from beehive.api.rollout_reasons import RolloutReason
+from beehive.api.waits import WaitCode, WaitStatus, line_of, wait_of
 from beehive.environment import rfc3339
 from beehive.text import one_line
 from modules.rollout.plan import classify
@@ -34,12 +35,13 @@ def summarise(snapshot: Snapshot, status: RolloutStatus, step: Step) -> RolloutS
     claim = snapshot.claim
     stage = next((row.name for row in status.stages or () if row.phase != api.PASSED), "")
     status = _replace(status, stage=stage)
-    phase, reason, waiting = _find_phase(snapshot.rollout, status, step)
+    phase, reason, waits = _find_phase(snapshot.rollout, status, step)
     status = _replace(
         status,
         phase=phase,
         reason=reason,
-        waiting=one_line(waiting),
+        waiting=line_of(waits),
+        waits=tuple(waits) or None,
         total=len(snapshot.selected),
         updated=counts[classify.UPDATED],
         in_progress=counts[classify.IN_PROGRESS],
@@ -64,52 +66,56 @@ def _count_behind(snapshot: Snapshot) -> int:
 
 def summarise_invalid(rollout: NodeRollout, problems: Sequence[str], claim: Claim, now: float) -> RolloutStatus:
     """Return the status of an invalid rollout. It keeps its progress, so that it continues once it is corrected."""
-    status = _replace(rollout.status, phase=api.INVALID, reason=api.INVALID, waiting=one_line("; ".join(problems)))
+    waits = (wait_of(WaitCode.INVALID, "; ".join(problems)),)
+    status = _replace(rollout.status, phase=api.INVALID, reason=api.INVALID, waiting=line_of(waits), waits=waits)
     return _set_conditions(rollout, status, claim, now, is_ready=False)
 
 
-def _find_phase(rollout: NodeRollout, status: RolloutStatus, step: Step) -> tuple[str, str, str]:
-    """Return the phase, its reason and the waiting message.
+def _find_phase(rollout: NodeRollout, status: RolloutStatus, step: Step) -> tuple[str, str, Sequence[WaitStatus]]:
+    """Return the phase, its reason and the waits.
 
     The first state that applies decides. A rollout whose nodes are all up to date is Completed even while it is
     suspended.
     """
-    resume = f"run: beehive rollout resume {rollout.metadata.name}"
+    resume = f"beehive rollout resume {rollout.metadata.name}"
     if status.is_auto_suspended:
         stopped = f"; it had stopped: {status.failure.message}" if status.failure else ""
         held = f"held because it is a restored copy of an earlier rollout, so no node is started{stopped}"
-        return api.SUSPENDED, RolloutReason.RESTORED, f"{held}; to release it, {resume}"
+        wait = wait_of(WaitCode.RESTORED, held, remedy="if it is still wanted, release it", command=resume)
+        return api.SUSPENDED, RolloutReason.RESTORED, [wait]
     if failure := status.failure:
         return _find_stopped_phase(rollout, failure, step)
     if step.reason == api.INVALID:
-        return api.INVALID, step.reason, step.waiting
+        return api.INVALID, step.reason, step.waits
     if step.reason == RolloutReason.UP_TO_DATE:
-        return api.COMPLETED, step.reason, step.waiting
+        return api.COMPLETED, step.reason, step.waits
     if rollout.spec.suspend:
-        return api.SUSPENDED, api.SUSPENDED, f"suspended; to continue, {resume}"
+        wait = wait_of(WaitCode.SUSPENDED, "suspended", remedy="resume it to continue", command=resume)
+        return api.SUSPENDED, api.SUSPENDED, [wait]
     if step.is_reverting or step.reason == RolloutReason.NODES_NOT_RETURNED:
-        return api.PROGRESSING, step.reason, step.waiting
-    waiting = f"{status.stage or api.CATCH_UP_STAGE}: {step.waiting}"
+        return api.PROGRESSING, step.reason, step.waits
     if not status.stage:
-        return api.CATCHING_UP, step.reason, waiting
+        return api.CATCHING_UP, step.reason, step.waits
     phase = api.AWAITING_APPROVAL if step.reason == RolloutReason.AWAITING_APPROVAL else api.PROGRESSING
-    return phase, step.reason, waiting
+    return phase, step.reason, step.waits
 
 
-def _find_stopped_phase(rollout: NodeRollout, failure: Failure, step: Step) -> tuple[str, str, str]:
+def _find_stopped_phase(rollout: NodeRollout, failure: Failure, step: Step) -> tuple[str, str, Sequence[WaitStatus]]:
     """Return the phase of a revision that has stopped. `RolledBack` means that no node is left to return."""
-    cause = failure.message if failure.reason == RolloutReason.UNDONE else f"{failure.stage} failed: {failure.message}"
+    is_undone = failure.reason == RolloutReason.UNDONE
+    cause = wait_of(
+        failure.reason, failure.message if is_undone else f"stage {failure.stage} failed: {failure.message}"
+    )
     if step.reason == RolloutReason.ROLLBACK_INCOMPLETE:
-        return api.FAILED, step.reason, f"the rollback is incomplete; {step.waiting}; {cause}"
+        return api.FAILED, step.reason, [wait_of(step.reason, "the rollback is incomplete"), *step.waits, cause]
     if not failure.returns_nodes:
         phase = api.FAILED
     elif step.reason == RolloutReason.ROLLED_BACK:
         phase = api.ROLLED_BACK
     else:
         phase = api.ROLLING_BACK
-    suspended = "suspended" if rollout.spec.suspend and phase == api.ROLLING_BACK else ""
-    waiting = "; ".join(filter(None, (cause, suspended, step.waiting)))
-    return phase, failure.reason, waiting
+    suspended = [wait_of(WaitCode.SUSPENDED, "suspended")] if rollout.spec.suspend and phase == api.ROLLING_BACK else []
+    return phase, failure.reason, [cause, *suspended, *step.waits]
 
 
 def _set_conditions(

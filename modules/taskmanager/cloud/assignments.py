@@ -81,7 +81,7 @@ class Assignments:
             owner = self._cache.owners.get(node)
             match obstacle:
                 case Wait() if owner and not self._is_prepared(node):
-                    progress.delays[node] = obstacle.reason
+                    progress.delays[node] = obstacle
                 case Rejected():
                     progress.rejections[node] = obstacle.reason
                 case End() if owner:

@@ -20,6 +20,7 @@ from beehive.api.nodeupgradejob import (
     NodeEntry,
     NodeUpgradeJob,
 )
+from beehive.api.waits import WaitCode, wait_of
 from beehive.environment import rfc3339
 from beehive.messages.kubernetes import (
     Conflict,
@@ -46,7 +47,7 @@ from modules.taskmanager.cloud.requests import JobWritten, StatusWritten
 from modules.taskmanager.cloud.rules.auto_suspension import needs_auto_suspension, suspension_patch
 from modules.taskmanager.cloud.rules.entries import entries_of
 from modules.taskmanager.cloud.rules.model import Plan
-from modules.taskmanager.cloud.rules.summary import PROGRESSING
+from modules.taskmanager.cloud.rules.summary import PROGRESSING, with_waits
 from modules.taskmanager.cloud.term import Term
 from modules.taskmanager.cloud.write_state import is_alike
 
@@ -148,8 +149,8 @@ class JobWriter:
         )
         conditions = set_condition(state.job.status.conditions or (), quarantine)
         if conditions != state.job.status.conditions:
-            waiting = quarantine.message if state.open else ""
-            status = msgspec.structs.replace(state.job.status, conditions=conditions, waiting=waiting)
+            waits = [wait_of(WaitCode.UNKNOWN, quarantine.message)] if state.open else []
+            status = with_waits(msgspec.structs.replace(state.job.status, conditions=conditions), waits)
             self._write_status(state, status, reports={})
 
     def patch(self, state: JobState, operations: tuple[PatchOperation, ...]) -> None:

@@ -53,7 +53,7 @@ def _progress(attempt: Attempt) -> str:
     if attempt.cancelled:
         return "is being stopped"
     if not attempt.begun and attempt.awaits_build:
-        return "is waiting to learn which build of the image the job installs"
+        return "asking the cloud to confirm the image that it has downloaded"
     if not attempt.begun:
         return "its lease expired before the upgrade began, and it has requested a new one"
     if attempt.progress:

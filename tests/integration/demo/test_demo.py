@@ -76,7 +76,7 @@ def test_release_gate_reboot_and_messages_need_no_operator(tmp_path):
     assert done.returncode == 0, done.stderr
     summary = json.loads(done.stdout)
     assert [node["running"] for node in summary["nodes"].values()] == ["v1.23.0"] * 3
-    assert "waitFor backup: ConfigMap kubeedge/backup does not pass" in summary["waited"]
+    assert 'the gate "backup" is closed: ConfigMap kubeedge/backup does not meet its condition' in summary["waited"]
     assert summary["rebooted"] == ["edge-3"]
     assert summary["messages"] == [
         f"Rollout demo to {version} has {event}"
@@ -132,7 +132,7 @@ def test_scenario_ends_as_described(tmp_path: Path, scene: str) -> None:
 def test_a_bad_rollout_stops_itself(tmp_path: Path) -> None:
     done = demo("--scenario", "budget", directory=tmp_path)
     assert done.returncode == 0, done.stderr
-    assert "Job demo is Failure (BudgetExceeded)." in done.stdout
+    assert "Job demo has stopped, because more hosts failed than it tolerates." in done.stdout
     assert "2 rolled back, 3 skipped" in done.stdout
     assert "The result is as expected, and every host runs a complete version. Try next:" in done.stdout
     assert "beehive demo --scenario config" in done.stdout
@@ -143,7 +143,7 @@ def test_a_bad_rollout_stops_itself(tmp_path: Path) -> None:
 def test_abort_leaves_unstarted_hosts_unchanged(tmp_path: Path) -> None:
     done = demo("--scenario", "abort", directory=tmp_path)
     assert done.returncode == 0, done.stderr
-    assert "Job demo is Failure (Aborted)." in done.stdout
+    assert "Job demo was aborted on request." in done.stdout
     table = {line.split()[0]: line.split()[1] for line in done.stdout.splitlines() if line.startswith(" edge-")}
     assert (table["edge-1"], table["edge-4"], table["edge-5"]) == ("Successful", "Skipped", "Skipped")
     assert left_behind(tmp_path) == []

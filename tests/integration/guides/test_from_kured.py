@@ -43,7 +43,10 @@ def test_plan_tries_the_policys_gate_as_the_cloud_would(own_apiserver, tmp_path)
     assert "Beehive may not list pods; add it to the chart value waitForResources" in plan()
 
     patch("configmaps/beehive-config", data={"cloud.yaml": "informer: {waitForResources: [pods]}"})
-    assert "edge-1 would wait now for waitFor batch: Pod default/report does not pass" in plan()
+    assert (
+        'edge-1 would wait now, because the gate "batch" is closed: Pod default/report does not meet its condition'
+        in plan()
+    )
     patch("pods/report/status", status={"phase": "Succeeded"})
     file.write_text(POLICY.replace("expr: '", """expr: 'object.kind == "Pod" && """))
     assert "waitFor batch passes now" in plan()

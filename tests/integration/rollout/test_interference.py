@@ -143,7 +143,7 @@ def test_canary_that_is_rolled_back_in_its_soak_does_not_pass(site):
     status = site.wait(phase="Failed", reason="NodesChangedByHand", in_progress=0)
     site.fleet.wait_for_end("by-hand")
     assert (site.running(), status.updated, status.stages[0].rolled_back) == ([OLD] * 3, 0, 1)
-    assert "0 (1 rolled back)" in site.beehive("job", "list")
+    assert f"back to {OLD} Completed 1/1 0 1 " in " ".join(site.beehive("job", "list").split())
 
 
 def test_promotion_right_after_a_change_of_the_template_skips_the_soak_and_the_approval(site):

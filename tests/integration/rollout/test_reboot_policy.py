@@ -62,7 +62,7 @@ def test_policy_creates_a_job_and_its_stop_is_announced(own_apiserver, registry,
             assert beehive("reboot-policy", "suspend", "monthly", *kubeconfig).returncode == 0
             wait_until(lambda: status()["phase"] == "Suspended", "the suspension", TIMEOUT)
             wait_until(lambda: not server.get(REBOOTS.path)["items"], "the end of its job", TIMEOUT)
-            assert "monthly: suspended; to continue" in beehive("reboot-policy", "list", *kubeconfig).stdout
+            assert "Policy monthly:\n  Suspended. Resume it" in beehive("reboot-policy", "list", *kubeconfig).stdout
             assert "There is no reboot policy other" in beehive("reboot-policy", "resume", "other", *kubeconfig).stderr
 
             zone = {"windows": [{"start": "22:00", "end": "04:00", "timeZone": "Mars/Olympus"}]}

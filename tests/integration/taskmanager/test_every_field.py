@@ -584,12 +584,12 @@ def test_node_waits_for_an_alert_and_for_a_custom_resource(fleet):
     fleet.prometheus.start()
     wait_until(lambda: fleet.prometheus.query("backup_running > 0"), "The first scrape", 60)
     fleet.create("careful", pauseSeconds=1, waitFor=[{"name": "backup", "query": "backup_running > 0"}, store])
-    wait_until_held_by("waitFor backup: the query returns backup_running{")
+    wait_until_held_by('the gate "backup" is closed: the query returns backup_running{')
     fleet.backup_running = 0
     wait_until_held_by("add it to the chart value waitForResources")
     options = ("--set", "waitForResources={stores.example.org}", "--show-only", "templates/wait-for.yaml")
     server.kubectl("apply", "-f", "-", stdin=render(build(HELM), *options))
-    wait_until_held_by("waitFor store: Store default/main does not pass")
+    wait_until_held_by('the gate "store" is closed: Store default/main does not meet its condition')
     assert "secret" not in json.dumps(fleet.status())
     assert not server.get("/api/v1/nodes/edge-1")["spec"].get("unschedulable")
     manifest = {"apiVersion": f"{GROUP}/v1alpha2", "kind": "NodeUpgradeJob", "metadata": {"name": "planned"}}

@@ -76,8 +76,8 @@ def test_optional_kinds_are_adopted_and_operated_like_upgrades(fleet):
     assert "write ippj/same or cuj/same" in job("suspend", "same", code=1)
     job("suspend", "ippj/same")
     wait_until(lambda: "suspended" in status("ippj/same")["waiting"], "The suspension", 30)
-    listed = [line.split()[:2] for line in job("list").splitlines()[1:]]
-    assert sorted(listed) == [["cuj/same", "a.b"], ["ippj/same", "nginx:1.27"]]
+    listed = [line.split()[:3] for line in job("list").splitlines()[1:]]
+    assert sorted(listed) == [["cuj/same", "set", "a.b"], ["ippj/same", "pull", "nginx:1.27"]]
     assert json.loads(job("list", "-o", "json"))["items"] == []
     assert "beehive job resume ippj/same" in job("describe", "ippj/same")
     assert "only upgrades and configuration updates can" in job("rollback", "ippj/same", code=1)

@@ -24,7 +24,7 @@ from beehive.messages.workloads import ListObjects, Objects
 from beehive_cli.console.doctor import unattended as doctor
 from beehive_cli.console.doctor.findings import Check
 from beehive_cli.ui.cluster import Snapshot
-from beehive_cli.ui.views.fleet import GeneratedFleet as FleetView
+from beehive_cli.ui.views.fleet import Fleet as FleetView
 from modules.notifier.config import Config
 from modules.notifier.metrics import ATTENTION, FAILING
 from modules.notifier.module import Notifier

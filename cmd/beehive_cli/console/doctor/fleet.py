@@ -53,7 +53,11 @@ async def agents(cluster: Cluster, check: Check) -> list[Finding]:
         else cluster.helm("agent.enabled=true")
     )
     if never := [node.metadata.name for node in nodes if not connection_of(node)]:
-        findings.append(check.warning(f"no agent has ever connected for {some(never)}", install))
+        has_chart = has_installer or await cluster.workload("deployments", "beehive")
+        remedy = (
+            install if has_chart else "install and start the agent on that host, and run there: beehive edge doctor"
+        )
+        findings.append(check.warning(f"no agent has ever connected for {some(never)}", remedy))
     if away := [node.metadata.name for node in nodes if connection_of(node) and not is_connected(node)]:
         findings.append(
             check.warning(f"the agent is not connected on {some(away)}", f"beehive node describe {away[0]}")

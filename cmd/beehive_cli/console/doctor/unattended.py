@@ -136,9 +136,13 @@ async def notifier(cluster: Cluster, check: Check) -> list[Finding]:
     if not file:
         return []
     path = PurePosixPath(file)
-    secret = _find_secret(await cluster.workload("deployments", "beehive"), str(path.parent))
-    if secret is None:
+    deployment = await cluster.workload("deployments", "beehive")
+    volume = _find_volume(deployment, str(path.parent))
+    if deployment and volume is None:
         return [check.warning(f"no Secret is mounted at {path.parent} for notifier.urlsFile", cluster.helm())]
+    secret = at(volume, "secret", "secretName")
+    if secret is None:
+        return await _check_deliveries(cluster, check, file)
     edit = cluster.kubectl(f"edit secret {secret}")
     content = at(await cluster.get(cluster.path("secrets", secret)), "data", path.name)
     urls = urls_in(base64.b64decode(content or ""))
@@ -162,10 +166,19 @@ async def notifier(cluster: Cluster, check: Check) -> list[Finding]:
     return check.or_ok(findings, f"Apprise knows all URLs in the Secret {secret}, and none has failed")
 
 
-def _find_secret(deployment: Object | None, directory: str) -> str | None:
-    """Return the name of the Secret that the Deployment mounts at this directory."""
+async def _check_deliveries(cluster: Cluster, check: Check, file: str) -> list[Finding]:
+    """Judge by the notifier's own record, if the cloud runs outside the cluster or its URLs come from no Secret."""
+    records = record.decode(at(await cluster.get(cluster.path("configmaps", record.CONFIG_MAP)), "data") or {})
+    if not records:
+        return [check.unknown(f"{file} cannot be read from here, and the notifier has recorded no receiver")]
+    errors = (receiver.error for receiver in records.values() if receiver.error)
+    findings = [check.warning(f"a URL in {file} {error}", "beehive notify test --urls-file FILE") for error in errors]
+    return check.or_ok(findings, "the notifier has recorded no failure of its receivers")
+
+
+def _find_volume(deployment: Object | None, directory: str) -> Object | None:
+    """Return the volume that the Deployment mounts at this directory."""
     pod = at(deployment, "spec", "template", "spec")
     mounts = [mount for container in at(pod, "containers") or () for mount in container.get("volumeMounts") or ()]
     names = {mount["name"] for mount in mounts if mount["mountPath"].rstrip("/") == directory}
-    secrets = (at(volume, "secret", "secretName") for volume in at(pod, "volumes") or () if volume["name"] in names)
-    return next(filter(None, secrets), None)
+    return next((volume for volume in at(pod, "volumes") or () if volume["name"] in names), None)

@@ -4,7 +4,6 @@ from collections import Counter
 from collections.abc import Iterator, Sequence
 
 from beehive.api.kinds import kind_of, reference
-from beehive.api.kubeadm import KUBERNETES_TARGET
 from beehive.api.meta import condition
 from beehive.api.noderollout import PREFETCH_LABEL, STOPPED_LABEL, owner_of
 from beehive.api.nodeupgradejob import (
@@ -23,10 +22,12 @@ from beehive.api.nodeupgradejob import (
 from beehive.api.reasons import REASONS, ReasonCode
 from beehive.api.retries import retry_command
 from beehive.api.tolerance import tolerance
-from beehive.api.work import summary_of, work_of
+from beehive.api.waits import WaitCode, waits_of
+from beehive.api.work import work_of
 from beehive.text import some
-from beehive_cli.console.output import format_duration, parse_time, relative
-from beehive_cli.console.view import outcome_of
+from beehive_cli.console.output import format_duration, parse_time
+from beehive_cli.console.view import change_of, outcome_of
+from beehive_cli.console.waits import describe_waits
 from modules.taskmanager import codes
 from modules.taskmanager.cloud.rules.auto_suspension import is_auto_suspended, suspension_message
 from modules.taskmanager.cloud.rules.summary import VERIFY, step_of
@@ -50,7 +51,7 @@ def title(job: NodeUpgradeJob, now: float) -> str:
 
 def _versions(job: NodeUpgradeJob) -> str:
     if work_of(job.spec):
-        return summary_of(job.spec) + (" (rollback)" if job.spec.is_rollback else "")
+        return change_of(job)
     olds = {entry.historic_version for entry in job.status.node_status or () if entry.historic_version}
     before = f"{len(olds)} versions" if len(olds) > 1 else next(iter(olds), "")
     if not job.spec.is_rollback:
@@ -177,21 +178,27 @@ def _end(job: NodeUpgradeJob) -> Iterator[str]:
         return
     if status.reason == "BudgetExceeded":
         yield f"It exceeded its failure budget. {budget(job)}"
+    yield from _what_is_left(job)
+
+
+def _what_is_left(job: NodeUpgradeJob) -> Iterator[str]:
+    """Say how to retry the nodes that a finished job has not changed, unless a remedy says so."""
+    status = job.status
+    command = retry_command(job.metadata, reference(job))
     failed = status.failed + status.unknown
     reason_codes = {entry.reason_code for entry in status.node_status or () if entry.phase != SUCCESSFUL}
     if status.phase == COMPLETED and not status.successful:
         yield f"No node was {'changed' if work_of(job.spec) else outcome_of(job)}."
     if failed and ReasonCode.CHECK_FAILED not in reason_codes:  # that code's remedy says when a retry cannot help
-        yield _fix_advice(job)
+        if not any(command in line for line in _remedies(job)):
+            yield _fix_advice(job)
     elif not failed and reason_codes & codes.RETRIED:
-        command = retry_command(job.metadata, reference(job))
         yield f"Skipped: {nodes(status.skipped)}. To retry those that were unavailable, run: {command}"
 
 
 def _waiting(job: NodeUpgradeJob, now: float) -> Iterator[str]:
     """Yield the sentences that say what an unfinished job is doing or waiting for."""
     status = job.status
-    spec = job.spec
     name = reference(job)
     running = [entry for entry in status.node_status or () if entry.phase == IN_PROGRESS]
     unconfirmed = [entry for entry in running if step_of(entry) == WAITING_CONFIRMATION]
@@ -199,14 +206,11 @@ def _waiting(job: NodeUpgradeJob, now: float) -> Iterator[str]:
     if unconfirmed:
         names = some(unconfirmed, lambda entry: entry.node_name)
         yield f"Waiting for confirmation on {names}. On the host, run: beehive edge confirm {name}"
-    has_free_slot = status.pending and not spec.suspend and len(running) < spec.concurrency
-    drains = spec.drain is not None or spec.target == KUBERNETES_TARGET
-    may_be_draining = drains and any(not entry.action_flow for entry in running)
-    is_verifying = any(step_of(entry) == VERIFY for entry in running)
-    # While all slots are busy, the lines above explain the wait. The status adds something only if a slot stays free,
-    # or if a running node may be waiting for its drain or its verification.
-    if status.waiting and (has_free_slot or may_be_draining or is_verifying):
-        yield f"Waiting: {relative(status.waiting, now)}."
+    told_above = (WaitCode.IN_PROGRESS, WaitCode.SUSPENDED)
+    waits = [wait for wait in waits_of(status) if wait.code not in told_above]
+    if waits:
+        yield "It is waiting:"
+    yield from (f"  {line}" for line in describe_waits(waits, now))
 
 
 def _progress(job: NodeUpgradeJob, running: list[NodeEntry], now: float) -> Iterator[str]:

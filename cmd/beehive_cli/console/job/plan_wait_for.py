@@ -57,9 +57,9 @@ async def try_wait_for(
             sentences.append(f"waitFor {condition.name} passes now.")
         elif refers_to_node(condition):
             waiting = [node.name for node, reason in zip(tried, obstacles, strict=False) if reason]
-            sentences.append(f"{some(waiting)} would wait now for {obstacle}.")
+            sentences.append(f"{some(waiting)} would wait now, because {obstacle}.")
         else:
-            sentences.append(f"The nodes would wait now for {obstacle}.")
+            sentences.append(f"The nodes would wait now, because {obstacle}.")
     if readable is None and any(condition.objects for condition in spec.wait_for or ()):
         sentences.append("That was tried with your permissions; the cloud reads only what waitForResources lists.")
     return sentences

@@ -17,18 +17,19 @@ from beehive.api.nodeupgradejob import (
 from beehive.api.reasons import ReasonCode
 from beehive.api.remarks.codes import RemarkCode
 from beehive.api.remarks.status import items_of
-from beehive.api.work import summary_of, work_of
+from beehive.api.work import work_of
 from beehive.text import some
 from beehive_cli.console.job.explain import headline, reasons
 from beehive_cli.console.output import relative, since, table, wrapped
 from beehive_cli.console.view import (
     HEADER,
     Row,
+    change_of,
     details_of,
     host_warnings,
     message_of,
     narrowed,
-    outcome_of,
+    phase_of,
     row,
     whole,
 )
@@ -38,7 +39,7 @@ SHOWN = 20
 """The number of nodes that are listed. The remaining nodes are only counted."""
 _MAX_DETAILS = 100
 _NARROW = 80
-"""On a narrower terminal, the list of jobs omits UPGRADED and SKIPPED."""
+"""On a narrower terminal, the list of jobs omits SUCCEEDED and SKIPPED."""
 _ORDER = (FAILURE, UNKNOWN, IN_PROGRESS, PENDING, SKIPPED, SUCCESSFUL)
 """The display order of phases. Those that need an operator's attention come first."""
 
@@ -50,42 +51,25 @@ def listing(jobs: Sequence[NodeUpgradeJob], now: float, *, wide: bool = False, s
 
 def list_rows(jobs: Sequence[NodeUpgradeJob], now: float, *, wide: bool, screen: int | None) -> list[list[str]]:
     """Return the cells of the list of jobs, beginning with its header."""
-    header = ["NAME", "VERSION", "PHASE", "DONE", "FAILED", "UPGRADED", "SKIPPED", "AGE"]
+    header = ["NAME", "CHANGE", "PHASE", "DONE", "FAILED", "SUCCEEDED", "SKIPPED", "AGE"]
     rows = [header + (["REASON", "WAITING"] if wide else [])]
     for job in sorted(jobs, key=lambda job: (job.metadata.creation_timestamp or "", job.metadata.name), reverse=True):
         status = job.status
         line = [
             reference(job),
-            summary_of(job.spec),
-            _phase(job),
+            change_of(job),
+            phase_of(job),
             status.done or "-",
             str(status.failed + status.unknown),
-            _successes(job),
+            str(status.successful),
             str(status.skipped),
             since(job.metadata.creation_timestamp, now),
         ]
         rows.append(line + ([status.reason or "-", relative(status.waiting, now) or "-"] if wide else []))
     if screen and screen < _NARROW:
-        omitted = (header.index("UPGRADED"), header.index("SKIPPED"))
+        omitted = (header.index("SUCCEEDED"), header.index("SKIPPED"))
         rows = [[cell for column, cell in enumerate(cells) if column not in omitted] for cells in rows]
     return rows
-
-
-def _successes(job: NodeUpgradeJob) -> str:
-    """Return the cell of the column UPGRADED. A rollback or another kind of job upgrades no node."""
-    outcome = outcome_of(job)
-    return str(job.status.successful) if outcome == "upgraded" else f"0 ({job.status.successful} {outcome})"
-
-
-def _phase(job: NodeUpgradeJob) -> str:
-    phase = job.status.phase or "new"
-    if phase in ("Completed", FAILURE):
-        return phase
-    if job.metadata.deletion_timestamp:
-        return f"{phase}, deleting"
-    if job.spec.abort:
-        return f"{phase}, aborting"
-    return f"{phase}, suspended" if job.spec.suspend else phase
 
 
 def described(job: NodeUpgradeJob, now: float, *, everything: bool = False, screen: int | None = None) -> list[str]:

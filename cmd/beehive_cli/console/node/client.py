@@ -7,7 +7,7 @@ import msgspec
 from beehive.api.node import Node
 from beehive.api.nodeupgradejob import NodeUpgradeJob
 from beehive.errors import RejectedError
-from beehive_cli.console.job.client import JOB_KIND, NODE_KIND
+from beehive_cli.console.job.client import NODE_KIND, Jobs
 from beehive_cli.console.job.errors import error_for
 from beehive_cli.console.resource import Patch, Resource, decoded, list_items, path_of
 from modules.clients.kube.client import Client
@@ -37,5 +37,5 @@ async def change_node(client: Client, name: str, patch: Callable[[Node], Patch],
 
 
 async def list_jobs(client: Client) -> tuple[NodeUpgradeJob, ...]:
-    """List all jobs."""
-    return tuple(await list_items(client, JOB_KIND, NodeUpgradeJob))
+    """List the jobs of all kinds."""
+    return tuple(stored.job for stored in await Jobs(client).of_all_kinds())

@@ -11,11 +11,12 @@ from beehive.api.inventory import (
     TargetInfo,
     inventory_of,
 )
+from beehive.api.kinds import KINDS
 from beehive.api.node import HISTORY, Node
 from beehive.api.version import is_newer, same
 from beehive.api.warnings import ownership_warning
 from beehive_cli.console.node.summary import HealthSummary, JobEntry, NodeSummary
-from beehive_cli.console.output import parse_time, relative, since, table, until
+from beehive_cli.console.output import parse_time, relative, since, table, until, wrapped
 from modules.taskmanager.codes import one_line
 
 _NONE = "-"
@@ -58,16 +59,17 @@ def described(
         rows = [
             [
                 entry.job,
-                entry.target or summary.default_target or _NONE,
-                entry.version,
+                (entry.target or summary.default_target or _NONE) if KINDS[entry.kind].needs_target else _NONE,
+                entry.change,
                 entry.phase,
                 since(entry.since, now),
                 relative(entry.message, now) or _NONE,
             ]
             for entry in reversed(entries)
         ]
-        lines += ["", *table([["JOB", "TARGET", "VERSION", "PHASE", "AGE", "WHY"], *rows], screen=screen)]
-    return lines
+        lines += ["", *table([["JOB", "TARGET", "CHANGE", "PHASE", "AGE", "WHY"], *rows], screen=screen)]
+    warnings = (f"Warning in job {entry.job}: {warning.message}." for entry in entries for warning in entry.warnings)
+    return [*lines, *wrapped(warnings, screen)]
 
 
 def _fact_rows(summary: NodeSummary, inventory: Inventory | None, now: float) -> list[list[str]]:
@@ -191,4 +193,7 @@ def _expiry(summary: NodeSummary, now: float) -> str:
 
 
 def _brief(entry: JobEntry | None) -> str:
-    return f"{entry.job}: {entry.reason_code or entry.phase}" if entry else _NONE
+    if entry is None:
+        return _NONE
+    warnings = f" (warning: {', '.join(warning.code for warning in entry.warnings)})" if entry.warnings else ""
+    return f"{entry.job}: {entry.reason_code or entry.phase}{warnings}"

@@ -9,26 +9,35 @@ from beehive.api.health import health_of
 from beehive.api.inventory import Inventory, connection_of, inventory_of, running_version
 from beehive.api.kinds import reference
 from beehive.api.node import Node, hold_of, is_ready
-from beehive.api.nodeupgradejob import COMPLETED, FAILURE, IN_PROGRESS, PENDING, NodeUpgradeJob
-from beehive.api.work import summary_of, work_of
-from beehive_cli.console.view import message_of
+from beehive.api.nodeupgradejob import COMPLETED, FAILURE, IN_PROGRESS, PENDING, NodeEntry, NodeUpgradeJob
+from beehive.api.remarks.status import warnings_of
+from beehive_cli.console.view import change_of, message_of
 from modules.taskmanager.codes import clean_version, one_line
 
 _NO_INVENTORY = Inventory()
+
+
+class HostWarning(Struct, frozen=True, gc=False):
+    code: str
+    message: str
 
 
 class JobEntry(Struct, frozen=True, kw_only=True, rename="camel", gc=False):
     """A node's part in one job."""
 
     job: str
+    kind: str
     target: str
     """The job's `spec.target`, or an empty string for the host's default target."""
     from_version: str
     version: str
+    """Empty unless the job is an upgrade or its rollback."""
+    change: str
     phase: str
     reason_code: str
     message: str
     since: str
+    warnings: tuple[HostWarning, ...]
 
 
 class HealthSummary(Struct, frozen=True, kw_only=True, rename="camel", gc=False):
@@ -77,19 +86,24 @@ def entries_by_node(jobs: Iterable[NodeUpgradeJob], names: Container[str] | None
             is_wanted = names is None or entry.node_name in names
             was_left_open = ended and entry.phase in (PENDING, IN_PROGRESS)
             if is_wanted and not was_left_open:
-                by_node[entry.node_name].append(
-                    JobEntry(
-                        job=reference(job),
-                        target=job.spec.target or "",
-                        from_version=entry.historic_version,
-                        version=summary_of(job.spec) if work_of(job.spec) else job.spec.version_for(entry.node_name),
-                        phase=entry.phase,
-                        reason_code=entry.reason_code,
-                        message=message_of(entry, job),
-                        since=entry.since,
-                    )
-                )
+                by_node[entry.node_name].append(_job_entry(job, entry))
     return by_node
+
+
+def _job_entry(job: NodeUpgradeJob, entry: NodeEntry) -> JobEntry:
+    return JobEntry(
+        job=reference(job),
+        kind=job.kind,
+        target=job.spec.target or "",
+        from_version=entry.historic_version,
+        version=job.spec.version_for(entry.node_name),
+        change=change_of(job, entry.node_name),
+        phase=entry.phase,
+        reason_code=entry.reason_code,
+        message=message_of(entry, job),
+        since=entry.since,
+        warnings=tuple(HostWarning(warning.code, warning.describe()) for warning in warnings_of(entry)),
+    )
 
 
 def summary(node: Node, entries: Mapping[str, list[JobEntry]]) -> NodeSummary:

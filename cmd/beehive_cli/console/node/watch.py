@@ -1,21 +1,22 @@
 """`beehive node list --watch`: find the nodes whose row changes when a Node or a job does."""
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 
 from beehive.api.node import Node
 from beehive.api.nodeupgradejob import NodeUpgradeJob
 from beehive_cli.console.job.client import NODE_KIND
 from beehive_cli.console.list_watch import Update
 from beehive_cli.console.node.summary import NodeSummary, entries_by_node, summary
-from beehive_cli.console.resource import decoded
+from beehive_cli.console.resource import Kind, Resource, decoded
 
 
 class SummaryChanges:
     """The Nodes and jobs that have been seen, and the last summary of each Node."""
 
-    def __init__(self) -> None:
+    def __init__(self, job_kinds: Mapping[Kind, Resource[NodeUpgradeJob]]) -> None:
+        self._job_kinds = job_kinds
         self._nodes: dict[str, Node] = {}
-        self._jobs: dict[str, NodeUpgradeJob] = {}
+        self._jobs: dict[tuple[Kind, str], NodeUpgradeJob] = {}
         self._summaries: dict[str, NodeSummary] = {}
 
     def apply(self, updates: Sequence[Update]) -> list[NodeSummary]:
@@ -47,9 +48,9 @@ class SummaryChanges:
 
     def _apply_job(self, update: Update) -> set[str]:
         """Store or remove a job, and return the names of its nodes."""
-        job = decoded(update.body, NodeUpgradeJob, update.kind)
+        job = self._job_kinds[update.kind].decode(update.body).object
         if update.is_deleted:
-            self._jobs.pop(update.name, None)
+            self._jobs.pop((update.kind, update.name), None)
         else:
-            self._jobs[update.name] = job
+            self._jobs[update.kind, update.name] = job
         return {entry.node_name for entry in job.status.node_status or ()}

@@ -18,6 +18,7 @@ from beehive.api.noderollout import NodeRollout, Stage
 from beehive.api.noderollout_validate import rollout_warnings
 from beehive.api.nodeupgradejob import NodeUpgradeJob
 from beehive.api.tolerance import tolerance
+from beehive.api.waits import line_of
 from beehive.api.warnings import host_warnings
 from beehive.environment import rfc3339
 from beehive.text import some
@@ -176,7 +177,7 @@ def warnings(expected: Preview) -> list[str]:
     if not snapshot.selected:
         return [*texts, "no node is selected, so the first stage will wait"]
     if newer := snapshot.find(NEWER):
-        texts.append(explain_newer(snapshot, newer))
+        texts.append(line_of([explain_newer(snapshot, newer)]))
     due = tuple(name for _, names in expected.stages for name in names)
     texts += host_warnings(msgspec.structs.replace(snapshot.template, node_names=due), snapshot.observed.nodes)
     return [*texts, *_stage_warnings(expected)]

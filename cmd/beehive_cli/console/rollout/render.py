@@ -6,11 +6,13 @@ from beehive.api import noderollout as api
 from beehive.api.meta import condition
 from beehive.api.noderollout import NodeRollout, Stage, StageStatus
 from beehive.api.nodeupgradejob import NodeUpgradeJob
+from beehive.api.waits import WaitCode, waits_of
 from beehive_cli.console.job import render as job_render
 from beehive_cli.console.output import format_duration, parse_time, relative, since, table, wrapped
 from beehive_cli.console.rollout.actions import advice
 from beehive_cli.console.rollout.plan import gates
 from beehive_cli.console.rollout.releases import describe_releases
+from beehive_cli.console.waits import describe_waits
 from modules.taskmanager.codes import one_line
 
 EMPTY = "No rollouts. Create one: beehive rollout create north --version v1.23.0 --selector region=north"
@@ -104,12 +106,31 @@ def gaps(rollout: NodeRollout) -> list[str]:
     return [one_line(f"Not observed in stage {row.name}: {row.not_observed}.", _MAX_LINE_LENGTH) for row in rows]
 
 
+def host_warnings(rollout: NodeRollout) -> list[str]:
+    """Return a sentence for each kind of warning that the hosts have given, and where its details are."""
+    lines = []
+    for warning in rollout.status.warnings or ():
+        details = (
+            f"Details: beehive job describe {min(warning.jobs)}" if warning.jobs else "keadm's log has the details."
+        )
+        lines.append(one_line(f"{warning.describe()} {details}", _MAX_LINE_LENGTH))
+    return lines
+
+
 def overview(rollout: NodeRollout, now: float, screen: int | None) -> list[str]:
     """Format the headline, what the rollout waits for, and a row per stage. On a terminal, the rows have bars."""
     conflict = condition(rollout.status.conditions or (), api.CONFLICT)
-    lost = conflict.message if conflict and conflict.message not in rollout.status.waiting else ""
+    waits = waits_of(rollout.status)
+    lost = conflict.message if conflict and all(wait.code != WaitCode.CONFLICT for wait in waits) else ""
     following = describe_releases(rollout, now)
-    notes = (waiting(rollout, now), one_line(lost, _MAX_LINE_LENGTH), *gaps(rollout), *following, advice(rollout))
+    notes = (
+        *describe_waits(waits, now),
+        one_line(lost, _MAX_LINE_LENGTH),
+        *gaps(rollout),
+        *host_warnings(rollout),
+        *following,
+        advice(rollout),
+    )
     head = wrapped([headline(rollout), *(f"  {note}" for note in notes if note)], screen)
     return [*head, "", *_stage_table(rollout, now, screen)]
 

@@ -13,10 +13,12 @@ from rich.text import Text
 
 from beehive.api import noderollout as api
 from beehive.api.noderollout import NodeRollout
+from beehive.api.waits import waits_of
 from beehive.errors import RejectedError
 from beehive_cli.console.drawing import EscapingConsole
 from beehive_cli.console.rollout import render
 from beehive_cli.console.rollout.client import Rollouts
+from beehive_cli.console.waits import describe_waits
 
 _FINAL = (api.COMPLETED, api.FAILED, api.ROLLED_BACK, api.INVALID)
 Show = Callable[[NodeRollout], None]
@@ -85,15 +87,22 @@ def _redrawn(console: Console) -> Iterator[Show]:
 @contextlib.contextmanager
 def _lines(console: Console) -> Iterator[Show]:
     printed = ""
+    warned: set[str] = set()
 
     def show(rollout: NodeRollout) -> None:
         nonlocal printed
         status = rollout.status
-        parts = (rollout.metadata.name, status.phase or "new", status.done, render.waiting(rollout, time.time()))
-        line = "  ".join(filter(None, parts))
-        if line != printed:
-            printed = line
+        stage = f"stage {status.stage}" if status.stage else ""
+        done = f"{status.done} updated" if status.done else ""
+        state = "  ".join(filter(None, (rollout.metadata.name, status.phase or "new", stage, done)))
+        if state + status.waiting != printed:  # Unlike the line, this does not change with the time alone.
+            printed = state + status.waiting
+            line = "  ".join((state, *describe_waits(waits_of(status), time.time())))
             console.print(line, soft_wrap=True, markup=False, emoji=False)
+        for warning in render.host_warnings(rollout) if status.phase in _FINAL else ():
+            if warning not in warned:
+                warned.add(warning)
+                console.print(warning, soft_wrap=True, markup=False, emoji=False)
 
     yield show
 

@@ -21,3 +21,5 @@ export function drawAttention(items = []) {
     h("ul", { class: "attention" }, items.filter((item) => !unnamed.has(item)).map(drawItem)),
     unnamed.size > 0 && h("p", {}, `${number(unnamed.size)} more nodes are broken.`));
 }
+
+export const drawWarnings = (lines = []) => lines.length > 0 && card(badge("Stuck", "Warnings from the hosts"), lines.map((line) => h("p", {}, line)));

@@ -71,7 +71,7 @@ export function agentBadge(node) {
 }
 
 function row(node) {
-  const entry = (one) => one ? [badge(one.phase), h("small", {}, entryLink(one.job, node.name))] : "–";
+  const entry = (one) => one ? [badge(one.phase), one.warnings.length > 0 && [" ", badge("Stuck", "Warning")], h("small", {}, entryLink(one.job, node.name))] : "–";
   const health = (name) => {
     const state = node.health[name]?.state ?? "Healthy";
     return state !== "Healthy" && (node.connected || state !== "Unknown") && [" ", badge(state)];

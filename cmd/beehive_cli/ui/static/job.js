@@ -1,6 +1,7 @@
 // One job: its progress over time, its failures by cause, the map of its nodes, and the details of one node.
 
 import { actionBar } from "./actions.js";
+import { drawWarnings } from "./attention.js";
 import { badge, card, empty, h, link, number, prose, region, sum, time, words } from "./dom.js";
 import { jobProgress } from "./jobs.js";
 import { nodeMap } from "./map.js";
@@ -14,11 +15,12 @@ export function job(context) {
   const actions = actionBar("job", context);
   const summary = region(drawSummary);
   const chart = region(drawChart);
+  const warnings = region(drawWarnings);
   const causes = region(drawCauses);
   const entry = region(drawEntry, { "aria-live": "polite" });
   const grouping = h("select", { change: () => setParameters({ group: grouping.value }) });
   const map = nodeMap((node) => setParameters({ node }));
-  const details = h("div", { hidden: true }, causes, h("div", { class: "split" },
+  const details = h("div", { hidden: true }, warnings, causes, h("div", { class: "split" },
     card("", h("div", { class: "heading" }, h("h2", {}, "Nodes"), h("label", {}, "Group by", grouping)), map.element), entry));
   let group = "";
   const update = (parts, changed) => {
@@ -29,6 +31,7 @@ export function job(context) {
     chart.show(parts.get("progress"), one && sum(one.counts), one?.outcome);
     details.hidden = !one;
     if (!one) return;
+    warnings.show(parts.get("warnings"));
     causes.show(parts.get("causes"), group);
     if (changed.includes("labelKeys")) {
       const keys = new Set(["", group, ...parts.get("labelKeys")]);

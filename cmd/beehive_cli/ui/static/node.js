@@ -68,6 +68,7 @@ function drawHealth({ state, reason, failure }) {
 
 function drawTasks(name, entries) {
   return entries?.length > 0 && card("Jobs", table(["Job", "Change", "Result", "When", "Message"], entries.map((one) => [
-    entryLink(one.job, name), [one.target, one.version].filter(Boolean).join(" "), badge(one.phase), time(one.since), prose(one.message || "–"),
+    entryLink(one.job, name), [one.target, one.change].filter(Boolean).join(" "), badge(one.phase), time(one.since),
+    [prose(one.message || "–"), one.warnings.map(({ message }) => h("div", {}, badge("Stuck", "Warning"), " ", message))],
   ])));
 }

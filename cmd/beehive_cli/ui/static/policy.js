@@ -32,7 +32,7 @@ export function policy(context) {
 function drawSummary(row) {
   if (!row) return empty("There is no such reboot policy", "It may have been deleted. The Rollouts view lists the others.");
   const isShownAbove = ["Stopped", "Invalid"].includes(row.phase);
-  return row.waiting && !isShownAbove && card("", h("p", { class: "lead" }, prose(row.waiting)));
+  return row.waits.length > 0 && !isShownAbove && card("", row.waits.map((line) => h("p", { class: "lead" }, prose(line))));
 }
 
 function drawWindows(windows) {

@@ -1,7 +1,7 @@
 // The list of rollouts and reboot policies, and one rollout as a pipeline of stages.
 
 import { actionBar } from "./actions.js";
-import { attentionBadge, drawAttention } from "./attention.js";
+import { attentionBadge, drawAttention, drawWarnings } from "./attention.js";
 import { badge, card, duration, empty, eventList, h, link, localTime, look, number, progress, prose, region, sortedTable, table, time, withPrefix, words } from "./dom.js";
 import { jobTable } from "./jobs.js";
 
@@ -13,8 +13,12 @@ const COLUMNS = {
   Follows: [(one) => drawSource(one.follows), (one) => one.follows?.source ?? ""],
   Phase: [(one) => drawPhase(one, badge), (one) => one.phase],
   Nodes: [(one) => progress(one.counts, OUTCOMES), (one) => one.counts.Failure],
-  Status: [(one) => prose(one.waiting || "–"), (one) => one.waiting],
+  Status: [(one) => drawWaits(one.waits), (one) => one.waits.join()],
 };
+
+function drawWaits(lines) {
+  return lines.length ? lines.map((line) => h("div", {}, prose(line))) : "–";
+}
 
 function drawSource(follows) {
   return follows ? [follows.source, h("small", {}, prose(follows.problem || follows.next || ""))] : "–";
@@ -53,10 +57,10 @@ export function rollouts({ setParameters, navigate }) {
 export const policyBadge = (state) => (state === "Stopped" ? badge("Failed", state) : badge(state));
 
 function drawPolicies(policies, navigate) {
-  const row = ({ name, phase, problem, pending, failed, stuck, waiting, actions }) => {
+  const row = ({ name, phase, problem, pending, failed, stuck, waits, actions }) => {
     const buttons = actionBar("policy", { name, navigate });
     buttons.show(actions);
-    const status = h("div", { class: "with-actions" }, h("span", {}, prose(waiting || "–")), buttons);
+    const status = h("div", { class: "with-actions" }, h("span", {}, drawWaits(waits)), buttons);
     return [link("policies", name), drawPhase({ phase, problem }, policyBadge), number(pending), number(failed), number(stuck), status];
   };
   return policies.length > 0 && card("Reboot policies", table(["Policy", "Phase", "Pending", "Failed", "Stuck", "Status"], policies.map(row)));
@@ -69,6 +73,7 @@ export function rollout(context) {
   ]);
   const actions = actionBar("rollout", context);
   const attention = region(drawAttention);
+  const warnings = region(drawWarnings);
   const summary = region(drawSummary);
   const stages = region((rows) => rows && h("ol", { class: "pipeline", "aria-label": "Stages" }, rows.map(drawStage)));
   const jobs = region((rows) => rows.length > 0 && card("Jobs", jobTable(rows)));
@@ -84,12 +89,13 @@ export function rollout(context) {
     // The heading and the summary already show a failure and an approval.
     attention.show(parts.get("attention")?.filter(({ state }) => !["Failed", "Invalid", "AwaitingApproval"].includes(state)));
     summary.show(parts.get("rollout"), parts.get("notes"), parts.get("window"));
+    warnings.show(parts.get("warnings"));
     stages.show(parts.get("stages"));
     jobs.show(withPrefix(parts, "job:"));
   };
   return {
     title: `Rollout ${context.name}`,
-    elements: [h("div", { class: "heading" }, title, actions), attention, summary, stages, jobs, spec, events],
+    elements: [h("div", { class: "heading" }, title, actions), attention, summary, warnings, stages, jobs, spec, events],
     streams: () => ({ rollout: { parameters: { name: context.name }, update } }),
   };
 }
@@ -97,7 +103,7 @@ export function rollout(context) {
 function drawSummary(one, notes, window) {
   if (!one) return empty("There is no such rollout", "It may have been deleted. The Rollouts view lists the others.");
   return card("",
-    one.waiting && h("p", { class: "lead" }, prose(one.waiting)),
+    one.waits.map((line) => h("p", { class: "lead" }, prose(line))),
     notes.map((note) => h("p", {}, prose(note))),
     window && h("p", {}, drawWindow(window)),
     progress(one.counts, OUTCOMES));

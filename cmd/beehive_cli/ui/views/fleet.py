@@ -1,44 +1,32 @@
 """The fleet view: what needs attention, versions by target, and one page of the nodes that match a search."""
 
 import math
-from collections import Counter, defaultdict
 from collections.abc import Callable, Mapping
-from typing import Any, NamedTuple
+from typing import Any
 
 import msgspec
 
 from beehive.api.attention.hosts import find_failures
-from beehive.api.inventory import DEGRADED, DOWN, UNHEALTHY
-from beehive.api.node import Node, version_of
+from beehive.api.node import Node
 from beehive.api.nodeupgradejob import LabelSelector
 from beehive.api.selection import matches
 from beehive.api.version import all_numbers
-from beehive.environment import rfc3339
+from beehive_cli.console.fleet import SummarizedNode, count_versions, etcd_nodes_without_a_vote, find_states
 from beehive_cli.console.job import build
 from beehive_cli.console.node.summary import NodeSummary, entries_by_node, summary
 from beehive_cli.ui.cluster import Snapshot
 from beehive_cli.ui.views import Parts
-from beehive_cli.ui.views.attention import etcd_nodes_without_a_vote, list_items
+from beehive_cli.ui.views.attention import as_shown, list_items
 
 PAGE_SIZE = 50
 _MAX_PAGE_DIGITS = 9
-_MAX_VERSIONS = 8
-_MAX_TARGETS = 16
-_EXPIRY_WARNING_SECONDS = 30 * 86400
-_UNHEALTHY = (DEGRADED, UNHEALTHY, DOWN)
-_NO_INVENTORY = "Nodes without an inventory"
-
-
-class _SummarizedNode(NamedTuple):
-    node: Node
-    summary: NodeSummary
 
 
 class Fleet:
     """The view. It remembers each Node's summary, so that a change costs little more than the Nodes that changed."""
 
     def __init__(self) -> None:
-        self._summaries: dict[str, _SummarizedNode] = {}
+        self._summaries: dict[str, SummarizedNode] = {}
 
     def __call__(self, snapshot: Snapshot, parameters: Mapping[str, str], now: float) -> Parts:
         """Return the view's parts.
@@ -57,7 +45,7 @@ class Fleet:
         failures = {
             result.entry.node_name for result in find_failures(list(snapshot.all_jobs().values()), snapshot.nodes)
         }
-        states = _states([node_summary for _, node_summary in selected], failures, now)
+        states = find_states([node_summary for _, node_summary in selected], failures, now)
         counts = {
             "all": len(snapshot.nodes),
             "selected": len(selected),
@@ -73,18 +61,21 @@ class Fleet:
         names = _sorted(selected, parameters.get("sort", ""), snapshot)[(page - 1) * PAGE_SIZE : page * PAGE_SIZE]
         entries = entries_by_node(snapshot.all_jobs().values(), set(names))
         return {
-            "attention": [*list_items(snapshot, now), *etcd_nodes_without_a_vote(snapshot, now)],
+            "attention": [
+                *list_items(snapshot, now),
+                *map(as_shown, etcd_nodes_without_a_vote(snapshot.nodes, snapshot.etcd, now)),
+            ],
             "counts": counts,
-            "versions": _versions(selected),
+            "versions": [{"target": target, "versions": rows} for target, rows in count_versions(selected).items()],
             "list": {"names": names, "page": page, "pages": pages, "problem": problem},
             **{f"node:{name}": summary(snapshot.nodes[name], entries) for name in names},
         }
 
-    def _summarize(self, name: str, node: Node) -> _SummarizedNode:
+    def _summarize(self, name: str, node: Node) -> SummarizedNode:
         known = self._summaries.get(name)
-        return known if known and known.node is node else _SummarizedNode(node, summary(node, {}))
+        return known if known and known.node is node else SummarizedNode(node, summary(node, {}))
 
-    def _selected(self, parameters: Mapping[str, str]) -> list[_SummarizedNode]:
+    def _selected(self, parameters: Mapping[str, str]) -> list[SummarizedNode]:
         """Return the Nodes that have the labels and contain the search text. Raise ValueError for a bad selector."""
         selected = list(self._summaries.values())
         if labels := parameters.get("labels", "").strip():
@@ -106,21 +97,6 @@ def _requested_page(parameters: Mapping[str, str]) -> int:
     return max(1, int(text)) if text.isdecimal() else 1
 
 
-def _states(nodes: list[NodeSummary], failures: set[str], now: float) -> dict[str, set[str]]:
-    """Return the nodes in each state that the view counts and can be filtered by."""
-    soon = rfc3339(now + _EXPIRY_WARNING_SECONDS)
-    return {
-        "failed": {node.name for node in nodes if node.name in failures},
-        "offline": {node.name for node in nodes if node.connected is False},
-        "notReady": {node.name for node in nodes if not node.ready},
-        "unhealthy": {
-            node.name for node in nodes if any(health.state in _UNHEALTHY for health in node.health.values())
-        },
-        "expiring": {node.name for node in nodes if node.certificate_ends and node.certificate_ends < soon},
-        "held": {node.name for node in nodes if node.hold is not None},
-    }
-
-
 _SORT_KEYS: Mapping[str, Callable[[NodeSummary], Any]] = {
     "Agent": lambda node: (node.connected is not False, node.connected is not None, node.connected_changed or ""),
     "Node status": lambda node: (node.ready, not node.cordoned),
@@ -132,7 +108,7 @@ _SORT_KEYS: Mapping[str, Callable[[NodeSummary], Any]] = {
 }
 
 
-def _sorted(selected: list[_SummarizedNode], sort: str, snapshot: Snapshot) -> list[str]:
+def _sorted(selected: list[SummarizedNode], sort: str, snapshot: Snapshot) -> list[str]:
     """Return the names, sorted by the column that `sort` names, or by name. A leading `-` reverses the order."""
     column = sort.removeprefix("-")
     nodes = [node_summary for _, node_summary in selected]
@@ -146,27 +122,3 @@ def _sorted(selected: list[_SummarizedNode], sort: str, snapshot: Snapshot) -> l
     if sort.startswith("-"):
         nodes.reverse()
     return [node.name for node in nodes]
-
-
-def _versions(selected: list[_SummarizedNode]) -> list[dict[str, object]]:
-    """Count the nodes by target and version, newest first. Rare versions are combined."""
-    counts: defaultdict[str, Counter[str]] = defaultdict(Counter)
-    for node, node_summary in selected:
-        versions = node_summary.targets or {_NO_INVENTORY: version_of(node)}
-        for target, version in versions.items():
-            counts[target][version or "unknown"] += 1
-    most_common_first = sorted(counts, key=lambda target: (-counts[target].total(), target))
-    return [
-        {"target": target, "versions": _version_rows(counts[target])} for target in most_common_first[:_MAX_TARGETS]
-    ]
-
-
-def _version_rows(nodes_by_version: Counter[str]) -> list[tuple[str, int]]:
-    """Return the most common versions with their counts, newest first, and then the count of all others."""
-    common = dict(nodes_by_version.most_common(_MAX_VERSIONS))
-    newest_first = sorted(common, key=lambda version: (all_numbers(version) or (), version), reverse=True)
-    rows = [(version, common[version]) for version in newest_first]
-    others = nodes_by_version.total() - sum(common.values())
-    if others:
-        rows.append(("others", others))
-    return rows

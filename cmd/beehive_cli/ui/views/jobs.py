@@ -12,7 +12,7 @@ from beehive_cli.console.job import explain, logs
 from beehive_cli.console.job.explain import remedy
 from beehive_cli.console.job.render import entry_row
 from beehive_cli.console.output import parse_time
-from beehive_cli.console.view import details_of, message_of, outcome_of
+from beehive_cli.console.view import details_of, host_warnings, message_of, outcome_of
 from beehive_cli.ui.cluster import Snapshot
 from beehive_cli.ui.views import Parts
 
@@ -83,6 +83,7 @@ def job_view(snapshot: Snapshot, parameters: Mapping[str, str], now: float) -> P
     return {
         "job": job_row(job),
         "explanation": explain.state(job, now),
+        "warnings": host_warnings(entries),
         "progress": _progress(job),
         "causes": _causes(job, entries),
         "labelKeys": sorted(label_key for label_key, _ in key_counts.most_common(_MAX_LABEL_KEYS)),
@@ -127,7 +128,7 @@ def _causes(job: NodeUpgradeJob, entries: Sequence[NodeEntry]) -> list[dict[str,
         {
             "code": code,
             "count": len(failed),
-            "message": message_of(failed[0]),
+            "message": message_of(failed[0], job),
             "nodes": [entry.node_name for entry in failed[:_MAX_EXAMPLES]],
             "remedy": remedy(job, failed[0].reason_code, failed[0].node_name),
         }

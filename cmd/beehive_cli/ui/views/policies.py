@@ -12,20 +12,17 @@ from beehive.api.kinds import reference
 from beehive.api.node import Node, hold_of
 from beehive.api.noderebootpolicy import NodeRebootPolicy
 from beehive.api.nodeupgradejob import PENDING, NodeUpgradeJob, Window
+from beehive.api.waits import waits_of
 from beehive.text import one_line
 from beehive_cli.console.job.plan_rules import window_preview
-from beehive_cli.console.output import relative, serialized
+from beehive_cli.console.output import serialized
+from beehive_cli.console.view import message_of
+from beehive_cli.console.waits import describe_waits
 from beehive_cli.ui.cluster import Snapshot
 from beehive_cli.ui.views import Parts
 from beehive_cli.ui.views.attention import items_of, list_items
 
 _MAX_ROWS = 50
-
-
-def _sentence(policy: NodeRebootPolicy, now: float) -> str:
-    """Return what the reboot policy waits for as a sentence."""
-    text = relative(one_line(policy.status.waiting), now)
-    return text[:1].upper() + text[1:]
 
 
 def policy_row(policy: NodeRebootPolicy, now: float) -> dict[str, object]:
@@ -36,7 +33,7 @@ def policy_row(policy: NodeRebootPolicy, now: float) -> dict[str, object]:
         "pending": status.pending,
         "failed": status.failed,
         "stuck": status.stuck,
-        "waiting": _sentence(policy, now),
+        "waits": describe_waits(waits_of(status), now),
     }
 
 
@@ -98,7 +95,13 @@ def _list_pending(policy: NodeRebootPolicy, nodes: Sequence[Node]) -> list[dict[
 def _list_reboots(policy: NodeRebootPolicy, snapshot: Snapshot) -> list[dict[str, str]]:
     """Return the newest turns in the jobs that the policy has kept."""
     rows = [
-        {"name": entry.node_name, "job": reference(job), "phase": entry.phase, "at": entry.since, "text": entry.reason}
+        {
+            "name": entry.node_name,
+            "job": reference(job),
+            "phase": entry.phase,
+            "at": entry.since,
+            "text": message_of(entry, job),
+        }
         for job in snapshot.other_jobs.values()
         if owner_uid(job) == policy.metadata.uid
         for entry in job.status.node_status or ()

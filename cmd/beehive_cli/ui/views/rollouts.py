@@ -11,6 +11,7 @@ from beehive.api.noderollout import Check, NodeRollout, Stage, StageStatus
 from beehive.api.nodeupgradejob import NodeUpgradeJob
 from beehive.api.rollout_reasons import RolloutReason
 from beehive.api.selection import selected
+from beehive.api.waits import waits_of
 from beehive.environment import rfc3339
 from beehive.text import one_line
 from beehive_cli.console.job.plan_rules import WindowPreview, window_preview
@@ -18,6 +19,7 @@ from beehive_cli.console.output import serialized
 from beehive_cli.console.rollout import render
 from beehive_cli.console.rollout.actions import advice
 from beehive_cli.console.rollout.releases import describe_releases
+from beehive_cli.console.waits import describe_waits
 from beehive_cli.ui.cluster import Snapshot
 from beehive_cli.ui.views import Parts
 from beehive_cli.ui.views.attention import items_of, list_items
@@ -38,7 +40,7 @@ def _row(rollout: NodeRollout, now: float) -> dict[str, object]:
         "stage": status.stage,
         "revision": status.revision,
         "created": rollout.metadata.creation_timestamp,
-        "waiting": waiting_sentence(rollout, now),
+        "waits": describe_waits(waits_of(status), now),
         "counts": {
             "Successful": status.updated,
             "Failure": status.failed,
@@ -67,16 +69,6 @@ def _unstarted(rollout: NodeRollout) -> str:
     return "NotStarted" if rollout.status.failure else "Pending"
 
 
-def waiting_sentence(rollout: NodeRollout, now: float) -> str:
-    """Return what the rollout waits for as a sentence. The status begins it with a stage's name, or in lower case."""
-    if rollout.status.phase == api.AWAITING_APPROVAL:
-        return f"Stage {rollout.status.stage} is waiting for an approval."
-    text = render.waiting(rollout, now)
-    if text.partition(" ")[0].removesuffix(":") in (stage.name for stage in rollout.spec.all_stages()):
-        return f"Stage {text}"
-    return text[:1].upper() + text[1:]
-
-
 def rollout_list(snapshot: Snapshot, _parameters: Mapping[str, str], now: float) -> Parts:
     """Return a row for each rollout, and one for each reboot policy."""
     return {
@@ -99,6 +91,7 @@ def rollout_view(snapshot: Snapshot, parameters: Mapping[str, str], now: float) 
     return {
         "rollout": _row(rollout, now),
         "attention": items_of(list_items(snapshot, now), "rollouts", rollout.metadata.name),
+        "warnings": render.host_warnings(rollout),
         "notes": list(filter(None, notes)),
         "spec": serialized(msgspec.to_builtins(rollout.spec), "yaml"),
         "window": _window(rollout, snapshot, now),

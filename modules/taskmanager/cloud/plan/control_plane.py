@@ -14,6 +14,7 @@ from beehive.api.kubeadm import NO_WAY_BACK, changes_minor, runs_kubeadm, upgrad
 from beehive.api.node import version_of
 from beehive.api.nodeupgradejob import FAILURE, SKIPPED, UNKNOWN, NodeEntry, NodeUpgradeJob
 from beehive.api.version import is_newer, numbers
+from beehive.api.waits import WaitCode
 from beehive.text import some
 from modules.taskmanager import codes
 from modules.taskmanager.cloud.rules.model import ALLOW, Decision, End, PlanContext, Wait
@@ -47,7 +48,7 @@ def control_plane_in_order(job: NodeUpgradeJob, entry: NodeEntry, context: PlanC
     if state.failed:
         return End(SKIPPED, codes.BUDGET_EXCEEDED, f"not started, because control-plane node {state.failed[0]} failed")
     if busy := [server for server in state.names if server in context.taken and context.taken[server].disrupts]:
-        return Wait(f"control-plane node {busy[0]} is in progress")
+        return Wait(WaitCode.CONTROL_PLANE, f"control-plane node {busy[0]} is in progress")
     if state.unfinished and name not in state.unfinished:
         unfinished_node, version = next(iter(state.unfinished.items()))
         return _after_unfinished(job, unfinished_node, version, context)
@@ -88,7 +89,7 @@ def _after_unfinished(job: NodeUpgradeJob, unfinished_node: str, version: str, c
         (entry for entry in context.merged.get(job.metadata.uid, ()) if entry.node_name == unfinished_node), None
     )
     if entry is not None and entry.phase != SKIPPED:
-        return Wait(reason)
+        return Wait(WaitCode.CONTROL_PLANE, reason)
     return End(SKIPPED, codes.VERSION_SKEW, f"{reason}; repeat that first")
 
 

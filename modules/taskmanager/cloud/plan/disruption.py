@@ -10,6 +10,7 @@ from beehive.api.inventory import HEALTHY, Health, Inventory
 from beehive.api.kinds import kind_of
 from beehive.api.node import Node, is_ready
 from beehive.api.nodeupgradejob import DisruptionBudget, NodeEntry, NodeUpgradeJob
+from beehive.api.waits import WaitCode
 from beehive.text import some
 from modules.taskmanager import codes
 from modules.taskmanager.cloud.rules.entries import find_left_broken
@@ -141,4 +142,6 @@ def _decide(budget: DisruptionBudget, group: Group, unavailable: dict[str, _Caus
     labels = zip(budget.group_by or (), group, strict=True)
     terms = (f"!{key}" if value is None else f"{key}={value}" for key, value in labels)
     names = some(sorted(unavailable), lambda name: f"{name} ({unavailable[name].text})")
-    return Wait(f"the disruption budget of {','.join(terms) or 'the cluster'} is used by {names}")
+    return Wait(
+        WaitCode.DISRUPTION_BUDGET, f"the disruption budget of {','.join(terms) or 'the cluster'} is used by {names}"
+    )

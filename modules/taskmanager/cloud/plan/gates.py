@@ -20,6 +20,7 @@ from beehive.api.nodeupgradejob import (
     NodeUpgradeJob,
     NodeUpgradeJobSpec,
 )
+from beehive.api.waits import WaitCode
 from beehive.environment import rfc3339
 from modules.taskmanager import codes
 from modules.taskmanager.cloud.features.etcd.rules import keeps_etcd_quorum, one_etcd_node_at_a_time
@@ -57,7 +58,7 @@ class Offline(NamedTuple):
 def not_in_another_job(job: NodeUpgradeJob, entry: NodeEntry, context: PlanContext) -> Decision:
     """Wait while another job has the node InProgress."""
     other_job = context.taken_by_other(entry.node_name, job)
-    return Wait(f"in progress for job {other_job}") if other_job else ALLOW
+    return Wait(WaitCode.OTHER_JOB, f"in progress for job {other_job}", job=other_job) if other_job else ALLOW
 
 
 def not_backing_off(job: NodeUpgradeJob, entry: NodeEntry, context: PlanContext) -> Decision:
@@ -78,7 +79,7 @@ def not_backing_off(job: NodeUpgradeJob, entry: NodeEntry, context: PlanContext)
         return ALLOW
     until = since(entry) + delay
     is_offline = isinstance(_find_absence(entry.node_name, job.spec, context), Offline)
-    return ALLOW if context.now >= until or is_offline else Wait(reason, until)
+    return ALLOW if context.now >= until or is_offline else Wait(WaitCode.HOST_BUSY, reason, until)
 
 
 def not_held(_job: NodeUpgradeJob, entry: NodeEntry, context: PlanContext) -> Decision:
@@ -110,7 +111,7 @@ def supports_rollback(job: NodeUpgradeJob, entry: NodeEntry, context: PlanContex
 def not_wanted_by_older_job(job: NodeUpgradeJob, entry: NodeEntry, context: PlanContext) -> Decision:
     """Wait while an older job is waiting to start the node."""
     older = context.wanted_by_older(entry.node_name, job)
-    return Wait(f"job {older} is older and also selects it") if older else ALLOW
+    return Wait(WaitCode.OTHER_JOB, f"job {older} is older and also selects it", job=older) if older else ALLOW
 
 
 GATES: tuple[Gate, ...] = (
@@ -188,7 +189,7 @@ def ended(entry: NodeEntry, decision: End, now: float) -> NodeEntry:
 def on_offline(spec: NodeUpgradeJobSpec, code: str, reason: str) -> Wait | End:
     """Return what `spec.onOffline` prescribes for an unreachable node."""
     if spec.on_offline == "Wait":
-        return Wait(reason)
+        return Wait(WaitCode.OFFLINE, reason)
     return End(FAILURE if spec.on_offline == "Fail" else SKIPPED, code, f"{reason}; onOffline is {spec.on_offline}")
 
 
@@ -206,13 +207,18 @@ def _find_absence(name: str, spec: NodeUpgradeJobSpec, context: PlanContext) -> 
 def disconnection(name: str, gone: float, context: PlanContext) -> Offline | Wait:
     """Judge a node that has had no session since `gone`. It counts as offline only after `offline_after`."""
     if not context.fleet.open_since:
-        return Wait("the hub is not accepting connections yet")
+        return Wait(WaitCode.HUB_UNAVAILABLE, "the hub is not accepting connections yet")
     until = gone + context.fleet.offline_after
     if context.now < until:
-        return Wait(f"no session since {rfc3339(gone)}", until)
+        return Wait(WaitCode.OFFLINE, f"offline since {rfc3339(gone)}", until)
     until = context.fleet.excused_until(name)
     if context.now < until:
-        return Wait("cannot connect, because the hub is full; add hubs, or raise their limit", until)
+        return Wait(
+            WaitCode.HUB_UNAVAILABLE,
+            "cannot connect, because the hub is full",
+            until,
+            remedy="add hubs, or raise their limit",
+        )
     return Offline(codes.NOT_CONNECTED, f"not connected since {rfc3339(gone)}")
 
 

@@ -33,6 +33,7 @@ from beehive.api.nodeupgradejob import (
 from beehive.api.selection import selected
 from beehive.api.size import base_size, fits
 from beehive.api.validate import problems
+from beehive.api.waits import WaitCode
 from beehive.environment import rfc3339
 from beehive.text import some
 from modules.taskmanager import codes
@@ -49,9 +50,9 @@ from modules.taskmanager.cloud.rules.auto_suspension import is_auto_suspended
 from modules.taskmanager.cloud.rules.builds import bind_builds, has_users
 from modules.taskmanager.cloud.rules.entries import OPEN, Budget, attempt_of, entries_of, moved
 from modules.taskmanager.cloud.rules.jobs import begins, is_retried
-from modules.taskmanager.cloud.rules.model import End, PlanContext
+from modules.taskmanager.cloud.rules.model import End, PlanContext, Wait
 from modules.taskmanager.cloud.rules.result import Failed, Ok, Pending
-from modules.taskmanager.cloud.rules.summary import Note, accepted, conditions, counted, waiting
+from modules.taskmanager.cloud.rules.summary import Note, accepted, conditions, counted, list_waits, with_waits
 
 _replace = msgspec.structs.replace
 _NOT_RETRIED = "not retried while it was offline; repair or hold it first. "
@@ -123,7 +124,9 @@ def _open(job: NodeUpgradeJob, context: PlanContext) -> JobStatus:
     notes = [] if job.spec.suspend or job.spec.abort else assign(job, entries, context)
     _skip_pending(job, entries, context.now)
     # Show failed prefetches in `status.waiting` too.
-    notes += [Note(entry.node_name, entry.reason) for entry in failed_prefetches(job, entries)]
+    notes += [
+        Note(entry.node_name, Wait(WaitCode.PREFETCHING, entry.reason)) for entry in failed_prefetches(job, entries)
+    ]
     # A job without digests is bound to the first build that its nodes report, so that all install the same program
     # (see `rules/builds.py`). A retry drops that binding if no node has the build or is getting it, so that a
     # corrected image under the same tag is accepted.
@@ -234,8 +237,8 @@ def _with_summary(job: NodeUpgradeJob, status: JobStatus, notes: Sequence[Note],
         observed_retry=max(job.spec.retry, status.observed_retry),
         completion_time=rfc3339(now) if ended else None,
         prefetched=count_prefetched(job, entries_of(status)),
-        waiting="" if ended else waiting(job, entries_of(status), notes),
     )
+    status = with_waits(status, () if ended else list_waits(job, entries_of(status), notes))
     return _replace(status, conditions=conditions(job, status, now))
 
 

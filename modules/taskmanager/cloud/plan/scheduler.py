@@ -73,7 +73,7 @@ def assign(job: NodeUpgradeJob, entries: list[NodeEntry], context: PlanContext) 
             budget.count(entries[index])
         elif isinstance(decision, Wait):
             entries[index] = _waiting(entry, decision, context)
-            notes.append(Note(entry.node_name, decision.reason))
+            notes.append(Note(entry.node_name, decision))
         else:
             entries[index] = _assigned(job, entry, context)
             context.taken[entry.node_name] = holder
@@ -92,12 +92,12 @@ def _waiting(entry: NodeEntry, decision: Wait, context: PlanContext) -> NodeEntr
     """Return the Pending entry with the reason code of a gate's `Wait`, if any, and schedule its next evaluation."""
     if decision.until is not None:
         context.requeue_times.append(decision.until)
-    is_still_at_risk = decision.code == codes.QUORUM_AT_RISK and entry.reason_code == codes.QUORUM_AT_RISK
+    is_still_at_risk = decision.entry_code == codes.QUORUM_AT_RISK and entry.reason_code == codes.QUORUM_AT_RISK
     if is_still_at_risk and decision.reason != entry.reason:  # Only the message changes, and `since` stays.
         return msgspec.structs.replace(entry, reason=decision.reason)
-    if decision.code in ("", entry.reason_code):
+    if decision.entry_code in ("", entry.reason_code):
         return entry
-    return moved(entry, context.now, PENDING, decision.code, decision.reason)
+    return moved(entry, context.now, PENDING, decision.entry_code, decision.reason)
 
 
 def _assigned(job: NodeUpgradeJob, entry: NodeEntry, context: PlanContext) -> NodeEntry:

@@ -11,6 +11,7 @@ from beehive.api.kinds import reference
 from beehive.api.meta import condition
 from beehive.api.nodeupgradejob import COMPLETED, FAILURE, NEW, JobStatus, NodeUpgradeJob
 from beehive.api.retries import refuse_resume
+from beehive.api.waits import WaitCode, WaitStatus, line_of, wait_of
 from beehive.environment import from_rfc3339, rfc3339
 from beehive.messages.kubernetes import PatchOperation
 
@@ -78,15 +79,21 @@ def shows_auto_suspension(status: JobStatus) -> bool:
     return suspended is not None and suspended.reason == HELD
 
 
-def suspension_message(job: NodeUpgradeJob) -> str:
-    """Return the message that explains why the job is suspended and what to do about it."""
+def suspension_wait(job: NodeUpgradeJob) -> WaitStatus:
+    """Explain why the job is suspended and what to do about it."""
     if refusal := refuse_resume(job.metadata):
-        return f"held because {refusal}. It cannot be resumed, so run: beehive job delete {reference(job)}"
+        remedy = "it cannot be resumed, so delete it"
+        delete = f"beehive job delete {reference(job)}"
+        return wait_of(WaitCode.RESTORED, f"held because {refusal}", remedy=remedy, command=delete)
     old = f"it was more than {_MAX_AGE_HOURS} hours old when Beehive first saw it"
-    return (
-        f"held because {'it is a restored copy of an earlier job' if is_copy(job.metadata) else old}; "
-        f"no node is cordoned or started. To release it, run: beehive job resume {reference(job)}"
-    )
+    cause = "it is a restored copy of an earlier job" if is_copy(job.metadata) else old
+    message = f"held because {cause}; no node is cordoned or started"
+    resume = f"beehive job resume {reference(job)}"
+    return wait_of(WaitCode.RESTORED, message, remedy="if it is still wanted, release it", command=resume)
+
+
+def suspension_message(job: NodeUpgradeJob) -> str:
+    return line_of([suspension_wait(job)])
 
 
 def suspension_patch(job: NodeUpgradeJob, now: float) -> tuple[PatchOperation, ...]:

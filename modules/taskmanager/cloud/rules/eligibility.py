@@ -11,6 +11,7 @@ from beehive.api.reasons import ReasonCode
 from beehive.api.rollout_records import release_of
 from beehive.api.selection import is_candidate, matches
 from beehive.api.version import all_numbers, is_newer, same
+from beehive.api.waits import WaitCode
 from beehive.api.work import work_of
 from beehive.environment import parse_time
 from beehive.messages.tasks import TARGETS_FEATURE
@@ -92,7 +93,9 @@ def has_passed_via(job: NodeUpgradeJob, entry: NodeEntry, context: PlanContext) 
         return ALLOW
     session = context.fleet.sessions.get(name)
     if session and TARGETS_FEATURE in session.features and not session.inventory:
-        return Wait("its agent has yet to say which version it runs", context.now + _INVENTORY_DELAY)
+        return Wait(
+            WaitCode.NOT_KNOWN_YET, "its agent has yet to say which version it runs", context.now + _INVENTORY_DELAY
+        )
     inventory = latest_inventory(context.nodes[name], context.fleet.reported(name))
     target = inventory.target(job.spec.target) if inventory else None
     version = (target.version if target else running_version(context.nodes[name], job.spec.target))[
@@ -118,7 +121,7 @@ def not_withdrawn(job: NodeUpgradeJob, entry: NodeEntry, context: PlanContext) -
     if session and TARGETS_FEATURE in session.features and inventory_of(node) is None:
         until = max(session.since, parse_time(node.metadata.creation_timestamp or "")) + _INVENTORY_DELAY
         if context.now < until:
-            return Wait("its agent's inventory is not on the Node yet", until)
+            return Wait(WaitCode.NOT_KNOWN_YET, "waiting for its agent's report of what the host runs", until)
     inventory = latest_inventory(node, context.fleet.reported(name))
     target = inventory.target(job.spec.target) if inventory else None
     if target and same(target.withdrawn, job.spec.version):

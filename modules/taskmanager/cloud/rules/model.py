@@ -8,6 +8,7 @@ from msgspec import Struct
 
 from beehive.api.node import Node
 from beehive.api.nodeupgradejob import JobStatus, NodeEntry, NodeUpgradeJob
+from beehive.api.waits import WaitCode
 from beehive.messages.fleet import Session
 from beehive.messages.tasks import KEEP_DATA_FEATURE, ROLLBACK_FEATURE, TaskReport, WatchHealth
 from modules.taskmanager.cloud.rules.node_index import NodeIndex
@@ -78,12 +79,17 @@ ALLOW = Allow()
 class Wait(Struct, frozen=True):
     """A gate's decision that the node stays Pending. It takes no slot, and the next node is considered."""
 
+    code: WaitCode
     reason: str
     """The message for `status.waiting`. Nodes with the same message are listed together."""
     until: float | None = None
     """When to evaluate the gates again, in seconds since the epoch. None waits for a change of the planner's input."""
-    code: str = ""
+    entry_code: str = ""
     """A reason code to store in the entry, together with `reason`. Without one, the entry does not change."""
+    job: str = ""
+    """The name of another job that must go first."""
+    remedy: str = ""
+    """What a person can do, unless that follows from the code."""
 
 
 class End(Struct, frozen=True):
@@ -110,7 +116,7 @@ class PreparationProgress(Struct, frozen=True):
     """The nodes that are still being prepared."""
     finished_at: Mapping[str, float] = {}
     """By node, when this leader finished preparing it, in seconds since the epoch."""
-    delays: dict[str, str] = {}
+    delays: dict[str, Wait] = {}
     """By node, what a step is waiting for."""
     rejections: dict[str, str] = {}
     """By node, why a step was still rejected after the node's deadline."""
@@ -160,8 +166,8 @@ class OtherJobs(Struct, frozen=True):
 
     pause_end: float = 0.0
     """When the pause after the last of them ends, in seconds since the epoch."""
-    in_progress: str | None = None
-    """Names one of them that is in progress."""
+    in_progress: tuple[str, str] | None = None
+    """The name of one of them that is in progress, and that of its job."""
     max_taken: int = 0
     """With such a node, the size of `PlanContext.taken` at which the job has no slot left."""
 

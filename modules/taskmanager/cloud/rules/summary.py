@@ -1,6 +1,6 @@
 """Derive a status's summary fields from its entries: the counters, the waiting message and the conditions."""
 
-from collections import Counter
+from collections import Counter, defaultdict
 from collections.abc import Iterable, Sequence
 
 import msgspec
@@ -26,16 +26,21 @@ from beehive.api.nodeupgradejob import (
     NodeUpgradeJob,
 )
 from beehive.api.remarks.status import count_warnings
+from beehive.api.size import json_size
 from beehive.api.tolerance import tolerance
+from beehive.api.waits import WaitCode, WaitStatus, line_of, wait_of
 from beehive.environment import rfc3339
-from beehive.text import some
+from beehive.text import shortened
 from modules.taskmanager import codes
-from modules.taskmanager.cloud.rules.auto_suspension import HELD, is_auto_suspended, suspension_message
+from modules.taskmanager.cloud.rules.auto_suspension import HELD, is_auto_suspended, suspension_message, suspension_wait
 from modules.taskmanager.cloud.rules.entries import OPEN
+from modules.taskmanager.cloud.rules.model import Wait
 
 _MAX_NAMED = 3
 """The number of reasons that the waiting message names."""
 _MAX_WAITING_LENGTH = 512
+_MAX_WAITS_SIZE = 6144
+"""The bytes of `RESERVE` that the waits may use."""
 VERIFY = "Verify"
 """The step that is shown while the cloud verifies a Node. Unlike the others, it is not an action of the host."""
 ACCEPTED = "Accepted"
@@ -43,13 +48,19 @@ PROGRESSING = "Progressing"
 COMPLETE = "Complete"
 FAILED = "Failed"
 SUSPENDED = "Suspended"
+_ACTIVITIES = {
+    WAITING_CONFIRMATION: "waiting for confirmation",
+    BACK_UP: "backing up",
+    VERIFY: "verifying",
+    ROLL_BACK: "rolling back",
+}
 
 
 class Note(Struct, frozen=True):
     """The reason why a node is waiting although a slot is available for it."""
 
     node: str
-    why: str
+    wait: Wait
 
 
 def counted(status: JobStatus, entries: Sequence[NodeEntry]) -> JobStatus:
@@ -71,30 +82,59 @@ def counted(status: JobStatus, entries: Sequence[NodeEntry]) -> JobStatus:
     )
 
 
-def waiting(job: NodeUpgradeJob, entries: Sequence[NodeEntry], notes: Sequence[Note]) -> str:
-    """Describe in one line what an open job is waiting for. Ignore notes about nodes that have since finished.
+def with_waits(status: JobStatus, waits: Sequence[WaitStatus]) -> JobStatus:
+    """Return the status with these waits, both as a list and as a line."""
+    if json_size(waits) > _MAX_WAITS_SIZE:
+        waits = [_fitted(wait, _MAX_WAITS_SIZE // len(waits) - len("[]")) for wait in waits]
+    return msgspec.structs.replace(status, waits=tuple(waits) or None, waiting=line_of(waits, _MAX_WAITING_LENGTH))
 
-    The line names the running nodes with their steps, then a suspension, and then the noted nodes, grouped by reason.
+
+def _fitted(wait: WaitStatus, share: int) -> WaitStatus:
+    """Return the wait with one node's name, and as much of its message as fits into `share` bytes."""
+    more_nodes = wait.more_nodes + len(wait.nodes[1:])
+    bare = msgspec.structs.replace(wait, message="", nodes=wait.nodes[:1], more_nodes=more_nodes)
+    return msgspec.structs.replace(bare, message=shortened(wait.message, share - json_size(bare), json_size))
+
+
+def list_waits(job: NodeUpgradeJob, entries: Sequence[NodeEntry], notes: Sequence[Note]) -> list[WaitStatus]:
+    """Return what an open job is waiting for. Ignore notes about nodes that have since finished.
+
+    The running nodes come first, grouped by step, then a suspension, and then the noted nodes, grouped by reason.
     """
     if is_auto_suspended(job):
-        return suspension_message(job)
-    parts = []
-    pending = sum(entry.phase == PENDING for entry in entries)
+        return [suspension_wait(job)]
     noted = {note.node for note in notes}
-    still_open = {entry.node_name for entry in entries if entry.node_name in noted and entry.phase in OPEN}
-    if running := [entry for entry in entries if entry.phase == IN_PROGRESS and entry.node_name not in noted]:
-        parts.append(some(running, lambda entry: f"{entry.node_name} ({step_of(entry, kind_of(job))})"))
+    running = defaultdict(list)
+    for entry in entries:
+        if entry.phase == IN_PROGRESS and entry.node_name not in noted:
+            running[activity_of(entry, job)].append(entry.node_name)
+    waits = [wait_of(WaitCode.IN_PROGRESS, activity, names) for activity, names in running.items()]
+    pending = sum(entry.phase == PENDING for entry in entries)
     if job.spec.suspend and pending:
-        parts.append("suspended: no further node is started")
-    grouped: dict[str, list[str]] = {}
+        waits.append(wait_of(WaitCode.SUSPENDED, "suspended: no further node is started"))
+    still_open = {entry.node_name for entry in entries if entry.node_name in noted and entry.phase in OPEN}
+    waits += _group_notes(note for note in notes if note.node in still_open)
+    return waits or [wait_of(WaitCode.STARTING, f"{codes.nodes(pending)} to start")]
+
+
+def _group_notes(notes: Iterable[Note]) -> list[WaitStatus]:
+    by_reason = defaultdict(list)
     for note in notes:
-        if note.node not in still_open:
-            continue
-        grouped.setdefault(note.why, []).append(note.node)
-    parts += [f"{some(nodes)}: {why}" for why, nodes in list(grouped.items())[:_MAX_NAMED]]
-    if not parts:
-        parts.append(f"{codes.nodes(pending)} to start")
-    return codes.one_line("; ".join(parts), _MAX_WAITING_LENGTH)
+        by_reason[note.wait.reason].append(note)
+    waits = []
+    for alike in list(by_reason.values())[:_MAX_NAMED]:
+        wait = alike[0].wait
+        waits.append(wait_of(wait.code, wait.reason, [note.node for note in alike], job=wait.job, remedy=wait.remedy))
+    return waits
+
+
+def activity_of(entry: NodeEntry, job: NodeUpgradeJob | None) -> str:
+    """Say what an InProgress node is doing, as in `backing up`."""
+    kind = kind_of(job) if job else UPGRADES
+    step = step_of(entry, kind)
+    if step != kind.change:
+        return _ACTIVITIES.get(step, "checking")
+    return _ACTIVITIES[ROLL_BACK] if job and job.spec.is_rollback else f"{kind.verb.removesuffix('e')}ing"
 
 
 def step_of(entry: NodeEntry, kind: JobKind = UPGRADES) -> str:

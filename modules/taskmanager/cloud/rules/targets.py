@@ -4,6 +4,7 @@ from beehive.api.inventory import TargetInfo, inventory_of, parsed, target_of
 from beehive.api.node import Node
 from beehive.api.nodeupgradejob import SKIPPED, NodeEntry, NodeUpgradeJob
 from beehive.api.version import is_version
+from beehive.api.waits import WaitCode
 from beehive.api.work import work_of
 from beehive.messages.tasks import TARGETS_FEATURE, required_features
 from modules.taskmanager import codes
@@ -51,7 +52,7 @@ def agent_understands(job: NodeUpgradeJob, entry: NodeEntry, context: PlanContex
         return skip
     node = context.nodes[entry.node_name]
     if (job.spec.target and inventory_of(node) is None) or _hides_kubernetes(job, node, context):
-        return Wait("its agent's inventory is not on the Node yet")
+        return Wait(WaitCode.NOT_KNOWN_YET, "waiting for its agent's report of what the host runs")
     return ALLOW
 
 

@@ -8,6 +8,7 @@ import math
 
 from beehive.api.node import Node
 from beehive.api.nodeupgradejob import NodeEntry, NodeUpgradeJob
+from beehive.api.waits import WaitCode
 from beehive.api.windows import ALWAYS_OPEN, WindowState, window_state
 from beehive.environment import rfc3339
 from modules.taskmanager.cloud.rules.model import ALLOW, Decision, PlanContext, Wait
@@ -26,8 +27,10 @@ def in_window(job: NodeUpgradeJob, entry: NodeEntry, context: PlanContext) -> De
     if state.is_open:
         return ALLOW
     if state.changes_at == math.inf:
-        return Wait(state.problem or "none of the maintenance windows will open")
-    return Wait(f"the next maintenance window opens at {rfc3339(state.changes_at)}", state.changes_at)
+        return Wait(WaitCode.WINDOW_CLOSED, state.problem or "none of the maintenance windows will open")
+    return Wait(
+        WaitCode.WINDOW_CLOSED, f"the next maintenance window opens at {rfc3339(state.changes_at)}", state.changes_at
+    )
 
 
 def seconds_left(job: NodeUpgradeJob, node: Node | None, now: float) -> float:

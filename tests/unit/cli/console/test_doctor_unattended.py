@@ -148,3 +148,16 @@ def test_section_of_ones_own_module_is_an_error_only_if_the_pods_do_not_start_wi
     }
     (finding,) = examine(_adopt_settings, objects=objects)
     assert (finding.level, "reporter" in finding.message) == (level, True)
+
+
+@pytest.mark.parametrize(
+    ("receivers", "level"),
+    [({"id": Receiver(0)}, "ok"), ({"id": Receiver(0, error="is down")}, "warning"), ({}, "unknown")],
+)
+def test_notifier_of_a_cloud_outside_the_cluster_is_judged_by_its_record(receivers, level):
+    objects = {"configmaps/beehive-notifier": {"data": encode(receivers)}}
+
+    (finding,) = examine(unattended.notifier, NOTIFIER, objects=objects)
+
+    assert finding.level == level
+    assert "helm" not in repr(finding)

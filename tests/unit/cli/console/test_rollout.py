@@ -208,7 +208,9 @@ def test_terminal_gets_bars_that_fit_and_a_pipe_gets_one_line_per_change(monkeyp
         shown[is_terminal] = console.file.getvalue()
     assert re.search(r"canary +Soaking +█{20} +1/1", shown[True])
     assert re.search(r"rest +Pending +░{20} +0/4", shown[True])
-    assert re.fullmatch(r"north  Progressing  1/5  canary: soaking until \S+\n", shown[False])
+    assert re.fullmatch(
+        r"north  Progressing  stage canary  1/5 updated  Soaking until \S+, to see [a-z ]+\.\n", shown[False]
+    )
 
 
 def test_description_gives_the_cause_as_plain_text_and_what_to_do():
@@ -219,7 +221,7 @@ def test_description_gives_the_cause_as_plain_text_and_what_to_do():
     lines = render.described(sim.rollout, list(sim.jobs.values()), sim.now, everything=False, screen=None)
     assert lines[:2] == [
         f"Rollout north to {NEW} (revision 1) is Failed: 1 of 5 updated, 4 not started.",
-        '  canary failed: check errors returned errors{a=" [2J[red] "}',
+        '  Stage canary failed: check errors returned errors{a=" [2J[red] "}.',
     ]
     assert lines[2].endswith("beehive rollout retry north")
     assert lines[-1].startswith("north-r1-1-canary-")

@@ -130,7 +130,7 @@ def test_tolerated_failure_is_no_success(tmp_path):
 def test_failure_says_that_its_rollback_is_under_way():
     failed = rollout(phase="RollingBack", failure=FAILURE, waiting="its next job has not started")
     (problem,) = find_problems(objects_of(failed), START)
-    assert problem.cause == "all failed: a failed; it is rolling back"
+    assert problem.cause == "stage all failed: a failed; it is rolling back"
 
 
 @pytest.mark.parametrize("work", [ended("Successful"), reboot("Successful")], ids=["upgrade", "reboot"])

@@ -167,8 +167,9 @@ def test_host_that_does_not_return_stops_the_policy_until_it_is_healthy():
     cluster.jobs.clear()
     cluster.run(24 * HOUR)
     assert (cluster.status.phase, cluster.created) == ("Stopped", ["abc"])
-    assert (
-        "the reboot of a has failed (Timeout); repair the host, or run: beehive reboot-policy" in cluster.status.waiting
+    assert cluster.status.waiting == (
+        "a: the reboot has failed (Timeout); repair the host, and then resume the policy: "
+        "beehive reboot-policy resume monthly"
     )
     cluster.set_host("a", is_pending=False)
     cluster.run()
@@ -268,7 +269,7 @@ def test_hosts_that_a_reboot_cannot_help_are_named_and_left_alone():
     cluster.run(30 * 24 * HOUR)
     assert (cluster.created, cluster.status.stuck) == (["a"], 2)
     assert cluster.status.waiting == (
-        "these ask for a reboot again since their last one: a; these lack upgrader.allowReboot: b"
+        "a: asking for a reboot again since the last one; b: upgrader.allowReboot is not set"
     )
 
 
@@ -289,7 +290,7 @@ def test_host_that_asks_anew_after_each_boot_rests_between_reboots():
     cluster.run(HOUR)
     cluster.reboot("b")
     cluster.run(4 * HOUR)
-    assert (cluster.created, cluster.status.waiting) == (["a", "b"], "these were rebooted less than six hours ago: a")
+    assert (cluster.created, cluster.status.waiting) == (["a", "b"], "a: rebooted less than six hours ago")
     cluster.run(HOUR)
     assert cluster.created == ["a", "b", "a"]
 

@@ -19,7 +19,8 @@ def test_kernel_that_breaks_its_host_within_the_pause_costs_one_host_and_is_told
     fleet = run_case(EFFECTS.index(effect), is_bad=True)
     (name,) = fleet.reboots
     assert fleet.cloud.hosts[name].caused.total()
-    assert any(f"reboot of {name}" in text or f"rebooted {name}" in text for text in fleet.score.messages)
+    causes = (f"{name}: the reboot has failed", f"{name}: rebooted, but", f"rebooted {name}")
+    assert any(cause in text for cause in causes for text in fleet.score.messages)
 
 
 def test_good_kernel_reaches_every_host_and_the_storage_never_loses_two():

@@ -78,7 +78,8 @@ def test_stage_does_not_pass_while_a_rollback_of_its_node_is_on_its_way(sim):
     sim.slow = {ONE}
     sim.roll_back(ONE)
     sim.do(actions.approve, "canary")
-    assert f"is taking {NEW} off {ONE}" in sim.status.waiting
+    assert f"is taking {NEW} off it" in sim.status.waiting
+    assert sim.status.waits[0].nodes == (ONE,)
     sim.slow, sim.lagging = set(), {ONE}
     sim.run()
     assert sim.running() == [OLD] * 3
@@ -107,9 +108,8 @@ def test_node_that_is_rolled_back_after_completion_stays_back_until_a_retry_or_a
         sim.delete_finished_jobs()
         sim.change(concurrency=sim.rollout.spec.template.concurrency + 1)
         assert (sim.status.changed_by_hand, sim.status.skipped, sim.running()[0]) == (1, 1, OLD)
-        assert f"changed by hand, and left alone until `beehive rollout retry north` or a new release: {ONE}" in (
-            sim.status.waiting
-        )
+        assert sim.status.waits[0].command == "beehive rollout retry north"
+        assert f"{ONE}: changed by hand, and left alone" in (sim.status.waiting)
         sim.do(actions.retry)
         assert sim.running() == [NEW] * 3
     roll_back()
@@ -186,6 +186,8 @@ def test_cordoned_node_uses_the_disruption_budget_of_its_site(both):
     if not both:
         assert sim.running() == [OLD, OLD]
         assert "the disruption budget of site=a is used by edge-1 (cordoned)" in sim.status.waiting
+        assert [wait.code for wait in sim.status.waits] == ["DisruptionBudget"]
+        assert sim.status.waiting.startswith(f"{ONE}: the disruption budget"), "the rollout adds no prefix"
         sim.set_cordon("edge-1", False)
         sim.run()
     assert sim.running() == [NEW, NEW]
@@ -316,7 +318,7 @@ def test_revert_is_not_ready_while_the_canary_has_not_returned(sim, obstacle):
     getattr(sim, obstacle).symmetric_difference_update({ONE})
     sim.change(version=OLD)
     assert (sim.status.reason, sim.conditions()) == ("NodesNotReturned", {"Reconciling"})
-    assert f"have not returned to {OLD}" in sim.status.waiting
+    assert f"not returned to {OLD}" in sim.status.waiting
 
 
 def test_other_lower_version_is_not_ready_and_says_what_to_set(sim):
@@ -443,7 +445,7 @@ def test_automatic_rollback_leaves_an_earlier_release_to_an_undo():
     sim.prometheus = lambda _: CheckResult(sim.now, found="errors{}")
     sim.change(version=NEWER)
     assert (sim.status.phase, sim.running()[0]) == ("RolledBack", NEW)
-    assert f"run an abandoned release, which `beehive rollout undo north` takes off: {ONE}" in sim.status.waiting
+    assert f"{ONE}: still on an abandoned release; take it off: beehive rollout undo north" in sim.status.waiting
     sim.do(actions.undo)
     assert (sim.status.phase, sim.running()[0]) == ("RolledBack", OLD)
 
@@ -474,7 +476,7 @@ def test_undo_names_a_node_that_has_timed_out_and_leaves_one_that_had_the_versio
     sim.online.add(ONE)
     sim.run()
     assert (sim.status.phase, sim.running()) == ("RolledBack", [OLD, OLD, NEW])
-    assert "did not get it from this revision: ahead" in sim.status.waiting
+    assert f"ahead: at {NEW}, but not from this revision" in sim.status.waiting
 
 
 # ---- restores -------------------------------------------------------------------------------------------------------

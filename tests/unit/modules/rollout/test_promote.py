@@ -66,7 +66,7 @@ def test_promoted_stage_needs_a_new_result_of_its_checks_and_its_hosts_answers()
     sim.turn()
     sim.silent.add("a")
     promote(sim, full=True)
-    assert sim.status.waiting == "canary: waiting for the checks errors"
+    assert sim.status.waiting == "waiting for the checks errors"
     sim.prometheus = lambda _: CheckResult(sim.now)
     sim.run()
     sim.run(100)

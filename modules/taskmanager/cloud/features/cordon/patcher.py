@@ -12,6 +12,7 @@ import msgspec
 from beehive.api.inventory import history_key, running_version
 from beehive.api.node import Node
 from beehive.api.nodeupgradejob import SUCCESSFUL, NodeEntry
+from beehive.api.waits import WaitCode
 from beehive.api.work import work_of
 from beehive.backoff import doubling
 from beehive.error_boundary import ErrorBoundary
@@ -111,7 +112,7 @@ class CordonPatcher(PreparationStep):
     def obstacles(self) -> Iterator[tuple[str, Obstacle]]:
         for node, failure in self._failures.items():
             if failure.tries >= _REPORT_AFTER_TRIES:
-                yield node, Wait(f"not cordoned, so not started: {failure.reported}")
+                yield node, Wait(WaitCode.PREPARING, f"not cordoned, so not started: {failure.reported}")
             if failure.rejected and node in self._owners:
                 yield node, Rejected(failure.why)
 

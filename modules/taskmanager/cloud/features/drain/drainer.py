@@ -13,6 +13,7 @@ from typing import NamedTuple
 
 from beehive.api.kubeadm import drain_of
 from beehive.api.nodeupgradejob import FAILURE, Drain, NodeEntry, NodeUpgradeJob
+from beehive.api.waits import WaitCode
 from beehive.messages.drain import CheckDrainAccess, Evicted, EvictPod, ListNodePods, ListReplicas, NodePod, NodePods
 from beehive.messages.kubernetes import Unreachable
 from modules.taskmanager import codes
@@ -91,7 +92,7 @@ class Drainer(PreparationStep):
         """Yield what each drain waits for. One that has timed out also fails its node, unless the job is stopped."""
         for drain, result in self._polls.results():
             if not isinstance(result, Ok) and result.reason:
-                yield drain.node, Wait(f"draining: {result.reason}")
+                yield drain.node, Wait(WaitCode.DRAINING, f"draining: {result.reason}")
             if isinstance(result, Failed) and drain.owner == self._cache.owners.get(drain.node):
                 assignment = self._find_assignment(drain.node, drain.owner)
                 if assignment and not self._cache.states[drain.owner.uid].stopped:

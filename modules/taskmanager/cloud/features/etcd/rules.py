@@ -18,6 +18,7 @@ from msgspec import Struct
 from beehive.api.kinds import kind_of
 from beehive.api.node import CONTROL_PLANE_LABEL, Node, is_etcd
 from beehive.api.nodeupgradejob import PENDING, NodeEntry, NodeUpgradeJob, NodeUpgradeJobSpec
+from beehive.api.waits import WaitCode
 from beehive.environment import rfc3339
 from beehive.messages.etcd import QuorumEvaluated
 from modules.taskmanager import codes
@@ -77,11 +78,13 @@ def objection(name: str, spec: NodeUpgradeJobSpec, verdict: QuorumEvaluated, now
     if verdict.voters and verdict.voters < _SMALLEST_WITH_A_SPARE:
         size = "one voter" if verdict.voters == 1 else "two voters"
         reason = f"etcd has only {size}, so it loses its quorum while this node restarts; use {_OVERRIDE}"
-    return Wait(reason, verdict.valid_until, codes.QUORUM_AT_RISK)
+    return Wait(WaitCode.ETCD, reason, verdict.valid_until, codes.QUORUM_AT_RISK)
 
 
 def _unknown(why: str) -> Wait:
-    return Wait(f"it is not known whether etcd needs it for its quorum ({why}); {_OVERRIDE} does not wait")
+    return Wait(
+        WaitCode.ETCD, f"it is not known whether etcd needs it for its quorum ({why}); {_OVERRIDE} does not wait"
+    )
 
 
 def one_etcd_node_at_a_time(_job: NodeUpgradeJob, entry: NodeEntry, context: PlanContext) -> Decision:
@@ -96,7 +99,11 @@ def one_etcd_node_at_a_time(_job: NodeUpgradeJob, entry: NodeEntry, context: Pla
         return ALLOW
     down = (node for node, holder in context.taken.items() if holder.disrupts)
     busy_member = next((node for node in down if node != name and is_member(node, nodes, verdict)), None)
-    return Wait(f"etcd nodes are upgraded one at a time, and {busy_member} is in progress") if busy_member else ALLOW
+    return (
+        Wait(WaitCode.ETCD, f"etcd nodes are upgraded one at a time, and {busy_member} is in progress")
+        if busy_member
+        else ALLOW
+    )
 
 
 def keeps_etcd_quorum(job: NodeUpgradeJob, entry: NodeEntry, context: PlanContext) -> Decision:
@@ -116,7 +123,7 @@ def keeps_etcd_quorum(job: NodeUpgradeJob, entry: NodeEntry, context: PlanContex
     if wait := wait_for_unfinished_work(entry, verdict, context):
         return wait
     if verdict.observed_at is not None and verdict.observed_at < _due_at(entry, context):
-        return Wait(NEXT_PROBE, verdict.valid_until)
+        return Wait(WaitCode.ETCD, NEXT_PROBE, verdict.valid_until)
     return version_problem or ALLOW
 
 

@@ -8,6 +8,7 @@ from collections.abc import Container, Iterator
 from beehive.api.kinds import disrupts, reference
 from beehive.api.last_change import LAST_CHANGE, disrupted_until, find_unanswered_timeout
 from beehive.api.nodeupgradejob import NodeEntry
+from beehive.api.waits import WaitCode
 from beehive.environment import rfc3339
 from beehive.messages.etcd import QuorumEvaluated
 from modules.taskmanager import codes
@@ -45,12 +46,20 @@ def _after_deleted_jobs(members: list[str], verdict: QuorumEvaluated, context: P
         jobs = (job.metadata.uid for job in context.jobs if not job.metadata.deletion_timestamp)
         until = disrupted_until(context.nodes[name], context.now)
         if cordon and cordon.uid not in jobs:  # The patch that removes the cordon also records that time.
-            yield name, Wait(f"the etcd node {name} is still cordoned for an earlier job")
+            yield name, Wait(WaitCode.ETCD, f"the etcd node {name} is still cordoned for an earlier job")
         elif until > context.now:
             why = f"a deleted job may still restart the etcd node {name} until {rfc3339(until)}"
-            yield name, Wait(f"{why}; if that host has finished, remove its Node's annotation {LAST_CHANGE}", until)
+            yield (
+                name,
+                Wait(
+                    WaitCode.ETCD,
+                    why,
+                    until,
+                    remedy=f"if that host has finished, remove its Node's annotation {LAST_CHANGE}",
+                ),
+            )
         elif verdict.observed_at is not None and verdict.observed_at < until:
-            yield name, Wait(NEXT_PROBE, verdict.valid_until)
+            yield name, Wait(WaitCode.ETCD, NEXT_PROBE, verdict.valid_until)
 
 
 def _for_cut_off_hosts(counted: list[str], context: PlanContext) -> _Waits:
@@ -58,7 +67,10 @@ def _for_cut_off_hosts(counted: list[str], context: PlanContext) -> _Waits:
     for name in counted:
         if name not in context.fleet.online and (annotation := find_unanswered_timeout(context.nodes[name])):
             why = f"the etcd node {name} has timed out and is not connected, so it may still stop its member"
-            yield name, Wait(f"{why}; if that host is idle, remove its Node's annotation {annotation}")
+            yield (
+                name,
+                Wait(WaitCode.ETCD, why, remedy=f"if that host is idle, remove its Node's annotation {annotation}"),
+            )
 
 
 def _for_timed_out_hosts(counted: Container[str], context: PlanContext) -> _Waits:
@@ -76,7 +88,7 @@ def _for_timed_out_hosts(counted: Container[str], context: PlanContext) -> _Wait
     for name, (job, entry) in latest.items():
         if entry.reason_code == codes.TIMED_OUT:
             why = f"the etcd node {name} has timed out in the job {reference(job)}, and may still stop its member"
-            yield name, Wait(f"{why}; if that host is idle, retry or delete that job")
+            yield name, Wait(WaitCode.ETCD, why, remedy="if that host is idle, retry or delete that job")
 
 
 def _for_busy_hosts(counted: Container[str], context: PlanContext) -> _Waits:
@@ -90,4 +102,11 @@ def _for_busy_hosts(counted: Container[str], context: PlanContext) -> _Waits:
             if entry.reason_code not in _AT_WORK or name not in counted or name in context.updates.free:
                 continue
             if (until := deadline(entry, job.spec)) > context.now:
-                yield name, Wait(f"the etcd node {name} is busy with another attempt, which may stop its member", until)
+                yield (
+                    name,
+                    Wait(
+                        WaitCode.ETCD,
+                        f"the etcd node {name} is busy with another attempt, which may stop its member",
+                        until,
+                    ),
+                )

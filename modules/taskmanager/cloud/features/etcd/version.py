@@ -8,6 +8,7 @@ from beehive.api.node import Node, version_of
 from beehive.api.nodeupgradejob import SKIPPED, NodeUpgradeJobSpec
 from beehive.api.skew import MinorStep, step_of
 from beehive.api.version import is_distribution, numbers
+from beehive.api.waits import WaitCode
 from beehive.api.work import work_of
 from beehive.messages.etcd import QuorumEvaluated
 from modules.taskmanager import codes
@@ -33,5 +34,8 @@ def version_objection(spec: NodeUpgradeJobSpec, node: Node, verdict: QuorumEvalu
         advice = "first upgrade to a v1.33 that has it, or use a job with allowVersionSkew"
         return End(SKIPPED, codes.VERSION_SKEW, f"{_RULE}, and one runs {'.'.join(map(str, known[0]))}; {advice}")
     if not known or len(known) < len(versions):
-        return Wait(f"{_RULE}, and no observer has reported all versions; a job with allowVersionSkew does not wait")
+        return Wait(
+            WaitCode.ETCD,
+            f"{_RULE}, and no observer has reported all versions; a job with allowVersionSkew does not wait",
+        )
     return None

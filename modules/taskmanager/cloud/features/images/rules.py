@@ -6,6 +6,7 @@ from msgspec import Struct
 
 from beehive.api.nodeupgradejob import FAILURE, NodeEntry, NodeUpgradeJob, RegistryAPI
 from beehive.api.validate import problems
+from beehive.api.waits import WaitCode
 from modules.taskmanager import codes
 from modules.taskmanager.cloud.rules.jobs import begins
 from modules.taskmanager.cloud.rules.model import ALLOW, Decision, End, PlanContext, Wait
@@ -30,7 +31,7 @@ def has_logins(job: NodeUpgradeJob, _entry: NodeEntry, context: PlanContext) -> 
     if missing is None:
         return ALLOW
     if isinstance(missing, Pending):
-        return Wait(missing.reason or "reading the pull Secrets")
+        return Wait(WaitCode.PREPARING, missing.reason or "reading the pull Secrets")
     return End(FAILURE, codes.PULL_SECRET_UNUSABLE, codes.one_line(missing.reason))
 
 

@@ -7,6 +7,7 @@ from msgspec.structs import replace
 
 from beehive.api.noderollout import PREFETCH_LABEL
 from beehive.api.nodeupgradejob import PENDING, PREFETCH_DONE, PREFETCH_FAILED, NodeEntry, NodeUpgradeJob
+from beehive.api.waits import WaitCode
 from beehive.messages.tasks import PREFETCH_FEATURE
 from modules.taskmanager import codes
 from modules.taskmanager.cloud.rules.model import ALLOW, Decision, PlanContext, Wait
@@ -30,10 +31,10 @@ def prefetched(job: NodeUpgradeJob, entry: NodeEntry, context: PlanContext) -> D
     A node whose prefetch has failed starts as it would without one, and its check then decides whether it fails.
     """
     if stage := (job.metadata.labels or {}).get(PREFETCH_LABEL):
-        return Wait(f"this job only prefetches for stage {stage} of its rollout")
+        return Wait(WaitCode.PREFETCHING, f"this job only prefetches for stage {stage} of its rollout")
     if entry.prefetch or not prefetches(job) or PREFETCH_FEATURE not in context.fleet.features.get(entry.node_name, ()):
         return ALLOW
-    return Wait("the image is being prefetched")
+    return Wait(WaitCode.PREFETCHING, "the image is being prefetched")
 
 
 def record_prefetches(job: NodeUpgradeJob, entries: list[NodeEntry], context: PlanContext) -> None:

@@ -5,6 +5,7 @@ from collections.abc import Sequence
 from beehive.api.inventory import inventory_of
 from beehive.api.noderebootpolicy import CLEARED, HALTED
 from beehive.api.nodeupgradejob import SKIPPED, SUCCESSFUL, NodeEntry, NodeUpgradeJob
+from beehive.api.waits import WaitCode
 from beehive.api.work import Reboot, work_of
 from beehive.messages.tasks import REBOOT_QUERY_FEATURE
 from modules.taskmanager import codes
@@ -25,14 +26,16 @@ def may_reboot(job: NodeUpgradeJob, entry: NodeEntry, context: PlanContext) -> D
         return ALLOW
     inventory = inventory_of(context.nodes[entry.node_name])
     if inventory is None:
-        return Wait("its agent's inventory is not on the Node yet")
+        return Wait(WaitCode.NOT_KNOWN_YET, "waiting for its agent's report of what the host runs")
     if not inventory.allows_reboot:
         return End(SKIPPED, codes.REBOOT_NOT_ALLOWED, codes.explain(SKIPPED, codes.REBOOT_NOT_ALLOWED, ""))
     host_decides = job.spec.drain is None or REBOOT_QUERY_FEATURE in inventory.capabilities
     if work.if_required and not (host_decides or inventory.reboot_pending):
         return NOT_REQUIRED
     return (
-        Wait("its policy observes the hosts that it has rebooted") if job.metadata.uid in context.uncleared else ALLOW
+        Wait(WaitCode.OBSERVING, "its policy observes the hosts that it has rebooted")
+        if job.metadata.uid in context.uncleared
+        else ALLOW
     )
 
 

@@ -7,6 +7,7 @@ cordon. A toleration would cure that too, but a drain would then put the replica
 import math
 from collections.abc import Iterator, Mapping
 
+from beehive.api.waits import WaitCode
 from beehive.messages.drain import ListReplicas, NodePods
 from modules.taskmanager.cloud.features.base import Obstacle, PreparationStep, find_feature
 from modules.taskmanager.cloud.features.cordon.patcher import CordonPatcher
@@ -76,4 +77,4 @@ class LastNode(PreparationStep):
         listed = self._replicas.peek(None)
         if not isinstance(listed, Ok) and listed.reason:
             for node in self._waiting:
-                yield node, Wait(f"Beehive's own Pods cannot be listed: {listed.reason}")
+                yield node, Wait(WaitCode.PREPARING, f"Beehive's own Pods cannot be listed: {listed.reason}")

@@ -29,6 +29,7 @@ from beehive.api.skew import (
     step_of,
 )
 from beehive.api.version import is_distribution
+from beehive.api.waits import WaitCode
 from beehive.text import some
 from modules.taskmanager import codes
 from modules.taskmanager.cloud.rules.entries import OPEN
@@ -92,7 +93,10 @@ def keeps_version_skew(job: NodeUpgradeJob, entry: NodeEntry, context: PlanConte
     if is_control_plane(node) == goes_down:
         first = context.once((MinorStep, job.metadata.uid, goes_down), lambda: _going_first(job, goes_down, context))
         if first:
-            return Wait(f"{'the other' if goes_down else 'the control-plane'} nodes go first: {some(first)}")
+            return Wait(
+                WaitCode.CONTROL_PLANE,
+                f"{'the other' if goes_down else 'the control-plane'} nodes go first: {some(first)}",
+            )
     if step.new == step.old:
         return ALLOW
     servers = context.once(server_versions, lambda: server_versions(context.index.servers))
@@ -101,7 +105,7 @@ def keeps_version_skew(job: NodeUpgradeJob, entry: NodeEntry, context: PlanConte
         context.needs_api_server_version = True
     result = check_skew(job.spec, node, servers, context.facts(SkewFacts).api_server_version)
     if isinstance(result, Pending):
-        return Wait("the API server's version is not known yet")
+        return Wait(WaitCode.NOT_KNOWN_YET, "the API server's version is not known yet")
     if isinstance(result, Ok):
         return ALLOW
 
@@ -109,7 +113,7 @@ def keeps_version_skew(job: NodeUpgradeJob, entry: NodeEntry, context: PlanConte
     # a server, which may remove the cause.
     others = (name for name in servers if context.taken_by_other(name, job) or context.wanted_by_older(name, job))
     if not is_control_plane(node) and (busy := sorted(others)):
-        return Wait(f"another job is upgrading the control plane: {some(busy)}")
+        return Wait(WaitCode.CONTROL_PLANE, f"another job is upgrading the control plane: {some(busy)}")
     return End(SKIPPED, codes.VERSION_SKEW, codes.one_line(result.reason))
 
 
@@ -121,7 +125,11 @@ def _wait_for_known_version(spec: NodeUpgradeJobSpec, node: Node) -> Decision:
     target = target_of(node, spec.target)
     applies = target is not None and target.kubernetes and not spec.allow_version_skew and not spec.is_rollback
     is_unknown = applies and is_ready(node) and not running_minor(spec, node)
-    return Wait("neither its Node nor its agent shows its Kubernetes version") if is_unknown else ALLOW
+    return (
+        Wait(WaitCode.NOT_KNOWN_YET, "neither its Node nor its agent shows its Kubernetes version")
+        if is_unknown
+        else ALLOW
+    )
 
 
 def _going_first(job: NodeUpgradeJob, goes_down: bool, context: PlanContext) -> list[str]:

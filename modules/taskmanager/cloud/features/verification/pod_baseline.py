@@ -7,6 +7,7 @@ from collections.abc import Iterator, Mapping
 from typing import NamedTuple
 
 from beehive.api.nodeupgradejob import NodeUpgradeJob
+from beehive.api.waits import WaitCode
 from beehive.messages.kubernetes import ListPods, Pods, Rejected
 from modules.taskmanager.cloud.features.base import Obstacle, PreparationStep
 from modules.taskmanager.cloud.features.verification.verifier import MAX_CONCURRENT_LOOKUPS, POLL_SECONDS
@@ -59,7 +60,10 @@ class PodBaseline(PreparationStep):
     def obstacles(self) -> Iterator[tuple[str, Obstacle]]:
         for (uid, node), result in self._lists.results():
             if not isinstance(result, Ok) and result.reason:
-                yield node, Wait(f"not started, because its Pods could not be listed: {result.reason}")
+                yield (
+                    node,
+                    Wait(WaitCode.PREPARING, f"not started, because its Pods could not be listed: {result.reason}"),
+                )
             if isinstance(result, Failed) and self._cache.is_overdue(uid, node, self._term.environment.now()):
                 yield node, Rejected(f"its Pods must be listed first: {result.reason}")
 

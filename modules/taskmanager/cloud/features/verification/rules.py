@@ -23,13 +23,14 @@ from beehive.api.kubeadm import NO_WAY_BACK, upgrades_control_plane
 from beehive.api.node import READY_PODS, Node, is_ready, ready_changed_at, version_of
 from beehive.api.nodeupgradejob import DEFAULT_TIMEOUT, FAILURE, IN_PROGRESS, SUCCESSFUL, NodeEntry, NodeUpgradeJob
 from beehive.api.version import same_tag
+from beehive.api.waits import WaitCode
 from beehive.api.work import work_of
 from beehive.text import some
 from modules.taskmanager import codes
 from modules.taskmanager.cloud.features.etcd.rules import EtcdFacts, is_member
 from modules.taskmanager.cloud.features.verification import target_health
 from modules.taskmanager.cloud.rules.entries import moved, since
-from modules.taskmanager.cloud.rules.model import PlanContext
+from modules.taskmanager.cloud.rules.model import PlanContext, Wait
 from modules.taskmanager.cloud.rules.summary import Note
 
 
@@ -92,7 +93,7 @@ def verify(job: NodeUpgradeJob, entries: list[NodeEntry], context: PlanContext) 
             job, entry, observations.get(entry.node_name, _NOT_OBSERVED), context
         )
         if awaited:
-            notes.append(Note(entry.node_name, f"verifying: {awaited}"))
+            notes.append(Note(entry.node_name, Wait(WaitCode.VERIFYING, f"verifying: {awaited}")))
     return notes
 
 

@@ -47,7 +47,7 @@ async def check(condition: WaitCondition, nodes: Sequence[NodeVariable], sources
             obstacles = [await _check_query(condition.query, sources)]
     except UnavailableError as error:
         obstacles = [f"unknown, because {error.reason}"] * len(subjects)
-    return [obstacle and one_line(f"waitFor {condition.name}: {obstacle}") for obstacle in obstacles]
+    return [obstacle and one_line(f'the gate "{condition.name}" is closed: {obstacle}') for obstacle in obstacles]
 
 
 async def _check_query(query: str, sources: Sources) -> str | None:
@@ -78,6 +78,6 @@ def _describe(objection: Objection, selection: ObjectSelection, items: Sequence[
         else f"{selection.kind} {metadata.name}"
     )
     if objection.error is None:
-        return f"{name} does not pass"
+        return f"{name} does not meet its condition"
     cause = objection.error if sources.shows_errors else "beehive job plan says why"
     return f"the expression has no result for {name}; {cause}"

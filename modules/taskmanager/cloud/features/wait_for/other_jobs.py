@@ -67,7 +67,7 @@ def find_other_jobs(
             if (end := ends[name]) is not None:
                 pause_end = max(pause_end, end + pause)
                 continue
-            busy.append(f"{name} of job {other.metadata.name}")
+            busy.append((name, other.metadata.name))
             concurrency = min(concurrency, other.spec.concurrency) if is_shared else concurrency
     room = concurrency - len(busy) - sum(holder.uid in own for holder in context.taken.values())
     return OtherJobs(pause_end, min(busy, default=None), len(context.taken) + room)

@@ -3,10 +3,12 @@
 from collections.abc import Iterable, Mapping, Sequence
 
 from msgspec import Struct
+from msgspec.structs import replace
 
 from beehive.api.health import health_of
 from beehive.api.kinds import kind_of
 from beehive.api.nodeupgradejob import NodeEntry, NodeUpgradeJob
+from beehive.api.waits import WaitCode
 from beehive.environment import parse_time, rfc3339
 from modules.taskmanager.cloud.features.wait_for.other_jobs import ENDED, find_other_jobs
 from modules.taskmanager.cloud.rules.entries import entries_of, since
@@ -14,7 +16,7 @@ from modules.taskmanager.cloud.rules.jobs import rollout_of
 from modules.taskmanager.cloud.rules.model import ALLOW, Decision, OtherJobs, PlanContext, Wait, WorkloadQuestion
 
 MAX_AGE_SECONDS = 30.0
-_CHECKING = Wait("waitFor is being checked")
+_CHECKING = Wait(WaitCode.NOT_KNOWN_YET, "waitFor is being checked")
 
 
 class WorkloadAnswer(Struct, frozen=True):
@@ -48,13 +50,15 @@ def workloads_ready(job: NodeUpgradeJob, entry: NodeEntry, context: PlanContext)
         return ALLOW
     others = context.other_jobs.get(job.metadata.uid, OtherJobs())
     if others.in_progress and len(context.taken) >= others.max_taken:
-        return Wait(f"{others.in_progress} is in progress")
+        node, other_job = others.in_progress
+        return Wait(WaitCode.SHARED_GATE, f"{node} of job {other_job} is in progress", job=other_job)
     last_end = context.last_node_ended.get(job.metadata.uid, 0.0)
     # A status has whole seconds, so the node may have ended up to a second later.
     earliest = 1 + max(last_end + (spec.pause_seconds or 0), others.pause_end)
     if context.now < earliest:
-        is_pause = spec.pause_seconds or earliest > context.now + 1
-        return Wait(f"pausing between nodes until {rfc3339(earliest)}" if is_pause else _CHECKING.reason, earliest)
+        if spec.pause_seconds or earliest > context.now + 1:
+            return Wait(WaitCode.PAUSE, f"pausing between nodes until {rfc3339(earliest)}", earliest)
+        return replace(_CHECKING, until=earliest)
     if not spec.wait_for:
         return ALLOW
 
@@ -81,13 +85,13 @@ def _decide(answer: WorkloadAnswer | None, node: str) -> Decision:
     if answer is None:
         return _CHECKING
     if answer.obstacle:
-        return Wait(answer.obstacle)
+        return Wait(WaitCode.GATE_CLOSED, answer.obstacle)
     if answer.by_node is None:
         return ALLOW
     if node not in answer.by_node:
         return _CHECKING
     obstacle = answer.by_node[node]
-    return Wait(obstacle) if obstacle else ALLOW
+    return Wait(WaitCode.GATE_CLOSED, obstacle) if obstacle else ALLOW
 
 
 def _is_broken(job: NodeUpgradeJob, node: str, context: PlanContext) -> bool:

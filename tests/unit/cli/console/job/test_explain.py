@@ -43,7 +43,7 @@ def test_summary_line() -> None:
          "Aborted: no further node is started; it ends after those in progress (1 node)."),
         (job_with(in_progress("a", "Check", reason_code="WaitingConfirmation")),
          "Waiting for confirmation on a. On the host, run: beehive edge confirm north"),
-        (job_with(an_entry("a", "Pending"), waiting="a: not ready"), "Waiting: a: not ready."),
+        (job_with(an_entry("a", "Pending"), waiting="a: not ready"), "  a: not ready."),
         (job_with(an_entry("a", "Failure"), phase="Failure", reason="BudgetExceeded"),
          "It exceeded its failure budget. Tolerates no failure, stops at the first (1 so far)."),
         (job_with(an_entry("a", "Failure"), *done(9), phase="Completed"),
@@ -112,9 +112,9 @@ def test_list_shows_newest_job_first() -> None:
     old = job_with(*done(9), an_entry("a", "Failure"), phase="Failure", begun=NOW - 7200, reason="BudgetExceeded")
     new = a_job("a", name="south", created=NOW - 3, suspend=True)
     assert listing([old, new], NOW) == [
-        "NAME    VERSION   PHASE            DONE    FAILED   UPGRADED   SKIPPED   AGE",
-        "south   v1.23.0   new, suspended   -       0        0          0         3s",
-        "north   v1.23.0   Failure          10/10   1        9          0         2h",
+        "NAME    CHANGE    PHASE            DONE    FAILED   SUCCEEDED   SKIPPED   AGE",
+        "south   v1.23.0   new, suspended   -       0        0           0         3s",
+        "north   v1.23.0   Failure          10/10   1        9           0         2h",
     ]
     wide = listing([old], NOW, wide=True)
     assert wide[0].split()[-2:] == ["REASON", "WAITING"]

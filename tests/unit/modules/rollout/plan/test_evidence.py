@@ -38,7 +38,7 @@ def test_night_off_pauses_the_soak_and_the_host_is_judged_when_it_returns(shuts_
     sim.leave("a", shuts_down=shuts_down)
     sim.run()
     sim.run(NIGHT)
-    assert (sim.status.reason, sim.status.waiting[-3:], sim.status.stages[0].soak_end_time) == (reason, ": a", None)
+    assert (sim.status.reason, sim.status.waits[-1].nodes, sim.status.stages[0].soak_end_time) == (reason, ("a",), None)
     assert "left)" not in "".join(render.overview(sim.rollout, sim.now - NIGHT, None))
     if has_crashed:
         broker(sim).crash(sim.now, restarts=True)
@@ -167,7 +167,7 @@ def test_release_that_cuts_the_network_after_each_boot_never_soaks(agent):
         sim.run()
     assert (sim.status.reason, sim.status.failure, sim.started_in("rest")) == ("HealthUnknown", None, [])
     assert sim.status.waiting.endswith(
-        "no past to compare with; if that is their habit, run: beehive rollout promote north"
+        "no past to compare with; if that is their habit, end the soak: beehive rollout promote north"
     )
     sim.annotate(actions.promote(sim.rollout))
     sim.run()
@@ -349,7 +349,7 @@ def test_service_that_somebody_stops_pauses_the_soak():
     broker(sim).health = STOPPED
     sim.run()
     sim.run(NIGHT)
-    assert sim.status.waiting == "canary: waiting for hosts to return; with a stopped service: a"
+    assert sim.status.waiting == "waiting for hosts to return; a: the service is stopped"
     broker(sim).health = HEALTHY
     sim.run()
     assert sim.status.reason == "Soaking"
@@ -494,7 +494,7 @@ def test_temporary_fault_is_retried_with_a_backoff_and_its_jobs_are_pruned():
     pauses = [later - earlier for earlier, later in pairwise(times)]
     assert all(pause >= 60 * 2**number for number, pause in enumerate(pauses))
     assert (len(pauses) >= 5, len(sim.jobs), sim.status.failure) == (True, 3, None)
-    assert "a (TemporaryFailure: the registry does not answer)" in sim.status.waiting
+    assert "a: to be tried again later (TemporaryFailure: the registry does not answer)" in sim.status.waiting
 
 
 def test_another_node_takes_the_place_of_one_whose_fault_lasts():
@@ -545,7 +545,10 @@ def test_canary_that_leaves_the_version_without_a_rollback_is_no_evidence(way):
     if way != "newer":
         sim.set_ready(canary, False)
         sim.run()
-        assert (len(sim.started), sim.status.waiting.endswith(f"once they are Ready: {canary}")) == (1, True)
+        assert (
+            len(sim.started),
+            sim.status.waiting.endswith(f"{canary}: reinstalled, and to be upgraded again once Ready"),
+        ) == (1, True)
         sim.set_ready(canary, True)
     sim.run()
     assert (sim.status.reason, sim.versions(BROKER)[NEW]) == ("Soaking", 1)

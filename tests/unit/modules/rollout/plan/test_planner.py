@@ -72,7 +72,7 @@ def test_offline_canary_holds_the_rollout_until_it_returns():
     sim.run()
     sim.run(86400)
     assert (sim.status.reason, sim.started, len(sim.created)) == ("NoNodeUpgraded", [], 1)
-    assert "offline node to return: edge-00" in sim.status.waiting
+    assert "edge-00: offline" in sim.status.waiting
     sim.online.add("edge-00")
     sim.run()
     assert (sim.started_in("canary"), sim.status.phase) == (["edge-00"], "Completed")
@@ -93,10 +93,10 @@ def test_offline_node_in_a_sized_stage_is_replaced():
 @pytest.mark.parametrize(
     ("canaries", "spec", "message"),
     [
-        (0, {}, "no node matches its selector"),
+        (0, {}, "no node matches the stage's selector"),
         (1, {"selector": NORTH}, "no node matches spec.selector"),
         (1, {"template": {"version": "v1.0.0"}}, "allowDowngrade is false"),
-        (1, {"template": {"target": "kubelet"}}, "report no target kubelet"),
+        (1, {"template": {"target": "kubelet"}}, "without the target kubelet"),
     ],
 )
 def test_stage_that_can_upgrade_nothing_waits_and_says_why(canaries, spec, message):

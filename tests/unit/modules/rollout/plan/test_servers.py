@@ -29,7 +29,9 @@ def both(version, sim=None, **template):
 def test_agents_wait_until_the_servers_have_completed(version):
     sim = both(version)
     assert (sim.status.reason, sim.versions()) == ("WaitingForServers", {version: 1, K3S_OLD: 2})
-    assert sim.status.waiting.endswith(f"rollout servers has completed {version} on the servers: agent-1, agent-2")
+    assert sim.status.waiting.endswith(
+        f"agent-1, agent-2: waiting until rollout servers has completed {version} on the servers"
+    )
     sim.run(SOAK)
     assert (sim.status.phase, sim.versions()) == ("Completed", {version: 3})
 
@@ -99,7 +101,7 @@ def test_host_that_is_two_minor_versions_behind_is_named_and_upgraded_once_it_is
     sim.run()
     assert (sim.status.phase, sim.status.skipped, sim.status.behind) == ("Completed", 1, 1)
     assert sim.status.waiting == (
-        "out of reach: ship (it runs v1.30, and a minor version cannot be skipped; "
+        "ship: out of reach (it runs v1.30, and a minor version cannot be skipped; "
         "go to v1.31 first: add such a version to spec.via)"
     )
     sim.create_job(["ship"], K3S_NEW)

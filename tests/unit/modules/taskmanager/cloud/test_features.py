@@ -2,6 +2,7 @@
 
 import pytest
 
+from beehive.api.waits import WaitCode
 from beehive.message import Request
 from beehive.messages.kubernetes import Rejected, Unreachable
 from modules.taskmanager.cloud.features.base import PreparationStep, find_feature
@@ -46,7 +47,7 @@ class LoadBalancer(PreparationStep):
         for node, result in self.stops.results():
             match result:
                 case Pending(str(reason)):
-                    yield node, Wait(reason)
+                    yield node, Wait(WaitCode.PREPARING, reason)
                 case Failed(reason):
                     yield node, End("Failure", "DrainFailed", reason)
 

@@ -211,7 +211,7 @@ async def test_rebooting_node_keeps_its_slot_up_to_its_limit_and_then_stops_the_
         await cluster.deliver("a", a_report(2, uid="uid-of-north", results=(result("Check"),), wait_seconds=100.0))
         cluster.disconnect("a")
         await cluster.advance(105)
-        assert (cluster.status().waiting, cluster.is_cordoned("a")) == ("a (Reboot)", True)
+        assert (cluster.status().waiting, cluster.is_cordoned("a")) == ("a: rebooting", True)
         await cluster.advance(10)
         assert phases(cluster.status()) == {"a": "Unknown/TimedOut", "b": "Skipped/BudgetExceeded"}
         assert cluster.entry("a").reason == "The node task has timed out: no report for 110 s"

@@ -26,7 +26,7 @@ ALERTS = WaitCondition(name="alerts", query="ALERTS")
 PODS = ObjectSelection(api_version="v1", kind="Pod")
 ELSEWHERE = WaitCondition(name="batch", objects=PODS, expr="object.on != node.name")
 NODES = {name: a_node(name) for name in "ab"}
-FIRING = {"uid-north": WorkloadAnswer(START, START, "waitFor alerts: it fires")}
+FIRING = {"uid-north": WorkloadAnswer(START, START, 'the gate "alerts" is closed: it fires')}
 
 
 def running(job):
@@ -183,11 +183,11 @@ async def test_nodes_wait_uncordoned_and_share_one_query(environment):
         cluster.connect(*names)
         cluster.apply(*names, concurrency=3, timeout_seconds=5, wait_for=(ALERTS,))
         await asyncio.sleep(95)
-        assert 'waitFor alerts: the query returns ALERTS{alertname="Backup"}' in cluster.status().waiting
+        assert 'the gate "alerts" is closed: the query returns ALERTS{alertname="Backup"}' in cluster.status().waiting
         assert (cluster.status().pending, len(queries)) == (30, 10)
         answers.append(Unreachable("Prometheus is away"))
         await asyncio.sleep(11)
-        assert "waitFor alerts: unknown, because Prometheus is away" in cluster.status().waiting
+        assert 'the gate "alerts" is closed: unknown, because Prometheus is away' in cluster.status().waiting
         assert not [write for write in cluster.store.writes if write.startswith("PatchNode")]
         answers.append(QueryResult(None))
         await asyncio.sleep(6)
@@ -204,7 +204,10 @@ async def test_nodes_that_are_held_up_do_not_hide_one_that_may_start(environment
         cluster.connect(*names)
         cluster.apply(*names, wait_for=(ELSEWHERE,))
         await asyncio.sleep(5)
-        assert "edge-00: waitFor batch: Pod shop/edge-00 does not pass" in cluster.status().waiting
+        assert (
+            'edge-00: the gate "batch" is closed: Pod shop/edge-00 does not meet its condition'
+            in cluster.status().waiting
+        )
         await asyncio.sleep(20)
         assert set(cluster.started()) == {"edge-44#1"}
 

@@ -1,5 +1,6 @@
 """A gate that is added to `GATES` can delay or end a node without any other change to the planner."""
 
+from beehive.api.waits import WaitCode
 from modules.taskmanager.cloud.plan import gates
 from modules.taskmanager.cloud.rules.model import ALLOW, End, Wait
 from tests.support.fakes.jobs import START, a_job, nodes, phases
@@ -13,7 +14,10 @@ def add_gate(monkeypatch, gate):
 def test_wait_shows_its_reason_and_schedules_a_reconcile(monkeypatch):
     opens = START + 600
     add_gate(
-        monkeypatch, lambda job, entry, context: ALLOW if context.now >= opens else Wait("outside the window", opens)
+        monkeypatch,
+        lambda job, entry, context: (
+            ALLOW if context.now >= opens else Wait(WaitCode.PREPARING, "outside the window", opens)
+        ),
     )
     job = settled(a_job("a"), nodes=nodes("a"))
     assert (phases(job.status), job.status.waiting) == ({"a": "Pending"}, "a: outside the window")
@@ -22,7 +26,12 @@ def test_wait_shows_its_reason_and_schedules_a_reconcile(monkeypatch):
 
 
 def test_waiting_node_leaves_its_slot_to_the_next(monkeypatch):
-    add_gate(monkeypatch, lambda job, entry, context: Wait("no", code="Custom") if entry.node_name == "a" else ALLOW)
+    add_gate(
+        monkeypatch,
+        lambda job, entry, context: (
+            Wait(WaitCode.PREPARING, "no", entry_code="Custom") if entry.node_name == "a" else ALLOW
+        ),
+    )
     job = settled(a_job("a", "b"), nodes=nodes("a", "b"))
     assert phases(job.status) == {"a": "Pending/Custom", "b": "InProgress"}
 
@@ -36,6 +45,6 @@ def test_failure_counts_against_the_budget_before_the_next_node(monkeypatch):
 
 
 def test_first_gate_that_objects_decides(monkeypatch):
-    add_gate(monkeypatch, lambda job, entry, context: Wait("first"))
+    add_gate(monkeypatch, lambda job, entry, context: Wait(WaitCode.PREPARING, "first"))
     add_gate(monkeypatch, lambda job, entry, context: End("Failure", "Custom", "second"))
     assert settled(a_job("a"), nodes=nodes("a")).status.waiting == "a: first"

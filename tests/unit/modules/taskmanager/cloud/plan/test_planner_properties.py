@@ -126,12 +126,15 @@ def tells_what_it_waits_for(status: JobStatus) -> None:
         return
     assert text, "an open job waits for something"
     named = {
-        entry.node_name for entry in entries if re.search(rf"\b{entry.node_name} \(|\b{entry.node_name}[:,]", text)
+        entry.node_name
+        for entry in entries
+        if re.search(rf"\b{entry.node_name} \(|\b{entry.node_name}([:,]| and \d)", text)
     }
     # A node that is being verified is listed with what it is waiting for, not with a step.
     flying = [one.node_name for one in entries if one.phase == IN_PROGRESS and one.reason_code != codes.VERIFYING]
     assert named >= set(flying[:3]), f"{flying} in flight: {text}"
-    assert all(f"{name} (" in text for name in flying[:3]), text
+    at_work = {name for wait in status.waits or () if wait.code == "InProgress" for name in wait.nodes}
+    assert at_work >= set(flying[:3]), text
     assert named <= {entry.node_name for entry in entries if entry.phase in OPEN}, f"a closed node: {text}"
 
 

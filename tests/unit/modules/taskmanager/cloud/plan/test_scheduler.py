@@ -6,9 +6,11 @@ import pytest
 
 from beehive.api.node import Node, NodeCondition, NodeStatus
 from beehive.api.nodeupgradejob import NodeEntry
+from beehive.api.waits import WaitCode, wait_of
 from beehive.environment import rfc3339
 from modules.taskmanager.cloud.plan.gates import BUSY_RETRY_SECONDS
 from modules.taskmanager.cloud.rules import summary
+from modules.taskmanager.cloud.rules.model import Wait
 from tests.support.fakes.jobs import (
     NEW,
     START,
@@ -31,7 +33,7 @@ FIVE = ("a", "b", "c", "d", "e")
 def test_nodes_are_assigned_in_order_up_to_concurrency() -> None:
     job = begun(a_job(*FIVE, concurrency=2), nodes(*FIVE))
     assert list(phases(job.status).values()) == ["InProgress", "InProgress", "Pending", "Pending", "Pending"]
-    assert job.status.waiting == "a (started), b (started)"
+    assert job.status.waiting == "a, b: checking"
 
 
 def test_only_stored_assignments_are_started() -> None:
@@ -136,7 +138,7 @@ def test_skipped_node_is_not_listed_as_waiting() -> None:
     init = written(job, planned(job, **environment))
     status = planned(init, **environment).statuses["uid-north"]
     assert phases(status) == {"a": "Skipped/NotConnected", "b": "InProgress", "c": "Pending"}
-    assert status.waiting == "b (started)"
+    assert status.waiting == "b: checking"
 
 
 def test_offline_is_checked_only_when_a_slot_is_free() -> None:
@@ -188,7 +190,7 @@ def test_older_job_has_priority_for_a_node() -> None:
         older, younger = written(older, found), written(younger, found)
     assert phases(older.status) == {"a": "InProgress", "b": "Pending"}
     assert phases(younger.status) == {"b": "Pending", "c": "InProgress"}
-    assert younger.status.waiting == "c (started); b: job north is older and also selects it"
+    assert younger.status.waiting == "c: checking; b: job north is older and also selects it"
 
 
 @pytest.mark.parametrize(
@@ -333,5 +335,8 @@ def test_waiting_shows_since_when_a_node_is_not_ready() -> None:
 
 def test_note_about_a_node_that_has_since_finished_is_left_out() -> None:
     entries = [NodeEntry(node_name="a", phase="Skipped"), NodeEntry(node_name="b", phase="Pending")]
-    notes = [summary.Note("a", "not connected"), summary.Note("b", "not Ready")]
-    assert summary.waiting(a_job("a", "b"), entries, notes) == "b: not Ready"
+    notes = [
+        summary.Note("a", Wait(WaitCode.OFFLINE, "not connected")),
+        summary.Note("b", Wait(WaitCode.OFFLINE, "not Ready")),
+    ]
+    assert summary.list_waits(a_job("a", "b"), entries, notes) == [wait_of(WaitCode.OFFLINE, "not Ready", ["b"])]

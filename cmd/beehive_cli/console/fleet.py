@@ -1,0 +1,132 @@
+"""The state of the whole fleet, which `beehive status` and the top of the fleet page show. No I/O is performed."""
+
+from collections import Counter, defaultdict
+from collections.abc import Iterator, Mapping
+from typing import NamedTuple, TypedDict
+
+from beehive.api.attention import Objects, Severity, find_problems, list_reported
+from beehive.api.attention.model import NODE
+from beehive.api.inventory import DEGRADED, DOWN, UNHEALTHY
+from beehive.api.node import Node, version_of
+from beehive.api.version import all_numbers
+from beehive.environment import rfc3339
+from beehive_cli.console import etcd
+from beehive_cli.console.node.summary import NodeSummary
+from beehive_cli.console.output import relative
+from modules.etcdmanager import conditions
+from modules.etcdmanager.report import Report
+
+_MAX_VERSIONS = 8
+_MAX_TARGETS = 16
+_EXPIRY_WARNING_SECONDS = 30 * 86400
+_UNHEALTHY = (DEGRADED, UNHEALTHY, DOWN)
+_NO_INVENTORY = "No report from an agent"
+_ETCD_ADVICE = {
+    "NotAMember": ("it is an etcd Node, but no member of the etcd cluster", "join it again, or remove its etcd label"),
+    "Unhealthy": ("its etcd member is unhealthy", ""),
+}
+
+
+class SummarizedNode(NamedTuple):
+    node: Node
+    summary: NodeSummary
+
+
+class AttentionItem(TypedDict):
+    """Something that needs a person: what has happened, why, and what to do."""
+
+    kind: str
+    name: str
+    state: str
+    severity: str
+    since: str | None
+    title: str
+    summary: str
+    """The title without the object, such as `is held up`."""
+    cause: str
+    remedy: str
+    command: str
+
+
+def list_attention(objects: Objects, now: float, *, knows_nodes: bool) -> list[AttentionItem]:
+    """Return what needs a person, the most urgent first. Without the Nodes, that is what the cloud last wrote."""
+    return [
+        AttentionItem(
+            kind=problem.kind,
+            name=problem.name,
+            state=problem.topic.value,
+            severity=problem.severity.value,
+            since=rfc3339(problem.since) if problem.since else None,
+            title=problem.title,
+            summary=problem.summary,
+            cause=relative(problem.cause, now),
+            remedy=problem.remedy,
+            command=problem.command,
+        )
+        for problem in (find_problems(objects, now) if knows_nodes else list_reported(objects))
+    ]
+
+
+def etcd_nodes_without_a_vote(nodes: Mapping[str, Node], report: Report | str, now: float) -> Iterator[AttentionItem]:
+    """Yield the etcd Nodes that have no member or an unhealthy one.
+
+    Learners are left out, because they are promoted without an operator. The observers' report is used while it is
+    current. Otherwise each Node's etcd condition is used, which K3s writes by itself.
+    """
+    if isinstance(report, str) or etcd.stale(report, now):
+        states = conditions.states({name: conditions.condition_of(node) for name, node in nodes.items()})
+        reasons = {name: state.reason for name, state in states.items()}
+    else:
+        reasons = {line.node: line.reason for line in report.members if line.node in nodes}
+    for name, reason in sorted(reasons.items()):
+        if reason in _ETCD_ADVICE:
+            cause, remedy = _ETCD_ADVICE[reason]
+            yield AttentionItem(
+                kind=NODE,
+                name=name,
+                state=reason,
+                severity=Severity.CRITICAL.value,
+                since=None,
+                title=f"Host {name} has no vote in etcd",
+                summary="has no vote in etcd",
+                cause=cause,
+                remedy=remedy,
+                command="beehive etcd status",
+            )
+
+
+def find_states(nodes: list[NodeSummary], failures: set[str], now: float) -> dict[str, set[str]]:
+    """Return the nodes in each state that is counted."""
+    soon = rfc3339(now + _EXPIRY_WARNING_SECONDS)
+    return {
+        "failed": {node.name for node in nodes if node.name in failures},
+        "offline": {node.name for node in nodes if node.connected is False},
+        "notReady": {node.name for node in nodes if not node.ready},
+        "unhealthy": {
+            node.name for node in nodes if any(health.state in _UNHEALTHY for health in node.health.values())
+        },
+        "expiring": {node.name for node in nodes if node.certificate_ends and node.certificate_ends < soon},
+        "held": {node.name for node in nodes if node.hold is not None},
+    }
+
+
+def count_versions(selected: list[SummarizedNode]) -> dict[str, list[tuple[str, int]]]:
+    """Count the nodes by target and version, newest first. Rare versions are combined."""
+    counts: defaultdict[str, Counter[str]] = defaultdict(Counter)
+    for node, node_summary in selected:
+        versions = node_summary.targets or {_NO_INVENTORY: version_of(node)}
+        for target, version in versions.items():
+            counts[target][version or "unknown"] += 1
+    most_common_first = sorted(counts, key=lambda target: (-counts[target].total(), target))
+    return {target: _version_rows(counts[target]) for target in most_common_first[:_MAX_TARGETS]}
+
+
+def _version_rows(nodes_by_version: Counter[str]) -> list[tuple[str, int]]:
+    """Return the most common versions with their counts, newest first, and then the count of all others."""
+    common = dict(nodes_by_version.most_common(_MAX_VERSIONS))
+    newest_first = sorted(common, key=lambda version: (all_numbers(version) or (), version), reverse=True)
+    rows = [(version, common[version]) for version in newest_first]
+    others = nodes_by_version.total() - sum(common.values())
+    if others:
+        rows.append(("others", others))
+    return rows

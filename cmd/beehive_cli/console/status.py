@@ -1,0 +1,207 @@
+"""`beehive status`: the top of the fleet page on one screen. It makes no judgement of its own."""
+
+import asyncio
+from collections.abc import Awaitable, Iterator, Sequence
+from typing import TypeVar
+
+from msgspec import Struct
+
+from beehive.api import noderebootpolicy, noderollout
+from beehive.api.attention import Objects
+from beehive.api.attention.hosts import find_failures
+from beehive.api.attention.jobs import has_ended, is_orphan, owner_uid
+from beehive.api.kinds import KINDS, UPGRADES, reference
+from beehive.api.waits import WaitCode, WaitStatus, waits_of
+from beehive.errors import BeehiveError
+from beehive.text import as_sentence
+from beehive_cli.console import etcd, fleet
+from beehive_cli.console.job.client import Jobs
+from beehive_cli.console.node.client import list_nodes
+from beehive_cli.console.node.summary import summary
+from beehive_cli.console.output import since, table, wrapped
+from beehive_cli.console.reboot_policy import policies
+from beehive_cli.console.rollout.client import ROLLOUTS, Rollouts
+from beehive_cli.console.view import change_of, phase_of
+from beehive_cli.console.waits import describe_waits
+from modules.clients.kube.client import Client
+from modules.etcdmanager.report import Report
+
+T = TypeVar("T")
+_MAX_SHOWN = 3
+_ACTIVE = (
+    "",
+    noderollout.PROGRESSING,
+    noderollout.AWAITING_APPROVAL,
+    noderollout.SUSPENDED,
+    noderollout.CATCHING_UP,
+    noderollout.ROLLING_BACK,
+)
+_STATE_NAMES = {"notReady": "not Ready", "expiring": "with a certificate that ends within 30 days"}
+
+
+class Work(Struct, frozen=True):
+    """A job, a rollout or a reboot policy that has something left to do."""
+
+    kind: str
+    name: str
+    phase: str
+    title: str
+    waits: tuple[WaitStatus, ...]
+
+
+class EtcdSummary(Struct, frozen=True):
+    healthy: bool | None
+    """None if there is no current report."""
+    message: str
+
+
+class FleetStatus(Struct, frozen=True, kw_only=True):
+    """What the command prints."""
+
+    attention: list[fleet.AttentionItem]
+    unreadable: dict[str, str]
+    """By kind, why its objects could not be listed."""
+    work: list[Work]
+    nodes: dict[str, int] | None
+    """The number of all Nodes and of those in each state, or None if they could not be listed."""
+    versions: dict[str, dict[str, int]]
+    """By target and version, the number of nodes."""
+    etcd: EtcdSummary
+
+
+async def read_objects(client: Client) -> tuple[Objects, dict[str, str]]:
+    """Return the cluster's objects, and why any kinds are missing. A kind whose CRD is not installed has none."""
+    unreadable = {}
+
+    async def optional(kind: str, listing: Awaitable[list[T]], path: str | None = None) -> list[T]:
+        try:
+            return await listing
+        except BeehiveError as error:
+            if path is None or (await client.list(path, 1)).status != 404:
+                unreadable[kind] = str(error)
+            return []
+
+    job_client = Jobs(client)
+    other_kinds = (kind for kind in KINDS.values() if kind is not UPGRADES)
+    nodes, upgrades, others, rollouts, stored_policies = await asyncio.gather(
+        optional("Node", list_nodes(client)),
+        job_client.all(),
+        asyncio.gather(*(optional(kind.name, job_client.all(kind), kind.path) for kind in other_kinds)),
+        optional(noderollout.KIND, Rollouts(client).all(), ROLLOUTS),
+        optional(noderebootpolicy.KIND, policies(client).all(), noderebootpolicy.PATH),
+    )
+    objects = Objects(
+        nodes={node.metadata.name: node for node in nodes},
+        jobs=[stored.job for of_kind in (upgrades, *others) for stored in of_kind],
+        rollouts=[stored.rollout for stored in rollouts],
+        policies=[stored.object for stored in stored_policies],
+        has_all_owners=not unreadable.keys() & {noderollout.KIND, noderebootpolicy.KIND},
+    )
+    return objects, dict(sorted(unreadable.items()))
+
+
+async def read_report(client: Client, where: str) -> Report | str:
+    """Return the report on etcd, or why there is none."""
+    try:
+        return await etcd.stored_report(client, where)
+    except etcd.NoObserverError:
+        return "Beehive does not observe it in this cluster."
+    except BeehiveError as error:
+        return f"Unknown, because {error}"
+
+
+def summarize(objects: Objects, unreadable: dict[str, str], report: Report | str, now: float) -> FleetStatus:
+    knows_nodes = "Node" not in unreadable
+    nodes = [fleet.SummarizedNode(node, summary(node, {})) for node in objects.nodes.values()]
+    failed = {result.entry.node_name for result in find_failures(objects.jobs, objects.nodes)}
+    states = fleet.find_states([node.summary for node in nodes], failed, now)
+    return FleetStatus(
+        attention=[
+            *fleet.list_attention(objects, now, knows_nodes=knows_nodes),
+            *fleet.etcd_nodes_without_a_vote(objects.nodes, report, now),
+        ],
+        unreadable=unreadable,
+        work=list(_list_work(objects)),
+        nodes={"all": len(nodes), **{state: len(names) for state, names in states.items()}} if knows_nodes else None,
+        versions={target: dict(rows) for target, rows in fleet.count_versions(nodes).items()},
+        etcd=_summarize_etcd(report, now),
+    )
+
+
+def _list_work(objects: Objects) -> Iterator[Work]:
+    """Yield the unfinished work. A rollout or a policy speaks for its jobs."""
+    for rollout in objects.rollouts:
+        name = rollout.metadata.name
+        status = rollout.status
+        if status.phase in _ACTIVE or (status.phase == noderollout.COMPLETED and status.pending):
+            stage = f" in stage {status.stage}" if status.stage else ""
+            title = f"Rollout {name} to {noderollout.wanted_version(rollout)} is {status.phase or 'new'}{stage}"
+            progress = f"{status.updated:,} of {status.total:,} updated"
+            yield Work(rollout.kind, name, status.phase, f"{title}: {progress}", waits_of(status))
+    for policy in objects.policies:
+        name = policy.metadata.name
+        phase = policy.status.phase
+        if phase in (noderebootpolicy.REBOOTING, noderebootpolicy.SUSPENDED):
+            title = f"Reboot policy {name} is {phase}: {policy.status.pending:,} pending"
+            yield Work(policy.kind, name, phase, title, waits_of(policy.status))
+    for job in objects.jobs:
+        if not has_ended(job) and (not owner_uid(job) or not objects.has_all_owners or is_orphan(job, objects)):
+            title = f"Job {reference(job)} ({change_of(job)}) is {phase_of(job)}: {job.status.done or 'none'} done"
+            yield Work(job.kind, job.metadata.name, job.status.phase, title, waits_of(job.status))
+
+
+def _summarize_etcd(report: Report | str, now: float) -> EtcdSummary:
+    if isinstance(report, str):
+        return EtcdSummary(None, report)
+    if why := etcd.stale(report, now):
+        return EtcdSummary(None, why)
+    state = "Healthy." if report.healthy else "Not healthy; beehive etcd status says why."
+    return EtcdSummary(report.healthy, f"{state} May a node go down now? {report.may_go_down}")
+
+
+def format_status(status: FleetStatus, now: float, screen: int | None) -> list[str]:
+    """Return the lines of the text. Long lists are cut, and say where the rest is."""
+    lines = [*_attention_lines(status, now), "", *_work_lines(status.work, now), "", _node_line(status.nodes)]
+    rows = [
+        [f"  {target}", ", ".join(f"{count:,} at {version}" for version, count in counts.items())]
+        for target, counts in status.versions.items()
+    ]
+    versions = table(rows, screen=screen) if rows else []
+    return [*wrapped(lines, screen), *versions, "", *wrapped([f"etcd: {status.etcd.message}"], screen)]
+
+
+def _attention_lines(status: FleetStatus, now: float) -> Iterator[str]:
+    for kind, why in status.unreadable.items():
+        yield f"This status is incomplete, because no {kind} could be read. {why}"
+    if status.attention:
+        yield "Needs a person:"
+    elif not status.unreadable:
+        yield "Nothing needs a person."
+    for item in status.attention[:_MAX_SHOWN]:
+        yield f"  {item['title']} ({since(item['since'], now)} ago)" if item["since"] else f"  {item['title']}"
+        advice = (item["cause"], as_sentence(item["remedy"]), f"Next: {item['command']}")
+        yield from (f"    {line}" for line in advice if line)
+    yield from _count_rest(status.attention)
+
+
+def _work_lines(work: Sequence[Work], now: float) -> Iterator[str]:
+    yield "In progress:" if work else "No work is in progress."
+    for item in work[:_MAX_SHOWN]:
+        yield f"  {item.title}"
+        obstacles = [wait for wait in item.waits if wait.code != WaitCode.IN_PROGRESS]
+        yield from (f"    {line}" for line in describe_waits((obstacles or item.waits)[:2], now))
+    yield from _count_rest(work)
+
+
+def _count_rest(items: Sequence[object]) -> list[str]:
+    return [f"  … and {len(items) - _MAX_SHOWN:,} more: beehive status -o yaml"] if len(items) > _MAX_SHOWN else []
+
+
+def _node_line(counts: dict[str, int] | None) -> str:
+    if counts is None:
+        return "Nodes: unknown"
+    states = [
+        f"{count:,} {_STATE_NAMES.get(state, state)}" for state, count in counts.items() if count and state != "all"
+    ]
+    details = f" ({', '.join(states)}; see beehive node list)" if states else ""
+    return f"Nodes: {counts['all']:,}{details}"
