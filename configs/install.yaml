@@ -959,16 +959,23 @@ spec:
                             type: array
                             items:
                               type: string
+                            maxItems: 20
+                            x-kubernetes-list-type: atomic
                           more:
                             description: How many further items are left out. keadm's
                               log on the host names them.
                             type: integer
+                            format: int32
+                            minimum: 0
+                            maximum: 2147483647
                           version:
                             description: The version that the remark is about, if
                               it names one.
                             type: string
                         required:
                         - code
+                      maxItems: 128
+                      x-kubernetes-list-type: atomic
                     remarkBits:
                       description: In a job that has no room for remarks, their codes
                         as the bits of a hexadecimal number. `beehive job describe`
@@ -1016,6 +1023,9 @@ spec:
                 type: object
                 additionalProperties:
                   type: integer
+                  format: int32
+                  minimum: 0
+                  maximum: 2147483647
             required:
             - phase
         x-kubernetes-validations:
@@ -1778,16 +1788,23 @@ spec:
                             type: array
                             items:
                               type: string
+                            maxItems: 20
+                            x-kubernetes-list-type: atomic
                           more:
                             description: How many further items are left out. keadm's
                               log on the host names them.
                             type: integer
+                            format: int32
+                            minimum: 0
+                            maximum: 2147483647
                           version:
                             description: The version that the remark is about, if
                               it names one.
                             type: string
                         required:
                         - code
+                      maxItems: 128
+                      x-kubernetes-list-type: atomic
                     remarkBits:
                       description: In a job that has no room for remarks, their codes
                         as the bits of a hexadecimal number. `beehive job describe`
@@ -1835,6 +1852,9 @@ spec:
                 type: object
                 additionalProperties:
                   type: integer
+                  format: int32
+                  minimum: 0
+                  maximum: 2147483647
               state:
                 description: Only for clients of v1alpha1.
                 type: string
@@ -2607,16 +2627,23 @@ spec:
                             type: array
                             items:
                               type: string
+                            maxItems: 20
+                            x-kubernetes-list-type: atomic
                           more:
                             description: How many further items are left out. keadm's
                               log on the host names them.
                             type: integer
+                            format: int32
+                            minimum: 0
+                            maximum: 2147483647
                           version:
                             description: The version that the remark is about, if
                               it names one.
                             type: string
                         required:
                         - code
+                      maxItems: 128
+                      x-kubernetes-list-type: atomic
                     remarkBits:
                       description: In a job that has no room for remarks, their codes
                         as the bits of a hexadecimal number. `beehive job describe`
@@ -2664,6 +2691,9 @@ spec:
                 type: object
                 additionalProperties:
                   type: integer
+                  format: int32
+                  minimum: 0
+                  maximum: 2147483647
               state:
                 description: Only for clients of v1alpha1.
                 type: string
@@ -3621,16 +3651,23 @@ spec:
                             type: array
                             items:
                               type: string
+                            maxItems: 20
+                            x-kubernetes-list-type: atomic
                           more:
                             description: How many further items are left out. keadm's
                               log on the host names them.
                             type: integer
+                            format: int32
+                            minimum: 0
+                            maximum: 2147483647
                           version:
                             description: The version that the remark is about, if
                               it names one.
                             type: string
                         required:
                         - code
+                      maxItems: 128
+                      x-kubernetes-list-type: atomic
                     remarkBits:
                       description: In a job that has no room for remarks, their codes
                         as the bits of a hexadecimal number. `beehive job describe`
@@ -3678,6 +3715,9 @@ spec:
                 type: object
                 additionalProperties:
                   type: integer
+                  format: int32
+                  minimum: 0
+                  maximum: 2147483647
             required:
             - phase
         x-kubernetes-validations:
@@ -7314,16 +7354,23 @@ spec:
                             type: array
                             items:
                               type: string
+                            maxItems: 20
+                            x-kubernetes-list-type: atomic
                           more:
                             description: How many further items are left out. keadm's
                               log on the host names them.
                             type: integer
+                            format: int32
+                            minimum: 0
+                            maximum: 2147483647
                           version:
                             description: The version that the remark is about, if
                               it names one.
                             type: string
                         required:
                         - code
+                      maxItems: 128
+                      x-kubernetes-list-type: atomic
                     remarkBits:
                       description: In a job that has no room for remarks, their codes
                         as the bits of a hexadecimal number. `beehive job describe`
@@ -7371,6 +7418,9 @@ spec:
                 type: object
                 additionalProperties:
                   type: integer
+                  format: int32
+                  minimum: 0
+                  maximum: 2147483647
               v1alpha1:
                 description: The parts of a status written through v1alpha1 that this
                   version cannot express. Only the conversion webhook uses it.

@@ -33,6 +33,7 @@ from beehive.api.nodeupgradejob import (
     Window,
 )
 from beehive.api.remarks.codes import Remark
+from beehive.api.remarks.fitting import MAX_ITEMS
 from beehive.api.waits import WaitStatus
 
 Schema = dict[str, Any]
@@ -160,7 +161,10 @@ OF_OBJECTS: Mapping[type[Struct], Schema] = {
 }
 
 OF_FIELDS: Mapping[type[Struct], Mapping[str, Schema]] = {
-    Remark: {"more": {"default": None}},  # A stored zero would use the room of the items.
+    Remark: {
+        "items": {"maxItems": MAX_ITEMS, "x-kubernetes-list-type": "atomic"},
+        "more": {**_INT32, "default": None},  # A stored zero would use the room of the items.
+    },
     NodeUpgradeJobSpec: {
         "version": _matches(limits.ANY_VERSION, _NOT_A_VERSION, limits.MAX_VERSION_LENGTH),
         "nodeNames": {
@@ -300,6 +304,7 @@ OF_FIELDS: Mapping[type[Struct], Mapping[str, Schema]] = {
         "digests": {"maxProperties": limits.MAX_ARCHITECTURES, "additionalProperties": DIGEST},
         **dict.fromkeys(("total", "pending", "inProgress", "successful", "failed", "skipped", "unknown"), _INT32),
         "prefetched": _INT32,
+        "warnings": {"additionalProperties": _INT32},
         "done": _SHORT_STRING,
         "waiting": {"maxLength": _MAX_MESSAGE_LENGTH},
         "waits": {"maxItems": 64, "x-kubernetes-list-type": "atomic"},
@@ -323,6 +328,7 @@ OF_FIELDS: Mapping[type[Struct], Mapping[str, Schema]] = {
         "phase": {"enum": ["Pending", "InProgress", "Successful", "Failure", "Unknown", "Skipped"]},
         "reasonCode": _SHORT_STRING,
         "reason": {"maxLength": _MAX_MESSAGE_LENGTH},
+        "remarks": {"maxItems": 128, "x-kubernetes-list-type": "atomic"},
         "actionFlow": {"maxItems": 64, "x-kubernetes-list-type": "atomic"},
         "historicVersion": {"maxLength": limits.MAX_IMAGE_LENGTH},
         "currentVersion": {"maxLength": limits.MAX_IMAGE_LENGTH},

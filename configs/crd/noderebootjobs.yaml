@@ -904,16 +904,23 @@ spec:
                             type: array
                             items:
                               type: string
+                            maxItems: 20
+                            x-kubernetes-list-type: atomic
                           more:
                             description: How many further items are left out. keadm's
                               log on the host names them.
                             type: integer
+                            format: int32
+                            minimum: 0
+                            maximum: 2147483647
                           version:
                             description: The version that the remark is about, if
                               it names one.
                             type: string
                         required:
                         - code
+                      maxItems: 128
+                      x-kubernetes-list-type: atomic
                     remarkBits:
                       description: In a job that has no room for remarks, their codes
                         as the bits of a hexadecimal number. `beehive job describe`
@@ -961,6 +968,9 @@ spec:
                 type: object
                 additionalProperties:
                   type: integer
+                  format: int32
+                  minimum: 0
+                  maximum: 2147483647
             required:
             - phase
         x-kubernetes-validations:
