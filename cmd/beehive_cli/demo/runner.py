@@ -175,7 +175,7 @@ class ScenarioRunner:
         elif is_shown_not_ready and not runs_new_version:
             self._not_ready.remove(host.name)
             self.cluster.set_ready(host.name, True)
-            self.notes[host.name] = "its Node is Ready again"
+            self.notes[host.name] = "with the old version, its Node is Ready again"
 
     def _until_cordons_are_undone(self) -> None:
         def all_open() -> bool:

@@ -13,6 +13,7 @@ from beehive.api.inventory import (
 )
 from beehive.api.kinds import KINDS
 from beehive.api.node import HISTORY, Node
+from beehive.api.nodeupgradejob import SKIPPED
 from beehive.api.version import is_newer, same
 from beehive.api.warnings import ownership_warning
 from beehive_cli.console.node.summary import HealthSummary, JobEntry, NodeSummary
@@ -196,4 +197,7 @@ def _brief(entry: JobEntry | None) -> str:
     if entry is None:
         return _NONE
     warnings = f" (warning: {', '.join(warning.code for warning in entry.warnings)})" if entry.warnings else ""
-    return f"{entry.job}: {entry.reason_code or entry.phase}{warnings}"
+    result = entry.reason_code or entry.phase
+    if entry.phase == SKIPPED and entry.reason_code:  # A code such as BudgetExceeded would look like its own failure.
+        result = f"{SKIPPED} ({entry.reason_code})"
+    return f"{entry.job}: {result}{warnings}"

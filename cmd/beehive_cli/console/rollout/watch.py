@@ -94,7 +94,9 @@ def _lines(console: Console) -> Iterator[Show]:
         status = rollout.status
         stage = f"stage {status.stage}" if status.stage else ""
         done = f"{status.done} updated" if status.done else ""
-        state = "  ".join(filter(None, (rollout.metadata.name, status.phase or "new", stage, done)))
+        state = "  ".join(
+            filter(None, (rollout.metadata.name, status.phase or "is created, and has yet to start", stage, done))
+        )
         if state + status.waiting != printed:  # Unlike the line, this does not change with the time alone.
             printed = state + status.waiting
             line = "  ".join((state, *describe_waits(waits_of(status), time.time())))

@@ -78,3 +78,9 @@ def test_hold_is_shown_with_its_reason_as_text():
     assert [bool(hold.release(node)) for node in nodes] == [True, True, False]
     with pytest.raises(RejectedError, match="must be one line"):
         hold.check_reason("two\nlines")
+
+
+def test_list_says_that_a_node_was_skipped():
+    entries = entries_by_node([job("bad", "Failure", an_entry("a", "Skipped", reason_code="BudgetExceeded"), age=1)])
+
+    assert render.list_rows([summary(host("a"), entries)], START)[1][-1] == "bad: Skipped (BudgetExceeded)"
