@@ -106,6 +106,8 @@ class Health(Struct, frozen=True, kw_only=True, rename="camel", omit_defaults=Tr
     """The kind of interruption, such as `unclean boot`, that keeps happening since the upgrade although it was rare."""
     is_booting: bool = False
     """Whether the target still has time to come back after a boot of either kind."""
+    pods: str = ""
+    """While the cloud watches the target, which Pods have stopped or keep crashing since its last change."""
 
     @property
     def is_broken(self) -> bool:

@@ -28,6 +28,7 @@ _ADDED_TO_TARGETS = {
     "targetAdditions0.5": ("versionArgs", "companions", "alsoRestart"),
     "targetAdditions0.6": ("directory", "exclude"),
     "targetAdditions0.7": ("configFiles",),
+    "targetAdditions0.8": ("podProbe",),
 }
 """An earlier release's keadm refuses these keys in `targets`, so a request has them in sections that it ignores."""
 _CHECK_NAME = re.compile(r"[A-Za-z][\w.-]*")
@@ -216,6 +217,9 @@ class Target(Struct, frozen=True, kw_only=True, rename="camel"):
     probes: tuple[Probe, ...] | None = None
     """Health checks, each with one of `http`, `tcp` and `command`. If unset, EdgeCore's `/healthz` and its connection
     to CloudCore are checked, or a kubelet's `/healthz`. `[]` turns probes off."""
+    pod_probe: bool = True
+    """Whether the Pods that ran steadily before a change must do so afterwards, with their volumes. It applies to
+    EdgeCore, a kubelet, K3s, RKE2 and their container runtime."""
     hooks: Hooks = Hooks()
     """Commands that run before the service is stopped, after the installation, after the start and after a rollback."""
     reboot: Literal["Never", "IfRequired", "Always"] = "Never"
@@ -271,6 +275,7 @@ class NamedTarget(Struct, frozen=True, kw_only=True, rename="camel", forbid_unkn
     control: str | None = None
     format: Literal["elf", "any"] | None = None
     probes: tuple[Probe, ...] | None = None
+    pod_probe: bool | None = None
     hooks: Hooks | None = None
     reboot: Literal["Never", "IfRequired", "Always"] | None = None
 

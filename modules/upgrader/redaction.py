@@ -8,12 +8,12 @@ from collections.abc import Iterable, Sequence
 from beehive.api.limits import MAX_LOG_LINE_LENGTH, MAX_LOG_LINES
 from beehive.api.version import is_version
 from beehive.text import shortened
+from modules.upgrader.causes import find_cause
 
 MAX_REASON = 256
 """The maximum length of a reason, in characters."""
-CRASH_LINES = 2000
+CRASH_LINES = 10_000
 """How many lines of a log are read for the cause of an exit, which Go prints before its stacks."""
-_GO_CAUSE = re.compile(r"panic: |fatal error: |F\d{4} ")
 _GO_FRAME = re.compile(r"\S+\.(?:go|s):\d+(?: \+0x.*)?")
 _PEM_BLOCK = re.compile(r"-----BEGIN [A-Z ]+-----.*?(-----END [A-Z ]+-----|\Z)", re.DOTALL)
 _BASE64_LINE = re.compile(r"[A-Za-z0-9+/]{60,}={0,2}|-----END [A-Z ]+-----")
@@ -117,18 +117,20 @@ def log_excerpt(log: Sequence[str]) -> tuple[str, ...]:
     return tuple(shortened(line, MAX_LOG_LINE_LENGTH) for line in lines)[-MAX_LOG_LINES:]
 
 
-def with_last_log_line(text: str, log: Sequence[str]) -> str:
-    """Append the last log line, if any: `v1.23.0 exited with code 1 after 0.3 s: "cannot open database: schema 9"`.
+def with_cause(text: str, log: Sequence[str]) -> str:
+    """Append the cause that a failed run has logged: `v1.23.0 exited with code 1: "cannot open database: schema 9"`."""
+    cause = find_cause(without_secrets(_PEM_BLOCK.sub(_HIDDEN, "\n".join(log))).splitlines())
+    return with_last_log_line(text, [cause or ""])
 
-    Only the last line of a traceback or dump is kept, or the cause that precedes Go's stacks. Secrets are redacted from
-    the whole log first, as they may span lines.
-    """
+
+def with_last_log_line(text: str, log: Sequence[str]) -> str:
+    """Append the last log line, if any. Secrets are redacted from the whole log first, as they may span lines."""
     redacted = without_secrets("\n".join(log))
     lines = [line for line in map(one_line, redacted.splitlines()) if line]
     if not lines:
         return sanitised(text)
-    causes = list(filter(_GO_CAUSE.match, lines)) if _GO_FRAME.fullmatch(lines[-1]) else []
-    last = without_secrets((causes or lines)[-1])
+    is_go_stack = _GO_FRAME.fullmatch(lines[-1])
+    last = without_secrets(one_line(find_cause(redacted.splitlines()) or "") if is_go_stack else lines[-1])
 
     # The text and the log line share the room. The text gets what the line leaves, but at least half.
     budget = MAX_REASON - len(': ""')

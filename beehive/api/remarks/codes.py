@@ -275,8 +275,8 @@ class RemarkCode(StrEnum):
     PODS_RESTARTED = (
         "PodsRestarted",
         _NOTE,
-        "restarted once, and running again: ",
-        "containers have restarted once, and run again",
+        "restarted, and running again: ",
+        "containers have restarted, and run again",
     )
     START_UNCHECKED = (
         "StartUnchecked",

@@ -75,6 +75,7 @@ def _health(health: Health) -> Health:
         failure=_text(health.failure, MAX_HEALTH_TEXT),
         failed_at=_bounded(health.failed_at),
         repeating=_text(health.repeating),
+        pods=_text(health.pods, MAX_HEALTH_TEXT),
         host=_text(health.host),
         steady_since=_bounded(health.steady_since),
         counts=_counts(health.counts) if health.counts and health.asked_at else None,

@@ -157,7 +157,7 @@ class SoakJudge:
         health = seen.health
         if self._now >= self._end or name in self._stored or name in self._unhealthy:
             return False
-        if health is None or health.usual_absence is None or health.counts or health.is_booting:
+        if health is None or health.usual_absence is None or health.counts or health.is_booting or health.pods:
             return False
         if seen.presence is not Presence.PRESENT or seen.is_unusually_absent or seen.has_faulty_target:
             return False
@@ -258,6 +258,8 @@ class SoakJudge:
             if memory and memory.proved and not seen.can_answer:
                 return Verdict(Finding.PROVED, due=0.0)
             return Verdict(Finding.INTERRUPTED, excess) if excess else Verdict(Finding.AWAY)
+        if health.pods and self._length:  # The application may be at fault. A promotion accepts that.
+            return Verdict(Finding.UNKNOWN, f"{health.pods} after the upgrade")
         if self._now < due:
             return Verdict(Finding.INTERRUPTED if excess else Finding.RUNNING, excess, due)
         if unknown := _explain_unknown(seen, health, is_online=name in self._snapshot.observed.online):

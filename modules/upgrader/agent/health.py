@@ -36,6 +36,7 @@ from beehive.files import read_bytes
 from beehive.messages.tasks import WatchHealth
 from modules.upgrader.agent.history import HostHistory
 from modules.upgrader.agent.inventory import changed_at
+from modules.upgrader.agent.pod_health import PodHealth, release_volumes
 from modules.upgrader.agent.target_counts import TargetCounts
 from modules.upgrader.agent.target_health import TargetHealth
 from modules.upgrader.attempt.hosts import Hosts
@@ -105,6 +106,8 @@ class _Followed:
         self.target = TargetHealth(
             host, record, has_failed=bool(self.saved.text), judged_run=self.saved.run, examined_until=examined_until
         )
+        self.pods = PodHealth(host, record)
+        self.pod_doubt: str | None = None
         self.handled: WatchHealth | None = None
         """The last request for which `saved` was brought up to date."""
         self.answered: WatchHealth | None = None
@@ -224,6 +227,8 @@ class HealthMonitor:
         is_host_changing = bool(is_keadm_running or changing)
         self._count_time(history, is_changing=is_host_changing or self._was_changing or has_new_attempt)
         self._was_changing = is_host_changing
+        if not (changing or self._open):
+            release_volumes(installed.values())
         health_by_target = {}
         for name, host in installed.items():
             has_running_attempt = is_keadm_running and host.layout.target in self._open
@@ -359,6 +364,7 @@ class HealthMonitor:
         needs_answer = question is not None and question != followed.answered
         is_watched = needs_answer or now < self._watched_until.get(name, 0.0)
         failure = target.observe(now, is_watched=is_watched, is_verified=has_just_changed)
+        followed.pod_doubt = followed.pods.find_doubt() if is_watched else None
         if was_in_grace or target.runs != earlier_runs:
             self._steady_since = now
         exits = self._count_ends(followed, counts, host, is_excused=was_in_grace)
@@ -467,6 +473,7 @@ class HealthMonitor:
         health = replace(
             followed.target.health, failure=saved.text, failed_at=failed_at, host=host, is_booting=is_booting
         )
+        health = replace(health, pods=followed.pod_doubt or "")
         if followed.answered and name in self._questions:
             return replace(
                 health, asked_at=followed.answered.sent_at, steady_since=followed.steady_since, counts=followed.counts

@@ -20,6 +20,7 @@ from modules.upgrader.attempt.request import load_request
 from modules.upgrader.host.host import Host
 from modules.upgrader.host.system import reboots
 from modules.upgrader.kinds.table import row_for
+from modules.upgrader.pods.witness import find_witness, is_probed
 from modules.upgrader.targets import check_unambiguous
 
 STOPPABLE = (CHECK, WAITING_CONFIRMATION, BACK_UP, PULL)
@@ -70,11 +71,19 @@ class StepRunner:
         if not outcome.code:  # A check that passes with a code has found that there is nothing to do.
             await anyio.to_thread.run_sync(self._check_probes)
 
-        # Tell the cloud for how long hooks and a reboot may keep the host silent beyond the job's timeout.
+        # Tell the cloud for how long hooks, Pods and a reboot may keep the host silent beyond the job's timeout.
         extra_seconds = outcome.wait_seconds + self._total_hook_timeout()
+        extra_seconds += await anyio.to_thread.run_sync(self._seconds_for_pods)
         if kind.may_reboot(self._host):
             extra_seconds += await anyio.to_thread.run_sync(self._check_reboot)
         return replace(outcome, wait_seconds=extra_seconds)
+
+    def _seconds_for_pods(self) -> float:
+        """Return the time for a second start and a rollback, because slow Pods may use up the job's timeout."""
+        host = self._host
+        is_probing = row_for(host.layout, self._task.spec.work).scope != "machine" and is_probed(host)
+        witness = find_witness(host) if is_probing else None
+        return 3 * (host.config.probing.timeout + host.config.soak) if witness and witness.may_have_pods() else 0.0
 
     def _total_hook_timeout(self) -> float:
         hooks_by_point = self._host.config.target.hooks.by_name()

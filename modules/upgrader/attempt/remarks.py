@@ -18,6 +18,8 @@ ON_PROCESSES = (
     RemarkCode.FILES_IN_USE,
     RemarkCode.WORKERS_KILLED,
     RemarkCode.LEFT_RUNNING,
+    RemarkCode.PODS_RESTARTED,
+    RemarkCode.START_UNCHECKED,
 )
 """The remarks on what an attempt has killed or harmed, and on what it has left running."""
 ON_SETTINGS = (

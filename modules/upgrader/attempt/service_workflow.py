@@ -27,6 +27,8 @@ from modules.upgrader.attempt.hooks import (
 )
 from modules.upgrader.attempt.observations import HostObservations
 from modules.upgrader.attempt.phases import TERMINAL, Phase
+from modules.upgrader.attempt.pod_probe import PodProbe
+from modules.upgrader.attempt.pod_volumes import PodVolumes
 from modules.upgrader.attempt.record import delete_record
 from modules.upgrader.attempt.related_units import RelatedUnits
 from modules.upgrader.attempt.remarks import ON_PROCESSES
@@ -56,7 +58,8 @@ def _result_of_phase(error: Exception | None) -> Result:
 class ServiceWorkflow(Part):
     """The phases of a change to the target's service.
 
-    `amend_result` may replace the result, if the rollback has deliberately left something in place.
+    `amend_result` may replace the result, if the rollback has deliberately left something in place. `takes_back` says
+    that the change itself undoes an earlier one.
     """
 
     def __init__(
@@ -68,6 +71,7 @@ class ServiceWorkflow(Part):
         *,
         fallbacks: Fallbacks | None = None,
         amend_result: Callable[[AttemptResult], AttemptResult] = lambda result: result,
+        takes_back: bool = False,
     ) -> None:
         super().__init__(attempt)
         self.change = change
@@ -78,6 +82,9 @@ class ServiceWorkflow(Part):
         self.hooks = HookRunner(attempt)
         self._related = RelatedUnits(attempt)
         self._stopping = Stopping(attempt)
+        self._pods = PodProbe(attempt)
+        self._volumes = PodVolumes(attempt)
+        self._takes_back = takes_back
         self._is_refused = False  # True if a beforeStop hook has ended the attempt.
         self._is_applied = False  # True if an earlier run made the change, but its afterInstall hooks did not finish.
         usual_work: dict[Phase, Callable[[], None]] = {
@@ -194,6 +201,7 @@ class ServiceWorkflow(Part):
         command that repairs the host.
         """
         repair = ""
+        self._volumes.finish()
         self._related.finish(has_failed=self.record.phase is Phase.ROLLBACK_FAILED)
         if self.record.phase is Phase.ROLLBACK_FAILED:
             repair = restart_command(self.host) if self.attempt.is_restored else self.verifier.repair_command()
@@ -204,7 +212,6 @@ class ServiceWorkflow(Part):
                 self.record = replace(self.record, phase=Phase.ROLLBACK_FAILED, rollback_error=hook_failure.reason)
         if self.record.phase is not Phase.ROLLBACK_FAILED:
             self._stopping.report_leftovers()
-        self._stopping.report_pods()
         remove_cycles(self.host)  # The unit may have changed.
         result = result_of(self.record, self.host.installed_or_none(), self.host.running_or_none(), repair)
         if self._is_refused and result.ok:
@@ -269,8 +276,9 @@ class ServiceWorkflow(Part):
             self.hooks.run(BEFORE_STOP)
         self._run_steps(Point.BEFORE_STOP)
         self._stopping.note_healthy_run()
-        self._stopping.note_pods()
         self.record = replace(self.record, probes=probes, ignored_probes=ignored)
+        self._pods.note()
+        self._volumes.prepare(takes_back=self._takes_back)
 
     def _check_uninhibited(self) -> None:
         """Raise BlockedError if an inhibitor would block this attempt's reboot, and nothing has been touched yet."""
@@ -289,6 +297,7 @@ class ServiceWorkflow(Part):
         On the way forward, the service keeps running if the change can be applied meanwhile.
         """
         self._related.note()
+        self._volumes.hold()
         if not self.record.stopped_at:
             self.record = replace(self.record, stopped_at=uptime(), stopped_boot=boot_id())
         previous_run = self.record.last_run
@@ -395,7 +404,8 @@ class ServiceWorkflow(Part):
         if not self.record.down:
             self._note_downtime()
         self._run_steps(Point.STARTED)
-        self.verifier.verify_new(self._related.start_rest)
+        self._pods.verify(partial(self.verifier.verify_new, self._related.start_rest))
+        self._volumes.verify()
         self._run_steps(Point.VERIFIED)
         if self.hooks.has(AFTER_START):
             self.record = replace(self.record, prepared_by_hooks=False)
@@ -439,4 +449,4 @@ class ServiceWorkflow(Part):
 
     def _verify_old(self) -> None:
         self._note_downtime()
-        self.verifier.verify_old(self._related.start_rest)
+        self._pods.verify(partial(self.verifier.verify_old, self._related.start_rest))

@@ -21,17 +21,14 @@ from modules.clients.linux import procfs
 from modules.clients.linux.kill import kill_processes
 from modules.clients.linux.procfs import FileSet, Process
 from modules.upgrader.attempt.change import MANUAL_LIMIT
-from modules.upgrader.attempt.edgecore_pods import Pod, PodSection, harmed_pods, read_pods
 from modules.upgrader.attempt.executor import Part
 from modules.upgrader.attempt.phases import UNDO, Phase
 from modules.upgrader.attempt.record import Record, all_records
 from modules.upgrader.host.backups import covered
-from modules.upgrader.host.discovery import edgecore_pod_directory
 from modules.upgrader.host.names import keadm_log
 from modules.upgrader.host.services import systemd
 from modules.upgrader.host.services.process import ProcessServices, boot_id
 from modules.upgrader.host.services.service import Service
-from modules.upgrader.presets import EDGECORE, preset_of
 
 
 class StopSection(Struct, frozen=True):
@@ -69,26 +66,6 @@ class Stopping(Part):
         """Record the service's current run if it is healthy, so that a rollback also gives it time to stop."""
         run = self.host.status().run if self.record.was_healthy else ""
         self.record = self.record.with_section(StopSection, healthy_run=run)
-
-    def note_pods(self) -> None:
-        """Record EdgeCore's Pods before the stop."""
-        if pods := self._pods():
-            self.record = self.record.with_section(PodSection, pods=pods)
-
-    def report_pods(self) -> None:
-        """Name the Pods that have been harmed since `note_pods`."""
-        if before := self.record.section(PodSection).pods:
-            for code, name in harmed_pods(before, self._pods()):
-                self.remark(code, [name])
-
-    def _pods(self) -> dict[str, Pod]:
-        """Return the Pods that can be read, and remark on a database that cannot."""
-        if self.layout.database is None or preset_of(self.host.config.target) != EDGECORE:
-            return {}
-        pods = read_pods(self.layout.database, edgecore_pod_directory(self.layout))
-        if pods is None:
-            self.remark(RemarkCode.PODS_UNCHECKED, ["EdgeCore's database is unreadable"])
-        return pods or {}
 
     def note_kill(self, description: str) -> None:
         """Record that a service was killed because it did not stop in time."""

@@ -10,7 +10,7 @@ from modules.upgrader.host.health.probes import CONNECTED, LEASE, CannotRunError
 from modules.upgrader.host.host import Host
 from modules.upgrader.host.names import keadm_log
 from modules.upgrader.host.services.service import EndCause, Service, Status, describe_exit
-from modules.upgrader.redaction import CRASH_LINES, with_last_log_line
+from modules.upgrader.redaction import CRASH_LINES, with_cause
 
 _EXEC_POLL = 0.05
 _POLL = 0.2
@@ -278,4 +278,4 @@ def _exit_error(host: Host, version: str, status: Status) -> RejectedError:
         status = host.services.status(host.service)
     log = host.log_tail(host.service, CRASH_LINES)
     ending = f"was restarted {status.restarts} times" if status.restarts else describe_exit(status)
-    return RejectedError(with_last_log_line(f"{version} {ending}", log))
+    return RejectedError(with_cause(f"{version} {ending}", log))

@@ -60,7 +60,7 @@ def _of_edgecore(config: Config, services: ServiceManager) -> Target:
     if has_default_config and config_in_unit.startswith("/"):
         target = replace(target, config=config_in_unit)
     if target.database == default.database and target.config:
-        source = _setting(read_yaml(Layout(config).below(target.config)), "database.dataSource", "")
+        source = setting(read_yaml(Layout(config).below(target.config)), "database.dataSource", "")
         target = replace(target, database=database_path(source) or default.database)
     return target
 
@@ -194,8 +194,8 @@ def _agent(config: Config) -> Target:
     if target.control:
         return target
     settings = read_yaml(layout.config)
-    default = f"{_setting(settings, 'runtime.data', '') or '/var/lib/beehive'}/control.sock"
-    path = Path(_setting(settings, "control.socket", "") or default)  # These settings include the root.
+    default = f"{setting(settings, 'runtime.data', '') or '/var/lib/beehive'}/control.sock"
+    path = Path(setting(settings, "control.socket", "") or default)  # These settings include the root.
     return replace(
         target, control=f"/{path.relative_to(layout.root)}" if path.is_relative_to(layout.root) else str(path)
     )
@@ -217,21 +217,21 @@ def probes_of(config: Config, argv: Sequence[str]) -> tuple[ProbeSpec, ...]:
 def edgecore_probes(layout: Layout) -> tuple[ProbeSpec, ...]:
     """Return EdgeCore's `/healthz`, and its Lease, because `/healthz` also passes while CloudCore is unreachable."""
     settings = read_yaml(layout.config)
-    if not _setting(settings, "modules.edged.enable", True):  # edged serves /healthz and renews the Lease.
+    if not setting(settings, "modules.edged.enable", True):  # edged serves /healthz and renews the Lease.
         return ()
     kubelet = "modules.edged.tailoredKubeletConfig"
-    address = _setting(settings, f"{kubelet}.address", "")
-    probes = _healthz(address, _setting(settings, f"{kubelet}.readOnlyPort", _EDGECORE_PORT))
-    if layout.database and _setting(settings, "modules.edgeHub.enable", True):
-        node = node_name(_setting(settings, "modules.edged.hostnameOverride", ""))
-        duration = _setting(settings, f"{kubelet}.nodeLeaseDurationSeconds", 0) or _LEASE_DURATION
+    address = setting(settings, f"{kubelet}.address", "")
+    probes = _healthz(address, setting(settings, f"{kubelet}.readOnlyPort", _EDGECORE_PORT))
+    if layout.database and setting(settings, "modules.edgeHub.enable", True):
+        node = node_name(setting(settings, "modules.edged.hostnameOverride", ""))
+        duration = setting(settings, f"{kubelet}.nodeLeaseDurationSeconds", 0) or _LEASE_DURATION
         probes += (ProbeSpec("cloudcore", LEASE, (str(layout.database), node), max_age=duration * _LEASE_AGE),)
     return probes
 
 
 def edgecore_pod_directory(layout: Layout) -> Path:
     """Return the directory in which EdgeCore has the volumes of each Pod."""
-    root = _setting(read_yaml(layout.config), "modules.edged.rootDirectory", "")
+    root = setting(read_yaml(layout.config), "modules.edged.rootDirectory", "")
     return layout.below(root or "/var/lib/kubelet") / "pods"
 
 
@@ -248,8 +248,8 @@ def kubelet_probes(layout: Layout, argv: Sequence[str]) -> tuple[ProbeSpec, ...]
     address = ""
     port = _KUBELET_PORT
     for settings in map(read_yaml, kubelet_files(layout, argv)):
-        address = _setting(settings, "healthzBindAddress", address)
-        port = _setting(settings, "healthzPort", port)
+        address = setting(settings, "healthzBindAddress", address)
+        port = setting(settings, "healthzPort", port)
     given = flag(argv, "--healthz-port")
     return _healthz(flag(argv, "--healthz-bind-address") or address, int(given) if given.isdecimal() else port)
 
@@ -289,7 +289,7 @@ def listener_url(scheme: str, address: str, port: int) -> str:
     return f"{scheme}://[{host}]:{port}" if ":" in host else f"{scheme}://{host}:{port}"
 
 
-def _setting(document: object, path: str, default: Any) -> Any:
+def setting(document: object, path: str, default: Any) -> Any:
     """Return the value at a dotted path, or `default` if it is missing or has another type than `default`."""
     for key in path.split("."):
         document = document.get(key) if isinstance(document, dict) else None

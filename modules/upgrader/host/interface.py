@@ -5,6 +5,7 @@ from modules.upgrader.host.backups import restorable
 from modules.upgrader.host.files import Files, read_json
 from modules.upgrader.host.health.agent_probe import agent_link
 from modules.upgrader.host.health.preflight import check_target
+from modules.upgrader.host.kubernetes import edgecore_start
 from modules.upgrader.host.layout import Layout
 from modules.upgrader.host.lock import Busy, Holder, current_holder, take_lock
 from modules.upgrader.host.names import checked_name
@@ -30,6 +31,7 @@ __all__ = [
     "checked_name",
     "current_holder",
     "digest_of_tree",
+    "edgecore_start",
     "guess_arguments",
     "is_agent_tree",
     "own_drop_ins",

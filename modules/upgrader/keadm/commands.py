@@ -30,6 +30,7 @@ from modules.upgrader.host.backups import restorable
 from modules.upgrader.host.backups.backup import load_backup
 from modules.upgrader.host.health import checks, preflight
 from modules.upgrader.host.host import Host
+from modules.upgrader.host.kubernetes import edgecore_start
 from modules.upgrader.host.lock import Lock
 from modules.upgrader.host.names import KEADM_COMMAND, attempt_key, checked_version
 from modules.upgrader.keadm import dry_run
@@ -96,6 +97,8 @@ def rollback(arguments: argparse.Namespace, config: Config) -> int:
             else:
                 datastore.require_readable(host, backup_version)
             _run_hook(arguments.pre_run)
+            if unanswered := edgecore_start.check_rollback(host, plan.backup):
+                print(f"Warning: {RemarkCode.START_UNCHECKED.of(unanswered)}.", file=sys.stderr)
             backup_to_restore = load_backup(host.layout, plan.backup, whole=False)
             preview = preview_rollback(host, backup_to_restore, Occasion.of_request(keeps_data=keeps_data))
             for warning in preview.of_services:

@@ -12,6 +12,7 @@ from modules.upgrader.host.backups import covered, restorable
 from modules.upgrader.host.backups.backup import Backup, load_backup
 from modules.upgrader.host.health import checks, preflight
 from modules.upgrader.host.host import Host
+from modules.upgrader.host.kubernetes import edgecore_start
 from modules.upgrader.host.lock import Busy, current_holder
 from modules.upgrader.host.pathset.database import logs_of
 from modules.upgrader.host.pathset.disk import is_within
@@ -53,6 +54,7 @@ def upgrade(host: Host, version: str, image: str, pin: str) -> list[str]:
         return [f"{host.service.name} is already at {version}: nothing to do"]
     preflight.check_replaceable(host)
     restorable.check_paths(host)
+    edgecore_start.check_installed(host)
     staged, image_size = _describe_staging(host, version, image, pin)
     checks.require_disk_space(stager.disk_space(host, version, image_size))
     request = stager.pinned_request(image, version, pin) if stager.uses_image(host, image) else None
@@ -100,6 +102,7 @@ def rollback(host: Host, to: str, *, keeps_data: bool = False) -> list[str]:
     """Return the steps of a rollback. Raises the same precondition errors as the real command."""
     _check_free(host)
     saved = load_backup(host.layout, to)
+    edgecore_start.check_rollback(host, to)
     preview = preview_rollback(host, saved, Occasion.of_request(keeps_data=keeps_data))
     differences = _describe_differences(host, saved, preview)
     stop, change, start = _describe_restart(host, f"restore from {host.layout.backup(to)}: {differences}")

@@ -20,7 +20,7 @@ from modules.upgrader.targets import Targets
 _CONTAINERD = "/run/containerd/containerd.sock"
 _K3S = "/run/k3s/containerd/containerd.sock"
 _K3S_DOCKER = "/run/k3s/cri-dockerd/cri-dockerd.sock"
-_USUAL = (_K3S, _CONTAINERD, "/run/crio/crio.sock", "/run/cri-dockerd.sock")
+USUAL_SOCKETS = (_K3S, _CONTAINERD, "/run/crio/crio.sock", "/run/cri-dockerd.sock")
 _FLAGS = ("image-service-endpoint", "container-runtime-endpoint")
 _FIELDS = ("imageServiceEndpoint", "containerRuntimeEndpoint")
 _OF_EDGECORE = (
@@ -46,22 +46,24 @@ def find(config: Config) -> Endpoint:
     A program's own socket is returned even if it is missing, because the Pods would not see another runtime's images.
     """
     first_installed: Endpoint | None = None
-    for kind, host in _programs(config):
+    for kind, host in programs(config):
         if running := host.command_line(host.status()):
             with contextlib.suppress(OSError):
-                return _of(kind, host, running)
+                return of_program(kind, host, running)
         if host.layout.executable.exists() and first_installed is None:
-            first_installed = _of(kind, host, ())
+            first_installed = of_program(kind, host, ())
     layout = Layout(config)
     if first_installed is not None:
         return first_installed
-    sockets = [socket for socket in map(layout.below, _USUAL) if socket.is_socket()]
+    sockets = [socket for socket in map(layout.below, USUAL_SOCKETS) if socket.is_socket()]
     if not sockets:
-        raise RejectedError(f"this host has no EdgeCore, kubelet, K3s or RKE2, and no socket at {', '.join(_USUAL)}")
+        raise RejectedError(
+            f"this host has no EdgeCore, kubelet, K3s or RKE2, and no socket at {', '.join(USUAL_SOCKETS)}"
+        )
     return Endpoint(sockets[0], "a usual path")
 
 
-def _programs(config: Config) -> Iterator[tuple[str, Host]]:
+def programs(config: Config) -> Iterator[tuple[str, Host]]:
     """Yield the preset and the host of each enabled target that runs Pods, and then of every other such preset."""
     enabled = Targets(config)
     others = {name: NamedTarget(enabled=True) for name in presets.PRESETS if name not in enabled.names()}
@@ -73,10 +75,10 @@ def _programs(config: Config) -> Iterator[tuple[str, Host]]:
             yield kind, Host(settings)
 
 
-def _of(kind: str, host: Host, running: Sequence[str]) -> Endpoint:
+def of_program(kind: str, host: Host, running: Sequence[str], *, for_images: bool = True) -> Endpoint:
     """Return the endpoint that a program's flags and settings name. `running` is its process's command line.
 
-    The unit's command line is read too, because K3s rewrites its own.
+    The unit's command line is read too, because K3s rewrites its own. Images may have a service of their own.
     """
     layout = host.layout
     argv = tuple(running)
@@ -95,6 +97,8 @@ def _of(kind: str, host: Host, running: Sequence[str]) -> Endpoint:
         has_docker = "--docker" in argv or is_true(options.get("docker"))
         given = [options.get(option) for option in _FLAGS]
         default = _K3S_DOCKER if has_docker else _K3S
+    if not for_images:
+        given = given[1::2]  # Each setting for images is followed by the one for containers.
     address = next(filter(None, given), default)
     name = host.service.name
     path = address.removeprefix("unix://")

@@ -24,6 +24,7 @@ from modules.upgrader.host.backups.rollback_points import note_health
 from modules.upgrader.host.files import is_full
 from modules.upgrader.host.health import preflight
 from modules.upgrader.host.health.probes import CONNECTED
+from modules.upgrader.host.kubernetes import edgecore_start
 from modules.upgrader.host.pathset.aside import KEPT_ROLLBACKS, Aside, directories_in, next_directory
 from modules.upgrader.host.pathset.save import remove_unused
 from modules.upgrader.host.program.keadm import is_upstream_keadm, update_keadm
@@ -87,6 +88,7 @@ class Backups(Part):
         if self.host.current_digest() != plan.old_digest or not same(self.host.current().version, plan.from_version):
             raise RejectedError(f"{self.layout.executable} changed after the upgrade was requested")
         preflight.check_replaceable(self.host)
+        self.remark(RemarkCode.START_UNCHECKED, edgecore_start.check_upgrade(self.host, plan.to_version, plan.tool))
         restorable.check_paths(self.host)
         restorable.check_left_behind(self.host, plan.to_version)
         if is_builtin(plan):
@@ -114,6 +116,8 @@ class Backups(Part):
         """Require that the backup of a requested rollback can be restored, and return it."""
         backup = load_backup(self.layout, self.plan.backup)
         preview_rollback(self.host, backup, occasion_of(self.record))
+        if self.plan.operation.is_rollback_job and self.plan.origin is None:  # A rollout's rollback is automatic.
+            self.remark(RemarkCode.START_UNCHECKED, edgecore_start.check_rollback(self.host, self.plan.backup))
         with contextlib.suppress(OSError):  # What earlier rollbacks have kept must not block the program's copy.
             aside = Aside(self.files, self.layout.aside / next_directory(self.layout.aside), 0)
             aside.make_space(self.layout.executable.resolve().parent, backup.executable.size)

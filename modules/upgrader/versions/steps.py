@@ -30,7 +30,7 @@ from modules.upgrader.host.health.checks import (
     check_version,
 )
 from modules.upgrader.host.host import Host
-from modules.upgrader.host.kubernetes import kubeadm
+from modules.upgrader.host.kubernetes import edgecore_start, kubeadm
 from modules.upgrader.host.lock import Busy, take_lock
 from modules.upgrader.host.system.package_database import installed_builds
 from modules.upgrader.redaction import sanitised
@@ -126,6 +126,8 @@ async def _finish_check(installer: Installer, step: Step, current: str) -> Outco
     of_backup: list[str] = []
     if spec.from_backup:
         of_backup = await anyio.to_thread.run_sync(_check_backup, step)
+    else:
+        await anyio.to_thread.run_sync(edgecore_start.check_upgrade, host, version, spec.upgrade_tool)
     installer_warning = await installer.fetch(step, current)
     has_image = not spec.from_backup and requests.needs_image(host, spec)
     if has_image:
@@ -237,6 +239,8 @@ def _check_backup(step: Step) -> list[str]:
     """Check that the host can return to the step's version, and return the warnings about what would be left."""
     keeps_data = step.task.spec.rollback_keeping_data and may_have_data(step.host)
     backup = load_backup(step.host.layout, step.version)
+    if step.task.spec.origin is None:  # A rollout's rollback is automatic.
+        edgecore_start.check_rollback(step.host, step.version)
     return preview_rollback(step.host, backup, Occasion.of_request(keeps_data=keeps_data)).warnings
 
 

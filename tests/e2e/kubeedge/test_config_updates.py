@@ -6,7 +6,7 @@ import re
 import pytest
 import yaml
 
-from modules.upgrader.kinds.configuration import schema, tree
+from modules.upgrader.kinds.configuration import edgecore_fields, schema, tree
 from tests.support.cluster import kubeedge
 from tests.support.cluster.kubeedge import NEW, CloudCore
 from tests.support.cluster.quickstart import build_and_publish, install, versions
@@ -105,6 +105,8 @@ def test_table_has_every_field_of_the_default_configuration(edges):
 def test_edgecore_has_every_field_of_the_table_with_its_type(edges):
     """EdgeCore names a field's Go type when it rejects a value. An unknown feature gate ends it if it accepts one."""
     fields = {keys: kind for keys, kind in schema.all_fields().items() if kind != schema.ANY}
+    for keys in edgecore_fields.UNRELEASED:
+        del fields[keys]
     for number, (keys, kind) in enumerate(fields.items()):
         wrong = True if kind[0] in "[{" or schema.fields_of(kind) else [1]
         edges[0].write(f"/root/fields/{number}", json.dumps(tree.put({"featureGates": {"None": True}}, keys, wrong)))

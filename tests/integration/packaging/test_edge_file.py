@@ -189,6 +189,7 @@ def test_arm64_agent_rolls_back_a_failed_upgrade_and_then_upgrades(cluster: Clus
         f"database:\n  dataSource: {host.directory}/var/lib/kubeedge/edgecore.db\n"
         f"modules:\n  deviceTwin:\n    dmiSockPath: {tmp_path}/dmi\n  edged:\n    enable: false\n"
         "    tailoredKubeletConfig:\n      featureGates:\n        PodHostIPs: true\n"  # which the new version rejects
+        "  metaManager:\n    metaServer:\n      enable: true\n"  # It then starts beside the kubelet of another test.
     )
     (tmp_path / "token").write_text(cluster.cloud.join_token())
     join = ("edge", "join", "--cloud", f"https://127.0.0.1:{cluster.cloud.https_port}", "--node", "edge-7")

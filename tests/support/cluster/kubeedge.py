@@ -15,8 +15,10 @@ from pathlib import Path
 from tests.support.cluster.cluster import SLEEP, Cluster
 from tests.support.cluster.network import GATEWAY
 from tests.support.cluster.node import Node
+from tests.support.servers.shipped import edge_file
 
 OLD, NEW = "v1.22.2", "v1.23.1"
+_BEEHIVE = (sys.executable, "-m", "beehive_cli")
 
 
 def program(version: str, name: str) -> Path:
@@ -94,3 +96,38 @@ class CloudCore:
         found = re.search(r"# HeapAlloc = (\d+)", done.stdout)
         assert found, done.stderr
         return int(found[1])
+
+
+class BeehiveCloud:
+    """Beehive's cloud side as a process next to CloudCore, which saves building its image and running a kubelet."""
+
+    def __init__(self, cluster: Cluster) -> None:
+        self._cluster = cluster
+        self._config = cluster.directory / "beehive.yaml"
+        settings = {
+            "runtime": {"data": str(cluster.directory / "beehive")},
+            "informer": {"kubeconfig": str(cluster.api.kubeconfig), "namespace": "kubeedge"},
+            "cloudhub": {"websocket": {"port": 11000}, "https": {"port": 11002}, "advertise": [GATEWAY]},
+        }
+        self._config.write_text(json.dumps(settings))
+        for kind in ("nodeupgradejobs", "configupdatejobs", "imageprepulljobs", "noderollouts"):
+            cluster.api.kubectl("apply", "--server-side", "--force-conflicts", "-f", "-", stdin=self.run("crd", kind))
+        daemon = cluster.network.start("beehive", *_BEEHIVE, "--mode", "cloud", "--config", self._config)
+        daemon.wait_ready(lambda: cluster.network.run("ss", "-Hltn", "sport = :11002").stdout, 180)
+
+    def run(self, *arguments: str) -> str:
+        """Run an operator's command, which must succeed, and return its output."""
+        environment = {"KUBECONFIG": str(self._cluster.api.kubeconfig)}
+        done = self._cluster.network.run(*_BEEHIVE, *arguments, environment=environment)
+        assert done.returncode == 0, done.stdout + done.stderr
+        return done.stdout
+
+    def install_agent(self, node: Node) -> None:
+        """Install the shipped agent on the host, and join it."""
+        node.write("/root/join.token", self.run("token", "create", "--node", node.name, "--config", str(self._config)))
+        file = edge_file()
+        node.receive(file)
+        addresses = f"--cloud https://{GATEWAY}:11002 --hub {GATEWAY}:11000"
+        node.type(f"./{file.name} edge install {addresses} --token-file join.token --node {node.name}")
+        condition = "--for=condition=BeehiveAgentConnected"
+        self._cluster.api.kubectl("wait", condition, f"node/{node.name}", "--timeout=120s")

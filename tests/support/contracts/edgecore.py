@@ -20,10 +20,12 @@ from modules.upgrader.config import Config, Target
 from modules.upgrader.host.backups.backup import load_backup
 from modules.upgrader.host.backups.backup_writer import make_backup
 from modules.upgrader.host.files import Files
+from modules.upgrader.host.kubernetes.edgecore_start import find_rejection
 from modules.upgrader.host.layout import Layout
 from modules.upgrader.host.program import buildinfo
 from modules.upgrader.host.program.keadm import is_upstream_keadm
 from modules.upgrader.host.program.version_probe import version_of, version_of_running
+from modules.upgrader.redaction import with_cause
 from tests.support.hosts.network import Network
 from tests.support.tools.waiting import wait_until
 
@@ -47,6 +49,11 @@ modules:
   eventBus:
     enable: false
 """
+MISTAKES = {
+    "clusterDNS of type []string": "modules:\n  edged:\n    tailoredKubeletConfig:\n      clusterDNS: 192.0.2.10\n",
+    "websocket.enable and quic.enable": "modules:\n  edgeHub:\n    quic:\n      enable: true\n",
+}
+"""Settings with which EdgeCore does not start, by a part of its error."""
 
 
 class IsolatedHost:
@@ -57,6 +64,8 @@ class IsolatedHost:
         self.layout = Layout(Config(root=str(root)))
         self.dmi = self.layout.etc / "dmi.sock"
         self._started = []
+        # EdgeCore refuses to start while it sees a kubelet, and another test may be running one.
+        self.environment = {"CHECK_EDGECORE_ENVIRONMENT": "false"}
         for place in ("etc/kubeedge/config", "var/lib/kubeedge", "run", "usr/local/bin"):
             (root / place).mkdir(parents=True)
         self.layout.config.write_text(_CONFIG)
@@ -73,8 +82,7 @@ class IsolatedHost:
                 stdin=subprocess.DEVNULL,
                 stdout=log,
                 stderr=log,
-                # EdgeCore refuses to start while it sees a kubelet, and another test may be running one.
-                env={"PATH": os.environ["PATH"], "CHECK_EDGECORE_ENVIRONMENT": "false"},
+                env={"PATH": os.environ["PATH"], **self.environment},
             )
         self._started.append(process)
         return process
@@ -142,6 +150,37 @@ class EdgeCoreContract:
         assert host.start("edgecore", NEW, "--version").wait(60) == 1
         assert NEW not in host.log()
 
+    def test_it_accepts_good_settings_in_the_sandbox_and_leaves_the_running_one_alone(self, host):
+        running = host.serve(OLD)
+        settings = f"{_CONFIG}database:\n  dataSource: /dev/null\n".encode()
+
+        rejection = host.network.call(find_rejection, host.programs("edgecore", OLD), settings, 60)
+
+        assert rejection is None
+        assert host.dmi_owner() == running.pid
+
+    @pytest.mark.parametrize("error", MISTAKES)
+    def test_the_sandbox_and_a_failed_start_both_name_a_mistake(self, host, error):
+        host.layout.config.write_text(MISTAKES[error])
+
+        rejection = host.network.call(find_rejection, host.programs("edgecore", NEW), MISTAKES[error].encode(), 60)
+        exit_code = host.start("edgecore", NEW).wait(60)
+
+        assert error in rejection
+        assert exit_code == 1
+        assert error in with_cause("it exited", host.log().splitlines())
+
+    def test_it_starts_beside_a_kubelet_only_if_it_is_told_to(self, host):
+        kubelet = shutil.copy("/bin/cat", host.root / "kubelet")
+        with subprocess.Popen([kubelet], stdin=subprocess.PIPE):
+            host.serve(OLD)
+            host.stop()
+            host.environment = {}
+            exit_code = host.start("edgecore", OLD).wait(60)
+
+        assert exit_code == 1
+        assert "kubelet" in with_cause("it exited", host.log().splitlines())
+
     def test_a_new_version_rewrites_the_configuration_and_migrates_the_database(self, host):
         host.serve(OLD)
         host.stop()
@@ -167,3 +206,35 @@ class EdgeCoreContract:
         assert host.start("keadm", OLD, "backup", "edge").wait(60) == 0, host.log()
         with pytest.raises(RejectedError, match=r"damaged: edgecore\.db"):
             load_backup(layout, OLD)
+
+
+def make_volume(machine, uid):
+    """Give a Pod's directory an emptyDir with its marker, as a kubelet does, and return a file in it."""
+    for place in ("plugins/kubernetes.io~empty-dir/data/ready", "volumes/kubernetes.io~empty-dir/data/orders"):
+        file = machine.path(f"/var/lib/kubelet/pods/{uid}/{place}")
+        file.parent.mkdir(parents=True, exist_ok=True)
+        file.touch()
+    return file
+
+
+class VolumeContract:
+    """The order of steps on which the protection of volumes rests. `machine` is a booted host that runs EdgeCore."""
+
+    def test_a_volume_of_an_unknown_pod_is_deleted_unless_its_marker_is_read_only(self, machine):
+        machine.run("systemctl", "stop", "edgecore")
+        exposed = make_volume(machine, "exposed")
+        protected = make_volume(machine, "protected")
+        markers = "/var/lib/kubelet/pods/protected/plugins/kubernetes.io~empty-dir"
+        machine.run("mount", "-o", "bind,ro", markers, markers)
+
+        def has_given_up():
+            lines = machine.journal("-u", "edgecore").splitlines()
+            return any(markers in line and "read-only file system" in line for line in lines)
+
+        machine.run("systemctl", "start", "edgecore")
+        wait_until(lambda: not exposed.exists(), "the exposed volume is deleted", 120)
+        wait_until(has_given_up, "the other teardown fails", 120, pause=0.5)
+
+        assert protected.exists()
+        machine.run("umount", "--lazy", markers)
+        wait_until(lambda: not protected.exists(), "the released volume is deleted", 180)

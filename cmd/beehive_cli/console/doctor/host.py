@@ -26,8 +26,9 @@ from modules.clients.net.proxy import choose, for_hub
 from modules.edgehub import identity, renewal
 from modules.edgehub.clock import SET_CLOCK, hub_time
 from modules.upgrader.attempt.hosts import Hosts
-from modules.upgrader.host.interface import agent_link, check_target, restorable, shared_paths_of
+from modules.upgrader.host.interface import agent_link, check_target, edgecore_start, restorable, shared_paths_of
 from modules.upgrader.kinds.configuration.location import allowed_fields_that_run_programs
+from modules.upgrader.pods.witness import PROBE, find_witness, is_probed
 from modules.upgrader.redaction import describe_error
 from modules.upgrader.staging.stager import disk_space
 
@@ -63,6 +64,7 @@ class HostDoctor:
             "targets": self._targets,
             "backups": self._backups,
             "probes": self._probes,
+            "pods": self._pods,
             "signatures": self._signatures,
             "kubeedge": self._kubeedge,
         }
@@ -198,9 +200,12 @@ class HostDoctor:
             unit = f"{host.service.name}.service"
             try:
                 current = check_target(host)
+                unanswered = edgecore_start.check_installed(host)
             except RejectedError as error:
                 yield check.error(f"{name}: {error.problem}", error.remedy or f"systemctl status {unit}")
                 continue
+            for subject in unanswered:
+                yield check.unknown(f"{name}: not checked that it can start again: {subject}")
             if not current.running:
                 yield check.warning(
                     f"{name} {current.version} is installed, but {unit} does not run it steadily",
@@ -243,6 +248,19 @@ class HostDoctor:
                 else:
                     yield check.ok(f"{name} passes probe {probe.name}")
 
+    def _pods(self, check: Check) -> Iterator[Finding]:
+        for name, host in self._hosts.installed().items():
+            witness = find_witness(host) if is_probed(host) else None
+            if witness is None or not witness.may_have_pods():
+                continue
+            try:
+                steady = sorted(pod.name for pod in witness.steady().values())
+            except UnavailableError as error:
+                text = f"{name} fails probe {PROBE}, which would then not verify an upgrade: {error}"
+                yield check.warning(text, f"correct that, or set {host.layout.setting}.podProbe to false")
+            else:
+                yield check.ok(f"Pods that must survive a change of {name}: {some(steady) or 'none'}")
+
     def _signatures(self, check: Check) -> Iterator[Finding]:
         if not self._settings["upgrader"].images.signatures:
             return
@@ -265,7 +283,10 @@ class HostDoctor:
             is_on = yaml.safe_load(read_bytes(host.layout.config))["modules"]["taskManager"]["enable"]
         except (yaml.YAMLError, KeyError, TypeError):
             is_on = False
-        fix = f"set modules.taskManager.enable to false in {host.layout.config}, then: systemctl restart edgecore"
+        fix = (
+            "in the cluster, run: beehive job create task-manager-off --set modules.taskManager.enable=false "
+            f"--nodes {self._about.node or 'NODE'}"
+        )
         yield (
             check.warning("EdgeCore's task manager is on", fix) if is_on else check.ok("EdgeCore's task manager is off")
         )

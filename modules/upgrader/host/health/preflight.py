@@ -50,10 +50,16 @@ def check_service(host: Host) -> None:
     if other_program:
         raise RejectedError(
             f"{name} runs {other_program}, not {executable}",
-            f"restart the service, make a wrapper use exec, or set {setting}.executable or runsFrom",
+            f"{advise_restart(host)}, make a wrapper use exec, or set {setting}.executable or runsFrom",
         )
     _check_sharing(host)
     _check_only_edgecore(host)
+
+
+def advise_restart(host: Host) -> str:
+    """Return the advice to restart the service by hand, with what that costs."""
+    is_edgecore = presets.preset_of(host.config.target) == presets.EDGECORE and not host.layout.is_simulated
+    return "restart the service" + (" (which can empty its Pods' volumes)" if is_edgecore else "")
 
 
 def _check_only_edgecore(host: Host) -> None:

@@ -1,4 +1,4 @@
-"""A client for the image service of the Container Runtime Interface (CRI), and for containerd's image labels.
+"""A client for the images and containers of the Container Runtime Interface (CRI), and for containerd's labels.
 
 The classes declare only the fields that Beehive uses, with the numbers of Kubernetes' and containerd's `.proto` files.
 """
@@ -24,6 +24,9 @@ from modules.clients.oci.reference import parse_repository
 
 PIN_LABEL = "io.cri-containerd.pinned"
 _IMAGES = "/runtime.v1.ImageService"
+_RUNTIME = "/runtime.v1.RuntimeService"
+_RUNNING = 1
+_EXITED = 2
 _RECORDS = "/containerd.services.images.v1.Images"
 _TIMEOUT = 120.0
 """Seconds for any call but a pull. It is the kubelet's default."""
@@ -116,6 +119,64 @@ class _Info(msgspec.Struct, rename="camel"):
 
 
 @dataclass
+class _SandboxMetadata(BaseMessage):
+    name: Annotated[str, Field(1)] = ""
+    uid: Annotated[str, Field(2)] = ""
+    namespace: Annotated[str, Field(3)] = ""
+
+
+@dataclass
+class Sandbox(BaseMessage):
+    """One instance of a Pod."""
+
+    id: Annotated[str, Field(1)] = ""
+    metadata: Annotated[_SandboxMetadata, Field(2)] = field(default_factory=_SandboxMetadata)
+    annotations: Annotated[list[_Label], Field(6)] = field(default_factory=list)
+
+
+@dataclass
+class _Sandboxes(BaseMessage):
+    items: Annotated[list[Sandbox], Field(1)] = field(default_factory=list)
+
+
+@dataclass
+class _ContainerMetadata(BaseMessage):
+    name: Annotated[str, Field(1)] = ""
+    attempt: Annotated[int, Field(2)] = 0
+
+
+@dataclass
+class Container(BaseMessage):
+    """One instance of a container."""
+
+    id: Annotated[str, Field(1)] = ""
+    sandbox_id: Annotated[str, Field(2)] = ""
+    metadata: Annotated[_ContainerMetadata, Field(3)] = field(default_factory=_ContainerMetadata)
+    state: Annotated[int, Field(6)] = 0
+    created_at: Annotated[int, Field(7)] = 0
+    """In nanoseconds since the epoch."""
+
+    @property
+    def is_running(self) -> bool:
+        return self.state == _RUNNING
+
+
+@dataclass
+class _Containers(BaseMessage):
+    items: Annotated[list[Container], Field(1)] = field(default_factory=list)
+
+
+@dataclass
+class _Exit(BaseMessage):
+    code: Annotated[int, Field(7)] = 0
+
+
+@dataclass
+class _ContainerStatus(BaseMessage):
+    status: Annotated[_Exit | None, Field(1)] = None
+
+
+@dataclass
 class _Empty(BaseMessage):
     pass
 
@@ -179,6 +240,22 @@ class Cri:
         """Set containerd's label, because the CRI has no call that pins. Another runtime raises UnsupportedError."""
         request = _UpdateRecord(_Record(name, _Label(PIN_LABEL, "pinned")), _Text(f"labels.{PIN_LABEL}"))
         await self._query(f"{_RECORDS}/Update", request, _Empty)
+
+    async def sandboxes(self) -> list[Sandbox]:
+        """Return the sandboxes of all Pods, including those that have stopped."""
+        return (await self._query(f"{_RUNTIME}/ListPodSandbox", _Empty(), _Sandboxes)).items
+
+    async def containers(self) -> list[Container]:
+        """Return the containers of all Pods, including those that have exited."""
+        return (await self._query(f"{_RUNTIME}/ListContainers", _Empty(), _Containers)).items
+
+    async def exit_code(self, container: Container) -> int | None:
+        """Return how a container has exited, or None if it has not or was removed meanwhile."""
+        if container.state == _EXITED:
+            with contextlib.suppress(RejectedError):
+                response = await self._query(f"{_RUNTIME}/ContainerStatus", _Text(container.id), _ContainerStatus)
+                return response.status.code if response.status else None
+        return None
 
     async def _query(self, method: str, request: BaseMessage, reply: type[_M]) -> _M:
         with anyio.move_on_after(_TIMEOUT):

@@ -29,7 +29,7 @@ from modules.upgrader.host.services.systemctl_show import (
     read_unit,
     unquoted,
 )
-from modules.upgrader.redaction import CRASH_LINES, with_last_log_line
+from modules.upgrader.redaction import CRASH_LINES, with_cause
 
 _COMMAND_TIMEOUT = 20.0
 _RELOAD_TIMEOUT = 90.0
@@ -339,7 +339,7 @@ class SystemdServices:
                 text = (
                     f"{unit_name(service)} timed out: not ready after {shown.get('TimeoutStartUSec')} (TimeoutStartSec)"
                 )
-                return with_last_log_line(text, self.log_tail(service, CRASH_LINES))
+                return with_cause(text, self.log_tail(service, CRASH_LINES))
         return None
 
     def _ended_at_once(self, service: Service) -> bool:
@@ -362,9 +362,9 @@ class SystemdServices:
             of_systemd = _journal(_LOG_LINES, (f"INVOCATION_ID={run}",)) if run else []
             causes = [line for line in of_systemd if "Failed at step" in line or "timed out" in line]
             if causes:
-                return with_last_log_line(causes[-1].rstrip("."), self.log_tail(service, CRASH_LINES))
+                return with_cause(causes[-1].rstrip("."), self.log_tail(service, CRASH_LINES))
             if run:
-                return with_last_log_line(
+                return with_cause(
                     f"{unit_name(service)} did not start", self.log_tail(service, CRASH_LINES) or [output]
                 )
         return output

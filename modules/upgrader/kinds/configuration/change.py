@@ -12,6 +12,7 @@ from pathlib import Path
 
 from msgspec.structs import replace
 
+from beehive.api.remarks.codes import RemarkCode
 from beehive.errors import RejectedError
 from modules.clients.file_digests import digest_of
 from modules.upgrader.attempt.change import ExtraSteps, Fallbacks, Point
@@ -29,7 +30,15 @@ from modules.upgrader.kinds.configuration.editing import Edit
 from modules.upgrader.kinds.configuration.effective import Program
 from modules.upgrader.kinds.configuration.location import install, program_of, read
 from modules.upgrader.kinds.configuration.plan import ConfigSection, config_of
-from modules.upgrader.kinds.configuration.planning import AFTER, BEFORE, check_host, edit_of, load_edit, save_copy
+from modules.upgrader.kinds.configuration.planning import (
+    AFTER,
+    BEFORE,
+    check_host,
+    check_start,
+    edit_of,
+    load_edit,
+    save_copy,
+)
 from modules.upgrader.kinds.configuration.rancher import skipped_options
 from modules.upgrader.kinds.configuration.running import Running, observe
 from modules.upgrader.kinds.configuration.schema import show
@@ -86,6 +95,7 @@ class ConfigChange(Part, Fallbacks):
     def prepare(self) -> None:
         check_host(self.host, self._config)
         self._save_copies()
+        self.remark(RemarkCode.START_UNCHECKED, check_start(self.host, self._config, self._edit()))
         self._before = observe(self.host, self._program())
 
     def _program(self) -> Program:

@@ -91,7 +91,7 @@ class EdgeCore(Program):
             return schema.type_at(self.root, keys) != schema.ANY
         if self._version < edgecore_fields.VERSION:  # A field that it has written to its file must exist.
             return before.origin(keys) != DEFAULT
-        return True
+        return keys not in edgecore_fields.UNRELEASED
 
     def configz(self, effective: Effective) -> str:
         address, port = (effective.get((*_KUBELET, name)) for name in ("address", "readOnlyPort"))

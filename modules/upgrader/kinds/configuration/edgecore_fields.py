@@ -7,6 +7,8 @@ type is another section. The tests in `tests/e2e/kubeedge` check both tables aga
 VERSION = (1, 23)
 KUBELET_MINOR = 32
 """The minor version of the kubelet that this EdgeCore contains."""
+UNRELEASED = (("modules", "serviceBus", "tlsCertFile"), ("modules", "serviceBus", "tlsPrivateKeyFile"))
+"""The fields that KubeEdge's main branch has gained since that version."""
 GO_NAMES = {"ResolverConfig": "resolvConf", "TLS": "eventBusTLS", "TunnelServer": "server"}
 """The Go field names that differ from their keys by more than case."""
 EMBEDDED = ("typemeta", "tailoredkubeletflag", "containerruntimeoptions", "outputroutingoptions")
@@ -24,7 +26,7 @@ SECTIONS = {
     """,
     "DbTest": "enable:bool",
     "DeviceTwin": "enable:bool dmiSockPath",
-    "ServiceBus": "enable:bool server port:int64 timeout:int64",
+    "ServiceBus": "enable:bool server port:int64 timeout:int64 tlsCertFile tlsPrivateKeyFile",
     "MetaManager": "enable:bool contextSendGroup contextSendModule remoteQueryTimeout:int32 metaServer:MetaServer",
     "MetaServer": """
         enable:bool server tlsCaFile tlsCertFile tlsPrivateKeyFile serviceAccountIssuers:[string] apiAudiences:[string]

@@ -153,7 +153,8 @@ def _runner(step: Step) -> KeadmRunner:
 
 def _workflow(attempt: Attempt, restorer: Restorer) -> ServiceWorkflow:
     change = ConfigChange(attempt)
-    return ServiceWorkflow(attempt, change, change, restorer, fallbacks=change)
+    takes_back = bool(config_of(change.plan).restores)
+    return ServiceWorkflow(attempt, change, change, restorer, fallbacks=change, takes_back=takes_back)
 
 
 KIND = Kind(

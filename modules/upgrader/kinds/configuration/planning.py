@@ -16,6 +16,7 @@ from modules.upgrader.attempt.state_machine import withdraw
 from modules.upgrader.attempt.transitions import Fact
 from modules.upgrader.host.health import preflight
 from modules.upgrader.host.host import Host
+from modules.upgrader.host.kubernetes import edgecore_start
 from modules.upgrader.host.layout import Layout
 from modules.upgrader.host.names import attempt_key
 from modules.upgrader.host.services.invocation import next_invocation
@@ -26,6 +27,7 @@ from modules.upgrader.kinds.configuration.effective import Program
 from modules.upgrader.kinds.configuration.location import name_file_in_errors, program_of, read, rules_of
 from modules.upgrader.kinds.configuration.plan import WORK, ConfigPlan, config_of
 from modules.upgrader.kinds.configuration.running import Running, observe
+from modules.upgrader.redaction import parts_of
 
 BEFORE = "before"
 AFTER = "after"
@@ -38,7 +40,7 @@ def check_host(host: Host, config: ConfigPlan) -> None:
     if host.replaced_executable(host.services.status(host.service)):
         raise RejectedError(
             f"{host.layout.executable} was replaced, and {host.service.name} still runs the earlier program; "
-            "restart the service or put the running version back"
+            f"{preflight.advise_restart(host)} or put the running version back"
         )
     path = Path(config.location.path).resolve()
     # The directory of a new drop-in may be missing. The first path that would have to be created is checked then.
@@ -63,7 +65,14 @@ def preview(host: Host, config: ConfigPlan, version: str) -> Preview:
     after = Running(program, program.effective(tree.load(edit.after)))
     comparison = Comparison(before, after, edit.requested, () if config.restores else config.fields.values())
     restarts = edit.before != edit.after or not comparison.is_in_use()
+    if restarts:
+        check_start(host, config, edit)
     return Preview(restarts, comparison.lines(restarts=restarts), comparison.caveats(restarts=restarts))
+
+
+def check_start(host: Host, config: ConfigPlan, edit: Edit) -> list[str]:
+    """Require that EdgeCore would start with the edited file. The present one may be invalid if the job corrects it."""
+    return edgecore_start.check_installed(host, edit.after, set[str]().union(*map(parts_of, config.fields.values())))
 
 
 def edit_of(host: Host, config: ConfigPlan, program: Program, content: bytes) -> Edit:

@@ -299,3 +299,14 @@ def test_reason_quotes_the_cause_of_go_stacks_that_end_the_log(edge, monkeypatch
     host = edge("crash")
     monkeypatch.setattr(host, "log_tail", lambda _, lines: log[-lines:])
     assert run_attempt(host, host.plan()).reason.endswith(f'"{later[0] if later else cause}"')
+
+
+@pytest.mark.parametrize("field", ["tlsCertFile", "tlsPrivateKeyFile"])
+def test_job_can_set_the_fields_of_kubeedges_main_branch(tmp_path, field):
+    host = MemoryHost(tmp_path)
+    host.layout.executable.write_text(f"{NEW} good")
+
+    preview = preview_of(host, {f"modules.serviceBus.{field}": "/etc/bus.pem"})
+
+    assert preview.restarts
+    assert f"not verified: that EdgeCore {NEW} has the field modules.serviceBus.{field}" in preview.caveats

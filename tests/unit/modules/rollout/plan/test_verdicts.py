@@ -145,3 +145,25 @@ def test_stored_stage_with_an_empty_selector_starts_nothing_and_has_a_way_out(wa
         sim.edit_template(version=OLD) if way_out == "revert" else sim.edit(stages=(canary, rest))
     sim.run()
     assert sim.versions(BROKER) == {NEW if way_out == "edit" else OLD: 4}
+
+
+WITHOUT_POD = HEALTHY | {"pods": "Pod shop/till stopped running"}
+
+
+@pytest.mark.parametrize("way_on", ["the Pod returns", "a promotion"])
+def test_stopped_pod_holds_the_stage_and_rolls_nothing_back(way_on):
+    sim, broker = soaking(onFailure="RollBack")
+    broker.health = WITHOUT_POD
+    sim.run(60)
+    assert "Pod shop/till stopped running" in sim.status.waiting
+    sim.run(86400)
+    assert sim.status.failure is None
+    assert sim.versions(BROKER) == {NEW: 1, OLD: 3}
+
+    if way_on == "a promotion":
+        sim.annotate(actions.promote(sim.rollout))
+    else:
+        broker.health = HEALTHY
+    sim.run(700)
+
+    assert sim.status.phase == "Completed"

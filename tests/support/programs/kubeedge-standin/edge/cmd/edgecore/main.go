@@ -3,7 +3,7 @@
 //
 // It accepts --version and starts anyway. It needs its configuration before it logs its version, rewrites the
 // configuration of another version, migrates the database, replaces dmi.sock, dials the hub, and only then binds its
-// read-only port. It speaks no protocol with the hub and runs no Pods.
+// read-only port. It speaks no protocol with the hub and runs no containers; pods.go has what it does to volumes.
 //
 // For the tests it also appends each start to starts.log and writes the file "running", both next to the database.
 package main
@@ -59,14 +59,18 @@ func main() {
 	text, err := os.ReadFile(*file)
 	exitOn(err, 1, "cannot read the configuration")
 	config := parse(string(text))
-	if config[kubelet+"featureGates.PodHostIPs"] != "" && minor() >= 23 {
-		exitOn(fmt.Errorf("PodHostIPs"), 1, "unrecognized feature gate")
-	}
+	validate(config)
 	log("I", "Version: "+version.String())
 	if config["edgecoreVersion"] != version.String() {
 		rest := regexp.MustCompile(`(?m)^edgecoreVersion:.*\n?`).ReplaceAllString(string(text), "")
 		exitOn(os.WriteFile(*file, []byte("edgecoreVersion: "+version.String()+"\n"+rest), 0o640), 1,
 			"cannot update the configuration")
+	}
+	if os.Getenv("CHECK_EDGECORE_ENVIRONMENT") != "false" && config["modules.metaManager.metaServer.enable"] != "true" {
+		refuseKubelet()
+	}
+	if config[kubelet+"featureGates.PodHostIPs"] != "" && minor() >= 23 {
+		exitOn(fmt.Errorf("PodHostIPs"), 1, "unrecognized feature gate")
 	}
 	database := config.get("database.dataSource", "/var/lib/kubeedge/edgecore.db")
 	listenOnDMI(config.get("modules.deviceTwin.dmiSockPath", "/etc/kubeedge/dmi.sock"))
@@ -79,11 +83,33 @@ func main() {
 	}
 	if port := config.get(kubelet+"readOnlyPort", "10350"); port != "0" && config["modules.edged.enable"] != "false" {
 		serveHealth(net.JoinHostPort(config.get(kubelet+"address", "127.0.0.1"), port))
+		go managePods(config.get("modules.edged.rootDirectory", "/var/lib/kubelet"), database)
 	}
 	running := filepath.Join(filepath.Dir(database), "running")
 	state := fmt.Sprintf(`{"pid": %d, "version": %q}`, os.Getpid(), version.String())
 	exitOn(os.WriteFile(running, []byte(state), 0o644), 1, "cannot record the process")
 	<-stopped
+}
+
+// validate knows one mistake of each kind: a wrong type, and values that exclude each other.
+func validate(config settings) {
+	if dns := config[kubelet+"clusterDNS"]; dns != "" && dns[0] != '[' {
+		exitOn(fmt.Errorf("cannot unmarshal string into Go struct field Kubelet.%sclusterDNS of type []string", kubelet),
+			1, "cannot parse the configuration")
+	}
+	if config["modules.edgeHub.quic.enable"] == "true" && config["modules.edgeHub.websocket.enable"] != "false" {
+		log("F", "[\n  enable: Invalid value: true: websocket.enable and quic.enable exclude each other\n]")
+		os.Exit(1)
+	}
+}
+
+func refuseKubelet() {
+	names, _ := filepath.Glob("/proc/[0-9]*/comm")
+	for _, file := range names {
+		if name, _ := os.ReadFile(file); string(name) == "kubelet\n" {
+			exitOn(fmt.Errorf("a kubelet runs"), 1, "unsuitable environment")
+		}
+	}
 }
 
 func minor() (minor uint32) {
@@ -121,6 +147,7 @@ func serveHealth(address string) {
 	exitOn(err, 1, "cannot listen on the read-only port")
 	routes := http.NewServeMux()
 	routes.HandleFunc("/healthz", func(response http.ResponseWriter, _ *http.Request) { fmt.Fprint(response, "ok") })
+	routes.HandleFunc("/pods", listPods)
 	go http.Serve(listener, routes)
 }
 

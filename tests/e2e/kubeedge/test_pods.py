@@ -1,0 +1,190 @@
+"""A Pod comes through the changes of a real EdgeCore, as the Pod itself sees it. Only the waiting times are shortened.
+
+`BEEHIVE_CASES` is the number of changes, and of plain restarts, under each load.
+"""
+
+import contextlib
+import json
+import os
+
+import pytest
+
+from tests.support.cluster import kubeedge
+from tests.support.cluster.kubeedge import NEW, OLD, BeehiveCloud, CloudCore
+from tests.support.cluster.shop import Shop
+from tests.support.contracts.edgecore import VolumeContract
+from tests.support.tools.waiting import wait_until
+
+pytestmark = pytest.mark.timeout(3600)
+CASES = int(os.environ.get("BEEHIVE_CASES", "10"))
+CANARY = "edge-7"
+OTHER = "edge-8"
+FILE = "/etc/kubeedge/config/edgecore.yaml"
+QUICK = "upgrader: {targets: {edgecore: {soak: 3s}}, probing: {timeout: 45s}}"
+FORGETFUL = f"""#!/bin/sh
+if grep -qa gitVersion={NEW} /usr/local/bin/edgecore; then node=edge-0; else node={CANARY}; fi
+LC_ALL=C sed -i 's/"nodeName":"edge-."/"nodeName":"'$node'"/g' /var/lib/kubeedge/edgecore.db
+"""
+"""Makes the new version, and only that one, skip the Pods in its database, which still call themselves Running."""
+
+
+@pytest.fixture(scope="module")
+def beehive(cluster):
+    nodes = [cluster.add_node(name) for name in (CANARY, OTHER)]
+    cloudcore = CloudCore(cluster)
+    for version in (OLD, NEW):
+        kubeedge.publish(cluster, version)
+    cloud = BeehiveCloud(cluster)
+    for node in nodes:
+        cloudcore.join(node, OLD)
+        cluster.wait_for_node(node.name, OLD)
+        node.write("/etc/beehive/edge.yaml.d/quick.yaml", QUICK)
+        cloud.install_agent(node)
+    return cloud
+
+
+@pytest.fixture(scope="module")
+def edge(cluster, beehive):
+    return cluster.nodes[CANARY]
+
+
+@pytest.fixture(scope="module")
+def shop(cluster, edge):
+    pod = Shop(cluster, edge)
+    pod.recreate()
+    return pod
+
+
+@contextlib.contextmanager
+def under_load(edge, load):
+    if load == "idle":
+        yield
+        return
+    edge.type(f"systemd-run --unit=load sh -c 'for n in $(seq {os.cpu_count()}); do yes > /dev/null & done; wait'")
+    try:
+        yield
+    finally:
+        edge.type("systemctl stop load")
+
+
+def finished_entry(cluster, kind, name):
+    def status():
+        return cluster.api.get(kind, name).get("status", {})
+
+    wait_until(lambda: status().get("phase") in ("Completed", "Failure"), f"job {name} ends", 900, pause=2)
+    return status()["nodeStatus"][0]
+
+
+def upgrade(cluster, name):
+    cluster.create_job(name, version=NEW, nodeNames=[CANARY])
+    return finished_entry(cluster, "nodeupgradejob", name)
+
+
+def configure(cluster, beehive, name, setting):
+    beehive.run("job", "create", name, "--set", setting, "--nodes", CANARY, "--yes")
+    return finished_entry(cluster, "configupdatejob", name)
+
+
+def held_mounts(edge):
+    return [line for line in edge.type("cat /proc/1/mountinfo").splitlines() if "plugins/kubernetes.io~" in line]
+
+
+def test_release_that_forgets_its_pods_costs_one_host_which_gets_them_back(cluster, edge, shop, record_property):
+    edge.write("/usr/sbin/forgetful", FORGETFUL).chmod(0o755)
+    drop_ins = "/etc/systemd/system/edgecore.service.d"
+    edge.write(f"{drop_ins}/fault.conf", "[Service]\nExecStartPre=/usr/sbin/forgetful\n")
+    edge.type("systemctl daemon-reload")
+    other_process = cluster.nodes[OTHER].main_pid("edgecore")
+    canary = {"name": "canary", "selector": {"matchLabels": {"kubernetes.io/hostname": CANARY}}}
+    spec = {
+        "selector": {"matchLabels": {"node-role.kubernetes.io/edge": ""}},
+        "template": {"version": NEW},
+        "stages": [canary, {"name": "rest"}],
+    }
+
+    def phase():
+        return cluster.api.get("noderollout", "bad").get("status", {}).get("phase")
+
+    kind = {"apiVersion": "beehive.kubeedge.io/v1alpha1", "kind": "NodeRollout"}
+    cluster.api.apply({**kind, "metadata": {"name": "bad"}, "spec": spec})
+    wait_until(lambda: phase() in ("Failed", "RolledBack", "Completed"), "the rollout ends", 900, pause=3)
+    jobs = cluster.api.get("nodeupgradejobs")["items"]
+    cluster.api.kubectl("delete", "noderollout", "bad")
+    edge.type(f"rm -r {drop_ins}; systemctl daemon-reload")
+
+    (entry,) = (entry for job in jobs for entry in job["status"]["nodeStatus"])
+    record_property("reason", entry["reason"])
+    assert entry["reasonCode"] == "RolledBack"
+    assert "Pod default/shop stopped running" in entry["reason"]
+    assert cluster.nodes[OTHER].main_pid("edgecore") == other_process
+    shop.require_working()
+    assert held_mounts(edge) == []
+
+
+def test_edgecore_that_could_not_start_again_is_not_stopped(cluster, beehive, edge, shop, record_property):
+    process = edge.main_pid("edgecore")
+
+    quic = configure(cluster, beehive, "quic", "modules.edgeHub.quic.enable=true")
+    edge.type("cp /bin/sleep /root/kubelet; systemd-run --unit=stray /root/kubelet infinity")
+    beside_kubelet = upgrade(cluster, "beside")
+    edge.type(rf"systemctl stop stray; sed -i 's/^\( *\)clusterDomain:.*/&\n\1clusterDNS: 192.0.2.10/' {FILE}")
+    mistyped = upgrade(cluster, "mistyped")
+    doctor = edge.type("beehive edge doctor || true")
+
+    record_property("transcript", "\n".join((quic["reason"], beside_kubelet["reason"], mistyped["reason"], doctor)))
+    assert "websocket.enable and quic.enable" in quic["reason"]
+    assert "would not start beside kubelet" in beside_kubelet["reason"]
+    assert "clusterDNS" in mistyped["reason"]
+    assert "clusterDNS" in doctor
+    assert edge.main_pid("edgecore") == process
+
+    corrected = configure(cluster, beehive, "correct", "modules.edged.tailoredKubeletConfig.clusterDNS={192.0.2.10}")
+
+    assert corrected["phase"] == "Successful", corrected
+    shop.require_working()
+
+
+@pytest.mark.parametrize("load", ["idle", "busy"])
+def test_pod_keeps_its_volumes_through_every_kind_of_change(cluster, beehive, edge, shop, load, record_property):
+    restarts = 0
+    with under_load(edge, load):
+        for number in range(CASES):
+            name = f"{load}-{number}"
+            if number % 3 == 1 and number + 1 < CASES:
+                entry = upgrade(cluster, name)
+            elif number % 3 == 2:
+                beehive.run("job", "rollback", f"{load}-{number - 1}", "--name", name, "--yes")
+                entry = finished_entry(cluster, "nodeupgradejob", name)
+            else:
+                entry = configure(cluster, beehive, name, f"modules.edgeHub.projectID={name}")
+
+            assert entry["phase"] == "Successful", entry
+            assert not {remark["code"] for remark in entry.get("remarks", ())} & {"IgnoredProbes", "StartUnchecked"}
+            shop.require_working()
+            assert held_mounts(edge) == []
+            restarts += "PodsRestarted" in json.dumps(entry)
+    record_property("count", f"{load}: volumes lost in 0 of {CASES} changes; the container restarted in {restarts}")
+
+
+@pytest.mark.parametrize("load", ["idle", "busy"])
+def test_recreating_a_pod_repairs_what_a_plain_restart_costs(edge, shop, load, record_property):
+    def is_loaded():
+        return '"name":"shop"' in edge.type("busybox wget -qO- http://127.0.0.1:10350/pods || true")
+
+    losses = 0
+    for _ in range(CASES):
+        with under_load(edge, load):
+            edge.type("systemctl restart edgecore")
+            wait_until(is_loaded, "EdgeCore has loaded the Pod", 240, pause=1)
+        if not shop.has_its_files():
+            losses += 1
+            shop.recreate()
+
+    record_property("count", f"{load}: volumes lost in {losses} of {CASES} plain restarts")
+    shop.require_working()
+
+
+class TestRealEdgeCore(VolumeContract):
+    @pytest.fixture
+    def machine(self, cluster, beehive):
+        return cluster.nodes[OTHER].machine
