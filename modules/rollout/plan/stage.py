@@ -295,7 +295,8 @@ def explain_newer(snapshot: Snapshot, names: list[str]) -> WaitStatus:
     abandoned = {revision.version for revision in snapshot.status.abandoned or ()}
     if any(canonical(snapshot.nodes[name].version) in abandoned for name in names):
         undo = f"beehive rollout undo {snapshot.rollout.metadata.name}"
-        return replace(wait, remedy="take that version off, and retry the rollout afterwards", command=undo)
+        retry = f"beehive rollout retry {snapshot.rollout.metadata.name}"
+        return replace(wait, remedy=f"before you run `{retry}`, take that version off", command=undo)
     return wait
 
 

@@ -92,7 +92,8 @@ class RebootedFleet(GeneratedFleet):
 
         The habits of a host without a past may hold up the others, if a person is told.
         """
-        if not self.outcome.has_past and any("resume the policy" in message for message in self.score.messages):
+        is_in_doubt = any(", resume the policy" in message for message in self.score.messages)  # Unlike a failure.
+        if not self.outcome.has_past and is_in_doubt:
             return []
         told = " ".join(message for message in self.score.messages if "cannot reboot" in message)
         return [name for name in self.cloud.hosts if name not in self.reboots and name not in told]
@@ -154,7 +155,7 @@ def measure(seeds):
             "went on despite harm": bad.despite_harm,
             "went on despite any effect": bad.despite_effect,
             "storage lost two": bad.during_recovery or good.during_recovery,
-            "good kernel failed": any("find the cause" in message for message in good.score.messages),
+            "good kernel failed": any("find the cause" in message.lower() for message in good.score.messages),
             "good kernel incomplete": good.forgotten,
             "rebooted too often": max(good.reboots.values(), default=0) > 1 + 4 * good.days,
         }

@@ -45,7 +45,7 @@ def assert_expected_messages(year, score):
     for version in year.faults.keys() & set(score.begun):
         is_replacement_announced = any(f"It replaces {version}, which" in message for message in score.messages)
         assert version in failed or is_replacement_announced
-    stop = f"Reboot policy monthly has stopped: the reboot of {score.lost_to_kernel[0]} has failed"
+    stop = f"Reboot policy monthly has stopped: {score.lost_to_kernel[0]}: the reboot has failed"
     assert any(message.startswith(stop) for message in score.messages)
     assert all("\nNext: beehive " in message for message in score.messages)
     assert not any(message.startswith("Job ") for message in score.messages), "no job of an owner is announced"
