@@ -70,6 +70,13 @@ if source_is_at_least("0.6.0"):
         "health-failure": ("modules.upgrader.agent.health:_Failure", ""),
         "application-renames": ("modules.upgrader.host.application.replacement:Renames", ""),
     }
+if source_is_at_least("0.7.0"):
+    FORMATS |= {
+        "last-change": ("beehive.api.last_change:LastChange", ""),
+        "application-record": ("modules.upgrader.host.application.records:ReleaseRecord", ""),
+        "notifier-receiver": ("modules.notifier.record:Receiver", ""),
+        "notifier-problem": ("modules.notifier.record:Problem", ""),
+    }
 
 _VARIANTS = 64
 _SCALARS = {inspect.BytesType: b"\xff", inspect.BoolType: True, inspect.IntType: 7, inspect.FloatType: 2.5}
