@@ -187,7 +187,11 @@ class Record(Struct, frozen=True, kw_only=True):
         """Return the record with these remarks added, and without the earlier ones whose codes are in `replacing`."""
         earlier = (remark for remark in self.remarks if remark.code not in replacing)
         added = (remark.limited(_MAX_ITEMS) for remark in remarks)
-        return replace(self, remarks=combined((*earlier, *added)))
+        wanted = combined((*earlier, *added))
+        if wanted == self.remarks:
+            return self
+        text = _RemarksAsText(unsaved="; ".join(map(str, wanted)))
+        return replace(self, remarks=wanted).with_section(_RemarksAsText, **msgspec.structs.asdict(text))
 
     def remarks_with(self, *codes: str) -> list[Remark]:
         """Return the remarks that have these codes, in the order of the codes."""
@@ -205,13 +209,12 @@ class _RemarksAsText(Struct, frozen=True):
 
 
 def _from_text(record: Record) -> Record:
-    """Return a stored record with the remarks that it has only as text turned into data."""
+    """Return a stored record with the remarks that it has only as text added as data. The text stays as it is."""
     text = record.section(_RemarksAsText)
     on_processes = (heading + ", ".join(names) for heading, names in text.process_remarks.items())
     remarks = read_remarks(text.later_settings, text.unsaved, *text.of_trees, text.left, *on_processes)
-    sections = {name: value for name, value in record.sections.items() if name not in text.__struct_fields__}
     missing = (remark for remark in remarks if not record.remarks_with(remark.code))
-    return replace(record, sections=sections).with_remarks(*missing)
+    return replace(record, remarks=combined((*record.remarks, *missing)))
 
 
 def load_record(layout: Layout, key: str) -> Record | None:
@@ -222,8 +225,6 @@ def load_record(layout: Layout, key: str) -> Record | None:
 def save_record(files: Files, layout: Layout, key: str, record: Record) -> None:
     """Replace the record atomically and durably. Raises OSError."""
     files.directory(layout.records)
-    if record.remarks:
-        record = record.with_section(_RemarksAsText, unsaved="; ".join(map(str, record.remarks)))
     data = encode_stored(record, runs_kubeadm=layout.runs_kubeadm)
     files.replace(layout.record(key), msgspec.json.format(data, indent=1) + b"\n")
 
