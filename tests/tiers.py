@@ -222,7 +222,8 @@ def run(name: str, tier: Tier, expression: str, target: Target = Target.TEST, lo
     sys.stdout.write(f"== {name}\n")
     sys.stdout.flush()
     began = time.monotonic()
-    workers = ("-n", str(tier.workers), *(_BY_FILE if tier.by_file else _BY_TEST)) if tier.workers else ()
+    count = tier.workers - 1 if target is Target.TEST else tier.workers  # The suite has fewer files, and waits less.
+    workers = ("-n", str(count), *(_BY_FILE if tier.by_file else _BY_TEST)) if tier.workers else ()
     with tempfile.TemporaryDirectory() as directory:
         report, log = Path(directory, "junit.xml"), (logs or Path(directory)) / f"{name}.jsonl"
         earlier = progress.read(log)

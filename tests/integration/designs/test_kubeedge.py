@@ -44,6 +44,9 @@ def fleet(tmp_path_factory):
         cleanup.callback(fleet.end)
         server.kubectl("apply", "-f", str(TOP / "configs/webhooks.yaml"))
         fleet.images.add(NEW, installation_package(program(NEW, 7).replace(b"read -r schema", LOG_FILES)))
+        settings = json.loads(fleet.cloud.config.read_text())
+        settings["taskmanager"]["cloud"]["offlineAfter"] = "15s"  # No node times out for so long after a busy moment.
+        fleet.cloud.config.write_text(json.dumps(settings))
         fleet.start_cloud(COMMAND)
         wait_until_called(server, 60)
         yield fleet
