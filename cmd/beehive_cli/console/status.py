@@ -134,7 +134,7 @@ def _list_work(objects: Objects) -> Iterator[Work]:
         name = rollout.metadata.name
         status = rollout.status
         if status.phase in _ACTIVE or (status.phase == noderollout.COMPLETED and status.pending):
-            stage = f" in stage {status.stage}" if status.stage else ""
+            stage = f' in stage "{status.stage}"' if status.stage else ""
             title = f"Rollout {name} to {noderollout.wanted_version(rollout)} is {status.phase or 'new'}{stage}"
             progress = f"{status.updated:,} of {status.total:,} updated"
             yield Work(rollout.kind, name, status.phase, f"{title}: {progress}", waits_of(status))

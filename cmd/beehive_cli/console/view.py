@@ -127,6 +127,8 @@ def summary(job: NodeUpgradeJob, seconds: float) -> str:
     )
     parts = ", ".join(f"{count} {outcome}" for count, outcome in counts if count)
     end = _ENDS.get(status.reason, f"is {status.phase}")
+    if status.phase == api.COMPLETED and status.failed + status.unknown:
+        end += ", within its tolerance"
     return f" Done in {seconds:.1f} s: {parts or 'nothing to do'}. Job {job.metadata.name} {end}."
 
 

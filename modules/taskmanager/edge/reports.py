@@ -59,7 +59,7 @@ def _progress(attempt: Attempt) -> str:
     if attempt.progress:
         return codes.one_line(attempt.progress)
     if attempt.interruptions:
-        return f"was interrupted {times(attempt.interruptions)}"
+        return f"continuing after it was interrupted {times(attempt.interruptions)}"
     return codes.one_line(attempt.revert or attempt.note)
 
 

@@ -110,7 +110,7 @@ def revert(record: Record, task: RollBackTask, now: Moment, policy: Policy) -> D
         # The success of `Upgrade` is withdrawn. A failure with the cloud's reason takes its place.
         results=tuple(result for result in earlier_results if result.action != UPGRADE),
         revision=max(task.revision, report.revision if report else 0),
-        revert=task.reason or "the cloud found the Node unhealthy",
+        revert=task.reason or "the controller asked for the rollback",
         from_version=report.from_version if report else task.from_version,
         to_version=task.spec.version,
         changes=(report.changes or ()) if report else (),

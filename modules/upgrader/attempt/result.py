@@ -10,7 +10,7 @@ from modules.upgrader.host.host import Host
 from modules.upgrader.host.names import keadm_command
 from modules.upgrader.redaction import MAX_REASON, sanitised
 
-REVERT_REASON = "the cloud found the Node unhealthy"
+REVERT_REASON = "the controller asked for the rollback"
 
 
 def result_of(record: Record, installed: str, running: str = "", repair: str = "") -> AttemptResult:

@@ -40,7 +40,7 @@ def test_unhealthy_node_is_rolled_back_and_stops_the_job(fleet):
     fleet.cloud.start()
     assert fleet.wait_for_end("bad", "Failed")["status"]["reason"] == "BudgetExceeded"
     assert outcomes(fleet, "bad") == ["Failure RolledBack", "Skipped BudgetExceeded"]
-    assert "verification failed after 5 s: the Node is not Ready" in fleet.entries("bad")["edge-1"]["reason"]
+    assert "verification failed after 5 s: the Node was not Ready" in fleet.entries("bad")["edge-1"]["reason"]
     assert_runs(first, OLD, [OLD, NEW, OLD])
     assert_runs(second, OLD, [OLD])
     wait_until(lambda: "RollbackRequested: job bad" in events(fleet, "edge-1"), "The Event", 30)

@@ -25,7 +25,7 @@ _NONE = "-"
 
 def list_rows(nodes: Sequence[NodeSummary], now: float, *, wide: bool = False) -> list[list[str]]:
     """Return the cells of the list of nodes, beginning with its header. If any is held, a last column says why."""
-    header = ["NAME", "CONNECTED", "READY", "AGENT", "TARGETS", "JOB", "LAST RESULT"]
+    header = ["NAME", "CONNECTED", "READY", "AGENT", "RUNNING", "JOB", "LAST RESULT"]
     has_holds = any(summary.hold is not None for summary in nodes)
     rows = [header + (["ARCH", "CERTIFICATE ENDS", "OS"] if wide else []) + (["HELD"] if has_holds else [])]
     for summary in nodes:

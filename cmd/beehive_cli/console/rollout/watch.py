@@ -92,7 +92,7 @@ def _lines(console: Console) -> Iterator[Show]:
     def show(rollout: NodeRollout) -> None:
         nonlocal printed
         status = rollout.status
-        stage = f"stage {status.stage}" if status.stage else ""
+        stage = f'stage "{status.stage}"' if status.stage else ""
         done = f"{status.done} updated" if status.done else ""
         state = "  ".join(
             filter(None, (rollout.metadata.name, status.phase or "is created, and has yet to start", stage, done))

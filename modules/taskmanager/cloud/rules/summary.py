@@ -133,7 +133,7 @@ def activity_of(entry: NodeEntry, job: NodeUpgradeJob | None) -> str:
     kind = kind_of(job) if job else UPGRADES
     step = step_of(entry, kind)
     if step != kind.change:
-        return _ACTIVITIES.get(step, "checking")
+        return _ACTIVITIES.get(step, "running pre-checks")
     return _ACTIVITIES[ROLL_BACK] if job and job.spec.is_rollback else f"{kind.verb.removesuffix('e')}ing"
 
 

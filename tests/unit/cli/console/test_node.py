@@ -44,7 +44,7 @@ JOBS = entries_by_node(
 def test_list_shows_connection_versions_and_jobs():
     nodes = [host("a"), host("b", connected=False), a_node("c", ready=False, cordoned=True)]
     assert table(render.list_rows([summary(node, JOBS) for node in nodes], START)) == [
-        "NAME   CONNECTED    READY          AGENT    TARGETS            JOB               LAST RESULT",
+        "NAME   CONNECTED    READY          AGENT    RUNNING            JOB               LAST RESULT",
         "a      yes          yes            v0.2.0   edgecore=v1.22.0   now: InProgress   bad: RolledBack",
         "b      not for 2h   yes            v0.2.0   edgecore=v1.22.0   now: Pending      -",
         "c      never        no, cordoned   -        -                  -                 -",

@@ -209,7 +209,7 @@ def test_terminal_gets_bars_that_fit_and_a_pipe_gets_one_line_per_change(monkeyp
     assert re.search(r"canary +Soaking +█{20} +1/1", shown[True])
     assert re.search(r"rest +Pending +░{20} +0/4", shown[True])
     assert re.fullmatch(
-        r"north  Progressing  stage canary  1/5 updated  Soaking until \S+, to see [a-z ]+\.\n", shown[False]
+        r'north  Progressing  stage "canary"  1/5 updated  Soaking until \S+, to see [a-z ]+\.\n', shown[False]
     )
 
 

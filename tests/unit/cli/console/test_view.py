@@ -19,7 +19,7 @@ def entry(phase: str, code: str = "", reason: str = "", *actions: str) -> NodeEn
     ("shown", "expected"),
     [
         (entry("Successful"), "upgraded from v1.22.0"),
-        (entry("InProgress"), "checking"),
+        (entry("InProgress"), "running pre-checks"),
         (entry("InProgress", "", "", "Check"), "backing up"),
         (entry("InProgress", "", "", "Check", "BackUp"), "upgrading"),
         (entry("InProgress", "WaitingConfirmation", "", "Check"), "waiting for confirmation"),
@@ -83,7 +83,8 @@ def test_summary_counts_outcomes() -> None:
     status = JobStatus(phase="Completed", total=5, successful=1, failed=2, skipped=1, unknown=1, node_status=entries)
     job = NodeUpgradeJob(metadata=ObjectMeta(name="north"), spec=NodeUpgradeJobSpec(version="v1.23.0"), status=status)
     assert summary(job, 11.44) == (
-        " Done in 11.4 s: 1 upgraded, 1 rolled back, 1 failed, 1 unknown, 1 skipped. Job north is Completed."
+        " Done in 11.4 s: 1 upgraded, 1 rolled back, 1 failed, 1 unknown, 1 skipped."
+        " Job north is Completed, within its tolerance."
     )
 
 

@@ -234,7 +234,7 @@ def node_problem(
         if not has_lease:
             return None
     if not ready:
-        return Problem("the Node is not Ready")
+        return Problem("the Node was not Ready")
     return Problem(f"the Node shows {codes.clean_version(shown)} instead of {wanted}")
 
 
@@ -247,11 +247,11 @@ def _liveness_problem(job: NodeUpgradeJob, node: Node, has_lease: bool | None, i
     # has no kubelet that would update its status.
     is_excused = job.spec.verification().node == "Auto" and not is_ready(node) and _was_not_ready(job, node)
     if not (is_ready(node) or is_excused):
-        return Problem("the Node is not Ready")
+        return Problem("the Node was not Ready")
     if has_lease is None:
         return Problem("looking up the Node's Lease", certain=False)
     if has_lease and is_excused:
-        return Problem("the Node is not Ready")
+        return Problem("the Node was not Ready")
     return Problem("the Node's Lease has not been renewed", polled=True) if has_lease and not is_renewed else None
 
 

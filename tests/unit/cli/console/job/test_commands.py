@@ -326,7 +326,7 @@ def test_watch_prints_changes_until_job_ends(
     code, out, _ = beehive("watch", "north", "--timeout", "60s")
     assert code == 0
     lines = out.splitlines()
-    assert lines[:2] == ["a  InProgress  checking", "north  InProgress  0/2"]
+    assert lines[:2] == ["a  InProgress  running pre-checks", "north  InProgress  0/2"]
     assert "a  Successful  upgraded from v1.22.0" in lines
     assert "b  Skipped  not connected" in lines
     assert lines[-1] == "Job north is Completed: 1 upgraded, 1 skipped."

@@ -224,13 +224,13 @@ async def test_status_explains_a_failing_cordon(environment: Environment, answer
     async with cluster.run_controller(SHIPPED):
         cluster.apply("a", "b", concurrency=2)
         await cluster.advance(BACK)
-        assert cluster.status().waiting == f"b: checking; a: not cordoned, so not started: {answer.reason}"
+        assert cluster.status().waiting == f"b: running pre-checks; a: not cordoned, so not started: {answer.reason}"
         writes = cluster.writes()
         await cluster.advance(200)
         assert cluster.writes() == writes, "it is said once"
         cluster.intercept = None
         await cluster.advance(BACK)
-        assert (cluster.started(), cluster.status().waiting) == (["b#1", "a#1"], "a, b: checking")
+        assert (cluster.started(), cluster.status().waiting) == (["b#1", "a#1"], "a, b: running pre-checks")
 
 
 async def test_changing_cordon_error_causes_few_writes(environment: Environment) -> None:

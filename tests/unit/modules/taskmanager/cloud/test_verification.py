@@ -156,7 +156,7 @@ async def test_unhealthy_node_is_rolled_back_and_stops_the_job(cluster):
         cluster.report_node("a", OLD, ready=False)
         await request_rollback(cluster)
         (command,) = sent(cluster, RollBackTask)
-        cause = f"verification failed after {TIMEOUT} s: the Node is not Ready"
+        cause = f"verification failed after {TIMEOUT} s: the Node was not Ready"
         assert (command.uid, command.attempt, command.revision) == (UID, 1, 4)
         assert (command.from_version, command.spec.version, command.reason) == (OLD, NEW, cause)
         await cluster.deliver("a", a_report(5, uid=UID, action="RollBack", results=(result("Upgrade"),)))

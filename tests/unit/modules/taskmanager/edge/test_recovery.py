@@ -97,7 +97,7 @@ def test_upgrade_is_repeated_without_proof_of_success(evidence: ObservedState) -
     decision = after(UPGRADING, evidence)
     assert ran(decision) == [UPGRADE]
     assert attempt(decision).interruptions == 1
-    assert report(decision).reason == "was interrupted once"
+    assert report(decision).reason == "continuing after it was interrupted once"
 
 
 def test_incomplete_binary_is_rolled_back() -> None:

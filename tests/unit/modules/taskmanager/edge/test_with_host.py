@@ -177,7 +177,7 @@ async def test_soak_is_repeated_when_agent_and_keadm_are_killed(host: EdgeHost) 
         await anyio.to_thread.run_sync(wait_until, lambda: host.starts() == [OLD, NEW], "the new version's start", 30)
         await anyio.to_thread.run_sync(kill_tool_and_keeper, host)
     async with agent(host) as (cloud, _):
-        await cloud.until(action="Upgrade", reason="was interrupted once")
+        await cloud.until(action="Upgrade", reason="continuing after it was interrupted once")
         late.touch()
         final_report = await cloud.until(final=True)
     assert (final_report.code, final_report.to_version) == ("RolledBack", OLD)

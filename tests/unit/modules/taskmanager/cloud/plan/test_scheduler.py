@@ -33,7 +33,7 @@ FIVE = ("a", "b", "c", "d", "e")
 def test_nodes_are_assigned_in_order_up_to_concurrency() -> None:
     job = begun(a_job(*FIVE, concurrency=2), nodes(*FIVE))
     assert list(phases(job.status).values()) == ["InProgress", "InProgress", "Pending", "Pending", "Pending"]
-    assert job.status.waiting == "a, b: checking"
+    assert job.status.waiting == "a, b: running pre-checks"
 
 
 def test_only_stored_assignments_are_started() -> None:
@@ -138,7 +138,7 @@ def test_skipped_node_is_not_listed_as_waiting() -> None:
     init = written(job, planned(job, **environment))
     status = planned(init, **environment).statuses["uid-north"]
     assert phases(status) == {"a": "Skipped/NotConnected", "b": "InProgress", "c": "Pending"}
-    assert status.waiting == "b: checking"
+    assert status.waiting == "b: running pre-checks"
 
 
 def test_offline_is_checked_only_when_a_slot_is_free() -> None:
@@ -190,7 +190,7 @@ def test_older_job_has_priority_for_a_node() -> None:
         older, younger = written(older, found), written(younger, found)
     assert phases(older.status) == {"a": "InProgress", "b": "Pending"}
     assert phases(younger.status) == {"b": "Pending", "c": "InProgress"}
-    assert younger.status.waiting == "c: checking; b: job north is older and also selects it"
+    assert younger.status.waiting == "c: running pre-checks; b: job north is older and also selects it"
 
 
 @pytest.mark.parametrize(
