@@ -3,6 +3,7 @@
 import json
 import subprocess
 
+import pytest
 import yaml
 
 from beehive.api.inventory import AGENT_CONNECTED, INVENTORY, Inventory, encoded
@@ -52,6 +53,7 @@ def test_plan_tries_the_policys_gate_as_the_cloud_would(own_apiserver, tmp_path)
     assert "waitFor batch passes now" in plan()
 
 
+@pytest.mark.root
 def test_query_waits_for_pending_alerts_and_for_a_prometheus_without_data(tmp_path):
     query = yaml.safe_load(POLICY)["spec"]["template"]["waitFor"][0]["query"]
 

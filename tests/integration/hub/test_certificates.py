@@ -327,6 +327,7 @@ async def test_clock_behind_at_boot_does_not_lock_host_out(tmp_path: Path, clock
         assert online.node == "edge-a"
 
 
+@pytest.mark.root
 async def test_clock_two_years_ahead_is_named_instead_of_the_certificate(tmp_path):
     async with agent_at(tmp_path, "+2y"):
         await asyncio.to_thread(wait_until, lambda: "set the clock" in (tmp_path / "log").read_text(), "the log", 60)

@@ -193,6 +193,7 @@ async def test_same_requests_as_containerd(tmp_path_factory, monkeypatch, case):
     assert requests == expected
 
 
+@pytest.mark.root
 def test_file_that_containerd_writes_itself_has_the_same_meaning(tmp_path):
     """containerd 2.3 and later write version 4, which has the socket in another place."""
     write(

@@ -4,6 +4,8 @@ import itertools
 import json
 import subprocess
 
+import pytest
+
 from modules.clients.images import ImageRequest, LayoutSource
 from modules.clients.images.fetch import save
 from modules.clients.images.runtime.files import RuntimeFiles
@@ -100,6 +102,7 @@ def test_yaml(tmp_path):
         assert without_zero_values(ours(text)) == without_zero_values(converted(theirs)), text
 
 
+@pytest.mark.root
 async def test_archive_of_a_further_image(tmp_path):
     layout, archive = OciLayout(tmp_path / "layout"), tmp_path / "image.tar"
     same = {"/charts/a.yaml": b"chart"}

@@ -47,6 +47,7 @@ def named(address, name):
 
 
 @pytest.mark.parametrize("where", ["environment", "setting"])
+@pytest.mark.root
 async def test_join_session_and_report(squid, tmp_path, monkeypatch, where):
     monkeypatch.setenv("NO_PROXY", "fd00::/8, 10.0.0.0/8")
     setting = squid.url if where == "setting" else ""
@@ -69,6 +70,7 @@ async def test_join_session_and_report(squid, tmp_path, monkeypatch, where):
             )
 
 
+@pytest.mark.root
 async def test_refusal_is_reported_as_the_proxys_without_the_password(squid, tmp_path):
     wrong = f"http://bee:hunter2@{squid.address}"
     async with hub(tmp_path) as cloud:
@@ -121,6 +123,7 @@ async def test_pull_succeeds_where_skopeo_does(squid, registry, monkeypatch, hos
         assert PASSWORD not in str(refused.value)
 
 
+@pytest.mark.root
 async def test_api_server(squid, apiserver, tmp_path):
     cluster = {
         "server": named(apiserver.url, "api.test"),

@@ -84,6 +84,7 @@ def publish(registry, home):
         ({"named.json": login("named"), PODMAN: login("podman")}, "named"),
     ],
 )
+@pytest.mark.root
 def test_login_is_the_one_that_skopeo_finds(quay, write, tmp_path, monkeypatch, files, user):
     write(files)
     if "named.json" in files:
@@ -95,18 +96,21 @@ def test_login_is_the_one_that_skopeo_finds(quay, write, tmp_path, monkeypatch, 
 
 
 @pytest.mark.parametrize(("store", "user"), [("good", USER), ("empty", None)])
+@pytest.mark.root
 def test_credential_store_hides_the_files_own_login_as_in_docker(quay, write, store, user):
     write({DOCKER: {**login("stale"), "credsStore": store}})
     credentials = find_login(quay.address, "team/sensor")
     assert (credentials and credentials.username) == user
 
 
+@pytest.mark.root
 def test_helper_is_asked_for_docker_hub_by_dockers_name(write):
     write({DOCKER: {"credHelpers": {"https://index.docker.io/v1/": "hub"}}})
     assert find_login("registry-1.docker.io", "team/sensor").username == "hub"
 
 
 @pytest.mark.parametrize("content", ["hunter2", *({"credsStore": name} for name in ("broken", "garbled", "absent"))])
+@pytest.mark.root
 def test_unusable_file_or_helper_is_named_but_not_quoted(quay, write, content):
     write({DOCKER: content})
     with pytest.raises(RejectedError, match=DOCKER) as raised:
@@ -115,12 +119,14 @@ def test_unusable_file_or_helper_is_named_but_not_quoted(quay, write, content):
 
 
 @pytest.mark.parametrize("content", [login(USER), {"credsStore": "token"}])
+@pytest.mark.root
 def test_first_push_to_a_repository_succeeds(quay, write, tmp_path, content):
     write({PODMAN: "", DOCKER: content})
     done = publish(quay, tmp_path)
     assert (done.returncode, done.stdout[:7]) == (0, "sha256:"), done.stderr
 
 
+@pytest.mark.root
 def test_wrong_password_is_still_refused(quay, write, tmp_path):
     write({DOCKER: login(USER, password="wrong")})
     assert "use a login that may pull from and push to" in publish(quay, tmp_path).stderr

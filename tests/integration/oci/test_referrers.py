@@ -91,6 +91,7 @@ async def listed(address, digest):
         return json.loads(await referrers_index(client, digest))["manifests"]
 
 
+@pytest.mark.root
 async def test_all_referrers_are_listed_and_the_signature_is_found(signed, tmp_path, address):
     attached = signed.lay_out(tmp_path / "images/signed", before=4)
     entries = await listed(address, signed.digest)
@@ -103,6 +104,7 @@ async def test_all_referrers_are_listed_and_the_signature_is_found(signed, tmp_p
     await download(signed.host(tmp_path, address), f"{address}/signed", signed.digest)
 
 
+@pytest.mark.root
 async def test_hub_passes_on_all_referrers(signed, tmp_path, address):
     attached, name = signed.lay_out(tmp_path / "images/signed", before=4), f"{address}/signed"
     async with mirror_hub(tmp_path / "hub", allow=(name,), insecure_hosts=(address,)) as cloud:
@@ -126,6 +128,7 @@ async def test_signature_that_cosign_pushes_to_zot_has_no_tag_and_is_found(signe
     await download(host, name, signed.digest)
 
 
+@pytest.mark.root
 async def test_later_attachments_do_not_crowd_out_the_signature(signed, tmp_path):
     signed.lay_out(tmp_path / "images/signed", before=0, after=130)
     async with fake(tmp_path, 50) as running:
@@ -140,6 +143,7 @@ async def test_later_attachments_do_not_crowd_out_the_signature(signed, tmp_path
         (FakeResponse(200, {"Link": '<?last=2>; rel="next"'}, b"{}"), RejectedError, "more than 256 pages"),
     ],
 )
+@pytest.mark.root
 async def test_list_that_cannot_be_read_to_its_end_says_so(signed, tmp_path, second, kind, reason):
     signed.lay_out(tmp_path / "images/signed", before=2)
     async with fake(tmp_path) as running:
@@ -148,6 +152,7 @@ async def test_list_that_cannot_be_read_to_its_end_says_so(signed, tmp_path, sec
             await download(signed.host(tmp_path, running.address), f"{running.address}/signed", signed.digest)
 
 
+@pytest.mark.root
 async def test_next_page_is_requested_from_the_same_registry(signed, tmp_path):
     attached = signed.lay_out(tmp_path / "images/signed", before=2)
 

@@ -54,6 +54,7 @@ def request(host):
         ("", {"HOST": {"auth": base64.b64encode(b"<token>:").decode(), "identitytoken": "refresh"}}, True),
     ],
 )
+@pytest.mark.root
 async def test_login_succeeds_where_skopeo_does(private, tmp_path, style, auths, succeeds):
     registry, tokens, digest = private
     tokens.style, tokens.login = style.split(), GOOD["auth"]

@@ -6,6 +6,8 @@ from pathlib import Path
 
 import pytest
 
+pytestmark = pytest.mark.root
+
 BIN = Path(sys.executable).parent
 _AS_A_PERSON = r"""
 zmodload zsh/zpty

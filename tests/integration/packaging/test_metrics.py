@@ -103,6 +103,7 @@ OF_CLOUD_ONLY = {"taskmanager"}
 
 
 @pytest.mark.parametrize(("scraped", "mode"), [("beehive", "cloud"), ("beehive-edge", "edge")])
+@pytest.mark.root
 def test_exported_metrics_match_documentation(prometheus: Prometheus, scraped: str, mode: str) -> None:
     found = {one["metric"]["__name__"] for one in prometheus.query(f'{{job="{scraped}",__name__=~"beehive_.*"}}')}
     known = {name for metric in metrics(mode) for name in names(metric)}
@@ -111,6 +112,7 @@ def test_exported_metrics_match_documentation(prometheus: Prometheus, scraped: s
     assert known - found - (planner if mode == "edge" else set()) == set()
 
 
+@pytest.mark.root
 def test_labels_match_documentation_and_have_low_cardinality(prometheus: Prometheus) -> None:
     by_name = {name: metric for metric in (*metrics("cloud"), *metrics("edge")) for name in names(metric)}
     for series in prometheus.query('{__name__=~"beehive_.*"}'):
@@ -119,6 +121,7 @@ def test_labels_match_documentation_and_have_low_cardinality(prometheus: Prometh
     assert all(int(one["value"][1]) < 300 for one in prometheus.query('count by (__name__) ({__name__=~"beehive_.*"})'))
 
 
+@pytest.mark.root
 def test_metric_values_match_scenario(prometheus: Prometheus) -> None:
     value = prometheus.value
     assert value('beehive_nodes{phase="Successful",reason="none",job="beehive"}') == 1
@@ -148,6 +151,7 @@ def test_metric_values_match_scenario(prometheus: Prometheus) -> None:
     assert value('count(beehive_build_info{job="beehive",version!="unknown"})') == 1
 
 
+@pytest.mark.root
 def test_rejected_connections_are_counted_by_reason(prometheus: Prometheus, runner: ScenarioRunner) -> None:
     trusting = ssl.create_default_context()
     trusting.check_hostname, trusting.verify_mode = False, ssl.CERT_NONE
@@ -169,6 +173,7 @@ def test_rejected_connections_are_counted_by_reason(prometheus: Prometheus, runn
     assert prometheus.value('beehive_connected_nodes{peer="beehive"}') == 2
 
 
+@pytest.mark.root
 def test_prometheus_loads_rules_without_errors(prometheus: Prometheus) -> None:
     def rules() -> list[Any]:
         return [rule for group in prometheus.ask("rules")["groups"] for rule in group["rules"]]
@@ -184,6 +189,7 @@ def queries() -> list[str]:
     return [target["expr"] for panel in DASHBOARD["panels"] for target in panel.get("targets", ())]
 
 
+@pytest.mark.root
 def test_every_query_of_the_dashboard_returns_data(prometheus: Prometheus) -> None:
     assert len(queries()) > 25
     empty = []
@@ -215,6 +221,7 @@ def missing(found: Any, needed: Any) -> list[str]:
     return absent + [one for name in needed if name in found for one in missing(found[name], needed[name])]
 
 
+@pytest.mark.root
 def test_dashboard_shows_the_version_and_a_missing_leader(prometheus: Prometheus) -> None:
     version, leader = (
         next(one for one in DASHBOARD["panels"] if one["title"] == name) for name in ("Version", "Leader")
@@ -250,6 +257,7 @@ def test_dashboard_has_valid_grafana_layout() -> None:
             assert one["datasource"] == {"type": "prometheus", "uid": "${datasource}"}, panel["title"]
 
 
+@pytest.mark.root
 def test_every_alert_is_tested_by_promtool() -> None:
     checked = subprocess.run(["promtool", "check", "rules", ALERTS], capture_output=True, text=True, check=False)
     assert checked.returncode == 0, checked.stderr

@@ -12,6 +12,8 @@ from tests.support.samples.promql import QUERIES
 from tests.support.servers.prometheus import scraping
 from tests.support.tools.waiting import wait_until
 
+pytestmark = pytest.mark.root
+
 CHECKS = {
     "quiet": 'sum by (site) (rate(errors_total{site!="x"}[5m])) > 0',
     "firing": "errors_total > 2",

@@ -10,6 +10,8 @@ from modules.rollout import config
 from modules.rollout.prometheus import query
 from tests.support.servers.prometheus import Prometheus
 
+pytestmark = pytest.mark.root
+
 PASSWORD, HASH = " pässword: 1", "$2b$04$abcdefghijklmnopqrstuuXExVD/FlWT7Ijzhk8KCSXOdZVtZhAF6"
 
 

@@ -81,6 +81,7 @@ def test_release_that_breaks_during_the_soak_stops_at_the_canary_and_is_rolled_b
             fleet.end()
 
 
+@pytest.mark.root
 async def test_only_a_complete_empty_answer_of_a_real_prometheus_passes(tmp_path):
     with scraping(tmp_path / "prometheus", str) as prometheus:
         prometheus.start()

@@ -309,6 +309,7 @@ WAITING = "InProgress WaitingConfirmation"
 
 
 @covers("version", "nodeNames", example="minimal.yaml")
+@pytest.mark.root
 def test_minimal_example(fleet):
     fleet.apply_example("minimal.yaml")
     fleet.wait_for(SUCCESSFUL, SUCCESSFUL)
@@ -356,6 +357,7 @@ def test_k3s_agents_example(fleet):
 
 
 @covers(*SELECTOR, "requireConfirmation", "imageDigestGatter.amd64", "imageDigestGatter.arm64", example="careful.yaml")
+@pytest.mark.root
 def test_careful_example(fleet):
     fleet.apply_example("careful.yaml")  # no image has its digests
     (entry,) = fleet.wait_for(CHECK_FAILED)
@@ -371,6 +373,7 @@ def test_careful_example(fleet):
 
 
 @covers("concurrency", "abort")
+@pytest.mark.root
 def test_confirmation_rejection_and_abort(fleet):
     fleet.create("two", nodeNames=["edge-1", "edge-2"], concurrency=2, requireConfirmation=True)
     fleet.wait_for(WAITING, WAITING, ended=False)
@@ -382,6 +385,7 @@ def test_confirmation_rejection_and_abort(fleet):
 
 
 @covers("failureTolerate", "retry")
+@pytest.mark.root
 def test_the_failure_budget_stops_a_job_and_a_retry_continues_it(fleet):
     fleet.create("broken", version=BROKEN, nodeNames=["edge-1", "edge-2"], failureTolerate="0")
     fleet.wait_for("Failure RolledBack", "Skipped BudgetExceeded")
@@ -476,6 +480,7 @@ def test_rollback_that_keeps_the_data_returns_the_program(fleet):
 
 
 @covers(*(f"verify.{field}" for field in ("node", "timeoutSeconds", "minReadySeconds", "pods")))
+@pytest.mark.root
 def test_pods_are_verified_once_the_chart_allows_it(fleet):
     verify = {"node": "Required", "timeoutSeconds": 60, "minReadySeconds": 1, "pods": True}
     fleet.create("forbidden", verify=verify)
@@ -502,6 +507,7 @@ def test_pods_are_verified_once_the_chart_allows_it(fleet):
 
 
 @covers(*(f"windows.{field}" for field in ("days", "start", "end", "timeZone", "timeZoneLabel", "except")))
+@pytest.mark.root
 def test_node_waits_until_a_window_is_open_in_its_own_zone(fleet):
     days = [datetime.now(UTC).date() + timedelta(offset) for offset in range(-1, 3)]
     whole_day = {"start": "0:00", "end": "24:00"}
@@ -519,6 +525,7 @@ def test_node_waits_until_a_window_is_open_in_its_own_zone(fleet):
 
 
 @covers("prefetch.concurrency")
+@pytest.mark.root
 def test_nodes_of_a_suspended_job_prefetch_and_then_upgrade_without_the_registry(fleet):
     version = "v1.23.7"  # No other test has staged it.
     pins = dict.fromkeys(("amd64", "arm64"), fleet.push(version, Variant.GOOD))
@@ -537,6 +544,7 @@ def test_nodes_of_a_suspended_job_prefetch_and_then_upgrade_without_the_registry
 
 
 @covers("disruptionBudget.groupBy", "disruptionBudget.maxUnavailable")
+@pytest.mark.root
 def test_node_waits_while_its_neighbour_is_not_ready(fleet):
     fleet.set_ready("edge-2", False, since="2026-01-01T00:00:00Z")
     try:
@@ -556,6 +564,7 @@ _REQUIRED = (f"labelSelector.matchExpressions.{field}" for field in ("key", "ope
     *(f"waitFor.{field}" for field in ("name", "query", "expr", "allowEmpty")),
     *(f"waitFor.objects.{field}" for field in (*_SELECTED, *_REQUIRED)),
 )
+@pytest.mark.root
 def test_node_waits_for_an_alert_and_for_a_custom_resource(fleet):
     def wait_until_held_by(text):
         wait_until(lambda: text in fleet.status().get("waiting", ""), f"Waiting for {text}", 90, fleet.cloud)
@@ -602,6 +611,7 @@ def test_node_waits_for_an_alert_and_for_a_custom_resource(fleet):
 
 
 @covers("drain.skipWaitForDeleteSeconds")
+@pytest.mark.root
 def test_drain_stops_waiting_for_a_pod_that_never_terminates(fleet):
     server = fleet.server
     options = ("--set", "allowDrain=true", "--show-only", "templates/drain.yaml")
@@ -684,6 +694,7 @@ def test_pods_are_evicted_once_the_chart_and_their_budget_allow_it(fleet):
     "version", "nodeNames", "image", "checkItems", "concurrency", "failureTolerate", "timeoutSeconds", "upgradeTool",
     "requireConfirmation", "imageDigestGatter.value", *SELECTOR, *LOOKUP, api="v1alpha1",
 )  # fmt: skip
+@pytest.mark.root
 def test_v1alpha1(fleet):
     fleet.create("pin", "v1alpha1", imageDigestGatter={"value": WRONG_DIGEST})
     assert "digest" in fleet.wait_for(CHECK_FAILED)[0]["reason"]
@@ -699,6 +710,7 @@ def test_v1alpha1(fleet):
 
 
 @covers("ttlSecondsAfterFinished")
+@pytest.mark.root
 def test_finished_job_is_deleted_after_its_ttl(fleet):
     fleet.create("expiring", nodeNames=["missing"], ttlSecondsAfterFinished=3600)
     fleet.wait_for("Failure NotFound")

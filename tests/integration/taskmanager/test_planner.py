@@ -264,6 +264,7 @@ def wait_until_refused(field: RolloutEnvironment, job: str) -> None:
     field.wait(lambda: field.status(job).get("phase") == "Failure", f"{job} is refused")
 
 
+@pytest.mark.root
 def test_digests_are_resolved_from_real_registry_without_leaking_token(
     field: RolloutEnvironment, tokens: TokenRegistry
 ) -> None:

@@ -229,6 +229,7 @@ async def test_repeatedly_interrupted_download_is_resumed(
     assert done.image.size <= done.received <= 1.3 * done.image.size
 
 
+@pytest.mark.root
 async def test_next_call_succeeds_after_registry_stops_mid_download(
     layout: OciLayout, tmp_path: Path, tmp_path_factory: pytest.TempPathFactory
 ) -> None:
@@ -262,6 +263,7 @@ async def test_unreachable_mirror_is_skipped(registry: Registry, layout: OciLayo
     assert done.image.source == f"Registry {registry.address}"
 
 
+@pytest.mark.root
 async def test_a_blob_damaged_in_the_registry_is_refused(
     layout: OciLayout, tmp_path: Path, tmp_path_factory: pytest.TempPathFactory
 ) -> None:
@@ -280,6 +282,7 @@ async def test_a_blob_damaged_in_the_registry_is_refused(
     assert list(tmp_path.iterdir()) == []
 
 
+@pytest.mark.root
 async def test_bearer_tokens_of_a_real_registry(
     layout: OciLayout, tmp_path: Path, tmp_path_factory: pytest.TempPathFactory
 ) -> None:

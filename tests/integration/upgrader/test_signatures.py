@@ -28,6 +28,8 @@ from tests.support.upgrader.delivery import (
     releases,
 )
 
+pytestmark = pytest.mark.root
+
 FORMATS = ("bundle", "simple")
 
 
