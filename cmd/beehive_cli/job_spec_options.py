@@ -66,7 +66,7 @@ def _settings(_: click.Context, __: click.Parameter, given: tuple[str, ...]) -> 
     """Split each `PATH=VALUE` at its first `=`. No error quotes a value, because it may be secret."""
     pairs = [setting.partition("=") for setting in given]
     if not all(equals for _, equals, _ in pairs):
-        raise click.BadParameter("write PATH=VALUE, such as modules.edgeHub.heartbeat=30")
+        raise click.BadParameter("write PATH=VALUE, such as modules.edgeHub.heartbeat=20")
     if len({path for path, _, _ in pairs}) < len(pairs):
         raise click.BadParameter("a path is given twice; remove one")
     return {path: value for path, _, value in pairs} or None

@@ -1,5 +1,6 @@
 """The probe that judges a change by the host's Pods. `pods/rules.py` has its rules."""
 
+import contextlib
 import time
 from collections.abc import Callable, Sequence
 from functools import cached_property
@@ -15,7 +16,7 @@ from modules.upgrader.attempt.manual_rollback import can_revert
 from modules.upgrader.attempt.phases import Phase
 from modules.upgrader.attempt.stopping import Stopping
 from modules.upgrader.host.names import keadm_log
-from modules.upgrader.pods import rules
+from modules.upgrader.pods import rules, sync_loop
 from modules.upgrader.pods.model import RuntimePod
 from modules.upgrader.pods.rules import Disturbance, State
 from modules.upgrader.pods.witness import PROBE, Witness, find_witness, is_probed
@@ -61,6 +62,27 @@ class PodProbe(Part):
             keadm_log.warning("probe %s already fails and is ignored: %s", PROBE, error.reason)
             self.record = replace(self.record, ignored_probes=(*self.record.ignored_probes, PROBE))
 
+    def check_placement(self) -> None:
+        """Raise RejectedError if EdgeCore's next start would end a Pod, because a label of its Node has changed."""
+        witness = self._witness
+        if witness is None or witness.node is not self.host or not self._steady:
+            return
+        labels = witness.edgecore_labels()
+        if labels is not None and (names := rules.find_misplaced(self._steady, witness.desired(), labels)):
+            raise RejectedError(
+                f"a restart would end {rules.name_pods(names)}, whose node selector no longer matches",
+                "restore the Node's label, or move such Pods first",
+            )
+
+    def guarded_start(self) -> contextlib.AbstractContextManager[None]:
+        """Return the context in which the service is started, which protects the containers of an EdgeCore."""
+        witness = Witness(self.host)
+        if witness.is_edgecore and not self.layout.is_simulated and self.host.has_systemd:
+            with contextlib.suppress(UnavailableError):
+                if self._steady or (witness.may_have_pods() and witness.running()):
+                    return sync_loop.guarded_start(witness)
+        return contextlib.nullcontext()
+
     def verify(self, verify_service: Callable[[], None]) -> None:
         """Verify the service, and then its Pods. Raises RejectedError, unless there is nothing left to go back to."""
         began = time.monotonic()
@@ -89,9 +111,10 @@ class PodProbe(Part):
         except _PodsError as error:
             if not (witness.is_edgecore and witness.node is self.host):
                 raise
-            # On a slow host, the race at EdgeCore's start kills containers under a good release too.
+            # Where EdgeCore's start cannot be guarded, it may kill containers under a good release too.
             keadm_log.warning("%s, so EdgeCore is started once more", error.reason)
-            self.host.services.restart(Stopping(self.attempt).service())
+            with self.guarded_start():
+                self.host.services.restart(Stopping(self.attempt).service())
             began = time.monotonic()
             verify_service()
             self._wait(witness, verify_service, began, latest)

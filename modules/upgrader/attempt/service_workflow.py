@@ -278,6 +278,8 @@ class ServiceWorkflow(Part):
         self._stopping.note_healthy_run()
         self.record = replace(self.record, probes=probes, ignored_probes=ignored)
         self._pods.note()
+        if goes_forward and not self._takes_back:
+            self._pods.check_placement()
         self._volumes.prepare(takes_back=self._takes_back)
 
     def _check_uninhibited(self) -> None:
@@ -365,13 +367,15 @@ class ServiceWorkflow(Part):
         if is_old_run and self.record.phase is Phase.START and self.change.applies_while_running:
             self.record = replace(self.record, stopped_at=uptime(), stopped_boot=boot_id())
             self._stopping.begin_release()
-            services.restart(service)
+            with self._pods.guarded_start():
+                services.restart(service)
             return
         # A running service must restart if it runs a replaced program, or if its sockets have to be opened first.
         if status.active and (not self.host.runs_installed(status) or self._related.closed_sockets()):
             self._stop_service()
             self.attempt.save()
-        self._related.start(service)
+        with self._pods.guarded_start():
+            self._related.start(service)
 
     def _reboot_if_needed(self) -> None:
         """Reboot at most once on the way forward, and at most once on the way back."""

@@ -24,20 +24,38 @@ _TIMEOUT = 5.0
 _NODE_USER = "system:node:"
 
 
-def read_database(database: Path, directory: Path) -> list[Pod] | None:
-    """Return the Pods in EdgeCore's database. `directory` has their volumes."""
+def _read_rows(database: Path, kind: str) -> list[str | bytes] | None:
+    """Return the objects of one kind in EdgeCore's database."""
     import sqlite3  # noqa: PLC0415 - an idle agent does not need sqlite3
 
     if not is_database(str(database)):
         return None
     try:
         with contextlib.closing(sqlite3.connect(f"{database.absolute().as_uri()}?mode=ro", uri=True)) as connection:
-            rows = connection.execute("SELECT value FROM meta WHERE type = 'pod' ORDER BY key").fetchall()
-        on_disk = {path.name for path in directory.glob("*")}
+            return [row[0] for row in connection.execute("SELECT value FROM meta WHERE type = ? ORDER BY key", (kind,))]
     except (sqlite3.Error, OSError) as error:
-        keadm_log.warning("the Pods in %s cannot be read: %s", database, error)
+        keadm_log.warning("%s cannot be read: %s", database, error)
         return None
-    pods = [pod for (value,) in rows if (pod := _decode_row(value))]
+
+
+def read_labels(database: Path) -> dict[str, str] | None:
+    """Return the labels of the one Node in EdgeCore's database."""
+    with contextlib.suppress(msgspec.MsgspecError, ValueError, LookupError, TypeError):
+        (row,) = _read_rows(database, "node") or []
+        return dict(msgspec.json.decode(row)["metadata"]["labels"])
+    return None
+
+
+def read_database(database: Path, directory: Path) -> list[Pod] | None:
+    """Return the Pods in EdgeCore's database. `directory` has their volumes."""
+    rows = _read_rows(database, "pod")
+    if rows is None:
+        return None
+    try:
+        on_disk = {path.name for path in directory.glob("*")}
+    except OSError:
+        return None
+    pods = [pod for row in rows if (pod := _decode_row(row))]
     # A row of another shape matters only if it may be a Pod that has files on this host.
     if len(pods) < len(rows) and on_disk - {pod.metadata.uid for pod in pods}:
         keadm_log.warning("%d of the Pods in %s cannot be read", len(rows) - len(pods), database)

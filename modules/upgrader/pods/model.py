@@ -2,6 +2,8 @@
 
 from msgspec import Struct
 
+from beehive.api.nodeupgradejob import LabelSelector
+
 
 class Container(Struct, frozen=True, omit_defaults=True):
     """The newest instance of one of a Pod's containers."""
@@ -65,12 +67,32 @@ class ContainerSpec(Struct, frozen=True, rename="camel"):
         return sum(probe.initial_delay_seconds + probe.period_seconds * probe.failure_threshold for probe in probes)
 
 
+class NodeSelector(Struct, frozen=True, rename={"terms": "nodeSelectorTerms"}):
+    """A Node must match one of these terms."""
+
+    terms: tuple[LabelSelector, ...] = ()
+
+
+class NodeAffinity(Struct, frozen=True, rename={"required": "requiredDuringSchedulingIgnoredDuringExecution"}):
+    """A Pod's `nodeAffinity`."""
+
+    required: NodeSelector = NodeSelector()
+
+
+class Affinity(Struct, frozen=True, rename="camel"):
+    """A Pod's `affinity`."""
+
+    node_affinity: NodeAffinity = NodeAffinity()
+
+
 class Spec(Struct, frozen=True, rename="camel"):
     """A Pod's `spec`."""
 
     containers: tuple[ContainerSpec, ...] = ()
     init_containers: tuple[ContainerSpec, ...] = ()
     restart_policy: str = "Always"
+    node_selector: dict[str, str] | None = None
+    affinity: Affinity = Affinity()
 
     def lasting_containers(self) -> dict[str, ContainerSpec]:
         """Return by name the containers that run as long as the Pod, which includes its sidecars."""

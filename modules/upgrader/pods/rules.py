@@ -6,6 +6,7 @@ from typing import NamedTuple
 
 from msgspec.structs import replace
 
+from beehive.api.selection import matches
 from beehive.text import shortened, some
 from modules.upgrader.pods.model import Container, Desired, Pod, RuntimePod
 
@@ -57,6 +58,19 @@ def _is_steady(container: Container | None, wanted: Pod | None) -> bool:
         return False
     # A container from the future shows only that the clock was set back.
     return abs(container.age) >= (CALM_AGE if container.follows_exit else MIN_AGE)
+
+
+def find_misplaced(steady: Mapping[str, RuntimePod], desired: Desired, labels: dict[str, str]) -> list[str]:
+    """Return the Pods that no longer select a Node with these labels. A kubelet ends them when it starts."""
+    return [pod.name for pod in steady.values() if (wanted := desired.find(pod)) and not _selects(wanted, labels)]
+
+
+def _selects(pod: Pod, labels: dict[str, str]) -> bool:
+    terms = pod.spec.affinity.node_affinity.required.terms
+    # Selectors of labels cannot compare numbers, so such an affinity is left to the kubelet.
+    compares_numbers = any(rule.operator in ("Gt", "Lt") for term in terms for rule in term.match_expressions or ())
+    has_affinity = not terms or compares_numbers or any(matches(term, labels) for term in terms)
+    return has_affinity and (pod.spec.node_selector or {}).items() <= labels.items()
 
 
 def updated(pods: Mapping[str, RuntimePod], now: Mapping[str, RuntimePod]) -> dict[str, RuntimePod]:
@@ -131,5 +145,10 @@ def describe(disturbances: Sequence[Disturbance]) -> str:
     """Name the Pods that are in the worst state, as in `Pod shop/till stopped running`."""
     worst = min((disturbance.state for disturbance in disturbances), key=list(State).index)
     names = sorted({disturbance.pod for disturbance in disturbances if disturbance.state is worst})
+    return f"{name_pods(names)} {worst.value}"
+
+
+def name_pods(names: Sequence[str]) -> str:
+    """Name the first Pods, briefly enough for a result's reason."""
     noun = "Pod" if len(names) == 1 else "Pods"
-    return f"{noun} {some(names, lambda name: shortened(name, _MAX_NAME), limit=2)} {worst.value}"
+    return f"{noun} {some(names, lambda name: shortened(name, _MAX_NAME), limit=2)}"

@@ -4,6 +4,7 @@ import contextlib
 import socket
 from functools import cached_property
 from pathlib import Path
+from typing import TypeVar
 
 import msgspec
 
@@ -22,6 +23,7 @@ from modules.upgrader.staging import endpoint
 PROBE = "pods"
 """The probe's name in messages."""
 _TIMEOUT = 5.0
+_T = TypeVar("_T")
 
 
 def is_probed(host: Host) -> bool:
@@ -145,15 +147,27 @@ class Witness:
             path = f"{self.node.config.target.data_dir}/agent/pod-manifests"
         return self._layout.below(path) if path else None
 
-    def loaded(self) -> set[str] | None:
-        """Return the UIDs of the Pods that EdgeCore's kubelet has loaded, or None if it does not answer."""
+    def edgecore_labels(self) -> dict[str, str] | None:
+        """Return the labels of the Node as EdgeCore last saw them, or None if they are unknown."""
+        database = self._layout.database
+        return desired.read_labels(database) if self.is_edgecore and database else None
+
+    def kubelet_url(self) -> str | None:
+        """Return the URL of the read-only port of EdgeCore's kubelet, unless that is off."""
+        probes = discovery.edgecore_probes(self._layout)
+        return next((probe.arguments[0].removesuffix("/healthz") for probe in probes if probe.kind == HTTP), None)
+
+    def ask_kubelet(self, path: str, shape: type[_T]) -> _T | None:
+        """Return the answer of EdgeCore's kubelet, or None if it gives none of this shape."""
         import http.client  # noqa: PLC0415 - an idle agent does not need it
 
-        errors = (OSError, http.client.HTTPException, msgspec.MsgspecError)
-        for probe in discovery.edgecore_probes(self._layout):
-            if probe.kind == HTTP:
-                url = probe.arguments[0].replace("/healthz", "/pods")
-                with contextlib.suppress(*errors), http_get(url, _TIMEOUT) as response:
-                    pods = msgspec.json.decode(response.read(desired.MAX_LIST_BYTES), type=PodList).items
-                    return {pod.metadata.uid for pod in pods or ()}
+        if url := self.kubelet_url():
+            errors = (OSError, http.client.HTTPException, msgspec.MsgspecError)
+            with contextlib.suppress(*errors), http_get(url + path, _TIMEOUT) as response:
+                return msgspec.json.decode(response.read(desired.MAX_LIST_BYTES), type=shape)
         return None
+
+    def loaded(self) -> set[str] | None:
+        """Return the UIDs of the Pods that EdgeCore's kubelet has loaded, or None if it does not answer."""
+        pods = self.ask_kubelet("/pods", PodList)
+        return None if pods is None else {pod.metadata.uid for pod in pods.items or ()}

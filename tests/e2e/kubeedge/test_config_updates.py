@@ -88,10 +88,10 @@ def test_wrong_cloudcore_address_is_rolled_back_by_the_first_host(cluster, works
 
 
 def test_job_from_the_command_line(cluster, workstation, edges):
-    workstation.type("beehive job create heartbeat --set modules.edgeHub.heartbeat=30 --nodes edge-7 --yes")
+    workstation.type("beehive job create heartbeat --set modules.edgeHub.heartbeat=20 --nodes edge-7 --yes")
     workstation.type("beehive job watch heartbeat")
-    assert "modules.edgeHub.heartbeat: 15 -> 30" in workstation.type("beehive job describe heartbeat")
-    assert "heartbeat: 30" in edges[0].machine.path(FILE).read_text()
+    assert "modules.edgeHub.heartbeat: 15 -> 20" in workstation.type("beehive job describe heartbeat")
+    assert "heartbeat: 20" in edges[0].machine.path(FILE).read_text()
 
 
 def test_table_has_every_field_of_the_default_configuration(edges):

@@ -26,6 +26,10 @@ if grep -qa gitVersion={NEW} /usr/local/bin/edgecore; then node=edge-0; else nod
 LC_ALL=C sed -i 's/"nodeName":"edge-."/"nodeName":"'$node'"/g' /var/lib/kubeedge/edgecore.db
 """
 """Makes the new version, and only that one, skip the Pods in its database, which still call themselves Running."""
+PAUSE_RUNTIME = """journalctl -fn0 -u edgecore | grep --line-buffered 'Started kubelet' | while read -r line; do
+    kill -STOP $1; sleep 4; kill -CONT $1
+done
+"""
 
 
 @pytest.fixture(scope="module")
@@ -141,6 +145,39 @@ def test_edgecore_that_could_not_start_again_is_not_stopped(cluster, beehive, ed
     corrected = configure(cluster, beehive, "correct", "modules.edged.tailoredKubeletConfig.clusterDNS={192.0.2.10}")
 
     assert corrected["phase"] == "Successful", corrected
+    shop.require_working()
+
+
+@contextlib.contextmanager
+def slow_runtime(edge):
+    """Pause containerd whenever EdgeCore's kubelet starts, so that housekeeping is due before the Pods are read."""
+    edge.write("/root/pause", PAUSE_RUNTIME)
+    edge.type(f"systemd-run --unit=pause bash /root/pause {edge.main_pid('containerd')}")
+    try:
+        yield
+    finally:
+        edge.type("systemctl stop pause; systemctl kill --signal=CONT containerd")
+
+
+def test_containers_keep_running_while_edgecore_starts_slowly(cluster, beehive, edge, shop):
+    server = edge.type("pgrep -of 'httpd -p 808[0]'")
+
+    with slow_runtime(edge):
+        for number in range(CASES):
+            entry = configure(cluster, beehive, f"slow-{number}", f"modules.edgeHub.projectID=slow-{number}")
+
+            assert entry["phase"] == "Successful", entry
+            assert edge.type("pgrep -of 'httpd -p 808[0]'") == server
+    assert "beehive" not in edge.type("iptables -S; ip6tables -S")
+    shop.require_working()
+
+
+def test_settings_that_would_evict_pods_or_lose_the_cloud_do_not_stay(cluster, beehive, edge, shop):
+    threshold = 'modules.edged.tailoredKubeletConfig.evictionHard["nodefs.available"]'
+
+    assert "would evict Pods" in configure(cluster, beehive, "evict", f"{threshold}=99.9%")["reason"]
+    assert configure(cluster, beehive, "harmless", f"{threshold}=1%")["phase"] == "Successful"
+    assert "keepaliveInterval" in configure(cluster, beehive, "rare", "modules.edgeHub.heartbeat=45")["reason"]
     shop.require_working()
 
 

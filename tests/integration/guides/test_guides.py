@@ -68,4 +68,4 @@ def test_upgrade_undo_and_change_a_setting(fleet, tmp_path, pytestconfig):
         for guide in ("first-rollout.md", "undo.md", "../config-updates.md"):
             type_guide(guide, tmp_path, fleet.server.kubeconfig, rewrite=pytestconfig.getoption("--rewrite"))
     assert_runs(hosts[0], OLD, [OLD, NEW, OLD, OLD])
-    assert ["heartbeat: 30" in (host.directory / CONFIG).read_text() for host in hosts] == [True, False]
+    assert ["heartbeat: 20" in (host.directory / CONFIG).read_text() for host in hosts] == [True, False]

@@ -16,10 +16,10 @@ def exited(code, instance=0):
     return running(instance, is_running=False, exit_code=code)
 
 
-def described(policy="Always", metadata=None, container=None, **status):
+def described(policy="Always", metadata=None, container=None, spec=None, **status):
     document = {
         "metadata": {"namespace": "shop", "name": "till", "uid": "uid", **(metadata or {})},
-        "spec": {"restartPolicy": policy, "containers": [{"name": "till", **(container or {})}]},
+        "spec": {"restartPolicy": policy, "containers": [{"name": "till", **(container or {})}], **(spec or {})},
         "status": {"phase": "Running", **status},
     }
     return msgspec.convert(document, Pod)

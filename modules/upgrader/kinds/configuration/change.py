@@ -26,6 +26,7 @@ from modules.upgrader.host.services.invocation import next_invocation
 from modules.upgrader.host.services.service import Status
 from modules.upgrader.kinds.configuration import editing, tree
 from modules.upgrader.kinds.configuration.comparison import Comparison
+from modules.upgrader.kinds.configuration.edgecore_effects import verify_heartbeat
 from modules.upgrader.kinds.configuration.editing import Edit
 from modules.upgrader.kinds.configuration.effective import Program
 from modules.upgrader.kinds.configuration.location import install, program_of, read
@@ -122,6 +123,9 @@ class ConfigChange(Part, Fallbacks):
         try:
             verify(self.host, self.host.installed(), self._moved_probes, on_active)
             self._verify_in_use()
+            if not self._config.restores:
+                edit = self._edit()
+                verify_heartbeat(self.host, tree.load(edit.before), tree.load(edit.after), self.record.probes)
         except RejectedError as error:
             raise RejectedError(f"with the new configuration, {error.reason}") from error
 

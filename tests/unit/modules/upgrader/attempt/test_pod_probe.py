@@ -154,3 +154,20 @@ def test_agent_doubts_pods_that_stop_or_keep_crashing_after_the_upgrade(observe,
     witness.pods = lambda: desired
 
     assert pod_health.PodHealth(witness.node, witness.record).find_doubt() == doubt
+
+
+TERM = {"matchExpressions": [{"key": "shop", "operator": "In", "values": ["north"]}]}
+AFFINITY = {"nodeAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": {"nodeSelectorTerms": [TERM]}}}
+
+
+@pytest.mark.parametrize("spec", [{"nodeSelector": {"shop": "north"}}, {"affinity": AFFINITY}])
+@pytest.mark.parametrize(("labels", "starts"), [({"shop": "north"}, 2), ({"shop": "south"}, 1), ({}, 1)])
+def test_edgecore_is_restarted_only_while_its_pods_select_the_node(observe, spec, labels, starts):
+    witness = observe(running())
+    witness.pods = lambda: wanted(spec=spec)
+    witness.edgecore_labels = lambda: labels
+
+    result = witness.upgrade()
+
+    assert len(witness.node.memory.starts) == starts
+    assert ("would end Pod shop/till" in result.reason) == (starts == 1)
